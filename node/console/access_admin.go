@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/aclspec"
+	"github.com/multiraftd/multiraftd/internal/namecheck"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -34,14 +36,19 @@ func (a userAndACLPages) serveUsers(_ http.ResponseWriter, r *http.Request, v *v
 		return nil, err
 	}
 
+	var warnings []string
 	rows := make([]userRow, len(resp.GetUsers()))
 	for i, user := range resp.GetUsers() {
 		rows[i] = userRow{user, a.console.cfg.Gate.IsAdmin(access.Caller{User: user.GetName()})}
+		if mistake := namecheck.Mistake(user.GetName()); mistake != "" && user.GetName() == r.FormValue("added") {
+			warnings = append(warnings, "the name of the new user "+mistake)
+		}
 	}
 
 	return &pageToRender{
 		templateName: "users",
 		title:        "Users",
+		warnings:     warnings,
 		templateData: searchAndPaginate(rows, r, userRow.GetName),
 	}, nil
 }
@@ -99,11 +106,9 @@ func (a userAndACLPages) createUser(r *http.Request, v *visitor) (string, error)
 		return "", err
 	}
 
-	_, err = a.console.accessClient.CreateUser(v.ctx, &multiraftv1.CreateUserRequest{
-		Name: strings.TrimSpace(r.FormValue("name")),
-		Keys: keys,
-	})
-	return pageURL("/users", "done", "user-created"), err
+	name := strings.TrimSpace(r.FormValue("name"))
+	_, err = a.console.accessClient.CreateUser(v.ctx, &multiraftv1.CreateUserRequest{Name: name, Keys: keys})
+	return pageURL("/users", "done", "user-created", "added", name), err
 }
 
 func setPasswordForm(r *http.Request, v *visitor) (*formPage, error) {
@@ -233,16 +238,51 @@ func (a userAndACLPages) serveACLs(_ http.ResponseWriter, r *http.Request, v *vi
 		rows[i] = aclRow{rule}
 	}
 
-	return &pageToRender{templateName: "acls", title: "ACLs", templateData: struct {
+	page := &pageToRender{templateName: "acls", title: "ACLs"}
+	// Describe the new ACL only if it is stored, so that a crafted link cannot put text on the page.
+	if added, ok := findAddedACL(rows, r.FormValue("added")); ok {
+		page.noticeDetail = capitalize(added.String()) + "."
+		page.warnings = a.warningsAbout(v, added.AccessRule)
+	}
+
+	page.templateData = struct {
 		List     pagedList[aclRow]
 		Enforced bool
-	}{searchAndPaginate(rows, r, aclRow.String), a.console.cfg.Gate.On()}}, nil
+	}{searchAndPaginate(rows, r, aclRow.String), a.console.cfg.Gate.On()}
+	return page, nil
 }
 
-var (
-	aclPermissions = []string{"allow", "deny"}
-	aclPatterns    = []string{"literal", "prefix"}
-)
+// findAddedACL returns the stored ACL that a token describes. The cluster stores the host in
+// canonical form, so findAddedACL converts the token's host too.
+func findAddedACL(stored []aclRow, token string) (row aclRow, found bool) {
+	added, err := parseACLToken(token)
+	if err != nil {
+		return aclRow{}, false
+	}
+
+	if host, _, err := acl.ParseHost(added.GetHost()); err == nil {
+		added.Host = host
+	}
+
+	i := slices.IndexFunc(stored, func(row aclRow) bool { return row.String() == added.String() })
+	if i < 0 {
+		return aclRow{}, false
+	}
+	return stored[i], true
+}
+
+// warningsAbout returns the warnings and notes that mrctl prints for a new ACL.
+func (a userAndACLPages) warningsAbout(v *visitor, rule *multiraftv1.AccessRule) []string {
+	// The ACL has been added, so a visitor who may not list users still gets the page.
+	users, err := a.console.accessClient.ListUsers(v.ctx, &multiraftv1.ListUsersRequest{})
+	warnings := []string{aclspec.ResourceWarning(rule), aclspec.AnonymousWarning(rule, users)}
+	if err == nil {
+		warnings = append(warnings, aclspec.UnknownUserNote(rule, users))
+	}
+	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" })
+}
+
+var aclPermissions = []string{"allow", "deny"}
 
 func addACLForm(*http.Request, *visitor) (*formPage, error) {
 	var kinds, operations []string
@@ -264,7 +304,7 @@ func addACLForm(*http.Request, *visitor) (*formPage, error) {
 				Name:     "principal",
 				Label:    "Principal",
 				Required: true,
-				Hint: "User:NAME, or User:* for all users. User:* includes anonymous clients, " +
+				Hint: "NAME, User:NAME, or User:* for all users. User:* includes anonymous clients, " +
 					"unless the cluster requires authentication.",
 			},
 			{Name: "permission", Label: "Permission", Options: aclPermissions},
@@ -273,52 +313,83 @@ func addACLForm(*http.Request, *visitor) (*formPage, error) {
 			{
 				Name:  "resource",
 				Label: "Resource name",
-				Hint:  "A name, a prefix, or * for all. Leave empty for the cluster.",
+				Hint:  "A name, a prefix that ends in * (as in orders.*), or * for all. Leave empty for the cluster.",
 			},
-			{Name: "pattern", Label: "Match the name as", Options: aclPatterns},
 			{Name: "host", Label: "Host", Hint: "An IP address or a CIDR range. Leave empty for any host."},
 		},
 	}, nil
 }
 
-func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
+// aclFromForm returns the ACL that a submitted form describes. It interprets the principal and the
+// resource name as mrctl does.
+func aclFromForm(r *http.Request) (*multiraftv1.AccessRule, error) {
 	field := func(name string) string { return strings.TrimSpace(r.FormValue(name)) }
-	if !slices.Contains(aclPermissions, field("permission")) || !slices.Contains(aclPatterns, field("pattern")) {
-		return "",
-			usageError(`cannot add the ACL: the field "permission" must be allow or deny, and the field "pattern" must be literal or prefix`)
+	if !slices.Contains(aclPermissions, field("permission")) {
+		return nil, usageError("cannot add the ACL: the permission must be allow or deny")
+	}
+	// Only the form of earlier releases has the field "pattern".
+	if !slices.Contains([]string{"", "literal", "prefix"}, field("pattern")) {
+		return nil, usageError(`cannot add the ACL: the field "pattern" must be literal or prefix`)
+	}
+
+	user, err := aclspec.ParsePrincipal(field("principal"))
+	if err != nil {
+		return nil, usageError(err.Error())
 	}
 
 	rule := &multiraftv1.AccessRule{
-		Principal:   field("principal"),
+		Principal:   "User:" + user,
 		Deny:        field("permission") == "deny",
 		Operation:   field("operation"),
 		Kind:        field("kind"),
-		Name:        field("resource"),
-		Prefixed:    field("pattern") == "prefix",
 		Host:        field("host"),
 		HostIsRange: strings.Contains(field("host"), "/"),
 	}
+
+	pattern := field("resource")
 	if rule.GetKind() == acl.Group.String() || rule.GetKind() == acl.TransactionalID.String() {
 		// Do not trim the name: consumer group names and transactional IDs can start or end with a
 		// space.
-		rule.Name = r.FormValue("resource")
+		pattern = r.FormValue("resource")
+	}
+
+	rule.Name, rule.Prefixed = aclspec.ParsePattern(pattern)
+	rule.Prefixed = rule.GetPrefixed() || field("pattern") == "prefix"
+	if err := aclspec.CheckLineEnding(rule); err != nil {
+		return nil, usageError(err.Error())
 	}
 
 	// Reject a resource name if the resource type is the cluster. The server would ignore the name,
 	// so the ACL would apply more widely than the user intended.
 	if rule.GetKind() == acl.Cluster.String() &&
 		!slices.Contains([]string{"", acl.AnyName, acl.ClusterName}, rule.GetName()) {
-		return "", usageError("cannot add the ACL: the cluster has no resource name; " +
+		return nil, usageError("cannot add the ACL: the cluster has no resource name; " +
 			"leave the name empty, or select another resource type")
+	}
+
+	return rule, nil
+}
+
+func (a userAndACLPages) addACL(r *http.Request, v *visitor) (string, error) {
+	rule, err := aclFromForm(r)
+	if err != nil {
+		return "", err
 	}
 
 	resp, err := a.console.accessClient.ChangeRules(v.ctx, &multiraftv1.ChangeRulesRequest{
 		Add: []*multiraftv1.AccessRule{rule},
 	})
-	if resp.GetAdded() == 0 {
-		return pageURL("/acls", "done", "acl-exists"), err
+	if err != nil {
+		return "", err
 	}
-	return pageURL("/acls", "done", "acl-added"), err
+
+	done := "acl-added"
+	if resp.GetAdded() == 0 {
+		done = "acl-exists"
+	}
+
+	token, err := aclRow{rule}.Token()
+	return pageURL("/acls", "done", done, "added", token), err
 }
 
 func removeACLForm(r *http.Request, _ *visitor) (*formPage, error) {

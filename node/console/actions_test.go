@@ -63,6 +63,8 @@ func TestConsoleAdminActions(t *testing.T) {
 		}{
 			{"Guards", checkUntrustedFormsRejected},
 			{"Settings", checkSettings},
+			{"SettingUnits", checkSettingUnits},
+			{"ACLPatterns", checkACLPatterns},
 			{"DeleteAndUndelete", checkDeleteAndUndelete},
 			{"ConsumerGroup", checkConsumerGroup},
 			{"UsersAndACLs", checkUsersAndACLs},
@@ -111,7 +113,7 @@ func checkSettings(r *consoleFixture) {
 	r.assertPageContains(200, "producer <small>default",
 		edit+"compression.type", formValues("value", "zstd", "reset", "1"))
 	r.assertPageContains(400, "type the name", edit+"retention.ms", formValues("value", "5000"))
-	r.assertPageContains(200, "<b>60000</b>", edit+"retention.ms", formValues("value", "60000", "confirm", "tuned"))
+	r.assertPageContains(200, "<b>1 minute</b>", edit+"retention.ms", formValues("value", "60000", "confirm", "tuned"))
 	r.assertPageContains(400, "type the name", "/add-partitions?"+topic, formValues("partitions", "3"))
 	r.assertPageContains(400, "already has 1 partition",
 		"/add-partitions?"+topic, formValues("partitions", "1", "confirm", "tuned"))
@@ -289,7 +291,7 @@ func checkCompactedTopic(r *consoleFixture) {
 
 	_, err := r.client.AppendOnce(r.ctx, "keys", 0, records...)
 	must(r, err)
-	r.assertPageContains(200, "<b>1</b>",
+	r.assertPageContains(200, "<b>1 ms</b>",
 		fmt.Sprint("/edit-setting?name=keys&setting=max.compaction.lag.ms&topic_id=",
 			r.describeTopic("keys").GetTopicId()), formValues("value", "1"))
 	r.awaitPageContains("/topic?name=keys", "at most 6", "3 records, newest first")

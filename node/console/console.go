@@ -37,12 +37,14 @@ type Console struct {
 	adminClient         multiraftv1.AdminServiceClient
 	consumerClient      multiraftv1.ConsumerServiceClient
 	accessClient        multiraftv1.AccessServiceClient
+	transactionClient   multiraftv1.TransactionAdminServiceClient
 	handler             http.Handler
 	recordReadSemaphore chan struct{} // limits concurrent requests that read records
 
 	healthCache      resultCache[*multiraftv1.ClusterHealthResponse]
 	statsCache       resultCache[*clusterStats]
 	consumerLagCache resultCache[*consumerLags]
+	rebalancingCache resultCache[*multiraftv1.DescribeRebalancingResponse]
 	history          activityHistory
 
 	ctx        context.Context // for background queries; canceled by Close
@@ -62,12 +64,16 @@ func New(cfg Config) *Console {
 		adminClient:         multiraftv1.NewAdminServiceClient(conn),
 		consumerClient:      multiraftv1.NewConsumerServiceClient(conn),
 		accessClient:        multiraftv1.NewAccessServiceClient(conn),
+		transactionClient:   multiraftv1.NewTransactionAdminServiceClient(conn),
 		recordReadSemaphore: make(chan struct{}, concurrentReadsMax),
 	}
 
 	c.ctx, c.stop = context.WithCancel(access.ContextWithoutCaller(context.Background()))
-	c.healthCache.fetch, c.statsCache.fetch, c.consumerLagCache.fetch =
-		c.fetchHealth, c.fetchClusterStats, c.fetchConsumerLags
+	c.healthCache.fetch = c.fetchHealth
+	c.statsCache.fetch = c.fetchClusterStats
+	c.consumerLagCache.fetch = c.fetchConsumerLags
+	c.rebalancingCache.fetch = c.fetchRebalancing
+
 	c.handler = c.routes()
 	c.runInBackground(c.housekeepingLoop)
 	return c
@@ -113,6 +119,7 @@ func (c *Console) housekeepingLoop() {
 		c.healthCache.expireIfUnused()
 		c.statsCache.expireIfUnused()
 		c.consumerLagCache.expireIfUnused()
+		c.rebalancingCache.expireIfUnused()
 	}
 }
 

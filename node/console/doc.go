@@ -1,6 +1,6 @@
 // Package console is the web console that a node serves at / on its HTTP address. It shows the
-// cluster's health, with commands to fix problems. It also shows and manages topics, records,
-// consumer groups, users and ACLs.
+// cluster's health, with commands to fix problems, and its nodes, transactions and replica moves.
+// It also shows and manages topics, records, consumer groups, users and ACLs.
 //
 //	browser --> Console --> authenticate --> cached results --> pages/*.html
 //	                                     \--> Services.Inside (authorized like any client call)

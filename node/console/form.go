@@ -20,8 +20,9 @@ type formAction struct {
 
 // formPage is the template data of a page with a form for one action, such as adding partitions.
 type formPage struct {
-	Title   string   // page title, and also the label of the submit button
+	Title   string   // page title, and by default the label of the submit button
 	Subject string   // name of the topic, user or other object that the form changes
+	Summary string   // the effect of the action, shown prominently
 	Text    []string // paragraphs that explain the action
 	Fields  []formField
 	// ConfirmName is set for a destructive action. The user must type this name to confirm the
@@ -30,6 +31,8 @@ type formPage struct {
 	// Username is set on a form that changes a password. It lets the browser's password manager
 	// identify the account.
 	Username string
+	// SubmitLabel, if set, replaces Title as the label of the submit button.
+	SubmitLabel string
 	// ResetLabel, if set, adds a second submit button with this label. That button sends the form
 	// field "reset".
 	ResetLabel string

@@ -10,6 +10,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 // templateFuncs holds the formatting functions of the page templates.
@@ -29,6 +31,8 @@ var templateFuncs = template.FuncMap{
 	"percent":  func(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) },
 	"moment":   formatTimestamp,
 	"second":   formatTimestampToSecond,
+	"message":  errorMessage,
+	"setting":  units.FormatSetting,
 	"upper":    capitalize,
 }
 
@@ -130,10 +134,14 @@ func splitTextAndCommands(sentence string) (all []textSegment) {
 	return append(all, textSegment{Text: sentence[rest:]})
 }
 
-// capitalize makes the first letter of s uppercase. If s starts with a shell command, it is
-// returned unchanged.
+// leadingSettingPattern matches a sentence that starts with a topic setting, such as retention.ms.
+var leadingSettingPattern = regexp.MustCompile(`^[a-z]+(\.[a-z0-9]+)+ `)
+
+// capitalize makes the first letter of s uppercase. If s starts with a shell command or the name of
+// a topic setting, it is returned unchanged.
 func capitalize(s string) string {
-	if s == "" || shellCommandPattern.MatchString(s) && shellCommandPattern.FindStringIndex(s)[0] == 0 {
+	if s == "" || leadingSettingPattern.MatchString(s) ||
+		shellCommandPattern.MatchString(s) && shellCommandPattern.FindStringIndex(s)[0] == 0 {
 		return s
 	}
 	first, n := utf8.DecodeRuneInString(s)

@@ -120,6 +120,7 @@ func (l pagedList[T]) queryWith(name, value string) template.URL {
 	v := maps.Clone(l.params)
 	v.Del("page")
 	v.Del("done")
+	v.Del("added")
 	v.Set(name, value)
 	if value == "" {
 		v.Del(name)

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 // offsetSpec is a position in a partition, as entered by a user.
@@ -46,7 +48,7 @@ func parseOffsetSpec(s string, now time.Time) (offsetSpec, error) {
 		return offsetSpec{atOffset, n}, nil
 	}
 
-	if d, err := time.ParseDuration(s); err == nil {
+	if d, err := units.ParseDuration(s); err == nil {
 		return offsetSpec{atTime, now.Add(-d.Abs()).UnixMilli()}, nil
 	}
 

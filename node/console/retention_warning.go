@@ -2,10 +2,9 @@ package console
 
 import (
 	"fmt"
-	"math"
 	"strings"
-	"time"
 
+	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -58,11 +57,10 @@ func describeLoweredLimits(before, after *metav1.TopicConfig) string {
 
 	var limits []string
 	if isLowered(before.GetRetentionMs(), after.GetRetentionMs()) {
-		millis := min(after.GetRetentionMs(), math.MaxInt64/int64(time.Millisecond))
-		limits = append(limits, formatDuration(time.Duration(millis)*time.Millisecond))
+		limits = append(limits, units.FormatMillis(after.GetRetentionMs()))
 	}
 	if isLowered(before.GetRetentionBytes(), after.GetRetentionBytes()) {
-		limits = append(limits, formatBytes(after.GetRetentionBytes())+" per partition")
+		limits = append(limits, units.FormatSize(after.GetRetentionBytes())+" per partition")
 	}
 	return strings.Join(limits, " and ")
 }

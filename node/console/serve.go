@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -30,7 +31,7 @@ func parseTemplates() map[string]*template.Template {
 		"pages/parts.html"))
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
-		"users", "acls", "tail",
+		"users", "acls", "tail", "node", "moves", "transactions", "transaction",
 	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
@@ -39,15 +40,18 @@ func parseTemplates() map[string]*template.Template {
 
 // pageLayout is the template data of the layout that all pages share.
 type pageLayout struct {
-	Title       string
-	Node        uint64
-	Cluster     string
-	Version     string
-	User        string // empty while authorization is disabled
-	CanModify   bool
-	AutoRefresh bool   // the page refreshes itself
-	Notice      string // success message of the action that redirected to this page
-	Page        any
+	Title        string
+	Node         uint64
+	Cluster      string
+	Version      string
+	User         string // empty while authorization is disabled
+	CanModify    bool
+	CanSeeAll    bool     // the visitor may see the pages about the whole cluster
+	AutoRefresh  bool     // the page refreshes itself
+	Notice       string   // success message of the action that redirected to this page
+	NoticeDetail string   // continues Notice
+	Warnings     []string // shown below Notice
+	Page         any
 }
 
 // pageToRender is the result of a page handler: the template to render and its data. A handler that
@@ -57,6 +61,9 @@ type pageToRender struct {
 	autoRefresh         bool
 	templateData        any
 	httpStatus          int // 0 means 200
+	// noticeDetail and warnings describe the result of the action that redirected to this page.
+	noticeDetail string
+	warnings     []string
 }
 
 // pageFunc handles a request of an authenticated visitor.
@@ -86,6 +93,11 @@ func (c *Console) routes() http.Handler {
 		"GET /group":    c.serveConsumerGroup,
 		"GET /topic":    c.serveTopic,
 		"GET /settings": topics.serveSettings,
+
+		"GET /node":         c.requireDescribeAll(c.serveNode),
+		"GET /moves":        c.requireDescribeAll(c.serveMoves),
+		"GET /transactions": c.serveTransactions,
+		"GET /transaction":  c.serveTransaction,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(look))
 	}
@@ -135,6 +147,19 @@ func requireDataAndAdminAccess(next pageFunc) pageFunc {
 	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 		if !v.hasDataAndAdminAccess {
 			return nil, errRemoteBrowserDenied
+		}
+		return next(w, r, v)
+	}
+}
+
+// requireDescribeAll wraps a handler that shows the whole cluster. It requires the same permissions
+// as the RPCs NodeStatus and DescribeRebalancing.
+func (c *Console) requireDescribeAll(next pageFunc) pageFunc {
+	return func(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
+		if !v.canListAllResources {
+			if err := c.cfg.Services.MayOverview(v.ctx); err != nil {
+				return nil, err
+			}
 		}
 		return next(w, r, v)
 	}
@@ -218,14 +243,17 @@ func shellSafeHost(host string) string {
 
 func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *pageToRender) {
 	f := pageLayout{
-		Title:       s.title,
-		Node:        uint64(c.cfg.Node),
-		Cluster:     c.cfg.Cluster,
-		Version:     c.cfg.Version,
-		User:        v.caller.User,
-		CanModify:   v.hasDataAndAdminAccess,
-		AutoRefresh: s.autoRefresh,
-		Page:        s.templateData,
+		Title:        s.title,
+		Node:         uint64(c.cfg.Node),
+		Cluster:      c.cfg.Cluster,
+		Version:      c.cfg.Version,
+		User:         v.caller.User,
+		CanModify:    v.hasDataAndAdminAccess,
+		CanSeeAll:    v.canListAllResources,
+		NoticeDetail: s.noticeDetail,
+		Warnings:     s.warnings,
+		AutoRefresh:  s.autoRefresh,
+		Page:         s.templateData,
 	}
 
 	if !c.cfg.Gate.On() {
@@ -264,12 +292,23 @@ type usageError string
 
 func (e usageError) Error() string { return string(e) }
 
-// errorMessage returns the text of err without the gRPC status prefix.
+// errorMessage returns the text of err without the gRPC status prefix. It also removes the name of
+// the request's invalid field, which differs from the label in the form.
 func errorMessage(err error) string {
-	if st, ok := status.FromError(err); ok {
-		return st.Message()
+	st, ok := status.FromError(err)
+	if !ok {
+		return err.Error()
 	}
-	return err.Error()
+
+	message := st.Message()
+	for _, detail := range st.Details() {
+		if request, ok := detail.(*errdetails.BadRequest); ok {
+			for _, violation := range request.GetFieldViolations() {
+				message = strings.TrimPrefix(message, violation.GetField()+": ")
+			}
+		}
+	}
+	return message
 }
 
 var httpStatusByGRPCCode = map[codes.Code]int{

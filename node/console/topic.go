@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/partitioner"
@@ -255,14 +257,17 @@ func formatCleanupPolicy(cfg *metav1.TopicConfig) string {
 
 // formatRetention describes a topic's retention limits.
 func formatRetention(cfg *metav1.TopicConfig) string {
-	age := formatDuration(time.Duration(cfg.GetRetentionMs()) * time.Millisecond)
-	bytes := formatBytes(cfg.GetRetentionBytes())
+	age := units.FormatMillis(cfg.GetRetentionMs())
+	bytes := units.FormatSize(cfg.GetRetentionBytes())
+	limitsAge := cfg.GetRetentionMs() != 0 && cfg.GetRetentionMs() != math.MaxInt64
+	limitsBytes := cfg.GetRetentionBytes() != 0 && cfg.GetRetentionBytes() != math.MaxInt64
+
 	switch {
-	case cfg.GetRetentionMs() == 0 && cfg.GetRetentionBytes() == 0:
-		return "unlimited"
-	case cfg.GetRetentionBytes() == 0:
+	case !limitsAge && !limitsBytes:
+		return units.Unlimited
+	case !limitsBytes:
 		return age
-	case cfg.GetRetentionMs() == 0:
+	case !limitsAge:
 		return bytes + " per partition"
 	}
 	return age + ", up to " + bytes + " per partition"
@@ -272,9 +277,9 @@ func formatRetention(cfg *metav1.TopicConfig) string {
 // after an error.
 type topicForm struct {
 	// RequestID identifies this topic creation, so that submitting the form twice is idempotent.
-	RequestID                                                string
-	Name, Partitions, Replicas, RetentionDays, CleanupPolicy string
-	SubmitError                                              string // error of the previous submission, if any
+	RequestID                                            string
+	Name, Partitions, Replicas, Retention, CleanupPolicy string
+	SubmitError                                          string // error of the previous submission, if any
 }
 
 func (c *Console) defaultTopicForm() topicForm {
@@ -299,8 +304,8 @@ func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *vi
 
 	again := s.templateData.(homePage)
 	again.CreateTopicForm = topicForm{
-		rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"), r.FormValue("days"),
-		r.FormValue("cleanup"), errorMessage(err),
+		rand.Text(), r.FormValue("name"), r.FormValue("partitions"), r.FormValue("replicas"),
+		r.FormValue("retention"), r.FormValue("cleanup"), errorMessage(err),
 	}
 	return &pageToRender{
 		templateName: s.templateName,
@@ -322,13 +327,13 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 		return err
 	}
 
-	days, err := parseFormInt(r, "days", 0, 36500)
+	retention, err := parseRetentionField(r)
 	if err != nil {
 		return err
 	}
 
 	var settings []*multiraftv1.TopicSetting
-	if policy := r.FormValue("cleanup"); policy == metadata.CompactPolicy && days > 0 {
+	if policy := r.FormValue("cleanup"); policy == metadata.CompactPolicy && retention > 0 {
 		return usageError(
 			"the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
 	} else if policy != "" && policy != metadata.DeletePolicy {
@@ -342,7 +347,7 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 		Replicas:   uint32(replicas),
 		RequestId:  id[:],
 		Settings:   settings,
-		Retention:  &multiraftv1.Retention{RetentionMs: days * (24 * time.Hour).Milliseconds()},
+		Retention:  &multiraftv1.Retention{RetentionMs: retention.Milliseconds()},
 	})
 	if err == nil {
 		c.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })
@@ -350,12 +355,35 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 	return err
 }
 
+// parseRetentionField returns the retention time of a new topic, or 0 for unlimited.
+func parseRetentionField(r *http.Request) (time.Duration, error) {
+	text := strings.TrimSpace(r.FormValue("retention"))
+	if text == "" {
+		// The form of earlier releases has a number of days instead.
+		days, err := parseFormInt(r, "days", 0, 36500)
+		return time.Duration(days) * 24 * time.Hour, err
+	}
+
+	retention, err := units.ParseRetentionTime(text)
+	if err != nil {
+		return 0, usageError(fmt.Sprintf("invalid retention %.40q: %v", text, err))
+	}
+	return retention, nil
+}
+
+// numberFieldLabels holds the wording that errors use for the visible number fields.
+var numberFieldLabels = map[string]string{
+	"partition":  "the partition",
+	"partitions": "the number of partitions",
+	"replicas":   "the replication factor",
+}
+
 // parseFormInt parses an integer form field and checks its range. An empty field is 0.
 func parseFormInt(r *http.Request, field string, minValue, maxValue int64) (int64, error) {
 	n, err := strconv.ParseInt(cmp.Or(strings.TrimSpace(r.FormValue(field)), "0"), 10, 64)
 	if err != nil || n < minValue || n > maxValue {
-		return 0, usageError(fmt.Sprintf("the field %q must be a number from %d to %d, not %.40q",
-			field, minValue, maxValue, r.FormValue(field)))
+		return 0, usageError(fmt.Sprintf("%s must be a number from %d to %d, not %.40q",
+			cmp.Or(numberFieldLabels[field], "the field "+field), minValue, maxValue, r.FormValue(field)))
 	}
 	return n, nil
 }

@@ -6,17 +6,14 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // After a topic has been changed, the console waits up to metadataUpdateTimeout for the change to
@@ -81,170 +78,6 @@ func (a topicAdminPages) topicFromForm(r *http.Request, v *visitor) (*metav1.Top
 // alternating names and values.
 func topicURL(path string, t *metav1.Topic, pairs ...any) string {
 	return pageURL(path, append(pairs, "name", t.GetName(), "topic_id", t.GetTopicId())...)
-}
-
-// settingRow is a topic setting with its value in one topic.
-type settingRow struct {
-	*settings.Setting
-	Value, DefaultValue string
-	IsSet               bool
-	EditURL             string // empty if the setting cannot be changed
-}
-
-// settingRows returns the rows of the settings page of topic t. Each row holds one Kafka topic
-// setting and its value in t.
-func (a topicAdminPages) settingRows(v *visitor, t *metav1.Topic) (rows []settingRow, err error) {
-	// The default of max.message.bytes is the node's record size limit, which Describe returns.
-	described, err := a.console.logClient.Describe(v.ctx, &multiraftv1.DescribeRequest{
-		Topic:      &multiraftv1.DescribeRequest_TopicId{TopicId: t.GetTopicId()},
-		Partitions: []uint32{0},
-	})
-	if err != nil {
-		return nil, err
-	}
-
-	properties := settings.TopicProperties{
-		Config:            t.GetConfig(),
-		ReplicationFactor: int(t.GetReplicas()),
-		RecordBytesMax:    int(described.GetRecordBytesMax()),
-		ClusterVersion:    a.console.cfg.Meta().Version(),
-	}
-
-	for i := range settings.KafkaTopicSettings {
-		s := &settings.KafkaTopicSettings[i]
-		row := settingRow{Setting: s, DefaultValue: s.Default(properties)}
-		row.Value, row.IsSet = s.EffectiveValue(properties)
-		if v.hasDataAndAdminAccess && (s.Support != settings.Unsupported || row.IsSet) {
-			row.EditURL = topicURL("/edit-setting", t, "setting", s.Name)
-		}
-		if s.IsListed(properties) {
-			rows = append(rows, row)
-		}
-	}
-
-	return rows, nil
-}
-
-func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
-	t, err := a.console.requestedTopic(r, v)
-	if err != nil {
-		return nil, err
-	}
-
-	rows, err := a.settingRows(v, t)
-	if err != nil {
-		return nil, err
-	}
-
-	p := struct {
-		Name          string
-		Main, Ignored []settingRow
-	}{Name: t.GetName()}
-
-	for _, row := range rows {
-		if row.Support == settings.TakesEffect || row.IsSet {
-			p.Main = append(p.Main, row)
-		} else {
-			p.Ignored = append(p.Ignored, row)
-		}
-	}
-
-	return &pageToRender{templateName: "settings", title: "Settings of " + t.GetName(), templateData: p}, nil
-}
-
-// settingCanDeleteRecords reports whether changing a setting can make the cluster delete records.
-func settingCanDeleteRecords(setting string) bool {
-	return slices.Contains([]string{
-		settings.RetentionMs, settings.RetentionBytes, metadata.SettingCleanupPolicy,
-		compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs,
-	}, setting)
-}
-
-func errUnknownSetting(name string) error {
-	return usageError(fmt.Sprintf("there is no topic setting named %.80q", name))
-}
-
-func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage, error) {
-	t, err := a.console.requestedTopic(r, v)
-	if err != nil {
-		return nil, err
-	}
-
-	rows, err := a.settingRows(v, t)
-	if err != nil {
-		return nil, err
-	}
-
-	i := slices.IndexFunc(rows, func(row settingRow) bool { return row.Name == r.FormValue("setting") })
-	if i < 0 {
-		return nil, errUnknownSetting(r.FormValue("setting"))
-	}
-
-	s := rows[i]
-	f := &formPage{
-		Title:      "Change setting",
-		Subject:    s.Name + " of " + t.GetName(),
-		Text:       []string{s.Description},
-		ResetLabel: "Reset to default",
-		Fields: []formField{{
-			Name:  "value",
-			Label: s.Name,
-			Value: s.Value,
-			Hint:  "Default: " + cmp.Or(s.DefaultValue, "empty"),
-		}},
-		SubmitURL: topicURL(r.URL.Path, t, "setting", s.Name),
-		CancelURL: pageURL("/settings", "name", t.GetName()),
-	}
-
-	if settingCanDeleteRecords(s.Name) {
-		f.ConfirmName = t.GetName()
-		f.Text = append(f.Text, "Changing or resetting this setting can delete records permanently.")
-		f.Text = append(f.Text, implicitRetentionWarnings(t, s.Name, a.console.cfg.Meta().Version())...)
-	}
-	return f, nil
-}
-
-func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error) {
-	t, err := a.topicFromForm(r, v)
-	if err != nil {
-		return "", err
-	}
-
-	change := &multiraftv1.TopicSetting{Name: r.FormValue("setting")}
-	if _, ok := settings.FindByName(change.GetName()); !ok {
-		// Reject the name here, because the server silently ignores a request to reset an unknown
-		// setting.
-		return "", errUnknownSetting(change.GetName())
-	}
-
-	if r.FormValue("reset") == "" {
-		change.Value = new(r.FormValue("value"))
-	}
-
-	if settingCanDeleteRecords(change.GetName()) {
-		if err := checkConfirmation(r, t.GetName()); err != nil {
-			return "", err
-		}
-	}
-
-	resp, err := a.console.adminClient.AlterTopic(v.ctx, &multiraftv1.AlterTopicRequest{
-		Topic:    &multiraftv1.AlterTopicRequest_TopicId{TopicId: t.GetTopicId()},
-		Settings: []*multiraftv1.TopicSetting{change},
-	})
-	if err != nil {
-		return "", err
-	}
-
-	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool {
-		cfg := t.GetConfig()
-		return cfg.GetRetentionMs() == resp.GetRetention().GetRetentionMs() &&
-			cfg.GetRetentionBytes() == resp.GetRetention().GetRetentionBytes() &&
-			slices.EqualFunc(cfg.GetSettings(), resp.GetSettings(),
-				func(a *metav1.TopicSetting, b *multiraftv1.TopicSetting) bool {
-					return a.GetName() == b.GetName() && a.GetValue() == b.GetValue()
-				})
-	})
-	return pageURL("/settings", "name", t.GetName(), "done", "setting-changed"), nil
 }
 
 func (a topicAdminPages) addPartitionsForm(r *http.Request, v *visitor) (*formPage, error) {
@@ -317,8 +150,7 @@ func (a topicAdminPages) deleteTopicForm(r *http.Request, v *visitor) (*formPage
 
 	undo := "The deletion is permanent, because this cluster does not keep deleted topics."
 	if deleted.GetKeepMs() > 0 {
-		undo = "You can undelete the topic for " + formatDuration(time.Duration(deleted.GetKeepMs())*time.Millisecond) +
-			"."
+		undo = "You can undelete the topic for " + units.FormatMillis(deleted.GetKeepMs()) + "."
 	}
 
 	return &formPage{

@@ -18,8 +18,8 @@ import (
 const overviewLatencyMax = 200 * time.Millisecond
 
 var (
-	desktop     = browser.Display{Width: 1100, Height: 900}
-	darkDesktop = browser.Display{Width: 1100, Height: 900, DarkMode: true}
+	desktop     = browser.Display{Width: 1280, Height: 900}
+	darkDesktop = browser.Display{Width: 1280, Height: 900, DarkMode: true}
 	phone       = browser.Display{Width: 375, Height: 800, Mobile: true}
 )
 
@@ -167,7 +167,8 @@ func (r *fixture) checkPageWithManyTopics() {
 	r.screenshot("topics", desktop)
 	for _, path := range []string{
 		"/?sort=replication", "/?sort=lag&q=tenant", "/groups", "/topic?name=orders", "/settings?name=orders",
-		"/tail?name=orders", "/deleted", "/users", "/acls",
+		"/tail?name=orders", "/deleted", "/users", "/acls", "/node?id=2", "/node?id=2&q=tenant&page=7", "/moves",
+		"/transactions",
 	} {
 		if took := r.medianLatency(r.url(1, path)); took > overviewLatencyMax {
 			r.Errorf("median latency of %s with %d topics = %v, want at most %v",

@@ -47,7 +47,7 @@ type fixture struct {
 
 // newFixture starts three nodes. If secure is set, they use TLS and authorization, and the client
 // logs in as the super user.
-func newFixture(t *testing.T, secure bool) *fixture {
+func newFixture(t *testing.T, secure bool, options ...func(*localcluster.Config)) *fixture {
 	bin := os.Getenv("CONSOLE_TEST_BIN")
 	if bin == "" {
 		t.Skip("run make test-console, which builds the programs and passes their path")
@@ -56,7 +56,17 @@ func newFixture(t *testing.T, secure bool) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	r := &fixture{T: t, ctx: ctx, transferredBytesByURL: map[string]int{}, urlByRequestID: map[string]string{}}
-	clusterConfig := localcluster.Config{Bin: bin, Dir: t.TempDir(), Flags: []string{"--election-timeout", "5s"}}
+	clusterConfig := localcluster.Config{
+		Bin:       bin,
+		Dir:       t.TempDir(),
+		Flags:     []string{"--election-timeout", "5s"},
+		NodeFlags: map[int][]string{},
+	}
+
+	for _, option := range options {
+		option(&clusterConfig)
+	}
+
 	clientConfig := client.Config{}
 	if secure {
 		r.enableSecurity(&clusterConfig, &clientConfig)
@@ -98,7 +108,6 @@ func (r *fixture) enableSecurity(cluster *localcluster.Config, cl *client.Config
 	login := []string{"--user", "root", "--password-file", file("root.pw")}
 	cluster.Flags = slices.Concat(cluster.Flags, login, []string{"--authorization", "on", "--admins", "User:root"})
 	cluster.MrctlFlags = append(login, "--tls-ca", file("ca.crt"))
-	cluster.NodeFlags = map[int][]string{}
 
 	for id := 1; id <= 3; id++ {
 		issue("node", file(""), fmt.Sprint(id), "127.0.0.1")

@@ -7,23 +7,26 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/e2e/console/browser"
 )
 
 // checkLayout saves screenshots of the current page, and checks that the page and its tables fit a
-// phone without scrolling sideways.
+// phone and a desktop without scrolling sideways.
 func (r *fixture) checkLayout(name string) {
 	r.Helper()
 	r.screenshot(name+"-light", desktop)
 	r.screenshot(name+"-dark", darkDesktop)
 	r.screenshot(name+"-phone", phone)
-	must(r, r.browser.EmulateDisplay(phone))
-	var tooWide []string
-	r.eval(&tooWide,
-		`[...document.querySelectorAll("html, section, .scroll:has(table)")].filter(e => e.scrollWidth > Math.min(e.clientWidth, args[0])).map(e => e.tagName + " " + e.id)`, phone.Width)
-	if len(tooWide) > 0 {
-		r.Errorf("page %s has elements wider than a phone screen: %v", name, tooWide)
+
+	for _, display := range []browser.Display{phone, desktop} {
+		must(r, r.browser.EmulateDisplay(display))
+		var tooWide []string
+		r.eval(&tooWide,
+			`[...document.querySelectorAll("html, section, .scroll:has(table)")].filter(e => e.scrollWidth > Math.min(e.clientWidth, args[0])).map(e => e.tagName + " " + e.id)`, display.Width)
+		if len(tooWide) > 0 {
+			r.Errorf("page %s has elements wider than a screen of %d px: %v", name, display.Width, tooWide)
+		}
 	}
-	must(r, r.browser.EmulateDisplay(desktop))
 }
 
 // addSampleData fills the cluster with topics, records, consumer groups, users and ACLs.
@@ -68,6 +71,7 @@ func TestLayoutOfEveryPage(t *testing.T) {
 	for _, p := range []struct{ name, path, link string }{
 		{"settings", "/settings?name=orders", ""},
 		{"edit-setting", "/edit-setting?name=orders&setting=retention.ms", ""},
+		{"confirm-setting", "/edit-setting?name=orders&setting=retention.ms", "Reset to default"},
 		{"add-partitions", "/add-partitions?name=orders", ""},
 		{"delete-topic", "/delete-topic?name=payments.eu-central.settlement-confirmations.v2", ""},
 		{"deleted", "/deleted", ""},
@@ -92,13 +96,20 @@ func TestLayoutOfEveryPage(t *testing.T) {
 	}
 
 	r.openPage(r.url(1, "/add-acl"))
-	r.fillFormFields(map[string]string{"principal": "billing", "resource": "orders"})
+	r.fillFormFields(map[string]string{"principal": "billing", "resource": "a*b"})
 	r.click("Add ACL")
 	r.checkLayout("add-acl")
 	r.openPage(r.url(1, "/topic?name=orders"))
 	r.eval(nil, `document.querySelectorAll(".records details")[1].open = true`)
 	r.fillFormFields(map[string]string{"key": "customer-1"})
 	r.checkLayout("topic")
+
+	var share float64
+	r.eval(&share, `document.querySelector("[open] .whole").offsetWidth / document.querySelector(".records").offsetWidth`)
+	if share < 0.99 {
+		r.Errorf("an expanded record uses %.2f of the table's width, want all of it", share)
+	}
+
 	r.click("Append")
 	r.checkLayout("trace")
 	r.openPage(r.url(1, "/"))
