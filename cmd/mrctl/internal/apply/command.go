@@ -43,7 +43,7 @@ If FILE is -, the file is read from stdin.
 
 mrctl applies only what has changed in the file since the last run, which it records in
 the topic ` + RecordTopic + `. It reports changes that were made by hand, and keeps them.
-The first run creates what is missing and changes nothing that exists.
+With --adopt, the first run creates what is missing and changes nothing that exists.
 
 A permission that leaves the file is revoked, and a user that leaves the file is deleted,
 if mrctl apply created them. Topics are never deleted. A change that could delete records
@@ -54,6 +54,7 @@ type command struct {
 	*cli.Options
 	name                string
 	dryRun, check, json bool
+	adopt               bool
 	wait                time.Duration
 }
 
@@ -76,10 +77,13 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	flags := cmd.Flags()
 	flags.BoolVar(&c.dryRun, "dry-run", false, "print the changes without making them; fail if any would be refused")
 	flags.BoolVar(&c.check, "check", false, "only validate the file, without a cluster or password files")
+	flags.BoolVar(&c.adopt, "adopt", false,
+		"in the first run, change nothing that exists, and take over the existing ACLs that the file lists")
 	flags.BoolVar(&c.json, "json", false, "print the result as JSON, like -o json")
 	flags.StringVar(&c.name, "name", DefaultName,
 		"`name` of the record of earlier runs; use a different name for each file")
-	cliutil.DurationVar(flags, &c.wait, "wait", 0, "keep retrying for this long while the cluster is not ready")
+	cliutil.DurationVar(flags, &c.wait, "wait", 0,
+		"keep retrying for this long while the cluster is not ready or a password file is missing")
 	return cmd
 }
 
@@ -160,7 +164,7 @@ func (c *command) attempt(ctx context.Context, file *File, waitLeft time.Duratio
 		return &Report{DryRun: c.dryRun}, err
 	}
 
-	r := newRunner(conn, file, Options{Name: c.name, LoginUser: c.Login.User, Timeout: c.Timeout})
+	r := newRunner(conn, file, Options{Name: c.name, Adopt: c.adopt, LoginUser: c.Login.User, Timeout: c.Timeout})
 	r.leaseWaitMax = max(waitLeft, leaseTakeoverDelay+c.Timeout)
 	r.warn = c.warn
 	if c.dryRun {

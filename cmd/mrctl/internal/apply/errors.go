@@ -3,6 +3,7 @@ package apply
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -26,6 +27,8 @@ type refusedError struct{ error }
 
 func (refusedError) Is(target error) bool { return target == ErrRefused }
 
+func (e refusedError) Unwrap() error { return e.error }
+
 func isAnyOf(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
@@ -43,11 +46,12 @@ func isTransient(err error) bool {
 		}
 	}
 
-	// A new cluster reports UpgradeIncomplete until all its nodes have registered.
+	// A new cluster reports UpgradeIncomplete until all its nodes have registered. A password
+	// file appears when its Kubernetes Secret is created.
 	return isConflict(err) || isAnyOf(err, client.ErrUnreachable, context.DeadlineExceeded, client.NotLeader,
 		client.NoLeader, client.Stopping, client.ReplicaFailed, client.Overloaded, client.OutcomeUnknown,
 		client.NotEnoughNodes, client.MoveUnderWay, client.UpgradeIncomplete, errBootstrapping,
-		errLeaseHeld, errLeaseExpired)
+		errLeaseHeld, errLeaseExpired, fs.ErrNotExist)
 }
 
 // hadNoEffect reports whether a step that failed with err is known to have changed nothing.

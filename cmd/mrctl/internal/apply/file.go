@@ -41,7 +41,9 @@ type topicSpec struct {
 	retention            time.Duration     // 0 if absent or unlimited
 	config               map[string]string // with normalized values
 	allowRecordDeletion  bool
-	err                  error // why the values are invalid
+	// ignoresRetention is true if the cleanup policy makes the retention time ineffective.
+	ignoresRetention bool
+	err              error // why the values are invalid
 }
 
 // userSpec is a user in the file.
@@ -213,9 +215,9 @@ func (t *topicSpec) normalize() error {
 		t.config[s.GetName()] = s.GetValue()
 	}
 
-	if t.retention > 0 && !metadata.CleanupPolicyOf(config).Delete {
-		return errors.New("retention has no effect unless cleanup.policy includes delete: " +
-			"remove retention, or set cleanup.policy to compact,delete")
+	t.ignoresRetention = t.retention > 0 && !metadata.CleanupPolicyOf(config).Delete
+	if t.ignoresRetention {
+		t.retention = 0
 	}
 	return nil
 }

@@ -143,7 +143,7 @@ users:
 
 	checkLines(t, "Check()", strings.Split(err.Error(), "\n"), []string{
 		"topic a b: line 3:", "topic __mrctl_apply: line 4: the name is reserved",
-		"topic t1: line 5: invalid retention", "cannot be used together", "retention has no effect",
+		"topic t1: line 5: invalid retention", "cannot be used together",
 		"is not a topic setting", "compression.type cannot be set", "must be 1 to 1000",
 		"min.insync.replicas cannot be set", "must not contain a colon", "user u1: line 14: passwordFile is missing",
 		"not a wildcard", "0 bytes long", "1001 permissions",

@@ -28,6 +28,7 @@ type fixture struct {
 	addr    string
 	// passwordDir replaces $DIR in files. It has the files "one" and "two", with those passwords.
 	passwordDir string
+	flags       []string // passed to every run
 }
 
 func clusterTest(t *testing.T, test func(t *testing.T)) {
@@ -75,7 +76,7 @@ func (f *fixture) runWith(
 	root.AddCommand(NewCommand(o))
 	root.SetIn(strings.NewReader(strings.ReplaceAll(file, "$DIR", f.passwordDir)))
 	root.SetOut(o.Stdout)
-	root.SetArgs(append([]string{"apply", "-", "--addr", f.addr}, args...))
+	root.SetArgs(slices.Concat([]string{"apply", "-", "--addr", f.addr}, f.flags, args))
 
 	err := root.ExecuteContext(ctx)
 	return runResult{stdout.String(), stderr.String(), err}

@@ -73,6 +73,7 @@ users: [{name: kept#, passwordFile: $DIR/two, read: [b]}, {name: new#, passwordF
 func TestKilledFirstRunStillAdopts(t *testing.T) {
 	clusterTest(t, func(t *testing.T) {
 		f := startFixture(t, 1)
+		f.flags = []string{"--adopt"}
 		f.mustApply("topics: [{name: a}]", "create")
 		for writes, wasKilled := 0, true; wasKilled; writes++ {
 			name := fmt.Sprint("u", writes)

@@ -49,6 +49,8 @@ type planner struct {
 	cluster *clusterState
 	// loginUser is the user that apply logs in as, or empty.
 	loginUser string
+	// adopts is true if a first run must accept the existing topics and users as they are.
+	adopts bool
 	// replicasMax is the highest replication factor to plan, or 0 to let the cluster decide.
 	replicasMax uint32
 }

@@ -20,7 +20,8 @@ func (s storedRecord) plan(t *testing.T, file *File, cluster *clusterState, logi
 		t.Fatal(err)
 	}
 
-	items, err := (&planner{file: file, record: record, cluster: cluster, loginUser: loginUser}).plan()
+	p := planner{file: file, record: record, cluster: cluster, loginUser: loginUser, adopts: true}
+	items, err := p.plan()
 	if err != nil {
 		t.Fatal(err)
 	}

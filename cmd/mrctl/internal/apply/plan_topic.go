@@ -61,7 +61,7 @@ func (p *planner) planTopic(t *topicSpec) *item {
 	entry := p.record.topics[t.name]
 	it := &item{kind: kindTopic, name: t.name, previous: encodeEntry(entry)}
 	if entry == nil {
-		entry = &topicEntry{AwaitsFirstRun: !p.record.exists}
+		entry = &topicEntry{AwaitsFirstRun: p.adopts && !p.record.exists}
 	}
 
 	live := p.cluster.topics[t.name]
@@ -71,6 +71,10 @@ func (p *planner) planTopic(t *topicSpec) *item {
 			it.final = encodeEntry(entry)
 		}
 		return it
+	}
+
+	if t.ignoresRetention {
+		it.notef("retention has no effect unless cleanup.policy includes delete")
 	}
 
 	values := t.values()

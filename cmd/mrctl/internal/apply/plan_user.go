@@ -14,7 +14,7 @@ func (p *planner) planUser(u *userSpec) *item {
 	entry := p.record.users[u.name]
 	it := &item{kind: kindUser, name: u.name, previous: encodeEntry(entry)}
 	if entry == nil {
-		entry = &userEntry{AwaitsFirstRun: !p.record.exists}
+		entry = &userEntry{AwaitsFirstRun: p.adopts && !p.record.exists}
 	}
 
 	live := p.cluster.users[u.name]

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 const (
@@ -24,6 +25,8 @@ const (
 type Options struct {
 	// Name selects the record. The default is DefaultName.
 	Name string
+	// Adopt makes a first run leave the existing topics and users unchanged.
+	Adopt bool
 	// LoginUser is the user that the client logs in as, or empty.
 	LoginUser string
 	// NodeCount is the number of nodes that the cluster is about to have. A dry run refuses a
@@ -89,7 +92,11 @@ func (r *runner) newPlanner(ctx context.Context) (*planner, error) {
 	if len(r.file.users)+len(record.users) > 0 {
 		cluster.users, err = readUsers(ctx, r.client)
 	}
-	return &planner{file: r.file, record: record, cluster: cluster, loginUser: r.LoginUser}, err
+
+	// Releases before cluster version 9 had no "mrctl apply". Their Helm chart created topics and
+	// users without a record, and an upgrade with the same values must not change those.
+	adopts := r.Adopt || cluster.version < raftcore.Version9
+	return &planner{file: r.file, record: record, cluster: cluster, loginUser: r.LoginUser, adopts: adopts}, err
 }
 
 func (r *runner) dryRun(ctx context.Context) (*Report, error) {

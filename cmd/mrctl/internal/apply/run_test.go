@@ -2,6 +2,7 @@ package apply
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -106,11 +108,62 @@ func TestApplyAdoptsOnFirstRun(t *testing.T) {
 		testkit.Must(t, err)
 		testkit.Must(t, f.client.CreateUser(t.Context(), "shop", "two", client.Allow("shop", "read", "topic:orders")))
 
+		f.flags = []string{"--adopt"}
 		f.mustApply(shopFile, "note: retention is unlimited", "topic prices: create", "is not granted again")
 		f.checkPassword("shop", "two")
 
 		f.mustApply("{}", "is kept", "is kept", "revoke read topic:orders", "did not create it")
 		f.checkPermissions("shop")
+	})
+}
+
+// A Kafka client may auto-create a topic, with a short retention, before the first run.
+func TestFirstRunChangesExistingItems(t *testing.T) {
+	clusterTest(t, func(t *testing.T) {
+		f := startFixture(t, 1)
+		testkit.Eventually(t, "the cluster has its final version", func() error {
+			if v := f.state().version; v < raftcore.Version9 {
+				return fmt.Errorf("the version is %d", v)
+			}
+			return nil
+		})
+
+		f.flags = []string{"--name", "client"}
+		f.mustApply("topics: [{name: orders, retention: 7d}]", "create")
+		testkit.Must(t, f.client.CreateUser(t.Context(), "shop", "two", client.Allow("shop", "read", "topic:a")))
+
+		f.flags = nil
+		f.mustApply(`{topics: [{name: orders, partitions: 6}],
+			users: [{name: shop, passwordFile: $DIR/one, read: [a, orders]}]}`,
+			"to unlimited", "partitions from 4 to 6", "grant read topic:orders", "set the password")
+
+		f.mustApply("{}", "is kept", "revoke read topic:orders", "did not create it")
+		f.checkPermissions("shop", "read topic:a")
+	})
+}
+
+func TestApplyAcceptsIneffectiveRetention(t *testing.T) {
+	clusterTest(t, func(t *testing.T) {
+		f := startFixture(t, 1)
+		f.flags = []string{"--wait", "1m"}
+		const file = "topics: [{name: a, retention: 7d, config: {cleanup.policy: compact}}]"
+		f.mustApply(file, "create", "retention has no effect")
+		f.mustApply(file, "retention has no effect")
+	})
+}
+
+func TestApplyWaitsForPasswordFile(t *testing.T) {
+	clusterTest(t, func(t *testing.T) {
+		f := startFixture(t, 1)
+		f.flags = []string{"--wait", "5m"}
+		time.AfterFunc(3*time.Second, func() {
+			if err := os.WriteFile(filepath.Join(f.passwordDir, "late"), []byte("secret"), 0o600); err != nil {
+				t.Errorf("writing the password file: %v", err)
+			}
+		})
+
+		f.mustApply("users: [{name: u, passwordFile: $DIR/late}]", "create")
+		f.checkPassword("u", "secret")
 	})
 }
 
