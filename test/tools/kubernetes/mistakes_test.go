@@ -19,7 +19,6 @@ func TestMistakeHarmsOnePod(t *testing.T) {
 	r.mustContain(r.do(failedChanges[0]), `--memory "4Gib0"`)
 	checkPods()
 
-	r.Run("helm upgrade multiraftd $CHART --values $SCRATCH/values.yaml")
 	r.Run("helm upgrade multiraftd $CHART --values $SCRATCH/values.yaml --no-hooks --set settings.memory=4Gib0")
 	r.Eventually("kubectl logs multiraftd-3 | grep 4Gib0")
 

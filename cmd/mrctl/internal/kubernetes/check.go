@@ -33,7 +33,7 @@ func newCheckCommand(o *cli.Options) *cobra.Command {
 
 The check fails if a pod numbered above --nodes holds a node that is not drained, or if
 "mrctl apply" would refuse a part of the file. If the cluster does not respond, the check
-fails only if the first such pod is running, or the file is invalid.`,
+fails only if such a pod is running, or the file is invalid.`,
 		Example: cli.FormatExamples("mrctl kubernetes check multiraftd --nodes 3"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

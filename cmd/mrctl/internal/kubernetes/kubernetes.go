@@ -16,6 +16,10 @@ import (
 // pollInterval is the time between two requests of a command that waits for a condition.
 const pollInterval = time.Second
 
+// loginTimeout is how long "wait" repeats a denied request. A new cluster needs a moment to create
+// its first user.
+const loginTimeout = 2 * time.Minute
+
 // NewCommand returns the "mrctl kubernetes" command.
 func NewCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
@@ -45,11 +49,12 @@ func newWaitCommand(o *cli.Options) *cobra.Command {
 	var nodes int
 	cmd := &cobra.Command{
 		Use:     "wait",
-		Short:   "Wait without a time limit until the cluster can create topics",
+		Short:   "Wait until the cluster can create topics; fail only if the login keeps failing",
 		Example: cli.FormatExamples("mrctl kubernetes wait --nodes 3"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var reported string
+			lastAllowed := time.Now()
 			for {
 				err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 					status, err := c.ClusterStatus(ctx)
@@ -59,6 +64,12 @@ func newWaitCommand(o *cli.Options) *cobra.Command {
 					return checkAvailable(status, nodes)
 				})
 				if err == nil || cli.ExitCode(err) == cli.ExitUsage {
+					return err
+				}
+
+				if cli.ExitCode(err) != cli.ExitAccessDenied {
+					lastAllowed = time.Now()
+				} else if time.Since(lastAllowed) > loginTimeout {
 					return err
 				}
 

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -84,16 +86,29 @@ func drainProblem(ctx context.Context, c drainPoller, n *multiraftv1.NodeInfo) s
 // dialFunc has the signature of [net.Dialer.DialContext].
 type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// checkWithoutCluster returns a problem if the change would stop a running pod. It is the fallback
-// for a cluster that does not respond, so that such a cluster can still be repaired by an upgrade.
-func (s scaleTarget) checkWithoutCluster(ctx context.Context, dial dialFunc) (problems []string) {
-	name := fmt.Sprintf("%s-%d", s.setName, s.pods+1)
-	conn, err := dial(ctx, "tcp", net.JoinHostPort(name+"."+s.setName+"-peers", clientPort))
-	if err != nil {
-		return nil // The pod does not exist or does not run, so the change does not stop it.
+// probedPodsMax is the number of departing pods that checkWithoutCluster tries to reach. It cannot
+// know how many there are.
+const probedPodsMax = 32
+
+// checkWithoutCluster returns a problem for each running pod that the change would stop. It is the
+// fallback for a cluster that does not respond, so that an upgrade can still repair such a cluster.
+func (s scaleTarget) checkWithoutCluster(ctx context.Context, dial dialFunc) []string {
+	problems := make([]string, probedPodsMax)
+	var probes sync.WaitGroup
+	for i := range problems {
+		probes.Go(func() {
+			name := fmt.Sprintf("%s-%d", s.setName, s.pods+1+i)
+			conn, err := dial(ctx, "tcp", net.JoinHostPort(name+"."+s.setName+"-peers", clientPort))
+			if err != nil {
+				return // The pod does not exist or does not run, so the change does not stop it.
+			}
+
+			_ = conn.Close() // The connection was only a reachability check.
+			problems[i] = fmt.Sprintf("nodes: %d would remove the running pod %s, and the cluster cannot confirm "+
+				"that its node is drained; keep the number of nodes until the cluster is available", s.pods, name)
+		})
 	}
 
-	_ = conn.Close() // The connection was only a reachability check.
-	return []string{fmt.Sprintf("nodes: %d would remove the running pod %s, and the cluster cannot confirm that "+
-		"its node is drained; keep the number of nodes until the cluster is available", s.pods, name)}
+	probes.Wait()
+	return slices.DeleteFunc(problems, func(p string) bool { return p == "" })
 }

@@ -64,9 +64,10 @@ func TestScaleDownWithoutCluster(t *testing.T) {
 		return conn, other.Close()
 	}
 
-	for pods, want := range map[int]int{3: 1, 4: 0} {
+	for pods, want := range map[int]int{1: 1, 3: 1, 4: 0} {
 		if got := (scaleTarget{setName: "log", pods: pods}).checkWithoutCluster(t.Context(), dial); len(got) != want {
-			t.Errorf("checkWithoutCluster(%d of 4 pods) = %q, want %d problems", pods, got, want)
+			t.Errorf("checkWithoutCluster(%d pods) while only pod 4 runs = %q, want %d problems",
+				pods, got, want)
 		}
 	}
 }

@@ -9,8 +9,7 @@
 {{- range $role, $events := $jobs }}
 {{- $isUpgrade := eq $role "check" }}
 ---
-# Refuses a harmful change before Helm applies it. A rollback is refused only if it would remove a
-# node that is not drained.
+# Refuses a harmful change before Helm applies it. The topics and users never block a rollback.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -22,11 +21,11 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
+  activeDeadlineSeconds: 900
   ttlSecondsAfterFinished: 86400
   template:
     {{- include "multiraftd.jobPod" (list $ "check") | nindent 4 }}
       containers:
-        {{- if $isUpgrade }}
         - name: settings
           {{- include "multiraftd.jobContainer" $ | nindent 10 }}
           args:
@@ -40,7 +39,6 @@ spec:
             {{- with include "multiraftd.flags" $settings | trim }}{{ nindent 12 . }}{{ end }}
           volumeMounts:
             - {name: tmp, mountPath: /data}
-        {{- end }}
         - name: cluster
           args:
             - kubernetes

@@ -19,11 +19,12 @@
     {{- with .Values.auth.users }}
     {{- $secrets := list }}
     {{- range . }}{{ $secrets = append $secrets .existingSecret }}{{ end }}
+    # A missing Secret must not keep the other users' permissions from being revoked.
     - name: users
       projected:
         sources:
           {{- range uniq $secrets }}
-          - secret: {name: {{ quote . }}, items: [{key: password, path: {{ quote . }}}]}
+          - secret: {name: {{ quote . }}, optional: true, items: [{key: password, path: {{ quote . }}}]}
           {{- end }}
     {{- end }}
 {{- end -}}
