@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -205,6 +206,14 @@ func (t *topicSpec) normalize() error {
 	replicas := cmp.Or(t.replicas, metadata.ReplicasMax)
 	if err := metadata.ValidateTopic(t.name, cmp.Or(t.partitions, 1), replicas); err != nil {
 		return err
+	}
+
+	for _, key := range slices.Sorted(maps.Keys(t.config)) {
+		value, err := units.ParseSetting(key, t.config[key])
+		if err != nil {
+			return err
+		}
+		t.config[key] = value
 	}
 
 	config, err := changeConfig(nil, replicas, t.config, nil)

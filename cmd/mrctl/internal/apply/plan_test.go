@@ -125,6 +125,7 @@ func TestPlanTopic(t *testing.T) {
 		"shorter, allowed":      {"", "", "retention: 1d, allowRecordDeletion: true", "from unlimited to 24h"},
 		"zero retention":        {"", "", "config: {retention.ms: 0}", "refused: lowering retention"},
 		"size limit":            {"", "", "config: {retention.bytes: 1024}", "refused: lowering retention.bytes"},
+		"size with a unit":      {"", "config: {retention.bytes: 1024}", "config: {retention.bytes: 1Ki}", ""},
 		"compaction on":         {"", "", compact, "refused: turning on compaction"},
 		"compaction off":        {compact, compact, "", "reset cleanup.policy"},
 		"stored limit applies":  {compact, compactWith("retention.ms: 5"), "", "note: retention|refused: lowering"},
