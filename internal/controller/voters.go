@@ -160,10 +160,11 @@ func withoutNode(nodes []raftcore.NodeID, n raftcore.NodeID) []raftcore.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(other raftcore.NodeID) bool { return other == n })
 }
 
-// shouldRemoveVoter reports whether a voter is draining, was replaced or has been dead for too long.
+// shouldRemoveVoter reports whether a voter is draining, replaced or dead for too long.
 func (v *metadataVoterPlanner) shouldRemoveVoter(n raftcore.NodeID) bool {
 	after := v.controller.cfg.ReplaceAfterTicks
-	return v.isDraining(n) || v.controller.successorOf(n) != nil ||
+	return v.isDraining(n) ||
+		v.controller.successorOf(n) != nil ||
 		after > 0 && n != v.controller.cfg.Node && v.controller.latestClusterTick.TicksSinceLastMessage[n] >= after
 }
 

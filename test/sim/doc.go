@@ -70,6 +70,7 @@
 //	                     offset is never out of range (offset_range_check.go)
 //	reader.go            a follower refuses consumers within four election timeouts of falling
 //	                     behind, and never reports an offset as out of range
+//	replacement.go       a replaced node is emptied, and removed only afterward
 //	liveness.go          pending requests finish, and replicas converge byte for byte
 //	consumers.go         partition assignments and committed offsets of a consumer group, with
 //	                     client-side or server-side assignment (member_kip848.go)

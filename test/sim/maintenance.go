@@ -70,8 +70,13 @@ func newMaintenanceScenario(seed uint64, logLine func(string)) *maintenanceScena
 }
 
 func (sc *maintenanceScenario) run() sweep.Result {
+	return sc.runPhases("maintenance", sc.createRaftGroups, sc.growCluster, sc.impairOneNode, sc.runOperator)
+}
+
+// runPhases runs the phases until one finds a violation, which it reports under the given name.
+func (sc *maintenanceScenario) runPhases(name string, phases ...func()) sweep.Result {
 	sim := sc.sim
-	for _, phase := range []func(){sc.createRaftGroups, sc.growCluster, sc.impairOneNode, sc.runOperator} {
+	for _, phase := range phases {
 		if sim.violation == nil {
 			phase()
 		}
@@ -87,7 +92,7 @@ func (sc *maintenanceScenario) run() sweep.Result {
 	}
 
 	if sim.violation != nil {
-		r.Violation = "maintenance: " + sim.violation.String()
+		r.Violation = name + ": " + sim.violation.String()
 	}
 	return r
 }

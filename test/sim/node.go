@@ -309,7 +309,7 @@ func (n *node) registerInMetadata(incarnation int) {
 							BootId:      n.storedIdentity.BootID,
 							Rack:        n.sim.rebalanceDriver.rackOf(n.id),
 							ClientAddr:  fmt.Sprintf("node-%d:1", n.id),
-							PeerAddr:    fmt.Sprintf("node-%d:2", n.id),
+							PeerAddr:    n.sim.joinAndDrainDriver.peerAddrOf(n.id),
 							Rules:       n.maxSupportedVersion(),
 						},
 					},

@@ -24,6 +24,8 @@ type joinAndDrainDriver struct {
 	// Number of ticks that the cluster controller treats as one minute.
 	ticksPerMinute int
 
+	// inheritedPeerAddrs holds the peer addresses of the nodes that replace another node.
+	inheritedPeerAddrs map[uint64]string
 	nodeIDByStoreID    map[string]uint64
 	drainNodeID        uint64 // ID of the node to drain; 0 means none
 	lastMetadataByNode map[uint64]*metadata.State
@@ -36,6 +38,7 @@ type joinAndDrainDriver struct {
 func newJoinAndDrainDriver(sim *simulation) joinAndDrainDriver {
 	lc := joinAndDrainDriver{
 		sim:                sim,
+		inheritedPeerAddrs: map[uint64]string{},
 		nodeIDByStoreID:    map[string]uint64{},
 		lastMetadataByNode: map[uint64]*metadata.State{},
 		ticksPerMinute:     20 + sim.rnd.IntN(100),
@@ -93,7 +96,7 @@ func (lc *joinAndDrainDriver) joinNewNode() {
 				StoreId:    storeID,
 				Rack:       sim.rebalanceDriver.rackOf(id),
 				ClientAddr: fmt.Sprintf("node-%d:1", id),
-				PeerAddr:   fmt.Sprintf("node-%d:2", id),
+				PeerAddr:   lc.peerAddrOf(id),
 				Rules:      uint32(raftcore.LatestSupportedVersion),
 			}}}}, func(res actors.ProposeResult) {
 				if n, ok := res.Outcome.Value.(*metav1.Node); ok && res.Err == nil {

@@ -20,7 +20,7 @@ const (
 )
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
-// disaster recovery, maintenance, transactions, rack failures and small disks.
+// disaster recovery, maintenance, transactions, rack failures, small disks and node replacement.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -37,6 +37,9 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	}
 	if r.Violation == "" && seedRunsSmallDiskScenario(seed) {
 		mergeResult(&r, runSmallDiskScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsReplacementScenario(seed) {
+		mergeResult(&r, runReplacementScenario(seed, logLine))
 	}
 	return r
 }

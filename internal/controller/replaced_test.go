@@ -1,0 +1,80 @@
+package controller
+
+import (
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// newClusterWithSharedAddress returns four nodes, of which node 3 is down. Node 4 has its peer
+// address, and has started the given number of times. Replacement by downtime is off.
+func newClusterWithSharedAddress(t *testing.T, starts uint64) (*testCluster, raftcore.GroupID) {
+	r := newTestCluster(t, 0, "", "", "", "")
+	g := r.createTopic("t", 1, 3)[0]
+	r.tick(40)
+
+	for id, startNumber := range map[raftcore.NodeID]uint64{3: 1, 4: starts} {
+		known, _ := r.metadataStateMachine.State().Node(id)
+		n := proto.CloneOf(known)
+		n.PeerAddr = "shared:2"
+		n.StartNumber = startNumber
+
+		register := &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: n}}
+		if out := r.applyMetadataCommand(&metav1.Command{Command: register}); out.Verdict != raftcore.Accepted {
+			t.Fatalf("RegisterNode(%v) = %v, want Accepted", n, out)
+		}
+	}
+
+	r.ticksSinceLastMessage[3] = 1
+	return r, g
+}
+
+func (r *testCluster) wantRemoved(n raftcore.NodeID, want bool) {
+	r.t.Helper()
+	if _, removed := r.metadataStateMachine.State().Removed(n); removed != want {
+		r.t.Fatalf("node %d is removed = %v, want %v; actions: %v", n, removed, want, r.controllerActionLog)
+	}
+}
+
+func TestReplacedNodeIsRebuiltThenRemoved(t *testing.T) {
+	r, g := newClusterWithSharedAddress(t, 1)
+	r.blockReplicaMoves = true
+	r.tick(100)
+	r.wantRemoved(3, false)
+
+	r.blockReplicaMoves = false
+	r.tick(30)
+	r.wantReplicasOn(g, 1, 2, 4)
+	r.wantRemoved(3, true)
+	if !slices.Equal(r.metadataVoters, []raftcore.NodeID{1, 2, 4}) {
+		t.Errorf("metadata voters = %v, want [1 2 4]", r.metadataVoters)
+	}
+}
+
+// A successor that has restarted may have swapped addresses with the node that is down.
+func TestReplacedNodeMayHaveMoved(t *testing.T) {
+	r, g := newClusterWithSharedAddress(t, 2)
+	r.tick(400)
+	r.wantReplicasOn(g, 1, 2, 4)
+	r.wantRemoved(3, false)
+
+	r.tick(120)
+	r.wantRemoved(3, true)
+}
+
+func TestSharedAddressAloneReplacesNothing(t *testing.T) {
+	for name, down := range map[string]map[raftcore.NodeID]int{"both up": {}, "both down": {3: 20, 4: 40}} {
+		t.Run(name, func(t *testing.T) {
+			r, g := newClusterWithSharedAddress(t, 1)
+			r.ticksSinceLastMessage = down
+			r.tick(600)
+			r.wantReplicasOn(g, 1, 2, 3)
+			r.wantRemoved(3, false)
+			r.wantRemoved(4, false)
+		})
+	}
+}
