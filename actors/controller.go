@@ -38,6 +38,8 @@ type ControllerConfig struct {
 	// all nodes run builds that support the new cluster version. The upgrade can be rolled back
 	// until it is finalized. 0 disables automatic finalization.
 	RaiseAfter time.Duration
+	// InKubernetes makes health findings give advice for pods.
+	InKubernetes bool
 	// Cluster is the cluster ID.
 	Cluster string
 	// MinuteTicks is the number of ticks per minute. The default is 600. The controller moves a

@@ -160,6 +160,7 @@ func (n *Node) actorDependencies() Parts {
 			RebalanceAfterTicks: n.durationToTicks(n.cfg.RebalanceAfter),
 			MinuteTicks:         n.durationToTicks(time.Minute),
 			RaiseAfter:          clusterVersionUpgradeDelay,
+			InKubernetes:        n.cfg.InKubernetes,
 		},
 		CacheBytes:     n.memoryBudget.partitionEntryCacheBytes,
 		Recent:         n.entryCache,

@@ -86,6 +86,8 @@ type Config struct {
 	// uses Join only while it does not know the leader of the metadata Raft group. It then probes
 	// the listed peer addresses to find nodes whose addresses have changed.
 	Join []string
+	// InKubernetes makes health findings give advice for pods instead of command lines.
+	InKubernetes bool
 	// ReplaceAfter is how long the controller waits before it moves the replicas of an unreachable
 	// node to other nodes. The same wait applies to a single failed replica. A shorter time
 	// restores the replication factor sooner but copies more data unnecessarily during short

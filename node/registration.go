@@ -88,6 +88,11 @@ func (r *registration) notReadyReason() error {
 	if !r.storeOpened.Load() {
 		return errStoreOpening
 	}
+	if !r.actorsStarted.Load() && r.identity().NodeID == 0 {
+		return errors.New("this node has not joined the cluster yet, which needs a running majority of the metadata " +
+			"Raft group's voters; the node's log has the responses of the members. " +
+			"If the data of that majority is lost, see docs/disaster-recovery.md")
+	}
 	if !r.actorsStarted.Load() {
 		return errors.New("the cluster is bootstrapping: not all nodes in --bootstrap have responded yet")
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -105,7 +106,7 @@ func (f *replacementFixture) wantWaiting(id raftcore.NodeID, texts ...string) {
 	f.t.Helper()
 	var err error
 	for range 40 {
-		time.Sleep(500 * time.Millisecond)
+		testkit.AdvanceClock(f.t, 500*time.Millisecond)
 		if err = f.probe(id); err == nil {
 			f.t.Fatalf("node %d is caught up, want it to wait with %q", id, texts)
 		}
@@ -195,7 +196,7 @@ func TestReplaceAllNodesInTurn(t *testing.T) {
 	}, func(cfg *Config) { cfg.Rack = fmt.Sprint("rack-", cfg.ID) })
 }
 
-// The rebuild waits for disk space. Meanwhile the replacement restarts, and is then replaced itself.
+// The rebuild waits for disk space. Meanwhile the replacement restarts, and is itself replaced.
 func TestReplacementRestartsAndIsReplaced(t *testing.T) {
 	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
 		var isFull atomic.Bool
@@ -239,8 +240,12 @@ func TestReplacementWithoutQuorumWaits(t *testing.T) {
 	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
 		f.createTopic("pairs", 2)
 		f.Stop(1)
-		f.join(1)
+		f.join(1, fakeDisk(new(atomic.Bool)))
 		f.wantWaiting(4, "8 Raft groups cannot be rebuilt", "delete the affected topics")
+
+		// Disk space is not the cause, although the size of a leaderless partition is unknown.
+		wantProblems(t, f.health().GetProblems(), "node 1 is not alive, and node 4 has replaced it",
+			"8 Raft groups have no leader")
 
 		// A node that restarts in the meantime must keep serving clients.
 		f.Stop(3)
@@ -273,7 +278,7 @@ func TestReplacementAfterRemovalWaits(t *testing.T) {
 	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
 		f.Stop(1)
 		must(t, f.newClient().RemoveNode(t.Context(), 1, true))
-		time.Sleep(20 * time.Second)
+		testkit.AdvanceClock(t, 20*time.Second)
 
 		f.waitCaughtUp(f.join(1))
 		f.wantCanStop(2)
@@ -291,10 +296,75 @@ func TestLearnerIsUnreadyWithoutQuorum(t *testing.T) {
 			return uint64(id) == status.GetMetadataLeader()
 		})
 		f.Stop(followers...)
-		time.Sleep(3 * time.Second)
+		testkit.AdvanceClock(t, 3*time.Second)
 		f.wantWaiting(4, "metadata Raft group")
 
 		f.Start(followers...)
 		f.waitCaughtUp(4)
 	})
+}
+
+// wantProblems checks the summaries of the merged problems, and returns the problems.
+func wantProblems(t *testing.T, problems []*multiraftv1.HealthReason, want ...string) []*multiraftv1.HealthReason {
+	t.Helper()
+	matches := func(p *multiraftv1.HealthReason, text string) bool { return strings.HasPrefix(p.GetWhat(), text) }
+	if !slices.EqualFunc(problems, want, matches) {
+		t.Fatalf("problems = %v, want them to start with %q", problems, want)
+	}
+	return problems
+}
+
+func (f *replacementFixture) health() *multiraftv1.ClusterHealthResponse {
+	resp, err := f.newClient().ClusterHealth(f.t.Context())
+	must(f.t, err)
+	return resp
+}
+
+// The 29 Raft groups are 12 partitions, 16 coordinators and the metadata Raft group.
+func TestHealthHasOneProblemPerCause(t *testing.T) {
+	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+		f.Stop(1)
+		testkit.AdvanceClock(t, 10*time.Second)
+
+		health := f.health()
+		down := wantProblems(t, health.GetProblems(), "node 1 is not alive")[0]
+		if down.GetRaftGroups() != 29 || !strings.Contains(down.GetTry(), "kubernetes.md#replacing-a-machine") {
+			t.Errorf("problem = %v, want 29 Raft groups and the advice for a pod", down)
+		}
+		if n := len(health.GetReasons()); n != 22 {
+			t.Errorf("health has %d reasons, want 22: the node, 20 Raft groups and a count of the rest", n)
+		}
+
+		var isFull atomic.Bool
+		isFull.Store(true)
+		f.join(1, fakeDisk(&isFull))
+		testkit.AdvanceClock(t, 10*time.Second)
+
+		health = f.health()
+		wantProblems(t, health.GetProblems(), "node 1 is not alive, and node 4 has replaced it",
+			"the disk of node 4", "new replicas are waiting for disk space")
+
+		canStop, err := f.newClient().CanStop(t.Context(), 2)
+		must(t, err)
+
+		// The metadata vote has moved to node 4, so the full disk is the cause for that Raft group.
+		wantProblems(t, canStop.GetProblems(), "the metadata Raft group would lose its quorum without node 2",
+			"28 Raft groups would lose their quorum without node 2")
+
+		for _, text := range []string{"start node 1", "back up first", "--join"} {
+			if all := fmt.Sprint(health, canStop); strings.Contains(all, text) {
+				t.Errorf("the advice for a replaced pod contains %q, want it not to: %s", text, all)
+			}
+		}
+
+		// After a restart of the successor, the old node stays a member for some minutes.
+		f.Stop(4)
+		isFull.Store(false)
+		f.Start(4)
+		f.waitCaughtUp(4)
+		f.waitHealthy()
+		if notes := fmt.Sprint(f.health().GetNotes()); !strings.Contains(notes, "node 4 has replaced node 1") {
+			t.Errorf("notes = %s, want one about the replaced node", notes)
+		}
+	}, func(cfg *Config) { cfg.InKubernetes = true })
 }

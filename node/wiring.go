@@ -120,6 +120,7 @@ func (n *Node) grpcServicesConfig() api.ServicesConfig {
 		Cluster:           n.self.Cluster,
 		Recovery:          n.self.Recovery,
 		Start:             n.self.Start,
+		InKubernetes:      n.cfg.InKubernetes,
 		BootID:            n.self.BootID,
 		Counters:          &n.counters.router,
 		Logger:            n.cfg.Logger,

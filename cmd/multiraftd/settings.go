@@ -106,7 +106,8 @@ var allSettings = []settingDefinition{
 	{name: "replace-after", defaultValue: "5m0s",
 		flagUsage: "how long a node can be down before its replicas move to other nodes; 0 means never",
 		docsDescription: "With a shorter time, the cluster restores the replication factor sooner, but may copy " +
-			"replicas needlessly after a brief outage."},
+			"replicas needlessly after a brief outage. A node whose peer address another node has taken over is " +
+			"[replaced](scaling.md#replacing-a-node) without this wait."},
 	{name: "rack",
 		flagUsage: "rack or availability zone of this node; replicas are spread across racks",
 		docsDescription: "The value is any UTF-8 text of up to 512 bytes. For replica placement, all nodes that " +

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -79,6 +80,8 @@ func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, l
 	begin := time.Now()
 	notifier := newSystemdNotifier(logger)
 	notifier.notifyStarting()
+
+	cfg.InKubernetes = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
 		return ignoreCanceled(ctx, err)

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/remedy"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -267,8 +267,7 @@ func (l *leaderPlanner) collectHealthFindings() {
 				s.replicaCount, n, s.examplePartition),
 			Why: fmt.Sprintf("replicas must move off node %d (%s), but no other node can take them. "+
 				"Every other node is down, draining, stalled, or already in the same Raft group", n, s.evictionReason),
-			Try: "add a node: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT " +
-				"--http-addr HOST:PORT --join " + quote.Word(l.otherLiveNodeAddr(n)),
+			Try: "add a node: " + l.addNodeAdvice(n, ""),
 		}
 
 		if l.isDraining(n) {
@@ -286,6 +285,11 @@ func (l *leaderPlanner) addHealthFinding(f actors.Finding) {
 	if len(l.healthFindings) < healthFindingsMax {
 		l.healthFindings = append(l.healthFindings, f)
 	}
+}
+
+// addNodeAdvice returns how to add a node that takes the replicas of node n. rack may be empty.
+func (l *leaderPlanner) addNodeAdvice(n raftcore.NodeID, rack string) string {
+	return remedy.Platform{InKubernetes: l.controller.cfg.InKubernetes}.AddNode(l.otherLiveNodeAddr(n), rack)
 }
 
 // otherLiveNodeAddr returns the client address of a live node other than n, for use in a health
@@ -335,6 +339,7 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 			continue
 		}
 
+		// Package health recognizes this finding by its What text, to merge the findings by node.
 		why := "the replica has lagged behind its leader (node %d) for more than %d election timeouts"
 		l.addHealthFinding(actors.Finding{
 			What: fmt.Sprintf("the replica of Raft group %d on node %d lags behind the leader", id, n),

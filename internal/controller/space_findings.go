@@ -27,6 +27,12 @@ type spaceShortage struct {
 // node whose replica it would replace, or 0.
 func (s *sharedPlannerState) recordSpaceShortage(g metadata.Group, from raftcore.NodeID, candidates []raftcore.NodeID) {
 	c := s.controller
+
+	// A Raft group without a majority waits for its nodes, and its size is only a guess.
+	if !g.CanRebuildWithout(func(n raftcore.NodeID) bool { return !c.isAlive(n) }) {
+		return
+	}
+
 	bytes := c.replicaSize(g).Bytes
 
 	shortage := s.spaceShortagesBySource[from]
@@ -96,12 +102,7 @@ func (l *leaderPlanner) reportSpaceShortages() {
 }
 
 func (l *leaderPlanner) spaceShortageAdvice(g metadata.Group, from, to raftcore.NodeID) string {
-	advice := fmt.Sprintf("enlarge the disk of node %d, or add a node: multiraftd start --data-dir NEW_DIR "+
-		"--client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
-		to, quote.Word(l.otherLiveNodeAddr(from)))
-	if rack := l.rackOf(to); rack != "" {
-		advice += " --rack " + quote.Word(rack)
-	}
+	advice := fmt.Sprintf("enlarge the disk of node %d, or add a node: %s", to, l.addNodeAdvice(from, l.rackOf(to)))
 
 	if !g.Coordinates() && metadata.CleanupPolicyOf(g.Topic.GetConfig()).Delete {
 		advice += ". To delete the topic's oldest records instead: " +
@@ -112,7 +113,7 @@ func (l *leaderPlanner) spaceShortageAdvice(g metadata.Group, from, to raftcore.
 	switch {
 	case l.isDraining(from):
 		advice += fmt.Sprintf(". To cancel the drain: mrctl node drain %d --cancel", from)
-	case member && !l.controller.isAlive(from):
+	case member && !l.controller.isAlive(from) && l.controller.successorOf(from) == nil:
 		advice = fmt.Sprintf("start node %d again. Otherwise, %s", from, advice)
 	}
 

@@ -124,5 +124,9 @@ func (c *Console) housekeepingLoop() {
 }
 
 func (c *Console) fetchHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
-	return c.cfg.Services.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+	resp, err := c.cfg.Services.ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
+	if len(resp.GetProblems()) > 0 { // the pages show one problem for each cause
+		resp.Reasons = resp.GetProblems()
+	}
+	return resp, err
 }

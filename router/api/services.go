@@ -34,6 +34,8 @@ type ServicesConfig struct {
 	BootID   []byte
 	Counters *dispatch.Counters
 	Logger   *slog.Logger // nil disables logging
+	// InKubernetes makes health findings give advice for pods.
+	InKubernetes bool
 	// RecordBytesMax limits the size of a record's key, value and headers together. BatchBytesMax
 	// limits the size of a batch. Neither may exceed the maximum size of a Raft log entry.
 	RecordBytesMax, BatchBytesMax int
@@ -152,6 +154,7 @@ func NewServices(cfg ServicesConfig) *Services {
 		TraceFromRecordHeaders:    cfg.Tracing.Headers,
 		ClusterID:                 cfg.Cluster,
 		DisasterRecoveryNumber:    cfg.Recovery,
+		InKubernetes:              cfg.InKubernetes,
 		NodeStartNumber:           cfg.Start,
 		AcceptsPlaintext:          cfg.TakesPlaintext,
 		HasNodeCert:               cfg.Proven,

@@ -39,7 +39,7 @@ type Liveness struct {
 	// unresponsiveNodes lists the nodes that may be down and must not receive leadership.
 	// recentlyRecoveredNodes lists those that came back less than an election timeout ago.
 	unresponsiveNodes, recentlyRecoveredNodes []raftcore.NodeID // both in ascending order
-	unseenNodes                               []raftcore.NodeID // nodes that have sent no message since this node started
+	unseenNodes                               []raftcore.NodeID // nodes that have sent no message yet
 	clockOffsets                              wallClockOffsets
 	compactionRoomByNode                      map[raftcore.NodeID]uint64
 }

@@ -44,6 +44,7 @@ var importRules = []importRule{
 	{packagePattern: "internal/insync", allowedImports: "proto/... raftcore"},
 	{packagePattern: "internal/namecheck", allowedImports: ""},
 	{packagePattern: "internal/quote", allowedImports: ""},
+	{packagePattern: "internal/remedy", allowedImports: ""},
 	{packagePattern: "internal/recordshift", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
 	{packagePattern: "internal/units", allowedImports: ""},
@@ -72,7 +73,7 @@ var importRules = []importRule{
 	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/testkit/rot"},
 	{
 		packagePattern:     "internal/controller",
-		allowedImports:     "actors raftcore raftcore/metadata raftcore/rebalance proto/...",
+		allowedImports:     "actors internal/remedy raftcore raftcore/metadata raftcore/rebalance proto/...",
 		allowedTestImports: "raftcore/store",
 	},
 	{
@@ -141,7 +142,7 @@ var importRules = []importRule{
 	},
 	{
 		packagePattern: "router/internal/health",
-		allowedImports: "internal/insync raftcore raftcore/acl raftcore/metadata proto/...",
+		allowedImports: "internal/insync internal/remedy raftcore raftcore/acl raftcore/metadata proto/...",
 	},
 	{
 		packagePattern: "router/internal/lag",

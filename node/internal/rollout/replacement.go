@@ -221,7 +221,7 @@ func (v *PlacementView) describeLostNode(n raftcore.NodeID, lost *lostReplicas) 
 
 	if lost.withoutQuorum > 0 {
 		return fmt.Sprintf("%s, but %d Raft groups cannot be rebuilt, because a majority of their replicas is on "+
-			"nodes that are down. To list them, run mrctl cluster health. If those nodes still have their data, "+
+			"nodes that are down. To find them, run mrctl cluster health. If those nodes still have their data, "+
 			"start them. Otherwise delete the affected topics, or give up the replicas with mrctl node remove %d "+
 			"--force and see docs/disaster-recovery.md", subject, lost.withoutQuorum, n)
 	}
@@ -241,6 +241,6 @@ func (v *PlacementView) rebuildAdvice(n raftcore.NodeID) string {
 	if v.ReplaceAfter > 0 {
 		start = fmt.Sprintf("The rebuild starts when node %d has been down for %s (--replace-after)", n, v.ReplaceAfter)
 	}
-	return fmt.Sprintf("%s. Start node %d, or, if its data is lost, start the rebuild now: mrctl node remove %d --force",
+	return fmt.Sprintf("%s. Start node %d. If its data is lost, start the rebuild now: mrctl node remove %d --force",
 		start, n, n)
 }

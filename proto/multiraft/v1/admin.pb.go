@@ -2803,7 +2803,9 @@ type HealthReason struct {
 	// Suggested command or action.
 	Try string `protobuf:"bytes,3,opt,name=try,proto3" json:"try,omitempty"`
 	// In NodeStatusResponse.findings, the node whose disk lacks space, or 0.
-	FullNodeId    uint64 `protobuf:"varint,4,opt,name=full_node_id,json=fullNodeId,proto3" json:"full_node_id,omitempty"`
+	FullNodeId uint64 `protobuf:"varint,4,opt,name=full_node_id,json=fullNodeId,proto3" json:"full_node_id,omitempty"`
+	// In a list of problems by cause, the number of Raft groups that the finding stands for, or 0.
+	RaftGroups    uint32 `protobuf:"varint,5,opt,name=raft_groups,json=raftGroups,proto3" json:"raft_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2866,6 +2868,13 @@ func (x *HealthReason) GetFullNodeId() uint64 {
 	return 0
 }
 
+func (x *HealthReason) GetRaftGroups() uint32 {
+	if x != nil {
+		return x.RaftGroups
+	}
+	return 0
+}
+
 // ClusterHealthResponse is the result of a cluster health check.
 type ClusterHealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2874,7 +2883,9 @@ type ClusterHealthResponse struct {
 	// Problems that make the cluster unhealthy.
 	Reasons []*HealthReason `protobuf:"bytes,2,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	// Warnings that do not make the cluster unhealthy.
-	Notes         []*HealthReason `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []*HealthReason `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The reasons, merged into one problem for each cause. Earlier releases leave it empty.
+	Problems      []*HealthReason `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2926,6 +2937,13 @@ func (x *ClusterHealthResponse) GetReasons() []*HealthReason {
 func (x *ClusterHealthResponse) GetNotes() []*HealthReason {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *ClusterHealthResponse) GetProblems() []*HealthReason {
+	if x != nil {
+		return x.Problems
 	}
 	return nil
 }
@@ -4840,7 +4858,9 @@ type CanStopResponse struct {
 	// Reasons why the node cannot be stopped safely.
 	Reasons []*HealthReason `protobuf:"bytes,2,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	// Warnings that do not affect can_stop.
-	Notes         []*HealthReason `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []*HealthReason `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The reasons, merged into one problem for each cause. Earlier releases leave it empty.
+	Problems      []*HealthReason `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4892,6 +4912,13 @@ func (x *CanStopResponse) GetReasons() []*HealthReason {
 func (x *CanStopResponse) GetNotes() []*HealthReason {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *CanStopResponse) GetProblems() []*HealthReason {
+	if x != nil {
+		return x.Problems
 	}
 	return nil
 }
@@ -6319,17 +6346,20 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aversion\x18\a \x01(\rR\aversion\x127\n" +
 	"\x17authentication_required\x18\b \x01(\bR\x16authenticationRequired\x12\x1a\n" +
 	"\brecovery\x18\x14 \x01(\x04R\brecovery\"\x16\n" +
-	"\x14ClusterHealthRequest\"h\n" +
+	"\x14ClusterHealthRequest\"\x89\x01\n" +
 	"\fHealthReason\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\x12\x10\n" +
 	"\x03try\x18\x03 \x01(\tR\x03try\x12 \n" +
 	"\ffull_node_id\x18\x04 \x01(\x04R\n" +
-	"fullNodeId\"\x99\x01\n" +
+	"fullNodeId\x12\x1f\n" +
+	"\vraft_groups\x18\x05 \x01(\rR\n" +
+	"raftGroups\"\xd1\x01\n" +
 	"\x15ClusterHealthResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x124\n" +
 	"\areasons\x18\x02 \x03(\v2\x1a.multiraft.v1.HealthReasonR\areasons\x120\n" +
-	"\x05notes\x18\x03 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\"1\n" +
+	"\x05notes\x18\x03 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\x126\n" +
+	"\bproblems\x18\x04 \x03(\v2\x1a.multiraft.v1.HealthReasonR\bproblems\"1\n" +
 	"\x14DescribeGroupRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\"\xb2\a\n" +
 	"\rReplicaStatus\x12\x19\n" +
@@ -6493,11 +6523,12 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"=\n" +
 	"\x0eCanStopRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
-	"\x04rack\x18\x02 \x01(\tR\x04rack\"\x94\x01\n" +
+	"\x04rack\x18\x02 \x01(\tR\x04rack\"\xcc\x01\n" +
 	"\x0fCanStopResponse\x12\x19\n" +
 	"\bcan_stop\x18\x01 \x01(\bR\acanStop\x124\n" +
 	"\areasons\x18\x02 \x03(\v2\x1a.multiraft.v1.HealthReasonR\areasons\x120\n" +
-	"\x05notes\x18\x03 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\"\xb3\x01\n" +
+	"\x05notes\x18\x03 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\x126\n" +
+	"\bproblems\x18\x04 \x03(\v2\x1a.multiraft.v1.HealthReasonR\bproblems\"\xb3\x01\n" +
 	"\x14MovePartitionRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -6759,92 +6790,94 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	37, // 15: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
 	40, // 16: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
 	40, // 17: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
-	0,  // 18: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
-	45, // 19: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
-	44, // 20: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
-	46, // 21: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
-	47, // 22: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
-	1,  // 23: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
-	43, // 24: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	49, // 25: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	43, // 26: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	40, // 27: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	2,  // 28: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	40, // 29: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	37, // 30: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	40, // 31: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	40, // 32: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	3,  // 33: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	69, // 34: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	70, // 35: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	70, // 36: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	70, // 37: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	71, // 38: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	79, // 39: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	79, // 40: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	8,  // 41: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	12, // 42: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	14, // 43: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	16, // 44: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	18, // 45: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	20, // 46: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	23, // 47: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	26, // 48: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	28, // 49: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	30, // 50: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	33, // 51: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	36, // 52: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	39, // 53: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	42, // 54: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	50, // 55: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	52, // 56: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	54, // 57: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	56, // 58: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	58, // 59: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	60, // 60: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	62, // 61: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	64, // 62: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	66, // 63: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	68, // 64: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	73, // 65: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	75, // 66: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	77, // 67: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	80, // 68: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,  // 69: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	32, // 70: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	13, // 71: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	15, // 72: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	17, // 73: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	19, // 74: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	22, // 75: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	24, // 76: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	27, // 77: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	29, // 78: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	31, // 79: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	35, // 80: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	38, // 81: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	41, // 82: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	48, // 83: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	51, // 84: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	53, // 85: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	55, // 86: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	57, // 87: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	59, // 88: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	61, // 89: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	63, // 90: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	65, // 91: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	67, // 92: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	72, // 93: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	74, // 94: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	76, // 95: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	78, // 96: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	81, // 97: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	7,  // 98: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	70, // [70:99] is the sub-list for method output_type
-	41, // [41:70] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	40, // 18: multiraft.v1.ClusterHealthResponse.problems:type_name -> multiraft.v1.HealthReason
+	0,  // 19: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
+	45, // 20: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
+	44, // 21: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
+	46, // 22: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
+	47, // 23: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
+	1,  // 24: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
+	43, // 25: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	49, // 26: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
+	43, // 27: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	40, // 28: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	2,  // 29: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	40, // 30: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	37, // 31: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	40, // 32: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	40, // 33: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	40, // 34: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	3,  // 35: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	69, // 36: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	70, // 37: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	70, // 38: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	70, // 39: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	71, // 40: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	79, // 41: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	79, // 42: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	8,  // 43: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	12, // 44: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	14, // 45: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	16, // 46: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	18, // 47: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	20, // 48: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	23, // 49: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	26, // 50: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	28, // 51: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	30, // 52: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	33, // 53: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	36, // 54: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	39, // 55: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	42, // 56: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	50, // 57: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	52, // 58: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	54, // 59: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	56, // 60: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	58, // 61: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	60, // 62: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	62, // 63: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	64, // 64: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	66, // 65: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	68, // 66: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	73, // 67: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	75, // 68: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	77, // 69: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	80, // 70: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,  // 71: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	32, // 72: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	13, // 73: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	15, // 74: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	17, // 75: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	19, // 76: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	22, // 77: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	24, // 78: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	27, // 79: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	29, // 80: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	31, // 81: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	35, // 82: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	38, // 83: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	41, // 84: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	48, // 85: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	51, // 86: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	53, // 87: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	55, // 88: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	57, // 89: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	59, // 90: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	61, // 91: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	63, // 92: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	65, // 93: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	67, // 94: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	72, // 95: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	74, // 96: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	76, // 97: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	78, // 98: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	81, // 99: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	7,  // 100: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	72, // [72:101] is the sub-list for method output_type
+	43, // [43:72] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }

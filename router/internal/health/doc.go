@@ -5,6 +5,7 @@
 // responses and passes them to [NewClusterView], so each check is a function of plain data.
 //
 // A finding states what is wrong, why, and what to try. It is either a problem, which makes the
-// cluster unhealthy, or an informational note. The API calls problems "reasons".
+// cluster unhealthy, or an informational note. The API lists problems twice: in "reasons" with one
+// finding for each Raft group, and in "problems" with one for each cause ([ClusterView.ByCause]).
 // docs/troubleshooting.md must list every finding, which test/layers checks.
 package health

@@ -35,10 +35,11 @@ func (c *ClusterView) findOutOfSyncReplicas(g *raftGroupState, replicas []*multi
 // voterSnapshotProblems returns a finding for each voter that needs a snapshot. The controller
 // reports other lag, but only after several election timeouts, because that lag is often brief.
 func (c *ClusterView) voterSnapshotProblems() []*multiraftv1.HealthReason {
-	var found FindingList
+	found := c.newGroupFindingList()
 	for _, g := range c.raftGroups {
 		for _, n := range g.votersNeedingSnapshot {
-			found.Add(fmt.Sprintf("the replica of %s on node %d needs a snapshot", g.displayName, n),
+			found.about(&g, fmt.Sprintf("have a replica on node %d that needs a snapshot", n)).Add(
+				fmt.Sprintf("the replica of %s on node %d needs a snapshot", g.displayName, n),
 				"the leader has discarded log entries that the replica lacks. "+
 					"The replica cannot acknowledge writes until it has received a snapshot",
 				fmt.Sprintf("wait, and keep the other nodes running. To check, run mrctl group describe %d", g.id))

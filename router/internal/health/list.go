@@ -18,11 +18,15 @@ type FindingList struct {
 }
 
 func (l *FindingList) Add(what, why, advice string) {
+	l.add(&multiraftv1.HealthReason{What: what, Why: why, Try: advice})
+}
+
+func (l *FindingList) add(f *multiraftv1.HealthReason) {
 	if len(l.findings) == FindingsPerKindMax {
 		l.omittedCount++
 		return
 	}
-	l.findings = append(l.findings, &multiraftv1.HealthReason{What: what, Why: why, Try: advice})
+	l.findings = append(l.findings, f)
 }
 
 func (l *FindingList) findingsWithOverflowSummary() []*multiraftv1.HealthReason {

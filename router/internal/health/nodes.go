@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -40,18 +41,28 @@ func (c *ClusterView) isCutOffFromMajority() bool {
 // lostMajorityAdvice is added to a Raft group's advice when a majority of its nodes does not
 // respond. The text is conditional, because the health check cannot determine whether the nodes are
 // permanently lost.
-const lostMajorityAdvice = "If the disks of a majority are permanently lost, stop all nodes and run multiraftd " +
-	"recover --data-dir DIR on a surviving node to preview a disaster recovery"
+func (c *ClusterView) lostMajorityAdvice() string {
+	advice := "If the disks of a majority are permanently lost, " + c.platform.Recover()
+	if c.platform.InKubernetes {
+		return advice
+	}
+	return advice + " on a surviving node to preview a disaster recovery"
+}
 
 // leaderlessAdvice returns what the operator should do about a Raft group that has no leader.
 func (c *ClusterView) leaderlessAdvice(g *raftGroupState) string {
-	const advice = "start the nodes that are not alive. If all nodes are running, wait for the leader election"
+	advice := "start the nodes that are not alive. If all nodes are running, wait for the leader election"
+	if down := c.unresponsiveNodes(g.assignedNodes); c.replacementAdvice(down) != "" {
+		advice = fmt.Sprintf("if a majority of the replicas is running, wait for the leader election. "+
+			"Otherwise the Raft group needs the data of the replaced nodes %v", down)
+	}
+
 	// Suggest disaster recovery only if no majority of the replicas responded. If this node is
 	// itself cut off from the majority, the report's first finding already suggests it.
 	if len(c.respondingNodes(g.assignedNodes)) > len(g.assignedNodes)/2 || c.isCutOffFromMajority() {
 		return advice
 	}
-	return advice + ". " + lostMajorityAdvice
+	return advice + ". " + c.lostMajorityAdvice()
 }
 
 func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
@@ -74,7 +85,7 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 			c.localNode, c.respondingNodes(c.metadataVoters()), c.metadataVoters()),
 		fmt.Sprintf("query another node: mrctl %s cluster health. "+
 			"If that node responds, check the network of node %d. If no other node responds, "+
-			"start the nodes that are down. %s", others, c.localNode, lostMajorityAdvice))
+			"start the nodes that are down. %s", others, c.localNode, c.lostMajorityAdvice()))
 	return alone.findingsWithOverflowSummary()
 }
 
@@ -87,40 +98,56 @@ func (c *ClusterView) cutOffFromMajorityProblems() []*multiraftv1.HealthReason {
 //   - The local node can reach a majority.
 func (c *ClusterView) unresponsiveNodeProblems() []*multiraftv1.HealthReason {
 	var nodes FindingList
-	heard := map[raftcore.NodeID]raftcore.NodeID{}
-	for _, by := range slices.Sorted(maps.Keys(c.statusByNode)) {
-		for _, n := range c.statusByNode[by].GetHears() {
-			heard[raftcore.NodeID(n)] = by
-		}
-	}
-
 	for _, n := range c.nodes {
 		id := raftcore.NodeID(n.GetNodeId())
-		if c.statusByNode[id] != nil {
-			continue
+		if c.statusByNode[id] == nil && !c.replacements[id].isFinished {
+			problem := c.unresponsiveNodeProblem(n)
+			c.addAffectedGroups(problem, id)
+			nodes.add(problem)
 		}
-
-		if by := heard[id]; by != 0 {
-			nodes.Add(fmt.Sprintf("node %d does not respond on its client address", id),
-				fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. "+
-					"However, it does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
-				"the node may be starting or stopping, so wait a moment and check again. "+
-					"If the problem persists, check the node's log and the network path to its client address")
-			continue
-		}
-
-		try := "restart the node with its usual command line and data directory. If its data directory is lost, " +
-			"replace the node: " + c.cliCommandsToReplaceNode(id)
-		if c.isCutOffFromMajority() {
-			try = "start the node if it is not running"
-		}
-
-		nodes.Add(fmt.Sprintf("node %d is not alive", id),
-			fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)",
-				id, n.GetClientAddr()), try)
 	}
 
 	return nodes.findingsWithOverflowSummary()
+}
+
+func (c *ClusterView) unresponsiveNodeProblem(n *metav1.Node) *multiraftv1.HealthReason {
+	id := raftcore.NodeID(n.GetNodeId())
+	if c.isReplaced(id) {
+		return c.unfinishedReplacementProblem(n, c.replacements[id])
+	}
+
+	if by := c.nodeInContactWith(id); by != 0 {
+		return &multiraftv1.HealthReason{
+			What: fmt.Sprintf("node %d does not respond on its client address", id),
+			Why: fmt.Sprintf("node %d still sends peer traffic to node %d, so it is running. "+
+				"However, it does not respond to requests on its client address %s", id, by, n.GetClientAddr()),
+			Try: "the node may be starting or stopping, so wait a moment and check again. " +
+				"If the problem persists, check the node's log and the network path to its client address",
+		}
+	}
+
+	try := c.platform.RestartNode(n.GetPeerAddr()) + ". If its data directory is lost, replace the node: " +
+		c.cliCommandsToReplaceNode(id)
+	if c.isCutOffFromMajority() {
+		try = "start the node if it is not running"
+	}
+
+	return &multiraftv1.HealthReason{
+		What: fmt.Sprintf("node %d is not alive", id),
+		Why: fmt.Sprintf("no reachable node has recently received a message from node %d (client address %s)",
+			id, n.GetClientAddr()),
+		Try: try,
+	}
+}
+
+// nodeInContactWith returns a responding node that receives messages from node n, or 0.
+func (c *ClusterView) nodeInContactWith(n raftcore.NodeID) raftcore.NodeID {
+	for _, by := range slices.Backward(slices.Sorted(maps.Keys(c.statusByNode))) {
+		if slices.Contains(c.statusByNode[by].GetHears(), uint64(n)) {
+			return by
+		}
+	}
+	return 0
 }
 
 // nodeConnectivityProblems returns a health problem for each pair of running nodes that cannot

@@ -50,8 +50,7 @@ func (c *ClusterView) RackSpaceNotes(racks ...string) []*multiraftv1.HealthReaso
 				"rebuilt, and would stay missing until the rack is back. The largest belongs to %s",
 				countWithNoun(len(unplaced), "replica"), diskspace.FormatBytes(bytes), largest.displayName),
 			"to restore the replication factor during a long outage, enlarge the disks in the other racks, or add "+
-				"nodes there: multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT "+
-				"--http-addr HOST:PORT --rack RACK --join "+c.addrForJoinCommand(0))
+				"nodes there: "+c.platform.AddNode(c.addrForJoinCommand(0), "RACK"))
 	}
 
 	return notes.findingsWithOverflowSummary()

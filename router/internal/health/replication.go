@@ -23,7 +23,7 @@ func (c *ClusterView) canChangeReplicationFactor() bool {
 // underReplicationFindings returns a finding for each partition that has fewer voters than its
 // replication factor.
 func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
-	var few FindingList
+	few := c.newGroupFindingList()
 	most := map[*metav1.Topic]int{}
 	for _, g := range c.raftGroups {
 		most[g.placement.Topic] = max(most[g.placement.Topic], len(g.voters))
@@ -31,7 +31,9 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 
 	for _, g := range c.raftGroups {
 		if want := wantedReplicaCount(&g); g.leader != 0 && !g.inJointConsensus && len(g.voters) < want {
-			few.Add(fmt.Sprintf("%s has only %d of %d replicas", g.displayName, len(g.voters), want),
+			predicate := fmt.Sprintf("of topic %s have only %d of %d replicas", g.topic, len(g.voters), want)
+			few.about(&g, predicate).Add(
+				fmt.Sprintf("%s has only %d of %d replicas", g.displayName, len(g.voters), want),
 				fmt.Sprintf("the replication factor is %d, but the partition has replicas only on nodes %v",
 					want, g.voters), c.underReplicationAdvice(&g, most[g.placement.Topic]))
 		}
@@ -59,9 +61,7 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 	missing := want - len(g.voters)
 	switch {
 	case len(free) < missing:
-		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: "+
-			"multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr "+
-			"HOST:PORT --join %s", g.topic, c.addrForJoinCommand(0))
+		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: %s", g.topic, c.addNodeAdvice())
 	case g.placement.Moving || g.placement.Copies() == want:
 		return "wait while the controller creates the missing replicas"
 	case !c.canChangeReplicationFactor():
@@ -117,6 +117,5 @@ func (c *ClusterView) metadataVotersAdvice() string {
 				"which replaces the draining node as a voter in the metadata Raft group", n.GetNodeId())
 		}
 	}
-	return fmt.Sprintf("add nodes until at least three are running: multiraftd start --data-dir NEW_DIR "+
-		"--client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s", c.addrForJoinCommand(0))
+	return "add nodes until at least three are running: " + c.addNodeAdvice()
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/remedy"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -14,12 +15,10 @@ import (
 // HealthReport returns the cluster's health report. authorizationEnabled is true if ACLs are
 // enforced.
 func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.ClusterHealthResponse {
-	reasons := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...)
-	notes := append(c.upgradeProgressNotes(), c.kafkaUpgradeRequiredNotes()...)
-	if few := c.underReplicationFindings(); c.canChangeReplicationFactor() {
-		reasons = append(reasons, few...)
-	} else {
-		notes = append(notes, few...)
+	var reasons []*multiraftv1.HealthReason
+	notes := slices.Concat(c.upgradeProgressNotes(), c.kafkaUpgradeRequiredNotes(), c.finishedReplacementNotes())
+	if !c.canChangeReplicationFactor() {
+		notes = append(notes, c.underReplicationFindings()...)
 	}
 
 	for _, check := range []func() (reasons, notes []*multiraftv1.HealthReason){
@@ -42,7 +41,22 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
 		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)),
 		longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode))
-	return &multiraftv1.ClusterHealthResponse{Healthy: len(reasons) == 0, Reasons: reasons, Notes: notes}
+
+	resp := &multiraftv1.ClusterHealthResponse{Reasons: slices.Concat(c.replicaProblems(), reasons), Notes: notes}
+	resp.Healthy = len(resp.GetReasons()) == 0
+	if !resp.GetHealthy() {
+		resp.Problems = slices.Concat(c.ByCause().replicaProblems(), reasons)
+	}
+	return resp
+}
+
+// replicaProblems returns the first part of the report, which has all findings that can be merged.
+func (c *ClusterView) replicaProblems() []*multiraftv1.HealthReason {
+	problems := append(c.availabilityProblems(), c.closedKafkaListenerProblems()...)
+	if c.canChangeReplicationFactor() {
+		problems = append(problems, c.underReplicationFindings()...)
+	}
+	return problems
 }
 
 // availabilityProblems returns the problems with nodes, disks and replicas that make the cluster
@@ -60,9 +74,12 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 		}}
 	}
 
-	var unregistered, failed, lost, leaderless, missing, diverged FindingList
+	var unregistered, diverged FindingList
+	failed, lost := c.newGroupFindingList(), c.newGroupFindingList()
+	leaderless, missing := c.newGroupFindingList(), c.newGroupFindingList()
+
 	for _, n := range c.raftGroups[0].assignedNodes {
-		if !slices.ContainsFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) }) {
+		if c.nodeRecord(n) == nil {
 			unregistered.Add(fmt.Sprintf("node %d is not registered", n),
 				"the node is a member of the metadata Raft group but has not registered its addresses yet",
 				"if the node is starting or was just removed from the cluster, wait a moment for this problem to "+
@@ -72,21 +89,24 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 
 	for _, g := range c.raftGroups {
 		for _, st := range g.failedReplicas {
-			failed.Add(fmt.Sprintf("the replica of %s on node %d has failed", g.displayName, st.GetNodeId()),
+			failed.about(&g, fmt.Sprintf("have a failed replica on node %d", st.GetNodeId()), st.GetFailure()).Add(
+				fmt.Sprintf("the replica of %s on node %d has failed", g.displayName, st.GetNodeId()),
 				st.GetFailure(), c.failedReplicaAdvice(&g, raftcore.NodeID(st.GetNodeId())))
 		}
 
 		if g.quorumLost { // lost quorum explains the Raft group's other problems, so skip them
-			lost.Add(g.displayName+" has permanently lost its quorum",
+			lost.about(&g, "have permanently lost their quorum", sortedNodes(g.decommissionedNodes)).Add(
+				g.displayName+" has permanently lost its quorum",
 				fmt.Sprintf(
 					"nodes %v were removed and cannot rejoin, and the Raft group's remaining voters "+
 						"are not a majority", g.decommissionedNodes),
-				g.lostQuorumAdvice())
+				g.lostQuorumAdvice(c.platform))
 			continue
 		}
 
 		if g.leader == 0 {
-			leaderless.Add(g.displayName+" has no leader",
+			leaderless.about(&g, "have no leader", c.unresponsiveNodes(g.assignedNodes)).Add(
+				g.displayName+" has no leader",
 				fmt.Sprintf("none of the reachable replicas is the leader. A leader election requires a majority of "+
 					"nodes %v. Currently, %s", g.assignedNodes, c.describeUnresponsiveNodes(g.assignedNodes)),
 				c.leaderlessAdvice(&g))
@@ -98,8 +118,11 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 					"so one of them is wrong", c.divergedReplicaAdvice(&g, n))
 		}
 
-		if len(g.nodesWithoutRunningReplica) > 0 {
-			missing.Add(g.displayName+" is under-replicated",
+		// In a merged report, the finding about a node that is down counts its Raft groups.
+		absent := g.nodesWithoutRunningReplica
+		if len(absent) > 0 && !(c.mergesByCause && slices.ContainsFunc(absent, c.isDown)) {
+			missing.about(&g, "are under-replicated", c.missingReplicaAdvice(&g)).Add(
+				g.displayName+" is under-replicated",
 				fmt.Sprintf("the Raft group should have replicas on nodes %v, but no replica is running on nodes %v",
 					g.assignedNodes, g.nodesWithoutRunningReplica),
 				c.missingReplicaAdvice(&g))
@@ -116,9 +139,9 @@ func (c *ClusterView) availabilityProblems() []*multiraftv1.HealthReason {
 // lostQuorumAdvice returns how to recover or export a partition that has permanently lost its
 // quorum. The advice includes a command that exports the records. That command names an end offset,
 // because only a leader could look up the end of the log.
-func (g *raftGroupState) lostQuorumAdvice() string {
-	const recoverAdvice = "stop all nodes and run multiraftd recover --data-dir DIR, which restores the partition " +
-		"from its most up-to-date replica. If no replica is left, the partition restarts empty"
+func (g *raftGroupState) lostQuorumAdvice(platform remedy.Platform) string {
+	recoverAdvice := platform.Recover() + ", which restores the partition from its most up-to-date replica. " +
+		"If no replica is left, the partition restarts empty"
 	if g.placement.Coordinates() {
 		return recoverAdvice
 	}
@@ -136,33 +159,37 @@ func (g *raftGroupState) lostQuorumAdvice() string {
 			quote.Command("mrctl topic delete %s", g.topic))
 }
 
-// cliCommandsToReplaceNode returns the commands that replace node n with a new node.
+// cliCommandsToReplaceNode returns the steps that replace node n with a new node.
 func (c *ClusterView) cliCommandsToReplaceNode(n raftcore.NodeID) string {
-	return fmt.Sprintf("mrctl node remove %d --force, then multiraftd start --data-dir NEW_DIR --client-addr "+
-		"HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
-		n, c.addrForJoinCommand(n))
+	return c.platform.ReplaceNode(uint64(n), c.nodeRecord(n).GetPeerAddr(), c.addrForJoinCommand(n))
 }
 
+// addNodeAdvice returns how to add a node to the cluster.
+func (c *ClusterView) addNodeAdvice() string { return c.platform.AddNode(c.addrForJoinCommand(0), "") }
+
 // addrForJoinCommand returns an address for the advice on joining a new node to the cluster. It is
-// the shell-quoted client address of a responding node other than the excluded one, or
-// "CLIENT_ADDR" if there is none.
+// the client address of a responding node other than the excluded one, or "CLIENT_ADDR" if there is
+// none.
 func (c *ClusterView) addrForJoinCommand(exclude raftcore.NodeID) string {
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); id != exclude && c.statusByNode[id] != nil {
-			return quote.Word(n.GetClientAddr())
+			return n.GetClientAddr()
 		}
 	}
 	return "CLIENT_ADDR"
 }
 
-func (c *ClusterView) describeUnresponsiveNodes(members []raftcore.NodeID) string {
-	var dead []raftcore.NodeID
-	for _, n := range members {
-		if c.statusByNode[n] == nil {
-			dead = append(dead, n)
-		}
-	}
+// unresponsiveNodes returns the given nodes that did not respond, in ascending order.
+func (c *ClusterView) unresponsiveNodes(nodes []raftcore.NodeID) []raftcore.NodeID {
+	return slices.DeleteFunc(sortedNodes(nodes), func(n raftcore.NodeID) bool { return c.statusByNode[n] != nil })
+}
 
+func sortedNodes(nodes []raftcore.NodeID) []raftcore.NodeID {
+	return slices.Sorted(slices.Values(nodes))
+}
+
+func (c *ClusterView) describeUnresponsiveNodes(members []raftcore.NodeID) string {
+	dead := c.unresponsiveNodes(members)
 	if len(dead) == 0 {
 		return "all of these nodes respond"
 	}
@@ -211,16 +238,19 @@ func (g *raftGroupState) hasFailedReplicaOn(n raftcore.NodeID) bool {
 
 func (c *ClusterView) missingReplicaAdvice(g *raftGroupState) string {
 	for _, n := range g.nodesWithoutRunningReplica {
-		if c.statusByNode[n] == nil && !slices.Contains(g.decommissionedNodes, n) {
+		if c.statusByNode[n] == nil && !slices.Contains(g.decommissionedNodes, n) && !c.isReplaced(n) {
 			return fmt.Sprintf("start node %d again; its replica catches up automatically", n)
 		}
 	}
 
+	if advice := c.replacementAdvice(c.unresponsiveNodes(g.nodesWithoutRunningReplica)); advice != "" {
+		return advice
+	}
+
 	if len(g.decommissionedNodes) > 0 {
 		return fmt.Sprintf("wait while the replicas of the removed nodes %v are rebuilt on other nodes. "+
-			"If no other node can hold the replicas, add a node: multiraftd start --data-dir NEW_DIR --client-addr "+
-			"HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join %s",
-			g.decommissionedNodes, c.addrForJoinCommand(0))
+			"If no other node can hold the replicas, add a node: %s",
+			sortedNodes(g.decommissionedNodes), c.addNodeAdvice())
 	}
 
 	return "wait while the missing replicas are built. If a replica has failed, restart its node"
@@ -237,7 +267,11 @@ func formatNodeList(nodes []raftcore.NodeID) string {
 // placementControllerProblems returns the problems that keep the controller from placing or moving
 // replicas. They come from the status of the metadata leader, where the controller runs.
 func (c *ClusterView) placementControllerProblems() []*multiraftv1.HealthReason {
-	return c.withDiskUsage(c.statusByNode[c.raftGroups[0].leader].GetFindings())
+	findings := c.withDiskUsage(c.statusByNode[c.raftGroups[0].leader].GetFindings())
+	if c.mergesByCause {
+		return c.mergeLagFindings(findings)
+	}
+	return findings
 }
 
 // MergeConsumerLagNotes collects the health notes about lagging consumer groups from the status

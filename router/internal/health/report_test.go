@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/remedy"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -147,7 +148,7 @@ func TestLostQuorumExportCommandHasEndOffset(t *testing.T) {
 		{nil, "this partition has no records left to export. "},
 	} {
 		g := mergeReplicaStatuses(raftGroupState{topic: "t", partition: 4}, c.replicas)
-		if got := g.lostQuorumAdvice(); !strings.Contains(got, c.want) {
+		if got := g.lostQuorumAdvice(remedy.Platform{}); !strings.Contains(got, c.want) {
 			t.Errorf("lostQuorumAdvice() = %q, want it to contain %q", got, c.want)
 		}
 	}
@@ -168,8 +169,8 @@ func TestHealthAdviceQuotesTopicAndAddress(t *testing.T) {
 	for _, tt := range []struct{ advice, want string }{
 		{cliCommandsToReplaceReplica(g, 2),
 			"mrctl partition move --to 1 --fewer-copies -- -t 0 && mrctl partition move --to 1,2 -- -t 0"},
-		{g.lostQuorumAdvice(), "mrctl read --partition 0 --to 9 -- -t. "},
-		{g.lostQuorumAdvice(), "mrctl topic delete -- -t. "},
+		{g.lostQuorumAdvice(c.platform), "mrctl read --partition 0 --to 9 -- -t. "},
+		{g.lostQuorumAdvice(c.platform), "mrctl topic delete -- -t. "},
 		{c.cliCommandsToReplaceNode(2), "--join '[::1]:7071'"},
 	} {
 		if !strings.Contains(tt.advice, tt.want) {

@@ -13,15 +13,14 @@ import (
 )
 
 // ReasonsNotToStopNode returns the reasons why node n cannot be stopped safely, one for each Raft
-// group that might lose its quorum.
+// group that might lose its quorum, or for each cause if c comes from ByCause.
 func (c *ClusterView) ReasonsNotToStopNode(n raftcore.NodeID) []*multiraftv1.HealthReason {
 	advice := sync.OnceValue(func() string {
 		if c.canDrain(n) {
 			return fmt.Sprintf("move the node's replicas to other nodes: mrctl node drain %d", n)
 		}
-		return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: "+
-			"multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT "+
-			"--join %s. Then run mrctl node drain %d", c.addrForJoinCommand(n), n)
+		return fmt.Sprintf("add a node, because no existing node can take over this node's replicas: %s. "+
+			"Then run mrctl node drain %d", c.platform.AddNode(c.addrForJoinCommand(n), ""), n)
 	})
 	return shutdownCheck{c, []raftcore.NodeID{n}, "node", fmt.Sprint(n), advice}.reasonsNotToStop()
 }
@@ -57,18 +56,19 @@ type shutdownCheck struct {
 func (s shutdownCheck) stopsNode(n raftcore.NodeID) bool { return slices.Contains(s.nodesToStop, n) }
 
 func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
-	var needs FindingList
+	needs := s.view.newGroupFindingList()
 	for i := range s.view.raftGroups {
 		g := &s.view.raftGroups[i]
 		voterSets, known := g.voterSets()
 		switch {
 		case !slices.ContainsFunc(s.nodesToStop, g.mayVote):
 		case g.leader == 0:
-			needs.Add(g.displayName+" has no leader",
+			needs.about(g, "have no leader").Add(g.displayName+" has no leader",
 				"the Raft group has no leader, so mrctl cannot check whether stopping the "+s.targetKind+" is safe",
 				"find out why there is no leader: mrctl cluster health")
 		case !known:
-			needs.Add(g.displayName+" has a membership change in progress",
+			needs.about(g, "have a membership change in progress").Add(
+				g.displayName+" has a membership change in progress",
 				"until the membership change completes, the Raft group needs a majority of both its old "+
 					"and its new voters", "wait a moment and check again")
 		default:
@@ -80,12 +80,15 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 				}
 
 				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
-					needs.Add(fmt.Sprintf("%s would lose its quorum without %s %s",
-						g.displayName, s.targetKind, s.targetName),
+					advice := s.safeStopAdvice(g, voters)
+					predicate := fmt.Sprintf("would lose their quorum without %s %s", s.targetKind, s.targetName)
+					needs.about(g, predicate, advice).Add(
+						fmt.Sprintf("%s would lose its quorum without %s %s",
+							g.displayName, s.targetKind, s.targetName),
 						fmt.Sprintf(
 							"only nodes %v would remain running and caught up, "+
 								"but a quorum requires %d of %d voters", left, needed, len(voters)),
-						s.safeStopAdvice(g, voters))
+						advice)
 					break
 				}
 			}
@@ -170,7 +173,7 @@ func (s shutdownCheck) isReplicaDown(g *raftGroupState, n raftcore.NodeID) bool 
 // data.
 func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeID) string {
 	var down, stopping, full, behind []raftcore.NodeID
-	for _, n := range voters {
+	for _, n := range sortedNodes(voters) {
 		switch {
 		case s.stopsNode(n):
 		case s.isReplicaDown(g, n):
@@ -185,6 +188,9 @@ func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeI
 		}
 	}
 
+	if advice := s.view.replacementAdvice(down); advice != "" {
+		return advice + ". To check, run mrctl cluster health"
+	}
 	if len(down) > 0 {
 		return fmt.Sprintf("bring nodes %v back up first. For instructions, run mrctl cluster health", down)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/remedy"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -22,6 +23,9 @@ type ClusterView struct {
 	raftGroups          []raftGroupState // sorted by ID, so the metadata Raft group is first
 	nowMillis           int64
 	stoppingNodes       []raftcore.NodeID
+	replacements        map[raftcore.NodeID]replacement // by replaced node
+	platform            remedy.Platform
+	mergesByCause       bool
 }
 
 // raftGroupState is the state of one Raft group, combined from the responses of all nodes.
@@ -71,6 +75,7 @@ type ClusterViewInput struct {
 	// ReplicaNodes returns the nodes that should have a replica of a Raft group.
 	ReplicaNodes func(raftcore.GroupID) []raftcore.NodeID
 	NowMillis    int64 // when the responses were collected, in Unix milliseconds
+	InKubernetes bool  // whether LocalNode runs in a pod
 }
 
 // NewClusterView combines the nodes' responses into the state of each Raft group.
@@ -82,6 +87,7 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		localClusterVersion: in.ClusterVersion,
 		statusByNode:        in.StatusByNode,
 		nowMillis:           in.NowMillis,
+		platform:            remedy.Platform{InKubernetes: in.InKubernetes},
 	}
 
 	c.stoppingNodes = in.StoppingNodes
@@ -129,7 +135,17 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		count(state)
 	}
 
+	c.findReplacedNodes()
 	return c
+}
+
+// nodeRecord returns the registration of node n, or nil if n does not belong to the cluster.
+func (c *ClusterView) nodeRecord(n raftcore.NodeID) *metav1.Node {
+	i := slices.IndexFunc(c.nodes, func(m *metav1.Node) bool { return m.GetNodeId() == uint64(n) })
+	if i < 0 {
+		return nil
+	}
+	return c.nodes[i]
 }
 
 // mergeReplicaStatuses fills in g from the statuses of its replicas. If several replicas report

@@ -184,7 +184,10 @@ func (s *StatusReporter) CanStop(
 		view := s.statusCollector.collectClusterView(ctx)
 		reasons := view.ReasonsNotToStopRack(rack)
 		notes := view.RackSpaceNotes(rack)
-		return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons, Notes: notes}, nil
+		problems := view.ByCause().ReasonsNotToStopRack(rack)
+		return &multiraftv1.CanStopResponse{
+			CanStop: len(reasons) == 0, Reasons: reasons, Problems: problems, Notes: notes,
+		}, nil
 	}
 
 	if _, known := meta.Node(n); !known {
@@ -194,8 +197,10 @@ func (s *StatusReporter) CanStop(
 		return nil, reason.Errorf(reason.UnknownNode, "no node with ID %d", n)
 	}
 
-	reasons := s.statusCollector.collectClusterView(ctx).ReasonsNotToStopNode(n)
-	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons}, nil
+	view := s.statusCollector.collectClusterView(ctx)
+	reasons := view.ReasonsNotToStopNode(n)
+	problems := view.ByCause().ReasonsNotToStopNode(n)
+	return &multiraftv1.CanStopResponse{CanStop: len(reasons) == 0, Reasons: reasons, Problems: problems}, nil
 }
 
 // LocalReplicaStatuses returns the latest status of every local replica, sorted by Raft group.

@@ -54,10 +54,12 @@ type Config struct {
 	// The next fields are included in this node's status responses.
 	ClusterID                               string
 	DisasterRecoveryNumber, NodeStartNumber uint64
-	AcceptsPlaintext                        bool
-	HasNodeCert                             func() bool
-	KafkaAddrs                              []string
-	KafkaListenerOpen                       func() bool
+	// InKubernetes selects the advice in health findings.
+	InKubernetes      bool
+	AcceptsPlaintext  bool
+	HasNodeCert       func() bool
+	KafkaAddrs        []string
+	KafkaListenerOpen func() bool
 
 	RecordBytesMax, BatchBytesMax                   int
 	NodeInFlightBytesMax, PartitionInFlightBytesMax int64

@@ -141,12 +141,13 @@ func newStatusCommand(o *cli.Options) *cobra.Command {
 type clusterHealth struct {
 	Healthy          bool                  `json:"healthy"`
 	UnhealthyReasons []output.HealthReason `json:"reasons"`
+	Problems         []output.HealthReason `json:"problems,omitempty"`
 	Notes            []output.HealthReason `json:"notes,omitempty"`
 }
 
 func (h *clusterHealth) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Healthy:\t%t\n", h.Healthy)
-	output.WriteHealthReasons(w, h.UnhealthyReasons)
+	output.WriteHealthReasons(w, h.Problems)
 	if len(h.Notes) > 0 {
 		fmt.Fprintln(w, "\nNotes:")
 		output.WriteHealthReasons(w, h.Notes)
@@ -169,6 +170,7 @@ func newHealthCommand(o *cli.Options) *cobra.Command {
 				h := &clusterHealth{
 					Healthy:          resp.GetHealthy(),
 					UnhealthyReasons: output.ConvertHealthReasons(resp.GetReasons()),
+					Problems:         output.ConvertProblems(resp.GetProblems(), resp.GetReasons()),
 					Notes:            output.ConvertHealthReasons(resp.GetNotes()),
 				}
 

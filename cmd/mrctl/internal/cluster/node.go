@@ -184,6 +184,7 @@ type nodeCanStopResult struct {
 	Rack            string                `json:"rack,omitempty"`
 	CanStop         bool                  `json:"can_stop"`
 	BlockingReasons []output.HealthReason `json:"reasons"`
+	Problems        []output.HealthReason `json:"problems,omitempty"`
 	Notes           []output.HealthReason `json:"notes,omitempty"`
 }
 
@@ -244,13 +245,14 @@ func (v *nodeCanStopResult) queryCluster(ctx context.Context, c *client.Client) 
 
 	v.CanStop = resp.GetCanStop()
 	v.BlockingReasons = output.ConvertHealthReasons(resp.GetReasons())
+	v.Problems = output.ConvertProblems(resp.GetProblems(), resp.GetReasons())
 	v.Notes = output.ConvertHealthReasons(resp.GetNotes())
 	return err
 }
 
 func (v *nodeCanStopResult) writeText(w io.Writer) {
 	fmt.Fprintf(w, "Can stop:\t%t\n", v.CanStop)
-	output.WriteHealthReasons(w, v.BlockingReasons)
+	output.WriteHealthReasons(w, v.Problems)
 	if len(v.Notes) > 0 {
 		fmt.Fprintln(w, "\nNotes:")
 		output.WriteHealthReasons(w, v.Notes)

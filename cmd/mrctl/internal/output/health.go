@@ -13,6 +13,8 @@ type HealthReason struct {
 	Problem      string `json:"what"`
 	Cause        string `json:"why"`
 	SuggestedFix string `json:"try"`
+	// RaftGroups is the number of Raft groups that a merged problem stands for.
+	RaftGroups uint32 `json:"raft_groups,omitempty"`
 }
 
 // ConvertHealthReasons converts protobuf health check results to their printable form. The result
@@ -20,9 +22,18 @@ type HealthReason struct {
 func ConvertHealthReasons(all []*multiraftv1.HealthReason) []HealthReason {
 	reasons := []HealthReason{}
 	for _, r := range all {
-		reasons = append(reasons, HealthReason{r.GetWhat(), r.GetWhy(), r.GetTry()})
+		reasons = append(reasons, HealthReason{r.GetWhat(), r.GetWhy(), r.GetTry(), r.GetRaftGroups()})
 	}
 	return reasons
+}
+
+// ConvertProblems returns the problems merged by cause. A node of an earlier release does not merge
+// them, so its reasons stand in.
+func ConvertProblems(problems, reasons []*multiraftv1.HealthReason) []HealthReason {
+	if len(problems) == 0 {
+		return ConvertHealthReasons(reasons)
+	}
+	return ConvertHealthReasons(problems)
 }
 
 // WriteHealthReasons prints each problem with its cause and suggested fix.

@@ -1,0 +1,22 @@
+package remedy
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestPodAdviceNamesThePod(t *testing.T) {
+	for addr, want := range map[string]string{
+		"log-2.log.prod.svc:7081": "pod log-2 and",
+		"10.0.0.7:7081":           "pod POD and",
+		"[::1]:7081":              "pod POD and",
+		"localhost:7081":          "pod POD and",
+		"a;b.c:1":                 "pod 'a;b' and",
+		"":                        "pod POD and",
+	} {
+		got := Platform{InKubernetes: true}.ReplaceNode(2, addr, "other:7071")
+		if !strings.Contains(got, want) || strings.Contains(got, "--join") {
+			t.Errorf("ReplaceNode(%q) in Kubernetes = %q, want it to contain %q and no --join", addr, got, want)
+		}
+	}
+}
