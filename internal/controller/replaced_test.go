@@ -78,3 +78,20 @@ func TestSharedAddressAloneReplacesNothing(t *testing.T) {
 		})
 	}
 }
+
+// The voters grew to five while node 3 still counted as alive, so no non-voter can take its place.
+func TestReplacedVoterIsRemovedWithoutSpare(t *testing.T) {
+	r, _ := newClusterWithSharedAddress(t, 1)
+	r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{
+		Node: &metav1.Node{StoreId: "s5", ClientAddr: "node5:1", PeerAddr: "shared:2"},
+	}}})
+	r.tick(10)
+	if len(r.metadataVoters) != 5 {
+		t.Fatalf("metadata voters = %v, want five", r.metadataVoters)
+	}
+
+	r.ticksSinceLastMessage[4] = 1
+	r.tick(100)
+	r.wantRemoved(3, true)
+	r.wantRemoved(4, true)
+}

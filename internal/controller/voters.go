@@ -52,8 +52,9 @@ func (v *metadataVoterPlanner) planMetadataVoters() {
 //   - A voter on a draining node is removed. A non-voter replaces it if one is available.
 //   - If that removal would leave fewer than three voters, it waits until the node's other replicas
 //     have moved. A stuck drain therefore does not reduce fault tolerance.
-//   - A voter that was replaced or has been dead for too long is removed only if a non-voter can
-//     take its place.
+//   - A voter that has been dead for too long is removed only if a non-voter can replace it.
+//   - A voter that has a successor is also removed if three voters remain. The voters may have grown
+//     to five while the controller still counted both nodes, and no further node will join.
 //   - A voter that is only briefly unreachable stays, because it has the data.
 func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftcore.NodeID {
 	keep := slices.DeleteFunc(slices.Clone(current), v.shouldRemoveVoter)
@@ -78,6 +79,9 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 	}
 
 	for _, n := range current { // keep dead voters for which there is no replacement node
+		if len(keep) >= 3 && v.controller.successorOf(n) != nil {
+			continue
+		}
 		if len(keep) < least && !slices.Contains(keep, n) && !v.isDraining(n) {
 			keep = append(keep, n)
 		}

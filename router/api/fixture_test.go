@@ -429,7 +429,7 @@ func (n *testNode) registerInMetadata(ctx context.Context) {
 			StoreId:     fmt.Sprint("store-", n.id),
 			StartNumber: 1,
 			ClientAddr:  n.addr,
-			PeerAddr:    "unused",
+			PeerAddr:    fmt.Sprint("unused-", n.id),
 			Rack:        "",
 			Rules:       uint32(raftcore.LatestSupportedVersion),
 		})
