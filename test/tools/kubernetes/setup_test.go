@@ -108,6 +108,12 @@ func checkPermissionChanges(r *reader) {
 // Afterwards, a permission that the previous chart granted can be revoked.
 func TestUpgradeKeepsTopicsAndUsers(t *testing.T) {
 	t.Parallel()
+	t.Run("together", func(t *testing.T) { testUpgradeKeepsTopicsAndUsers(t, false) })
+	t.Run("image first", func(t *testing.T) { testUpgradeKeepsTopicsAndUsers(t, true) })
+}
+
+func testUpgradeKeepsTopicsAndUsers(t *testing.T, newImageFirst bool) {
+	t.Parallel()
 	r := startReader(t, 3)
 	tlsConfig := r.CreateTLSSecret("tls")
 	r.Run("kubectl create secret generic password --from-literal=password=correct-horse-battery")
@@ -120,14 +126,21 @@ func TestUpgradeKeepsTopicsAndUsers(t *testing.T) {
 	load := r.StartLoad(LoadOptions{TLS: tlsConfig, User: "shop", Password: "correct-horse-battery"})
 
 	r.Run(mrctl + "topic alter load --retention 30d")
-	checkTopic := r.unchanged(mrctl + "topic list | grep '^load '")
+	checkTopic := r.unchanged(mrctl + "topic list | grep '^load ' | xargs")
 	checkACLs := r.unchanged(mrctl + "acl list")
+	if newImageFirst {
+		r.Run(helmUpgrade("$PREVIOUS_CHART", "1") + " --reuse-values --wait-for-jobs")
+		r.Run(mrctl + "cluster finalize")
+	}
+
 	r.Run(helmUpgrade("$CHART", "1") + " --reuse-values --wait-for-jobs")
 	checkRolledOut(t, r.Cluster, "1")
 	checkTopic()
 	checkACLs()
 
+	// The setup Job runs once more, because it no longer adopts.
 	checkPods := r.unchanged(listPodIDs)
+	r.Run(upgradeWithValues)
 	checkJobs := r.unchanged("kubectl get job -o jsonpath={.items[*].metadata.uid}")
 	r.Run(upgradeWithValues)
 	checkPods()

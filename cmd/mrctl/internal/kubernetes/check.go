@@ -21,6 +21,7 @@ type checker struct {
 	target     scaleTarget
 	applyPath  string
 	recordName string
+	adopt      bool
 	advice     string
 }
 
@@ -45,6 +46,7 @@ fails only if such a pod is running, or the file is invalid.`,
 	cmd.Flags().IntVar(&c.target.pods, "nodes", 0, "`number` of pods after the change")
 	cmd.Flags().StringVar(&c.applyPath, "apply-file", "", "`file` that mrctl apply will get after the change")
 	cmd.Flags().StringVar(&c.recordName, "apply-name", apply.DefaultName, "`name` that mrctl apply will get as --name")
+	cmd.Flags().BoolVar(&c.adopt, "apply-adopt", false, "mrctl apply will get --adopt")
 	cmd.Flags().StringVar(&c.advice, "advice", "", "`text` to print after the problems")
 	cliutil.RequireFlags(cmd, "nodes")
 	return cmd
@@ -118,6 +120,7 @@ func (c *checker) findProblems(cmd *cobra.Command, file *apply.File) (problems [
 func (c *checker) dryRun(ctx context.Context, conn *client.Client, file *apply.File) error {
 	_, err := apply.DryRun(ctx, conn, file, apply.Options{
 		Name:      c.recordName,
+		Adopt:     c.adopt,
 		LoginUser: c.Login.User,
 		NodeCount: uint32(c.target.pods),
 		Timeout:   c.Timeout,

@@ -3,7 +3,8 @@
 # replaced them.
 apiVersion: v1
 kind: ConfigMap
-metadata:
+meta  annotations: {multiraftd/chart: {{ quote .Chart.Version }}}
+data:
   name: {{ quote $name }}
   labels: { {{- include "multiraftd.label" . -}} }
 data:
