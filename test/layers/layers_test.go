@@ -261,7 +261,11 @@ var importRules = []importRule{
 		allowedTestImports: "test/testkit/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue",
 	},
 	{packagePattern: "node/internal/workers", allowedImports: ""},
-	{packagePattern: "node/internal/rollout", allowedImports: "internal/insync proto/... raftcore raftcore/metadata"},
+	{
+		packagePattern:     "node/internal/rollout",
+		allowedImports:     "internal/insync proto/... raftcore raftcore/metadata",
+		allowedTestImports: "raftcore/store",
+	},
 	{packagePattern: "node/internal/hostcheck", allowedImports: ""},
 	{packagePattern: "node/internal/discovery", allowedImports: ""},
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},

@@ -74,8 +74,9 @@ func (t *ReplacementTracker) Check(buildView func() *PlacementView) error {
 // rebuilds is the work that remains until every Raft group has all its voters again.
 type rebuilds struct {
 	byLostNode map[raftcore.NodeID]*lostReplicas
-	// incompleteGroups counts the coordinators and the metadata Raft group if they have no voter on
-	// a lost node, but have yet to gain a voter. They shrink when a node is removed.
+	// incompleteGroups counts the Raft groups that have no voter on a lost node, but have yet to gain
+	// a voter. The removal of a node shrinks the coordinators and the metadata Raft group, and a
+	// disaster recovery leaves a Raft group with one voter.
 	incompleteGroups int
 	// couldUseSelf is true if some Raft group that can be rebuilt has no voter on the local node.
 	couldUseSelf bool
@@ -123,7 +124,7 @@ func (v *PlacementView) addGroup(work *rebuilds, g *metadata.Group) {
 
 	canRebuild := g.CanRebuildWithout(v.isLost)
 	hasLost := v.countLostVoters(work, g.PlacedNodes(), canRebuild)
-	isIncomplete := !hasLost && g.Coordinates() && len(g.Current) < min(g.Copies(), v.usableNodeCount())
+	isIncomplete := !hasLost && len(g.Current) < min(g.Copies(), v.usableNodeCount())
 	if isIncomplete {
 		work.incompleteGroups++
 	}
@@ -197,8 +198,8 @@ func (v *PlacementView) waitReason(work *rebuilds) error {
 	}
 
 	if work.incompleteGroups > 0 {
-		lines = append(lines, fmt.Sprintf("this node is new, and %d Raft groups for cluster metadata or consumer "+
-			"groups are still changing their voters. %s", work.incompleteGroups, stalledRebuildAdvice))
+		lines = append(lines, fmt.Sprintf("this node is new, and %d Raft groups have yet to gain a voter. %s",
+			work.incompleteGroups, stalledRebuildAdvice))
 	}
 
 	if len(lines) == 0 {
@@ -233,7 +234,8 @@ func (v *PlacementView) describeLostNode(n raftcore.NodeID, lost *lostReplicas) 
 func (v *PlacementView) rebuildAdvice(n raftcore.NodeID) string {
 	node, _ := v.Meta.Node(n)
 	isUp := func(id raftcore.NodeID) bool { return !v.isLost(id) }
-	if v.isRemoved(n) || node.GetState() == metav1.NodeState_NODE_STATE_DRAINING || v.Meta.Successor(n, isUp) != nil {
+	startsAtOnce := v.Meta.Successor(n, isUp) != nil && v.Meta.AllReplaceAtOnce(isUp)
+	if v.isRemoved(n) || node.GetState() == metav1.NodeState_NODE_STATE_DRAINING || startsAtOnce {
 		return stalledRebuildAdvice
 	}
 

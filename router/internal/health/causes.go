@@ -92,7 +92,8 @@ func (c *cause) mergedFinding() *multiraftv1.HealthReason {
 
 	hasOtherAdvice := func(f *multiraftv1.HealthReason) bool { return f.GetTry() != merged.GetTry() }
 	if slices.ContainsFunc(c.findings, hasOtherAdvice) {
-		merged.Try += ". This advice is for the first Raft group; for the others, run the command again with -o json"
+		merged.Try += fmt.Sprintf(". This advice is for the first Raft group; with -o json, the command "+
+			"lists it for up to %d of them", FindingsPerKindMax)
 	}
 	return merged
 }
@@ -120,6 +121,9 @@ func (c *ClusterView) addAffectedGroups(f *multiraftv1.HealthReason, n raftcore.
 	}
 }
 
+// controllerFindingsMax is the number of findings after which a controller reports no more.
+const controllerFindingsMax = 50
+
 // mergeLagFindings merges the controller's findings about lagging replicas by node. The controller
 // may run an earlier build, so only the text identifies these findings.
 func (c *ClusterView) mergeLagFindings(findings []*multiraftv1.HealthReason) (others []*multiraftv1.HealthReason) {
@@ -138,5 +142,12 @@ func (c *ClusterView) mergeLagFindings(findings []*multiraftv1.HealthReason) (ot
 		lagging.about(&c.raftGroups[i], fmt.Sprintf("have a replica on node %d that lags behind the leader", n)).add(f)
 	}
 
-	return append(others, lagging.findingsWithOverflowSummary()...)
+	merged := lagging.findingsWithOverflowSummary()
+	if len(findings) >= controllerFindingsMax {
+		for _, f := range merged {
+			f.Why += fmt.Sprintf(". More Raft groups may lag, because the controller reports at most %d problems",
+				controllerFindingsMax)
+		}
+	}
+	return append(others, merged...)
 }
