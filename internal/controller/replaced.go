@@ -56,6 +56,11 @@ func (c *controller) isReplacedPermanently(n raftcore.NodeID) bool {
 		return true
 	}
 
+	// An older node can get the address by accident, for example from DHCP.
+	if successor.GetNodeId() < uint64(n) && c.cfg.ReplaceAfterTicks <= 0 {
+		return false
+	}
+
 	grace := max(c.cfg.ReplaceAfterTicks, replacedNodeGraceMinutes*c.cfg.MinuteTicks)
 	return c.latestClusterTick.TicksSinceLastMessage[n] >= grace
 }

@@ -66,6 +66,14 @@ func TestReplacedNodeMayHaveMoved(t *testing.T) {
 	r.wantRemoved(3, true)
 }
 
+// With replacement by downtime turned off, an older node that takes an address removes no node.
+func TestOlderSuccessorRemovesNoNode(t *testing.T) {
+	r, _ := newClusterWithSharedAddress(t, 2)
+	r.ticksSinceLastMessage = map[raftcore.NodeID]int{4: 1}
+	r.tick(1000)
+	r.wantRemoved(4, false)
+}
+
 func TestSharedAddressAloneReplacesNothing(t *testing.T) {
 	for name, down := range map[string]map[raftcore.NodeID]int{"both up": {}, "both down": {3: 20, 4: 40}} {
 		t.Run(name, func(t *testing.T) {
