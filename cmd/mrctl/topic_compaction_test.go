@@ -46,6 +46,7 @@ func TestTopicCompactionCommands(t *testing.T) {
 			{"", "topic alter t --compaction on", cli.ExitOK, "COMPACTION on"},
 
 			{"", "topic create u --config no.such.setting=1", cli.ExitFailed, "no.such.setting is not a topic setting"},
+			{"", "topic create u --config segment.ms=soon", cli.ExitFailed, "segment.ms cannot be set"},
 			{"", "topic create u --config segment.ms=5000", cli.ExitOK, "u OK"},
 			{"", "topic alter u --compaction on", cli.ExitFailed, "cleanup.policy does not include compact"},
 			{"", "topic alter u --compaction yes", cli.ExitUsage, "on or off"},

@@ -44,7 +44,7 @@ func (f *topicSettingsFlags) parse(cmd *cobra.Command) (topicSettings, error) {
 
 		value, err := units.ParseSetting(name, value)
 		if err != nil {
-			return nil, cli.UsageError(err)
+			return nil, err // the same exit code as for a value that the cluster rejects
 		}
 
 		settings[name] = value
