@@ -3,10 +3,10 @@
 # replaced them.
 apiVersion: v1
 kind: ConfigMap
-meta  annotations: {multiraftd/chart: {{ quote .Chart.Version }}}
-data:
+metadata:
   name: {{ quote $name }}
   labels: { {{- include "multiraftd.label" . -}} }
+  annotations: {multiraftd/chart: {{ quote .Chart.Version }}}
 data:
   multiraftd.yaml: |
     {{- include "multiraftd.settings" . | nindent 4 }}
