@@ -21,7 +21,10 @@ func TestReplaceAllMachines(t *testing.T) {
 
 		c.Run("kubectl drain " + old + " --delete-emptydir-data --timeout 3m")
 		c.LoseMachines(old)
-		c.Run("kubectl delete pvc/data-" + pod + " pod/" + pod + " --ignore-not-found")
+
+		// The StatefulSet re-creates both objects. If that happens just before kubectl starts to watch
+		// one, kubectl waits forever for its deletion.
+		c.Run("kubectl delete pvc/data-" + pod + " pod/" + pod + " --ignore-not-found --wait=false")
 	}
 
 	c.Run("kubectl rollout status statefulset multiraftd --timeout 2m")

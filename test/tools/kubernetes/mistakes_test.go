@@ -41,8 +41,9 @@ func TestUpgradeWhilePodIsDown(t *testing.T) {
 	load := r.StartLoad(LoadOptions{})
 
 	r.Run(upgradeWithValues + " --set rollout.strategy=OnDelete --no-hooks --set settings.memory=1B")
-	r.Run("kubectl delete pod multiraftd-1")
+	r.Run("kubectl delete pod multiraftd-1 --wait=false")
 	r.Eventually("kubectl logs multiraftd-1 | grep -e --memory")
+	r.Run("kubectl wait statefulset multiraftd --for=jsonpath='{.status.readyReplicas}'=2")
 
 	r.set(`image: {tag: "3"}`)
 	r.follow("Upgrading while a pod is down")
