@@ -26,7 +26,7 @@ func TestSimulation(t *testing.T) {
 	c.Eventually("kubectl get pod crashing | grep CrashLoopBackOff")
 	expect("kubectl logs crashing --previous", "read-only file system")
 	c.Eventually("kubectl events --for pod/unhealthy | grep 'failed liveness probe'")
-	c.Run("kubectl wait pod/unhealthy --for jsonpath={.status.phase}=Failed")
+	c.Run("kubectl wait pod/unhealthy --for jsonpath={.status.containerStatuses[0].state.terminated}")
 	c.Run("kubectl delete pod unknown-image crashing unhealthy")
 
 	// A pod waits for its Secret, and its Service refuses connections meanwhile.

@@ -19,7 +19,7 @@ spec:
   containers:
     - {
         name: wait, {{ include "container" . }},
-        command: [/mrctl, topic, list, "--addr=127.0.0.1:7070", --timeout=5m],
+        command: [/mrctl, kubernetes, pause],
         livenessProbe: {tcpSocket: {port: 7070}, initialDelaySeconds: 1, failureThreshold: 1},
       }
 ---
