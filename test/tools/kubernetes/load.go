@@ -39,7 +39,7 @@ type LoadOptions struct {
 type Record = history.Record
 
 // Load is an idempotent Kafka producer that sends 20 numbered records per second to all partitions
-// in turn, and a consumer that reads them. Both use franz-go's default retries.
+// in turn, and a consumer that reads them. Both retry as docs/kubernetes.md recommends.
 type Load struct {
 	cluster  *Cluster
 	options  LoadOptions
@@ -122,7 +122,8 @@ func (c *Cluster) StartLoad(options LoadOptions) *Load {
 }
 
 func (l *Load) newClient(options ...kgo.Opt) *kgo.Client {
-	options = append(options, kgo.SeedBrokers(l.options.Bootstrap))
+	// By default, franz-go fails a record if a stopping node closes a connection during its handshake.
+	options = append(options, kgo.SeedBrokers(l.options.Bootstrap), kgo.AlwaysRetryEOF())
 	if l.options.TLS != nil {
 		options = append(options, kgo.DialTLSConfig(l.options.TLS))
 	}
