@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -252,13 +253,14 @@ func checkOpenTransactionIsMonitored(c *cluster, id string) {
 		return c.sumMetricOverNodes("transaction_oldest_open_seconds") > 0
 	})
 
-	want := `last stable 0, transaction <span class="name">` + strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)
+	want := regexp.MustCompile(`last stable 0, transaction <a class="name" href="/transaction\?[^"<>]+">` +
+		regexp.QuoteMeta(strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)))
 	testkit.Eventually(c.t, "the console names the transaction", func() bool {
 		resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
 		must(c.t, err)
 		page, err := io.ReadAll(resp.Body)
 		must(c.t, errors.Join(err, resp.Body.Close()))
-		return strings.Contains(string(page), want)
+		return want.Match(page)
 	})
 }
 
