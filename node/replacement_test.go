@@ -28,7 +28,9 @@ const replacementPartitions = 12
 func withReplacementFixture(t *testing.T, test func(*testing.T, *replacementFixture), options ...func(*Config)) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+
+	// These tests let tens of seconds pass with AdvanceClock, which does nothing on the real clock.
+	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
 		options = append(options, func(cfg *Config) { cfg.ReplaceAfter = -1 })
 		f := &replacementFixture{startCluster(t, 3, options...), t}
 		f.createTopic("orders", 3)
