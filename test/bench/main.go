@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/multiraftd/multiraftd/test/bench/internal/compaction"
+	"github.com/multiraftd/multiraftd/test/bench/internal/cost"
 	"github.com/multiraftd/multiraftd/test/bench/internal/fsync"
 	"github.com/multiraftd/multiraftd/test/bench/internal/grpc"
 	"github.com/multiraftd/multiraftd/test/bench/internal/idle"
@@ -30,6 +31,7 @@ var cases = []struct {
 	{"grpc", grpc.Run, "mrbench against three nodes; also compares builds and flags (1 minute)"},
 	{"kafka", kafka.Run, "Apache Kafka's own tools and hard loads, compared with Kafka (50 minutes; -short for 3)"},
 	{"fsync", fsync.Run, "large batches, compared with Kafka with and without fsync (30 minutes; -short for 2)"},
+	{"cost", cost.Run, "CPU time and work per batch, compared with a minimal server and other builds (3 minutes)"},
 	{"restarts", restarts.Run, "a rolling restart of a consumer group, compared with Kafka (20 minutes)"},
 	{"compaction", compaction.Run, "log compaction, compared with Kafka"},
 	{"transactions", transactions.Run, "transactions, compared with Kafka or an earlier build (5 minutes)"},
@@ -51,6 +53,10 @@ func main() {
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 || strings.HasPrefix(args[0], "-") {
 		return cases[0].run(ctx, args)
+	}
+
+	if args[0] == cost.FloorServerCase {
+		return cost.RunFloorServer(ctx, args[1:])
 	}
 
 	usage := "Usage: bench [CASE] [FLAGS]. bench CASE -h lists the flags. The cases are:"

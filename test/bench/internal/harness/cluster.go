@@ -29,6 +29,7 @@ type Config struct {
 
 	Binary string   // if set, the multiraftd binary to run instead of the one in BinDir
 	Flags  []string // additional flags for `multiraftd start`
+	Env    []string // additional environment variables of multiraftd, each as name=value
 
 	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
 	TLS bool
@@ -106,7 +107,13 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 		nodeFlags[i+1] = []string{"--kafka-addr", addr}
 	}
 
-	nodes := localcluster.Config{Bin: config.BinDir, Dir: c.dir, Flags: config.Flags, NodeFlags: nodeFlags}
+	nodes := localcluster.Config{
+		Bin:       config.BinDir,
+		Dir:       c.dir,
+		Flags:     config.Flags,
+		NodeFlags: nodeFlags,
+		Env:       config.Env,
+	}
 	if config.TLS {
 		c.addTLSFlags(&nodes)
 	}

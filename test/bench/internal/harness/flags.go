@@ -16,6 +16,7 @@ type Flags struct {
 
 	short      bool
 	shortFlags []string
+	repeated   []*[]string
 	afterParse []func() error
 }
 
@@ -61,6 +62,15 @@ func (f *Flags) List(p *[]string, name string, value []string, usage string, cho
 	})
 }
 
+// Repeated defines a flag that may be given several times.
+func (f *Flags) Repeated(p *[]string, name, usage string) {
+	f.repeated = append(f.repeated, p)
+	f.Func(name, usage, func(value string) error {
+		*p = append(*p, value)
+		return nil
+	})
+}
+
 // Short defines the flag -short, which stands for the given flags.
 func (f *Flags) Short(flags ...string) {
 	f.shortFlags = flags
@@ -72,6 +82,9 @@ func (f *Flags) Short(flags ...string) {
 func (f *Flags) Parse(args []string) error {
 	err := f.FlagSet.Parse(args)
 	if err == nil && f.short {
+		for _, values := range f.repeated {
+			*values = nil // The second pass collects them again.
+		}
 		err = f.FlagSet.Parse(slices.Concat(f.shortFlags, args))
 	}
 	if err != nil {
