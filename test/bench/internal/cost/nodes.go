@@ -13,9 +13,11 @@ const idleSettleTime = 3 * time.Second
 
 // measureNodes measures one run of a workload on a new multiraftd cluster.
 func measureNodes(ctx context.Context, c *harness.Cluster, w workload) (*result, error) {
+	scrape := func(ctx context.Context) (map[string]float64, error) { return scrapeCounters(ctx, c) }
+
 	var r result
 	err := withWarmCluster(ctx, c, w, func(l *load) error {
-		counters, err := measureCounters(ctx, c.Metrics, func() (err error) {
+		counters, err := measureCounters(ctx, scrape, func() (err error) {
 			if w.isIdle() {
 				r, err = measureIdle(ctx, c.PIDs, w.idleTime)
 			} else {
