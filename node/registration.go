@@ -109,7 +109,7 @@ func (r *registration) notReadyReason() error {
 		return errors.New("no majority of the metadata Raft group's voters is in contact with this node")
 	}
 	if !r.isRegistered(t.Meta) {
-		return errors.New("this node is not registered in the cluster metadata yet")
+		return r.staleMetadataError("this node is not registered in the cluster metadata yet")
 	}
 
 	for _, g := range t.Groups() {
@@ -126,15 +126,30 @@ func (r *registration) notReadyReason() error {
 	// cannot be sure that authorization is disabled. It enforces ACLs as a precaution if any user
 	// exists, so it could wrongly deny clients.
 	if !r.core.CaughtUp() {
-		return errors.New("this node has not yet confirmed that its copy of the cluster metadata is up to date")
+		return r.staleMetadataError(
+			"this node has not yet confirmed that its copy of the cluster metadata is up to date")
 	}
 	if r.authorizer.On() && !r.core.Informed() {
-		return errors.New("this node has not confirmed with the metadata leader that its ACLs are up to date")
+		return r.staleMetadataError("this node has not confirmed with the metadata leader that its ACLs are up to date")
 	}
 	if r.isCreatingFirstUser() {
 		return errors.New("the new cluster is still setting up authorization and its initial user (--user)")
 	}
 	return nil
+}
+
+// staleMetadataError returns the error for a node that waits for newer cluster metadata. The error
+// also names the disk if the node refuses large appends or snapshots for lack of space, because the
+// wait may then last until an operator frees space.
+func (r *registration) staleMetadataError(reason string) error {
+	level := r.diskSpace.Level()
+	refusesData := level == actors.DiskSpaceCritical || level == actors.DiskSpaceLow && r.diskSpace.IsWanted()
+	if !refusesData {
+		return errors.New(reason)
+	}
+
+	return fmt.Errorf("%s. This node's disk is nearly full, which can keep the node from storing the cluster "+
+		"metadata. Enlarge the disk, or delete files outside the data directory", reason)
 }
 
 // registrationLoop runs until ctx is done. It registers the node's addresses and start number

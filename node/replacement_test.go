@@ -9,9 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -20,7 +22,8 @@ import (
 // downtime. Its topic has one record in each partition.
 type replacementFixture struct {
 	*testCluster
-	t *testing.T
+	t       *testing.T
+	diskDir string // data directory of the node that has a replacementDisk
 }
 
 const replacementPartitions = 12
@@ -28,19 +31,31 @@ const replacementPartitions = 12
 func withReplacementFixture(t *testing.T, test func(*testing.T, *replacementFixture), options ...func(*Config)) {
 	testkit.Integration(t)
 	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) { test(t, startReplacementFixture(t, options...)) })
+}
 
-	// These tests let tens of seconds pass with AdvanceClock, which does nothing on the real clock.
-	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
-		options = append(options, func(cfg *Config) { cfg.ReplaceAfter = -1 })
-		f := &replacementFixture{startCluster(t, 3, options...), t}
-		f.createTopic("orders", 3)
-		testkit.Eventually(t, "the coordinators exist", func() bool {
-			return f.Nodes[1].core.Table().Meta.Coordinators() != nil
-		})
+// withFakeClockReplacementFixture is like withReplacementFixture, but ignores TEST_REAL_TIME.
+func withFakeClockReplacementFixture(
+	t *testing.T, test func(*testing.T, *replacementFixture), options ...func(*Config),
+) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) { test(t, startReplacementFixture(t, options...)) })
+}
 
-		f.waitHealthy()
-		test(t, f)
+func startReplacementFixture(t *testing.T, options ...func(*Config)) *replacementFixture {
+	// The directory is created first, so that it is deleted after the nodes have stopped.
+	f := &replacementFixture{t: t, diskDir: t.TempDir()}
+	options = append(options, func(cfg *Config) { cfg.ReplaceAfter = -1 })
+	f.testCluster = startCluster(t, 3, options...)
+
+	f.createTopic("orders", 3)
+	testkit.Eventually(t, "the coordinators exist", func() bool {
+		return f.Nodes[1].core.Table().Meta.Coordinators() != nil
 	})
+
+	f.waitHealthy()
+	return f
 }
 
 // newClient returns a client of the running nodes.
@@ -65,8 +80,16 @@ func (f *replacementFixture) createTopic(name string, replicas uint32) {
 	}
 }
 
-// join starts the next node on an empty store, with the configuration of node old.
+// join starts the next node on an empty store, with the configuration of node old, and waits until
+// it is ready.
 func (f *replacementFixture) join(old raftcore.NodeID, options ...func(*Config)) raftcore.NodeID {
+	id := f.configureNext(old, options...)
+	f.Start(id)
+	return id
+}
+
+// configureNext is like join, but does not start the node.
+func (f *replacementFixture) configureNext(old raftcore.NodeID, options ...func(*Config)) raftcore.NodeID {
 	cfg := f.Configs[old]
 	cfg.ID = 0
 	cfg.KV = store.NewMem()
@@ -77,7 +100,6 @@ func (f *replacementFixture) join(old raftcore.NodeID, options ...func(*Config))
 
 	id := raftcore.NodeID(len(f.Configs) + 1)
 	f.Configs[id] = cfg
-	f.Start(id)
 	return id
 }
 
@@ -103,21 +125,44 @@ func (f *replacementFixture) waitCaughtUp(ids ...raftcore.NodeID) {
 	}
 }
 
-// wantWaiting checks that node id fails the probe for 20 seconds, and ends with the given reason.
+// wantWaiting checks that node id fails the probe until the reason contains all texts. The node
+// must then keep failing for 20 seconds on the fake clock, and end with such a reason.
 func (f *replacementFixture) wantWaiting(id raftcore.NodeID, texts ...string) {
 	f.t.Helper()
+	checkReason := func() error {
+		reason := f.probe(id)
+		if reason == nil {
+			f.t.Fatalf("node %d is caught up, want it to wait with %q", id, texts)
+		}
+
+		for _, text := range texts {
+			if !strings.Contains(reason.Error(), text) {
+				return fmt.Errorf("probe of node %d = %w, want it to contain %q", id, reason, text)
+			}
+		}
+		return nil
+	}
+
+	testkit.Eventually(f.t, "the probe gives the reason", checkReason, testkit.WaitTimeout(20*time.Second))
+	if isOnRealTime(f.t) {
+		return
+	}
+
 	var err error
 	for range 40 {
 		testkit.AdvanceClock(f.t, 500*time.Millisecond)
-		if err = f.probe(id); err == nil {
-			f.t.Fatalf("node %d is caught up, want it to wait with %q", id, texts)
-		}
+		err = checkReason()
 	}
+	must(f.t, err)
+}
 
-	for _, text := range texts {
-		if !strings.Contains(err.Error(), text) {
-			f.t.Errorf("probe of node %d = %v, want it to contain %q", id, err, text)
-		}
+// waitSeenAsDown waits until every running node counts the given nodes as down.
+func (f *replacementFixture) waitSeenAsDown(ids ...raftcore.NodeID) {
+	f.t.Helper()
+	for observer, n := range f.Nodes {
+		testkit.Eventually(f.t, fmt.Sprintf("node %d counts nodes %v as down", observer, ids), func() bool {
+			return !slices.ContainsFunc(ids, n.core.Liveness().Alive)
+		}, testkit.WaitTimeout(10*time.Second))
 	}
 }
 
@@ -171,21 +216,36 @@ func (f *replacementFixture) wantAllRecords() {
 	}
 }
 
-// fakeDisk returns an option that gives a node a disk which is full while isFull is true.
-func fakeDisk(isFull *atomic.Bool) func(*Config) {
-	return func(cfg *Config) {
-		cfg.FreeSpace = func(string) (free, total uint64, err error) {
-			if isFull.Load() {
-				return 1 << 20, 100 << 30, nil
-			}
-			return 90 << 30, 100 << 30, nil
-		}
-	}
+// Free space on a replacementDisk.
+const (
+	ampleFreeBytes    = 90 << 30
+	lowFreeBytes      = 300 << 20 // enough for the cluster metadata, but not for a new replica
+	criticalFreeBytes = 1 << 20   // too little for any snapshot
+)
+
+// replacementDisk is a fake disk of 100 GiB.
+type replacementDisk struct {
+	dir       string
+	freeBytes atomic.Uint64
+}
+
+func (f *replacementFixture) newDisk(freeBytes uint64) *replacementDisk {
+	d := &replacementDisk{dir: f.diskDir}
+	d.freeBytes.Store(freeBytes)
+	return d
+}
+
+// attach gives a node the disk. A node measures the disk before it joins only if its data directory
+// exists. Without one, the first measurement would race with the snapshot of the cluster metadata.
+func (d *replacementDisk) attach(cfg *Config) {
+	cfg.DataDir = d.dir
+	cfg.FreeSpace = func(string) (free, total uint64, err error) { return d.freeBytes.Load(), 100 << 30, nil }
 }
 
 // Each node is replaced as soon as the previous replacement passes the probe, without any command.
+// The test stays on the fake clock, because three rebuilds in a row take half a minute.
 func TestReplaceAllNodesInTurn(t *testing.T) {
-	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+	withFakeClockReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
 		for _, old := range f.IDs() {
 			f.wantCanStop(old)
 			f.Stop(old)
@@ -198,13 +258,33 @@ func TestReplaceAllNodesInTurn(t *testing.T) {
 	}, func(cfg *Config) { cfg.Rack = fmt.Sprint("rack-", cfg.ID) })
 }
 
+// A node that has no space for the cluster metadata reports its disk as the reason, and recovers
+// without a restart. The test stays on the fake clock, because each case waits over ten seconds for
+// snapshot retries and the rebuild.
+func TestReplacementReportsFullDisk(t *testing.T) {
+	for name, freeBytes := range map[string]uint64{
+		"critical": criticalFreeBytes,
+		"low":      diskspace.ThresholdsFor(100 << 30).Critical, // a snapshot would make the disk critical
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFakeClockReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
+				disk := f.newDisk(freeBytes)
+				f.Stop(1)
+				f.StartWithoutWaiting(f.configureNext(1, disk.attach))
+				f.wantWaiting(4, "not registered in the cluster metadata", "disk is nearly full")
+
+				disk.freeBytes.Store(ampleFreeBytes)
+				f.waitCaughtUp(4)
+			})
+		})
+	}
+}
+
 // The rebuild waits for disk space. Meanwhile the replacement restarts, and is itself replaced.
 func TestReplacementRestartsAndIsReplaced(t *testing.T) {
 	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
-		var isFull atomic.Bool
-		isFull.Store(true)
 		f.Stop(1)
-		f.join(1, fakeDisk(&isFull))
+		f.join(1, f.newDisk(lowFreeBytes).attach)
 		f.wantWaiting(4, "this node has replaced node 1", "too little disk space")
 
 		f.Stop(4)
@@ -242,12 +322,11 @@ func TestReplacementWithoutQuorumWaits(t *testing.T) {
 	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
 		f.createTopic("pairs", 2)
 		f.Stop(1)
-		f.join(1, fakeDisk(new(atomic.Bool)))
+		f.join(1, f.newDisk(ampleFreeBytes).attach)
 		f.wantWaiting(4, "8 Raft groups cannot be rebuilt", "delete the affected topics")
 
 		// Disk space is not the cause, although the size of a leaderless partition is unknown.
-		wantProblems(t, f.health().GetProblems(), "node 1 is not alive, and node 4 has replaced it",
-			"8 Raft groups have no leader")
+		f.waitForProblems("node 1 is not alive, and node 4 has replaced it", "8 Raft groups have no leader")
 
 		// A node that restarts in the meantime must keep serving clients.
 		f.Stop(3)
@@ -280,6 +359,15 @@ func TestReplacementAfterRemovalWaits(t *testing.T) {
 	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
 		f.Stop(1)
 		must(t, f.newClient().RemoveNode(t.Context(), 1, true))
+		testkit.Eventually(t, "the coordinators and the metadata Raft group have two voters", func() bool {
+			table := f.Nodes[2].core.Table()
+			return !slices.ContainsFunc(table.Groups(), func(g raftcore.GroupID) bool {
+				_, _, isPartition := table.Meta.Partition(g)
+				replica, _ := table.Hosted(g)
+				st := replica.Board.Load()
+				return !isPartition && (st == nil || st.Joint || len(st.Voters) != 2)
+			})
+		})
 		testkit.AdvanceClock(t, 20*time.Second)
 
 		f.waitCaughtUp(f.join(1))
@@ -298,7 +386,7 @@ func TestLearnerIsUnreadyWithoutQuorum(t *testing.T) {
 			return uint64(id) == status.GetMetadataLeader()
 		})
 		f.Stop(followers...)
-		testkit.AdvanceClock(t, 3*time.Second)
+		f.waitSeenAsDown(followers...)
 		f.wantWaiting(4, "metadata Raft group")
 
 		f.Start(followers...)
@@ -306,14 +394,32 @@ func TestLearnerIsUnreadyWithoutQuorum(t *testing.T) {
 	})
 }
 
-// wantProblems checks the summaries of the merged problems, and returns the problems.
-func wantProblems(t *testing.T, problems []*multiraftv1.HealthReason, want ...string) []*multiraftv1.HealthReason {
-	t.Helper()
+// checkProblems returns an error unless the summaries of the merged problems start with want.
+func checkProblems(problems []*multiraftv1.HealthReason, want ...string) error {
 	matches := func(p *multiraftv1.HealthReason, text string) bool { return strings.HasPrefix(p.GetWhat(), text) }
 	if !slices.EqualFunc(problems, want, matches) {
-		t.Fatalf("problems = %v, want them to start with %q", problems, want)
+		return fmt.Errorf("problems = %v, want them to start with %q", problems, want)
 	}
-	return problems
+	return nil
+}
+
+// waitForProblems waits until the cluster's health has exactly the given problems, and returns it.
+// On the fake clock, the problems must be the same 10 seconds later.
+func (f *replacementFixture) waitForProblems(want ...string) (health *multiraftv1.ClusterHealthResponse) {
+	f.t.Helper()
+	c := f.newClient()
+	check := func() (err error) {
+		health, err = c.ClusterHealth(f.t.Context())
+		must(f.t, err)
+		return checkProblems(health.GetProblems(), want...)
+	}
+
+	testkit.Eventually(f.t, "health reports the problems", check, testkit.WaitTimeout(20*time.Second))
+	if !isOnRealTime(f.t) {
+		testkit.AdvanceClock(f.t, 10*time.Second)
+		must(f.t, check())
+	}
+	return health
 }
 
 func (f *replacementFixture) health() *multiraftv1.ClusterHealthResponse {
@@ -326,10 +432,10 @@ func (f *replacementFixture) health() *multiraftv1.ClusterHealthResponse {
 func TestHealthHasOneProblemPerCause(t *testing.T) {
 	withReplacementFixture(t, func(t *testing.T, f *replacementFixture) {
 		f.Stop(1)
-		testkit.AdvanceClock(t, 10*time.Second)
+		f.waitSeenAsDown(1)
 
-		health := f.health()
-		down := wantProblems(t, health.GetProblems(), "node 1 is not alive")[0]
+		health := f.waitForProblems("node 1 is not alive")
+		down := health.GetProblems()[0]
 		if down.GetRaftGroups() != 29 || !strings.Contains(down.GetTry(), "kubernetes.md#replacing-a-machine") {
 			t.Errorf("problem = %v, want 29 Raft groups and the advice for a pod", down)
 		}
@@ -337,21 +443,24 @@ func TestHealthHasOneProblemPerCause(t *testing.T) {
 			t.Errorf("health has %d reasons, want 22: the node, 20 Raft groups and a count of the rest", n)
 		}
 
-		var isFull atomic.Bool
-		isFull.Store(true)
-		f.join(1, fakeDisk(&isFull))
-		testkit.AdvanceClock(t, 10*time.Second)
+		disk := f.newDisk(lowFreeBytes)
+		f.join(1, disk.attach)
+		disk.freeBytes.Store(criticalFreeBytes)
+		testkit.Eventually(t, "node 4 has a critically full disk and the metadata vote of node 1", func() bool {
+			v := f.Nodes[4].placementView()
+			return f.Nodes[4].diskSpace.Level() == actors.DiskSpaceCritical &&
+				!v.IsMetadataJoint && slices.Equal(v.MetadataVoters, []raftcore.NodeID{2, 3, 4})
+		})
 
-		health = f.health()
-		wantProblems(t, health.GetProblems(), "node 1 is not alive, and node 4 has replaced it",
+		health = f.waitForProblems("node 1 is not alive, and node 4 has replaced it",
 			"the disk of node 4", "new replicas are waiting for disk space")
 
 		canStop, err := f.newClient().CanStop(t.Context(), 2)
 		must(t, err)
 
 		// The metadata vote has moved to node 4, so the full disk is the cause for that Raft group.
-		wantProblems(t, canStop.GetProblems(), "the metadata Raft group would lose its quorum without node 2",
-			"28 Raft groups would lose their quorum without node 2")
+		must(t, checkProblems(canStop.GetProblems(), "the metadata Raft group would lose its quorum without node 2",
+			"28 Raft groups would lose their quorum without node 2"))
 
 		for _, text := range []string{"start node 1", "back up first", "--join"} {
 			if all := fmt.Sprint(health, canStop); strings.Contains(all, text) {
@@ -361,7 +470,7 @@ func TestHealthHasOneProblemPerCause(t *testing.T) {
 
 		// After a restart of the successor, the old node stays a member for some minutes.
 		f.Stop(4)
-		isFull.Store(false)
+		disk.freeBytes.Store(ampleFreeBytes)
 		f.Start(4)
 		f.waitCaughtUp(4)
 		f.waitHealthy()
