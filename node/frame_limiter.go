@@ -24,7 +24,7 @@ const (
 	peerQueuedBytesMax           = 1 << 20
 	unknownPeersQueuedBytesMax   = 64 << 10
 	unknownPeersBytesPerSecond   = 32 << 20
-	messagesPerSubframeMax       = 256
+	messagesPerSubframeMax       = 4 * transport.MessagesPerBlock
 	estimatedHeartbeatBytes      = 192
 	estimatedEnvelopeBytes       = 384
 	estimatedEntryBytes          = 128
@@ -82,7 +82,12 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 		peerKey = sharedKeyForUnknownPeers
 	}
 
-	for _, piece := range splitFrame(f) {
+	pieces := []*raftv1.Frame{f}
+	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) > messagesPerSubframeMax {
+		pieces = splitFrame(f)
+	}
+
+	for _, piece := range pieces {
 		size := estimateFrameBytes(piece)
 		if peerKey == sharedKeyForUnknownPeers && i.unknownPeerRateLimiter.Wait(i.ctx, int(size)) != nil ||
 			!i.reserveQueueBytes(peerKey, size) {
@@ -99,10 +104,6 @@ func (i *inboundFrameLimiter) Frame(from uint64, f *raftv1.Frame) {
 //   - The last piece carries the sender's node status report.
 //   - A trace context goes in the first piece that has a message for its Raft group.
 func splitFrame(f *raftv1.Frame) (all []*raftv1.Frame) {
-	if len(f.GetHeartbeats())+len(f.GetEnvelopes())+len(f.GetControls()) <= messagesPerSubframeMax {
-		return []*raftv1.Frame{f}
-	}
-
 	for part := range slices.Chunk(f.GetHeartbeats(), messagesPerSubframeMax) {
 		all = append(all, &raftv1.Frame{Header: f.GetHeader(), Heartbeats: part})
 	}

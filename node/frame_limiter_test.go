@@ -164,8 +164,11 @@ func TestFrameLimiterSplitsLargeFrameInOrder(t *testing.T) {
 	}
 
 	small := &raftv1.Frame{Controls: f.GetControls()[:1], Traces: []*raftv1.TraceContext{{GroupId: 1}}}
-	if all := splitFrame(small); len(all) != 1 || all[0] != small {
-		t.Errorf("splitFrame(small frame) = %d frames, want only the original frame", len(all))
+	var all []*raftv1.Frame
+	i.deliverFrame = func(_ uint64, f *raftv1.Frame, _ func()) { all = append(all, f) }
+	i.Frame(1, small)
+	if len(all) != 1 || all[0] != small {
+		t.Errorf("Frame(small frame) delivered %d frames, want only the original frame", len(all))
 	}
 }
 

@@ -43,8 +43,8 @@ type Identity struct {
 // concurrently with another frame.
 type Receiver interface {
 	// Frame delivers a frame and the ID of the node that sent it. The receiver owns the frame
-	// afterwards. The frame's header has been validated, but the contents of its envelopes (Raft
-	// messages) have not.
+	// afterwards, except for the header, which frames share. The header has been validated, but the
+	// contents of the envelopes (Raft messages) have not.
 	Frame(from uint64, f *raftv1.Frame)
 	// Lost reports the Raft groups whose append messages to the given node may have been lost. Each
 	// Raft group is reported once per lost connection, and once per burst of messages dropped from

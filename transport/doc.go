@@ -28,6 +28,13 @@
 // Only SendDelayed delays a message, by at most commitIndexUpdateDelay. It is used for commit index
 // updates, because the Raft group's next append carries the commit index anyway.
 //
+// # Encoding
+//
+// A frame is a protobuf message, but encodeFrame and frameDecoder handle its common fields without
+// reflection. The sender passes the data of large entries to gRPC without a copy, and the receiver
+// copies it once, from gRPC's buffers. Package proto handles every frame that has another field, so
+// a field that is added to raft.proto must be added to encodeFrame or to hasRareField.
+//
 // # Queueing
 //
 // Outbox, built on fifo, coalescingQueue and lostAppendTracker, decides which messages are

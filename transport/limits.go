@@ -43,6 +43,12 @@ const (
 	// Maximum size of a peer's handshake, parts of which stay in memory.
 	handshakeBytesMax = 2 << 10
 	bootIDBytes       = lineage.IDBytes
+	// referencedEntryBytesMin is the size from which an encoded frame refers to an entry's data.
+	// Smaller data is cheaper to copy.
+	referencedEntryBytesMin = 2 << 10
+	// frameBufferBytesMin is the smallest buffer for an encoded frame. gRPC does not return smaller
+	// buffers to their pool.
+	frameBufferBytesMin = 2 << 10
 )
 
 // Count and rate limits.

@@ -98,7 +98,7 @@ func (f QueueOutcome) Dropped() bool { return f >= NotConnected }
 type Outbox struct {
 	limits          OutboxLimits
 	state           linkState
-	heartbeats      coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]
+	heartbeats      coalescingQueue[heartbeatKey, *raftv1.Envelope]
 	controlMessages coalescingQueue[controlMessageKey, *raftv1.Control]
 	nodeReport      *raftv1.NodeReport // nil if no report is queued
 	smallEnvelopes  fifo[queuedEnvelope]
@@ -185,7 +185,7 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	}
 
 	o.heartbeats, o.controlMessages =
-		coalescingQueue[heartbeatKey, *raftv1.GroupHeartbeat]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
+		coalescingQueue[heartbeatKey, *raftv1.Envelope]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
 	clear(o.bulkEnvelopesPerGroup)
 
 	// Dropping the queued node status report is harmless, because the next report replaces it.
@@ -302,14 +302,27 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	}
 
 	f := &raftv1.Frame{}
+	o.fillFrame(f, maxBytes)
+	return f
+}
+
+// fillFrame moves about maxBytes of queued messages to the empty frame f.
+func (o *Outbox) fillFrame(f *raftv1.Frame, maxBytes int) {
 	left := maxBytes
-	for o.heartbeats.len() > 0 && (left > 0 || f.Heartbeats == nil) {
-		h := o.heartbeats.pop()
-		f.Heartbeats = append(f.Heartbeats, h)
-		left -= o.subtractQueuedBytes(estimateHeartbeatBytes(h))
+	var unused []raftv1.GroupHeartbeat
+	for o.heartbeats.len() > 0 && (left > 0 || len(f.Heartbeats) == 0) {
+		if len(unused) == 0 {
+			unused = make([]raftv1.GroupHeartbeat, min(o.heartbeats.len(), MessagesPerBlock))
+		}
+
+		e := o.heartbeats.pop()
+		setGroupHeartbeat(&unused[0], e)
+		f.Heartbeats = append(f.Heartbeats, &unused[0])
+		unused = unused[1:]
+		left -= o.subtractQueuedBytes(estimateHeartbeatBytes(e))
 	}
 
-	for o.controlMessages.len() > 0 && (left > 0 || f.Controls == nil) {
+	for o.controlMessages.len() > 0 && (left > 0 || len(f.Controls) == 0) {
 		f.Controls = append(f.Controls, o.controlMessages.pop())
 		left -= o.subtractQueuedBytes(controlMessageBytes)
 	}
@@ -327,7 +340,6 @@ func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
 	for first := true; o.canSendBulkEnvelope() && (first || o.bulkEnvelopes.front().size <= left); first = false {
 		left -= o.moveEnvelopeToFrame(&o.bulkEnvelopes, f)
 	}
-	return f
 }
 
 // HasLostAppends reports whether any Raft group has lost an append message since the last call to
@@ -395,14 +407,13 @@ func (o *Outbox) subtractQueuedBytes(size int) int {
 // replicas. A heartbeat that carries a Raft ReadIndex context is replaced only by another heartbeat
 // that carries one. Dropping the context would stall that read until it is retried.
 func (o *Outbox) addHeartbeat(e *raftv1.Envelope) QueueOutcome {
-	h := toGroupHeartbeat(e)
-	key := heartbeatKey{h.GroupId, h.FromReplica, h.ToReplica, h.Response, len(h.Context) > 0}
-	size := estimateHeartbeatBytes(h)
+	key := heartbeatKey{e.GroupId, e.FromReplica, e.ToReplica, isHeartbeatResponse(e), len(e.Context) > 0}
+	size := estimateHeartbeatBytes(e)
 	if o.queuedBytes+size > o.limits.QueueBytesMax+o.limits.ExtraBytesForNonAppends && !o.heartbeats.has(key) {
 		return QueueFull
 	}
 
-	old, replaced := o.heartbeats.put(key, h)
+	old, replaced := o.heartbeats.put(key, e)
 	o.queuedBytes += size
 	if !replaced {
 		return Queued
@@ -423,12 +434,16 @@ func (o *Outbox) drop(e *raftv1.Envelope, why QueueOutcome) QueueOutcome {
 	return why
 }
 
-func toGroupHeartbeat(e *raftv1.Envelope) *raftv1.GroupHeartbeat {
-	return &raftv1.GroupHeartbeat{
+func setGroupHeartbeat(h *raftv1.GroupHeartbeat, e *raftv1.Envelope) {
+	*h = raftv1.GroupHeartbeat{
 		GroupId: e.GetGroupId(), FromReplica: e.GetFromReplica(), ToReplica: e.GetToReplica(),
 		Term: e.GetTerm(), Commit: e.GetCommit(), Context: e.GetContext(),
-		Response: e.GetType() == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+		Response: isHeartbeatResponse(e),
 	}
+}
+
+func isHeartbeatResponse(e *raftv1.Envelope) bool {
+	return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE
 }
 
 func isAppend(e *raftv1.Envelope) bool { return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND }

@@ -356,10 +356,11 @@ func TestEstimatedSizesAreUpperBounds(t *testing.T) {
 			t.Fatalf("estimateEnvelopeBytes = %d, want at least the encoded size %d", got, want)
 		}
 
-		h := toGroupHeartbeat(e)
+		h := &raftv1.GroupHeartbeat{}
+		setGroupHeartbeat(h, e)
 		h.Response = true
 		if got, want :=
-			estimateHeartbeatBytes(h), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
+			estimateHeartbeatBytes(e), proto.Size(&raftv1.Frame{Heartbeats: []*raftv1.GroupHeartbeat{h}}); got < want {
 			t.Fatalf("estimateHeartbeatBytes = %d, want at least the encoded size %d", got, want)
 		}
 

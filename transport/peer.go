@@ -209,6 +209,11 @@ func (p *peer) markConnected() {
 }
 
 func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
+	sender, err := newFrameSender(stream, p.localNode.header)
+	if err != nil {
+		return err
+	}
+
 	for {
 		lost, f := p.queue.takePendingWork()
 		p.reportLostAppends(lost)
@@ -217,9 +222,7 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 		}
 
 		if f != nil {
-			f.Header = p.localNode.header
-			err := stream.Send(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}})
-			if err != nil {
+			if err := sender.send(f); err != nil {
 				return err
 			}
 			p.t.counters.countSentFrame(f)

@@ -15,6 +15,7 @@ type sendQueue struct {
 
 	mu     sync.Mutex
 	outbox *Outbox
+	frame  raftv1.Frame // reused for every result of takePendingWork
 	// senderAsleep is set by the sender when it finds nothing to do, and cleared by the goroutine
 	// that wakes it.
 	senderAsleep bool
@@ -114,16 +115,30 @@ func (q *sendQueue) setNodeReport(r *raftv1.NodeReport) QueueOutcome {
 
 // takePendingWork returns the Raft groups whose lost append messages must be reported, and the
 // next frame to send. If there is neither, it marks the sender goroutine as asleep, so that the
-// next queued message wakes it.
+// next queued message wakes it. The frame is valid only until the next call.
 func (q *sendQueue) takePendingWork() (lost []uint64, f *raftv1.Frame) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.outbox.HasLostAppends() {
 		lost = q.outbox.TakeGroupsWithLostAppends()
 	}
-	f = q.outbox.TakeFrame(frameTargetBytes)
+
+	resetFrame(&q.frame)
+	if q.outbox.HasFrameToSend() {
+		f = &q.frame
+		q.outbox.fillFrame(f, frameTargetBytes)
+	}
+
 	q.senderAsleep = lost == nil && f == nil
 	return lost, f
+}
+
+// resetFrame empties f, and keeps the capacity of its message lists.
+func resetFrame(f *raftv1.Frame) {
+	clear(f.Heartbeats)
+	clear(f.Envelopes)
+	clear(f.Controls)
+	*f = raftv1.Frame{Heartbeats: f.Heartbeats[:0], Envelopes: f.Envelopes[:0], Controls: f.Controls[:0]}
 }
 
 // queuedBytes returns the total size of the queued messages.

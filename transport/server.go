@@ -289,18 +289,19 @@ func (x *inboundStream) unregisterStream() {
 // readFrames passes frames to the Receiver until the stream ends.
 func (x *inboundStream) readFrames(stream exchangeServer) {
 	defer x.deliveryFinished.close()
+	receiver := newFrameReceiver(stream)
 	for {
-		m, err := stream.Recv()
+		f, err := receiver.receive()
 		if err == nil {
-			err = cmp.Or(x.checkFrame(m.GetFrame()), x.t.checkPeerClusterVersion(x.peerNodeID, x.clusterVersion))
+			err = cmp.Or(x.checkFrame(f), x.t.checkPeerClusterVersion(x.peerNodeID, x.clusterVersion))
 		}
 		if err != nil {
 			x.readErr <- err
 			return
 		}
 
-		x.t.counters.countReceivedFrame(m.GetFrame())
-		x.localNode.receiver.Frame(x.peerNodeID, m.GetFrame())
+		x.t.counters.countReceivedFrame(f)
+		x.localNode.receiver.Frame(x.peerNodeID, f)
 	}
 }
 

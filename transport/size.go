@@ -36,6 +36,6 @@ func estimateConfStateBytes(c *raftv1.ConfState) int {
 	return confStateListFieldCount*lengthPrefixBytes + varintFieldBytes*ids
 }
 
-func estimateHeartbeatBytes(h *raftv1.GroupHeartbeat) int {
-	return heartbeatOverheadBytes + len(h.GetContext())
+func estimateHeartbeatBytes(e *raftv1.Envelope) int {
+	return heartbeatOverheadBytes + len(e.GetContext())
 }

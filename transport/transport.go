@@ -133,7 +133,8 @@ func (t *Transport) SetPeers(addrs map[uint64]string) {
 
 // Send queues the Raft message e for the given node and takes ownership of e. It never blocks or
 // returns an error. A message that cannot be queued is dropped and counted, and a dropped append is
-// reported to Receiver.Lost.
+// reported to Receiver.Lost. The data of e's entries must never change afterward, because gRPC
+// reads it without a copy at an unknown later time.
 func (t *Transport) Send(to uint64, e *raftv1.Envelope) { t.SendWithTraces(to, e, nil) }
 
 // SendWithTraces queues the Raft message e for the given node, like Send. It also sends traces in

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -28,6 +29,15 @@ func (r *Router) deliverToReplicas(ctx actor.Context, items []Routed) {
 	}
 }
 
+// framePart holds one replica's messages from a frame. The arrays back the message lists as long as
+// those are short, which saves their allocations.
+type framePart struct {
+	replica    *Hosted
+	messages   actors.InboundMessages
+	heartbeats [1]*raftv1.GroupHeartbeat
+	envelopes  [2]*raftv1.Envelope
+}
+
 // handleFrame splits a frame (a batch of messages from a peer) by Raft group, and sends each
 // replica its messages. The replicas are served in the order in which their Raft groups first
 // appear in the frame.
@@ -37,6 +47,8 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 		r.liveness.handlePeerActivity(ctx, m.From, m.Frame.GetHeader().GetStartNumber())
 	}
 
+	// The replicas receive pointers into frameParts, so it must not grow and is never reused.
+	r.frameParts = make([]framePart, 0, maxGroupsInFrame(m.Frame))
 	for _, h := range m.Frame.GetHeartbeats() {
 		if in := r.inboundBatchForGroup(ctx, m.From, h.GetGroupId()); in != nil {
 			in.Heartbeats = append(in.Heartbeats, h)
@@ -58,28 +70,20 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 		r.endReceiveSpans(m.spans)
 	}
 
-	whole := &frameCompletionTracker{onProcessed: m.OnProcessed}
-	whole.unprocessedParts.Store(1 + int32(len(r.replicasInArrivalOrder)))
+	// The Router's own work counts as a part, and so do all repair messages together.
+	onPartProcessed := callAfterParts(1+min(1, len(repairs))+len(r.frameParts), m.OnProcessed)
 	if repairs != nil {
-		in := &actors.InboundMessages{From: m.From, Envelopes: repairs}
-		if m.OnProcessed != nil {
-			whole.unprocessedParts.Add(1)
-			in.OnProcessed = whole.markPartProcessed
-		}
-		r.sendToRepairer(ctx, in)
+		r.sendToRepairer(ctx, &actors.InboundMessages{From: m.From, Envelopes: repairs, OnProcessed: onPartProcessed})
 	}
 
-	for _, h := range r.replicasInArrivalOrder {
-		in := r.inboundByGroup[h.Group]
-		if m.OnProcessed != nil {
-			in.OnProcessed = whole.markPartProcessed
-		}
-		ctx.Send(h.PID, in)
+	for i := range r.frameParts {
+		part := &r.frameParts[i]
+		delete(r.inboundByGroup, part.replica.Group)
+		part.messages.OnProcessed = onPartProcessed
+		ctx.Send(part.replica.PID, &part.messages)
 	}
 
-	clear(r.inboundByGroup)
-	clear(r.replicasInArrivalOrder)
-	r.replicasInArrivalOrder = r.replicasInArrivalOrder[:0]
+	r.frameParts = nil
 	for _, c := range m.Frame.GetControls() {
 		r.handleControlMessage(ctx, m.From, c)
 	}
@@ -87,8 +91,36 @@ func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
 	if rep := m.Frame.GetReport(); rep != nil {
 		r.statusReporter.forwardToController(ctx, m.From, rep)
 	}
-	if m.OnProcessed != nil {
-		whole.markPartProcessed()
+	if onPartProcessed != nil {
+		onPartProcessed()
+	}
+}
+
+// maxGroupsInFrame returns an upper bound on the number of Raft groups that have Raft messages in
+// f. It counts consecutive envelopes of one Raft group once.
+func maxGroupsInFrame(f *raftv1.Frame) int {
+	n := len(f.GetHeartbeats())
+	for i, e := range f.GetEnvelopes() {
+		if i == 0 || e.GetGroupId() != f.Envelopes[i-1].GetGroupId() {
+			n++
+		}
+	}
+	return n
+}
+
+// callAfterParts returns a function that calls done when it has itself been called once for each of
+// the parts, from any goroutines. It returns nil if done is nil.
+func callAfterParts(parts int, done func()) func() {
+	if done == nil || parts == 1 {
+		return done
+	}
+
+	var left atomic.Int32
+	left.Store(int32(parts))
+	return func() {
+		if left.Add(-1) == 0 {
+			done()
+		}
 	}
 }
 
@@ -111,10 +143,12 @@ func (r *Router) inboundBatchForGroup(ctx actor.Context, from raftcore.NodeID, g
 		return nil
 	}
 
-	in := &actors.InboundMessages{From: from}
-	r.inboundByGroup[g] = in
-	r.replicasInArrivalOrder = append(r.replicasInArrivalOrder, h)
-	return in
+	r.frameParts = r.frameParts[:len(r.frameParts)+1]
+	part := &r.frameParts[len(r.frameParts)-1]
+	part.replica = h
+	part.messages = actors.InboundMessages{From: from, Heartbeats: part.heartbeats[:0], Envelopes: part.envelopes[:0]}
+	r.inboundByGroup[g] = &part.messages
+	return &part.messages
 }
 
 // logPeerReplicaFailure logs that the replica of Raft group g on node n has failed. It logs only

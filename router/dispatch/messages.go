@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"errors"
-	"sync/atomic"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -21,19 +20,6 @@ type InboundFrame struct {
 	OnProcessed func()
 
 	spans []entryReceiveSpan
-}
-
-// frameCompletionTracker calls onProcessed when the replicas have handled all parts of a frame (a
-// batch of messages from a peer). The Router splits each frame into one part per Raft group.
-type frameCompletionTracker struct {
-	unprocessedParts atomic.Int32
-	onProcessed      func()
-}
-
-func (p *frameCompletionTracker) markPartProcessed() {
-	if p.unprocessedParts.Add(-1) == 0 {
-		p.onProcessed()
-	}
 }
 
 // AppendsDropped notifies the Router that the transport dropped Raft append messages that the

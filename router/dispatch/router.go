@@ -27,10 +27,10 @@ type Router struct {
 
 	stopping bool // the Router's child actors are being stopped
 
-	// inboundByGroup and replicasInArrivalOrder are scratch space for splitting a peer's messages
-	// by Raft group.
-	inboundByGroup         map[raftcore.GroupID]*actors.InboundMessages
-	replicasInArrivalOrder []*Hosted
+	// inboundByGroup and frameParts are scratch space for splitting a peer's messages by Raft
+	// group. frameParts is in the order in which the Raft groups first appear in the frame.
+	inboundByGroup map[raftcore.GroupID]*actors.InboundMessages
+	frameParts     []framePart
 }
 
 func newRouter(cfg Config) *Router {

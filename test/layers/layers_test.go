@@ -84,8 +84,9 @@ var importRules = []importRule{
 	{packagePattern: "internal/repairer", allowedImports: "actors raftcore raftcore/store proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
 	{
-		packagePattern:     "transport",
-		allowedImports:     "proto/... raftcore/measure transport/dial transport/guard transport/tlsfiles",
+		packagePattern: "transport",
+		allowedImports: "proto/... raftcore/measure transport/dial transport/guard transport/packing " +
+			"transport/tlsfiles",
 		allowedTestImports: "transport/guard/guardtest transport/tlsfiles/issue",
 	},
 	{packagePattern: "transport/packing", allowedImports: "", allowedTestImports: "proto/..."},

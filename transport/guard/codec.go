@@ -28,6 +28,17 @@ type DeferredDecode struct {
 	BeforeDecode func()
 }
 
+// FastDecode can be passed to RecvMsg in place of a message, to try a specialized decoder first.
+// Message is decoded only if Try returns false.
+//
+// Try receives the message as it arrived, which may be compressed, and must not keep a reference to
+// data. It must return false for a message that has more than elementsMax elements, before it
+// allocates them.
+type FastDecode struct {
+	Message proto.Message
+	Try     func(data mem.BufferSlice, elementsMax int) bool
+}
+
 // Unmarshal implements encoding.CodecV2.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	a, ok := v.(*messageReceiveState)
@@ -38,6 +49,13 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	v = a.destinationMessage
 	if u, ok := v.(*DeferredDecode); ok {
 		u.BeforeDecode()
+		v = u.Message
+	}
+
+	if u, ok := v.(*FastDecode); ok {
+		if u.Try(data, elementLimit(data.Len())) {
+			return nil
+		}
 		v = u.Message
 	}
 
@@ -67,11 +85,16 @@ func (e *TooManyElementsError) Error() string {
 		"a message of %d bytes may hold at most %d nested messages and repeated strings", e.Bytes, e.ElementsMax)
 }
 
+// elementLimit returns the number of elements that a message of the given size may have.
+func elementLimit(messageBytes int) int {
+	return min(protoElementsAlwaysAllowed+messageBytes/bytesPerExtraProtoElement, protoElementsMax)
+}
+
 func checkElementCount(b []byte, d protoreflect.MessageDescriptor) error {
 	if len(b) <= protoElementsAlwaysAllowed { // a message this short cannot exceed the element limit
 		return nil
 	}
-	limit := min(protoElementsAlwaysAllowed+len(b)/bytesPerExtraProtoElement, protoElementsMax)
+	limit := elementLimit(len(b))
 	if left := elementFieldTableOf(d).remainingElementBudget(b, limit); left < 0 {
 		return &TooManyElementsError{len(b), limit}
 	}
