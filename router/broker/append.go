@@ -23,11 +23,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-// admissionRetryInterval is how often a blocked append retries while the node is overloaded.
-const admissionRetryInterval = 5 * time.Millisecond
-
 // Appender is the broker's write path. Record batches from both gRPC and Kafka clients are
-// validated and admitted by [Appender.validateAndAdmit].
+// validated by [Appender.prepareAppend].
 type Appender struct {
 	deps      *operation.Deps
 	validator *batchValidator
@@ -70,16 +67,34 @@ const (
 	blockIfOverloaded
 )
 
-// validateAndAdmit prepares one record batch for proposal. It checks free disk space, validates the
-// batch, applies the topic's settings, charges the user's quota and reserves in-flight capacity.
+// validateAndAdmit calls prepareAppend for a gRPC client's batch, and reserves in-flight capacity.
+//
+// Streams (modes queueIfOverQuota and skipQuotaCheck) must pass arrivedAt, and must send the append
+// to the replica themselves. For a unary call, validateAndAdmit sends the append.
+func (s *Appender) validateAndAdmit(
+	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time,
+) error {
+	if err := s.prepareAppend(ctx, a, item, mode); err != nil {
+		return err
+	}
+
+	if mode == queueIfOverQuota || mode == skipQuotaCheck {
+		a.Msg.MailboxSpan = s.deps.Proposer.StartDispatchSpan(a.Span)
+		return a.Admit(arrivedAt)
+	}
+
+	s.deps.Config.Counters.AppendsAdmitted.Add(1)
+	a.admittedAtNanos = s.deps.Config.Counters.Now()
+	return s.deps.Proposer.AdmitAndSend(&a.Proposal, a.Span)
+}
+
+// prepareAppend prepares one record batch for proposal. It checks free disk space, validates the
+// batch, applies the topic's settings and charges the user's quota.
 //
 // The caller must first set a.Replica and a.ResultReceiver. For a Kafka client's transactional
 // append, it must also set a.Msg.Transaction.
-//
-// gRPC streams (modes queueIfOverQuota and skipQuotaCheck) must pass arrivedAt, and must send
-// the append to the replica themselves. In the other modes, validateAndAdmit sends the append.
-func (s *Appender) validateAndAdmit(
-	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time,
+func (s *Appender) prepareAppend(
+	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode,
 ) error {
 	if err := s.deps.Backend.RoomFor(a.Replica); err != nil {
 		return err
@@ -138,20 +153,7 @@ func (s *Appender) validateAndAdmit(
 	}
 
 	a.Msg.ProducerTrace = a.Span.Above()
-	if mode == queueIfOverQuota || mode == skipQuotaCheck {
-		a.Msg.MailboxSpan = s.deps.Proposer.StartDispatchSpan(a.Span)
-		return a.Admit(arrivedAt)
-	}
-
-	s.deps.Config.Counters.AppendsAdmitted.Add(1)
-	a.admittedAtNanos = s.deps.Config.Counters.Now()
-	for {
-		err := s.deps.Proposer.AdmitAndSend(&a.Proposal, a.Span)
-		if err == nil || mode != blockIfOverloaded || reason.FromError(err) != reason.Overloaded ||
-			s.deps.CallTracker.Sleep(ctx, admissionRetryInterval) != nil {
-			return err
-		}
-	}
+	return nil
 }
 
 // chargeQuota counts an append against its user's quota and returns how long to delay the append.

@@ -2,13 +2,13 @@ package broker
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -16,7 +16,9 @@ import (
 type Appending struct {
 	leaderPartition *Led
 	inFlight        InFlightAppend
-	result          flow.ResultChan
+	group           *AppendGroup
+	result          actors.ProposeResult // valid once hasResult is set
+	hasResult       atomic.Bool
 }
 
 // AppendOptions holds the optional properties of an append.
@@ -39,19 +41,10 @@ func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
 
 // AppendWithOptions is like Append, with options.
 func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
-	a := &Appending{leaderPartition: l, result: make(flow.ResultChan, 1)}
-	a.inFlight.isOldestUnackedBatch = opts.OldestUnacked
-	a.inFlight.Msg.Transaction = opts.Transaction
-	a.inFlight.ResultReceiver = a.result
-	a.inFlight.Replica = l.replica
-
-	err := l.appender.validateAndAdmit(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, time.Time{})
-	if err != nil {
-		a.inFlight.Span.Fail(err)
-		a.inFlight.Span.End()
-		return nil, l.countAppendFailure(err)
-	}
-	return a, nil
+	g := l.appender.newAppendGroup(time.Time{})
+	a, err := g.Append(ctx, l, batch, opts)
+	g.Send(nil)
+	return a, err
 }
 
 func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
@@ -81,10 +74,7 @@ func (a *Appending) Wait(ctx context.Context) (*multiraftv1.Receipt, error) {
 }
 
 func (a *Appending) awaitReceipt(ctx context.Context) (*multiraftv1.Receipt, error) {
-	res, err := a.leaderPartition.reader.deps.Proposer.AwaitResult(ctx, &a.inFlight.Proposal, a.result)
-	if ctx.Err() != nil && err != nil {
-		err = actors.ErrOutcomeUnknown
-	}
+	res, err := a.group.awaitResult(ctx, a)
 	if err != nil {
 		return nil, a.leaderPartition.countAppendFailure(err)
 	}

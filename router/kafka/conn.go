@@ -24,6 +24,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/transport/guard"
+	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
 // These constants set the sizes, limits and timeouts of a connection. The maximum request size is
@@ -37,6 +38,9 @@ const (
 	// decodeMemoryMultiplier is the memory reserved for a decoded request, as a multiple of its
 	// encoded size. It does not apply to Produce requests, which consist mostly of records.
 	decodeMemoryMultiplier = 32
+	// pooledProduceBytesMax is the size of the largest Produce request that is read into a pooled
+	// buffer. The buffer can be twice as large as the request.
+	pooledProduceBytesMax = 2 << 20
 	// waitingRequestElementBytes is the memory reserved for each array element of a waiting
 	// request, such as each partition of a Fetch that waits for records. It covers the decoded
 	// element and the handler's state for it.
@@ -70,6 +74,9 @@ type conn struct {
 	// produceThrottledUntil enforces the user's produce quota: the connection reads no request
 	// before this time. It is zero if the connection is not throttled.
 	produceThrottledUntil time.Time
+	// pooledProduceBody is the pooled buffer that holds the request just read, if any. The Produce
+	// handler takes it over.
+	pooledProduceBody *[]byte
 	// reservedResponseBytes is the memory reserved in responseBuffer for the response being built.
 	reservedResponseBytes int
 	responderWaitGroup    sync.WaitGroup
@@ -276,14 +283,47 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 			r.key.Name(), size, correlationIDBytes, limit)
 	}
 
-	r.reservedBytes = size * factor
-	if err := c.requestBuffer.Take(ctx, r.reservedBytes); err != nil {
+	r.body, r.reservedBytes, err = c.allocateBody(ctx, r.key, size, size*factor)
+	if err != nil {
 		return r, err
 	}
 
-	r.body = make([]byte, size)
 	_, err = c.readWithTimeout(r.body, requestReadBaseTimeout+time.Duration(size/requestBytesPerSecondMin)*time.Second)
 	return r, err
+}
+
+// allocateBody reserves at least reserveBytes in the node's request buffer, and returns a buffer
+// for a request of the given size. A pooled buffer is not zeroed, and all its capacity is reserved.
+func (c *conn) allocateBody(
+	ctx context.Context, key kmsg.Key, size, reserveBytes int,
+) (body []byte, reservedBytes int, err error) {
+	capacity := packing.BufferCapacity(size)
+	isPooled := key == kmsg.Produce && capacity <= min(pooledProduceBytesMax, c.listener.broker.RequestBytesMax())
+	if isPooled {
+		reserveBytes = capacity
+	}
+
+	if err := c.requestBuffer.Take(ctx, reserveBytes); err != nil {
+		return nil, 0, err
+	}
+	if !isPooled {
+		return make([]byte, size), reserveBytes, nil
+	}
+
+	c.pooledProduceBody = packing.BufferPool().Get(size)
+	return (*c.pooledProduceBody)[:size:size], reserveBytes, nil
+}
+
+// takeProduceBody returns a function that returns the buffer of the current Produce request to its
+// pool, or nil if the buffer is not pooled.
+func (c *conn) takeProduceBody() (release func()) {
+	body := c.pooledProduceBody
+	if body == nil {
+		return nil
+	}
+
+	c.pooledProduceBody = nil
+	return func() { packing.BufferPool().Put(body) }
 }
 
 // detectNonKafkaProtocol returns a descriptive error if the first bytes look like TLS or a text

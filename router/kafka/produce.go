@@ -109,13 +109,14 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	acks := req.Acks
 	timeout := produceTimeout(req)
 	sendsHints := req.Version >= produceLeaderHintMinVersion
-	hintDeadline := time.Now().Add(leaderWaitMax)
-	admitCtx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+	arrivedAt := time.Now()
+	hintDeadline := arrivedAt.Add(leaderWaitMax)
 
-	// The function returned below must not refer to req. That would keep the request's record
-	// batches in memory until the response is built.
-	started := h.startProduce(admitCtx, c, req)
+	// req must not be used after Send, because its record batches point into a buffer that is then
+	// reused.
+	appends := h.broker.NewAppendGroup(arrivedAt.Add(timeout))
+	started := h.startProduce(ctx, c, req, appends)
+	appends.Send(c.takeProduceBody())
 	c.unansweredProduces.Add(1)
 
 	throttledUntil := c.throttleForProduceQuota(h.broker.Quotas().Owed(ctx, access.Appends))
@@ -130,6 +131,7 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 			t := kmsg.NewProduceResponseTopic()
 			t.Topic = pending.key.name
 			t.TopicID = pending.key.id
+			t.Partitions = make([]kmsg.ProduceResponseTopicPartition, 0, len(pending.batches))
 			for _, b := range pending.batches {
 				p := b.awaitResult(ctx, &messages)
 				if r := reason.FromError(b.err); sendsHints && (r == reason.NotLeader || r == reason.NoLeader) {
@@ -156,9 +158,11 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 	}
 }
 
-// startProduce starts one append for each batch of a request. If a partition is listed twice, both
+// startProduce adds each batch of a request to appends. If a partition is listed twice, both
 // batches are stored, whereas Kafka silently drops the first.
-func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.ProduceRequest) []pendingProduceTopic {
+func (h *recordHandler) startProduce(
+	ctx context.Context, c *conn, req *kmsg.ProduceRequest, appends *broker.AppendGroup,
+) []pendingProduceTopic {
 	// As in Kafka, an error from this check fails every partition of the request.
 	denied := h.checkTransactionalProduce(ctx, req)
 	started := make([]pendingProduceTopic, len(req.Topics))
@@ -190,7 +194,7 @@ func (h *recordHandler) startProduce(ctx context.Context, c *conn, req *kmsg.Pro
 				b.localLeader, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
 			}
 			if b.err == nil {
-				b.inFlightAppend, b.err = b.localLeader.AppendWithOptions(ctx, p.Records, opts)
+				b.inFlightAppend, b.err = appends.Append(ctx, b.localLeader, p.Records, opts)
 			}
 		}
 	}

@@ -128,6 +128,7 @@ func TestProduce(t *testing.T) {
 			"LibrdkafkaResend":  testProduceLibrdkafkaResend,
 			"ContinuedSequence": testProduceContinuedSequence,
 			"PipelinedSequence": testProducePipelinedSequence,
+			"ReusedBuffers":     testProduceReusedBuffers,
 		} {
 			testkit.Step(t, name, func(t *testing.T) {
 				c := *shared
@@ -137,6 +138,34 @@ func TestProduce(t *testing.T) {
 			})
 		}
 	})
+}
+
+// Pipelined requests are read into pooled buffers. A later request must not overwrite the batches
+// of an earlier one.
+func testProduceReusedBuffers(t *testing.T, c *cluster, topic string) {
+	const requests = 50
+	var pipelined []byte
+	var want [2][]string
+	for i := range requests {
+		var batches [][]byte
+		for p := range want {
+			want[p] = append(want[p], fmt.Sprintf("%d-%02d", p, i))
+			batches = append(batches, encodeProducerBatch(t, recordbatch.None, want[p][i]))
+		}
+
+		req := produceRequestFor(topic, batches...)
+		pipelined = append(pipelined, kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)...)
+	}
+
+	w := c.dialAsLibrary("test")
+	w.send(pipelined)
+	for range requests {
+		w.readResponse()
+	}
+
+	if got := c.readTopic(topic, 2); !slices.Equal(got, slices.Concat(want[:]...)) {
+		t.Errorf("the topic has the values %q, want %q", got, want)
+	}
 }
 
 // A request for the ID of a deleted topic must not write to a new topic that has the same name.

@@ -212,7 +212,7 @@ var importRules = []importRule{
 		packagePattern: "router/kafka",
 		allowedImports: "router/kafka/internal/... " +
 			"router/internal/audit router/access router/outgoing router/broker router/reason " +
-			"router/settings router/tokens raftcore/... proto/... transport/guard transport/tlsfiles",
+			"router/settings router/tokens raftcore/... proto/... transport/guard transport/packing transport/tlsfiles",
 		allowedTestImports: "node client client/backup transport/tlsfiles/issue test/testkit/nodes",
 	},
 	{

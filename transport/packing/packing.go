@@ -37,9 +37,19 @@ func DialOptions() []grpc.DialOption {
 	}
 }
 
+// BufferCapacity returns the capacity of the buffer that BufferPool returns for the given length.
+func BufferCapacity(length int) int {
+	if n := sizeClassOf(length); n <= bufferSizeLog2Max {
+		return 1 << n
+	}
+	return length
+}
+
+func sizeClassOf(length int) int { return bits.Len(uint(max(length, 1) - 1)) }
+
 // Get implements mem.BufferPool.
 func (b *bufferPool) Get(length int) *[]byte {
-	n := bits.Len(uint(max(length, 1) - 1))
+	n := sizeClassOf(length)
 	if n > bufferSizeLog2Max {
 		buf := make([]byte, length)
 		return &buf

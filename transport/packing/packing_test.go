@@ -24,6 +24,9 @@ func TestBufferPoolSizeClasses(t *testing.T) {
 			t.Errorf("Get(%d) returned length %d and capacity %d, want %d and %d (0 means any capacity)",
 				c.length, len(*b), cap(*b), c.length, c.capacity)
 		}
+		if got := BufferCapacity(c.length); got != cap(*b) {
+			t.Errorf("BufferCapacity(%d) = %d, want %d", c.length, got, cap(*b))
+		}
 		sharedBufferPool.Put(b)
 	}
 

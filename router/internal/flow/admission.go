@@ -73,6 +73,9 @@ func (a *Admission) InFlight() (proposals, bytes int64) { return a.proposals.Loa
 // already waiting for the disk.
 func (a *Admission) SendToReplica(p *Proposal) { a.backpressureQueue.dispatchOrEnqueue(p) }
 
+// SendToReplicas is like SendToReplica for several proposals, which keep their order.
+func (a *Admission) SendToReplicas(ps []*Proposal) { a.backpressureQueue.dispatchOrEnqueue(ps...) }
+
 // inFlightGauge counts admitted proposals and their bytes. Both counts are zero when nothing is in
 // flight, and releasing more than was acquired panics.
 type inFlightGauge struct{ bytes, proposals atomic.Int64 }
@@ -181,6 +184,7 @@ type Proposal struct {
 	QuotaDelay time.Duration
 
 	resultDelivered  atomic.Bool
+	payloadReleased  atomic.Bool
 	lifecycleStage   atomic.Int32
 	replicaProposals *replicaProposalList // in-flight proposals of the same replica
 	// Links in the replica's list of proposals, guarded by replicaProposals.mu.
@@ -239,9 +243,14 @@ func (p *Proposal) Admit(now time.Time) error {
 func (p *Proposal) OnProposalResult(res actors.ProposeResult) {
 	p.Msg.Payload = nil // the replica has copied or rejected the payload
 	p.Msg.Command.Body = nil
+	p.payloadReleased.Store(true)
 	p.Release()
 	p.deliverResult(res)
 }
+
+// PayloadReleased reports whether the payload will no longer be read. It is false for a proposal
+// that was failed because its replica did not respond.
+func (p *Proposal) PayloadReleased() bool { return p.payloadReleased.Load() }
 
 var _ actors.CoordinatorWaitObserver = (*Proposal)(nil)
 
