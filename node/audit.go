@@ -41,6 +41,7 @@ type auditLog struct {
 	nodeID                 atomic.Uint64 // node ID; 0 until it is known
 	droppedLines           atomic.Uint64
 	stopRequested, stopped chan struct{}
+	linesQueued            chan struct{} // wakes writeLoop
 	file                   *os.File
 	errorLoggedAt          time.Time
 
@@ -65,6 +66,7 @@ type auditLine struct {
 // openAuditLog opens the file immediately, so that a node that cannot write it fails at startup.
 func openAuditLog(path string, log *slog.Logger) (*auditLog, error) {
 	a := &auditLog{path: path, log: log, stopRequested: make(chan struct{}), stopped: make(chan struct{})}
+	a.linesQueued = make(chan struct{}, 1)
 	if err := a.reopen(); err != nil {
 		return nil, err
 	}
@@ -126,7 +128,12 @@ func (a *auditLog) record(e access.Event) {
 		a.droppedLines.Add(1)
 		return
 	}
+
 	a.queuedText = append(a.queuedText, text...)
+	select {
+	case a.linesQueued <- struct{}{}:
+	default: // a wake-up is already pending
+	}
 }
 
 func truncateAuditField(text string, bytesMax int) string {
@@ -180,15 +187,21 @@ func callerName(who access.Caller) string {
 	return who.Principal()
 }
 
-// writeLoop flushes the queue periodically until close is called.
+// writeLoop flushes the queue until close is called. It sleeps while the queue is empty.
 func (a *auditLog) writeLoop() {
 	defer close(a.stopped)
-	t := time.NewTicker(auditFlushInterval)
-	defer t.Stop()
+
+	var flushDue <-chan time.Time
+	began := time.Now()
 
 	for {
 		select {
-		case <-t.C:
+		case <-a.linesQueued:
+			if flushDue == nil {
+				flushDue = time.After(untilNextMultiple(began, auditFlushInterval))
+			}
+		case <-flushDue:
+			flushDue = nil
 			a.flush()
 		case <-a.stopRequested:
 			a.flush()

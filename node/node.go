@@ -308,7 +308,7 @@ func (n *Node) startDiskMonitor() {
 
 	var ctx context.Context
 	ctx, n.stopDiskMonitor = context.WithCancel(context.Background())
-	n.backgroundLoops.Go(func() { w.run(ctx) })
+	n.backgroundLoops.Go(func() { runPeriodically(ctx, n.clock.startTime, diskPollInterval, w.pollFreeSpace) })
 }
 
 // startPeerTransport starts the node-to-node transport. The node then responds to the Probe RPC,
@@ -471,7 +471,7 @@ func (n *Node) durationToTicks(d time.Duration) int {
 
 func (n *Node) startLoopsAndServers(context.Context) error {
 	n.backgroundLoops.Go(func() { n.tickLoop(n.backgroundLoopCtx) })
-	n.backgroundLoops.Go(func() { n.registrationLoop(n.backgroundLoopCtx) })
+	n.backgroundLoops.Go(func() { n.registrationLoop(n.backgroundLoopCtx, n.clock.startTime) })
 	n.startAccessControl()
 	n.grpcServer = api.NewServer(n.clientListener, n.grpcServerConfig(), n.grpcServices)
 	n.grpcServer.Start()
@@ -512,17 +512,7 @@ func (n *Node) serveHTTP(context.Context) (err error) {
 
 // tickLoop sends clock ticks to all Raft groups until ctx is done.
 func (n *Node) tickLoop(ctx context.Context) {
-	t := time.NewTicker(n.cfg.ElectionTimeout / ticksPerElectionTimeout)
-	defer t.Stop()
-
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			n.core.Tick()
-		}
-	}
+	runPeriodically(ctx, n.clock.startTime, n.cfg.ElectionTimeout/ticksPerElectionTimeout, n.core.Tick)
 }
 
 // Done returns a channel that is closed when the node fails. [Node.Err] then returns the cause.

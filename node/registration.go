@@ -31,6 +31,10 @@ import (
 // metadata, and retries the registration if it is not.
 const registrationCheckInterval = 50 * time.Millisecond
 
+// readyNodeCheckInterval replaces registrationCheckInterval once the node has become ready. The
+// check then shares a wake-up with the disk monitor.
+const readyNodeCheckInterval = diskPollInterval
+
 // Ready waits until the node can serve requests: it knows the metadata leader, is registered in the
 // cluster metadata, has caught up with that leader, and has started its replicas. Ready returns an
 // error if the node fails or ctx is done first.
@@ -159,10 +163,7 @@ func (r *registration) staleMetadataError(reason string) error {
 // A node that was removed from the cluster receives no more metadata, so it does not learn of its
 // removal. After a long time without a metadata leader, the loop therefore registers again. The
 // cluster rejects that registration if the node was removed.
-func (r *registration) registrationLoop(ctx context.Context) {
-	t := time.NewTicker(registrationCheckInterval)
-	defer t.Stop()
-
+func (r *registration) registrationLoop(ctx context.Context, timerOrigin time.Time) {
 	var seen *metadata.State
 	ready := false
 	catchUp := newLearnerCatchUpTracker(r.logReplicaCatchUpStage)
@@ -190,10 +191,15 @@ func (r *registration) registrationLoop(ctx context.Context) {
 			r.readyOnce.Do(func() { close(r.ready) })
 		}
 
+		interval := registrationCheckInterval
+		if ready {
+			interval = readyNodeCheckInterval
+		}
+
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-time.After(untilNextMultiple(timerOrigin, interval)):
 		}
 	}
 }

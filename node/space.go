@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -156,19 +155,4 @@ func extendReserveFile(f *os.File, bytes int64) error {
 		return err
 	}
 	return f.Sync()
-}
-
-// run polls the disk until ctx is done.
-func (w *diskMonitor) run(ctx context.Context) {
-	t := time.NewTicker(diskPollInterval)
-	defer t.Stop()
-
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			w.pollFreeSpace()
-		}
-	}
 }
