@@ -168,6 +168,7 @@ func (n *Node) actorDependencies() Parts {
 		RetentionTicks: n.cfg.retentionCheckTicks,
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
+			c.MessageLosses = func() uint64 { return countMessageLosses(n.peerTransport.Counters()) }
 			c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
 			c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)
 			c.Cleaner.KeyMapBytes = n.memoryBudget.compactionKeyMapBytes

@@ -52,6 +52,11 @@ type Config struct {
 	// means 4096 entries or 16 MiB.
 	MetadataKeep actors.Keep
 	Limits       Limits
+	// MessageLosses returns a number that changes whenever a control message or a status report may
+	// have been lost, and again when a broken connection is restored. While the number is constant,
+	// the node seldom repeats what it has already sent. If MessageLosses is nil, the node assumes
+	// that messages are lost all the time.
+	MessageLosses func() uint64
 	// InformedMax is how long the local metadata counts as current after the metadata leader last
 	// confirmed it. If it is 0, the node does not request periodic confirmation.
 	InformedMax time.Duration

@@ -25,6 +25,9 @@
 // broadcast. So each node announces a new leadership to all others in a small message, and repeats
 // its announcements in rotation because messages can be lost (leaders.go).
 //
+// Announcements and the reports of unchanged leaders are repeated at full rate only after a change
+// or a possible loss (Config.MessageLosses). An idle node sends little more than its heartbeats.
+//
 // A message to a stopped actor becomes a dead letter and its request fails, so every request
 // completes.
 //

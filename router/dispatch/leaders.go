@@ -18,6 +18,10 @@ const (
 	repeatedAnnouncementsMax  = 50 // limit on announcements that are repeated in case they were lost
 )
 
+// idleRepeatElectionTimeouts is the interval between repeated announcements while no leadership
+// changes and no message is known to be lost.
+const idleRepeatElectionTimeouts = 5
+
 // Leader identifies the leader of a Raft group and its term. Node is 0 if there is no known leader.
 type Leader struct {
 	Node raftcore.NodeID
@@ -100,15 +104,17 @@ type leaderAnnouncer struct {
 	// reannounceCursor is the index in groupIDs of the last Raft group whose announcement was
 	// repeated.
 	reannounceCursor int
+	// groupsLeftToRepeat counts the Raft groups that the rotation must still cover before it slows
+	// down.
+	groupsLeftToRepeat int
+	lastRepeatTick     int
 }
 
 // announceLeaderships sends every peer the Raft groups of which this node has just become the
 // leader, or whose in-sync replicas have changed. It also repeats some older announcements, in case
-// they were lost. It is called on every tick, but sends only reportsPerElectionTimeout times per
-// election timeout.
-func (l *leaderAnnouncer) announceLeaderships() {
-	if l.liveness.currentTick%max(1, l.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 ||
-		len(l.meta.Nodes()) < 2 {
+// they were lost. It is called reportsPerElectionTimeout times per election timeout.
+func (l *leaderAnnouncer) announceLeaderships(mayHaveLost bool) {
+	if len(l.meta.Nodes()) < 2 {
 		return
 	}
 
@@ -118,7 +124,15 @@ func (l *leaderAnnouncer) announceLeaderships() {
 		news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
 	}
 
-	news = l.appendRepeatedAnnouncements(news)
+	if mayHaveLost || len(news) > 0 {
+		// Repeat every announcement at least once in a later call.
+		l.groupsLeftToRepeat = len(l.groupIDs) + repeatedAnnouncementsMax
+	}
+
+	if l.isRepeatDue() {
+		news = l.appendRepeatedAnnouncements(news)
+	}
+
 	for _, n := range l.meta.Nodes() {
 		for _, c := range news {
 			if id := raftcore.NodeID(n.GetNodeId()); id != l.cfg.Replica.Node {
@@ -126,6 +140,11 @@ func (l *leaderAnnouncer) announceLeaderships() {
 			}
 		}
 	}
+}
+
+func (l *leaderAnnouncer) isRepeatDue() bool {
+	idleTicks := l.liveness.currentTick - l.lastRepeatTick
+	return l.groupsLeftToRepeat > 0 || idleTicks >= idleRepeatElectionTimeouts*l.electionTimeoutTicks()
 }
 
 // takeUnannounced returns up to limit leaders whose last announcement is stale, and marks them as
@@ -175,6 +194,9 @@ func (l *leaderAnnouncer) reannounceIfPeerRecovered() {
 // Each call starts at a different Raft group. A full send queue drops the last messages, so a fixed
 // order would always lose the same announcements.
 func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Control) []*raftv1.Control {
+	l.lastRepeatTick = l.liveness.currentTick
+	l.groupsLeftToRepeat = max(0, l.groupsLeftToRepeat-repeatedAnnouncementsMax)
+
 	if len(l.groupIDs) <= repeatedAnnouncementsMax {
 		l.reannounceCursor++
 	}

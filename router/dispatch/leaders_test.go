@@ -46,13 +46,38 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 			len(told), repeatedAnnouncementsMax)
 	}
 
+	r.messageLosses++
 	if told := r.countLeaderAnnouncements(4 * turn); groups != 3*repeatedAnnouncementsMax || len(told) != groups {
-		t.Errorf("announced %d groups again in 4 rounds, want all", len(told))
+		t.Errorf("announced %d groups again in the 4 rounds after a loss, want all", len(told))
 	}
 
 	r.core.Frame(2, newFrame(2, 2).Frame)
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups {
 		t.Errorf("announced %d groups to a restarted node, want all", len(told))
+	}
+}
+
+func TestIdleNodeRepeatsAnnouncementsSlowly(t *testing.T) {
+	r := newCoreFixture(t)
+	r.addSecondNode(t)
+	r.createTopic("t", 10)
+	r.tick(4 * electionTimeoutTicksDefault)
+
+	told := r.countLeaderAnnouncements(2 * idleRepeatElectionTimeouts * electionTimeoutTicksDefault)
+	if groups := len(r.core.Table().Groups()) - 1; len(told) != groups {
+		t.Errorf("idle node announced %d groups, want all %d", len(told), groups)
+	}
+
+	for g, times := range told {
+		if times != 2 {
+			t.Errorf("idle node announced group %d %d times in two repeat intervals, want 2", g, times)
+		}
+	}
+}
+
+func TestMessageLossAssumedWithoutCounter(t *testing.T) {
+	if r := newRouter(Config{}); !r.checkForMessageLoss() {
+		t.Error("checkForMessageLoss() without Config.MessageLosses = false, want true")
 	}
 }
 

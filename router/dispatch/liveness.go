@@ -221,7 +221,6 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 		if live.ticksSinceLastMessage[id] == r.electionTimeoutTicks() {
 			r.liveness.notifyNodeMayBeDown(ctx, id)
 		}
-		r.liveness.sendHeartbeat(id)
 	}
 
 	live.stoppingNodes, live.clockOffsets = r.liveness.stoppingNodes(), r.liveness.currentClockOffsets()
@@ -243,9 +242,36 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	r.replicaThrottler.sendQueuedLivenessNotices(ctx)
 	r.refreshDiskFullStatus()
 	r.liveness.announceFailedReplicas()
-	r.statusReporter.sendReportIfDue(ctx)
-	r.leaderAnnouncer.announceLeaderships()
+	if r.liveness.currentTick%r.reportIntervalTicks() == 0 {
+		mayHaveLost := r.checkForMessageLoss()
+		r.statusReporter.sendReport(ctx, mayHaveLost)
+		r.leaderAnnouncer.announceLeaderships(mayHaveLost)
+	}
+
 	r.statusReporter.tickController(ctx, live)
+
+	// The first queued message wakes a peer's sender. The heartbeats come last, so that they usually
+	// share a frame with the other messages of this tick.
+	r.liveness.sendHeartbeats()
+}
+
+// checkForMessageLoss reports whether a message to a peer may have been lost since the last call.
+func (r *Router) checkForMessageLoss() bool {
+	if r.cfg.MessageLosses == nil {
+		return true
+	}
+
+	before := r.messageLosses
+	r.messageLosses = r.cfg.MessageLosses()
+	return r.messageLosses != before
+}
+
+func (h *livenessTracker) sendHeartbeats() {
+	for _, peer := range h.meta.Nodes() {
+		if id := raftcore.NodeID(peer.GetNodeId()); id != h.cfg.Replica.Node {
+			h.sendHeartbeat(id)
+		}
+	}
 }
 
 // sendHeartbeat sends node n a heartbeat. The heartbeat's kind shows whether this node is about to
@@ -286,11 +312,7 @@ func (h *livenessTracker) markStopping(n raftcore.NodeID) {
 	}
 
 	if n == h.cfg.Replica.Node {
-		for _, peer := range h.meta.Nodes() {
-			if id := raftcore.NodeID(peer.GetNodeId()); id != n {
-				h.sendHeartbeat(id)
-			}
-		}
+		h.sendHeartbeats()
 	}
 
 	h.publishUnavailableNodes()

@@ -189,6 +189,7 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 	r := newCoreFixture(t, 7)
 	core := newRouter(r.core.cfg)
 	core.replicasByGroup, core.groupIDs = r.core.Table().replicasByGroup, r.core.Table().groupIDs
+	core.statusReporter.repeatAllUntilTick = 1
 	rep := core.statusReporter.buildNodeReport()
 	led := map[uint64]*raftv1.LedGroup{}
 	for _, g := range rep.GetLed() {
@@ -215,6 +216,7 @@ func TestStatusReportsCoverAllLeaderReplicas(t *testing.T) {
 	r = newCoreFixture(t, many...)
 	core = newRouter(r.core.cfg)
 	core.replicasByGroup, core.groupIDs = r.core.Table().replicasByGroup, r.core.Table().groupIDs
+	core.statusReporter.repeatAllUntilTick = 1
 	seen := map[uint64]bool{}
 
 	for range 2 {

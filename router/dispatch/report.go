@@ -36,14 +36,25 @@ type statusReporter struct {
 	nextLeaderReplicaIndex, nextFailedReplicaIndex, nextCorruptReplicaIndex int
 	// node start time in milliseconds of the monotonic clock
 	nodeStartedAtMillis int64
+	// controllerTerm is the term of the metadata leader that was sent the latest report.
+	controllerTerm uint64
+	// Until repeatAllUntilTick, reports also list the leader replicas that have not changed.
+	repeatAllUntilTick int
 }
 
-// sendReportIfDue sends this node's status to the metadata leader, if a report is due.
-func (r *statusReporter) sendReportIfDue(ctx actor.Context) {
-	if r.liveness.currentTick%max(1, r.electionTimeoutTicks()/reportsPerElectionTimeout) != 0 {
-		return
-	}
+// sentLeaderReport records which status of a leader replica was last reported, and when.
+type sentLeaderReport struct {
+	status *actors.Status
+	tick   int
+}
 
+func (r *routerState) reportIntervalTicks() int {
+	return max(1, r.electionTimeoutTicks()/reportsPerElectionTimeout)
+}
+
+// sendReport sends this node's status to the metadata leader. mayHaveLost is true if an earlier
+// report may not have arrived.
+func (r *statusReporter) sendReport(ctx actor.Context, mayHaveLost bool) {
 	h := r.replicasByGroup[raftcore.MetadataGroup]
 	if h == nil {
 		return
@@ -51,7 +62,16 @@ func (r *statusReporter) sendReportIfDue(ctx actor.Context) {
 
 	st := h.Board.Load()
 	if st == nil || st.Leader == 0 {
+		r.controllerTerm = 0
 		return
+	}
+
+	// A new Controller starts with no reports, and discards those that arrive before its first
+	// tick. Sending everything once would therefore not be enough.
+	if mayHaveLost || st.Term != r.controllerTerm {
+		leaders := len(r.refreshReplicaStatusCache().leaderReplicas)
+		r.controllerTerm = st.Term
+		r.repeatAllUntilTick = r.liveness.currentTick + r.leaderRefreshTicks(leaders)
 	}
 
 	rep := r.buildNodeReport()
@@ -85,12 +105,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 		}
 	}
 
-	for _, h := range nextRoundRobinBatch(all.leaderReplicas, &r.nextLeaderReplicaIndex, r.cfg.Limits.LedPerReportMax) {
-		// Check again, because the replica may have lost leadership since the list was cached.
-		if st := h.Board.Load(); st.Standing().Leads != 0 {
-			rep.Led = append(rep.Led, newLeaderReplicaReport(st))
-		}
-	}
+	rep.Led = r.nextLeaderReplicaReports(all.leaderReplicas)
 
 	for _, h := range nextRoundRobinBatch(all.failedReplicas, &r.nextFailedReplicaIndex,
 		r.cfg.Limits.FailedPerReportMax) {
@@ -123,6 +138,33 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 	}
 
 	return rep
+}
+
+// nextLeaderReplicaReports visits the next batch of leaders. It returns the reports of those that
+// have changed, and of those whose last report is due for a refresh.
+func (r *statusReporter) nextLeaderReplicaReports(leaders []leaderReplica) (reports []*raftv1.LedGroup) {
+	now := r.liveness.currentTick
+	for _, h := range nextRoundRobinBatch(leaders, &r.nextLeaderReplicaIndex, r.cfg.Limits.LedPerReportMax) {
+		st := h.Board.Load()
+		isFresh := now-h.lastLeaderReport.tick < r.leaderRefreshTicks(len(leaders))
+		if st == h.lastLeaderReport.status && isFresh && now >= r.repeatAllUntilTick {
+			continue
+		}
+
+		// Check again, because the replica may have lost leadership since the list was cached.
+		if st.Standing().Leads != 0 {
+			h.lastLeaderReport = sentLeaderReport{st, now}
+			reports = append(reports, newLeaderReplicaReport(st))
+		}
+	}
+	return reports
+}
+
+// leaderRefreshTicks returns the age at which the report of an unchanged leader replica is sent
+// again. It is a third of the age at which the Controller of any release ignores the report, and
+// long enough for five rotations through the given number of leaders.
+func (r *statusReporter) leaderRefreshTicks(leaders int) int {
+	return r.electionTimeoutTicks() * (1 + leaders/r.cfg.Limits.LedPerReportMax)
 }
 
 // nextRoundRobinBatch returns up to limit elements of all, starting at index *cursor and wrapping

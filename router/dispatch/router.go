@@ -25,7 +25,8 @@ type Router struct {
 	metadataChecker  metadataFreshnessChecker
 	leaderAnnouncer  leaderAnnouncer
 
-	stopping bool // the Router's child actors are being stopped
+	stopping      bool   // the Router's child actors are being stopped
+	messageLosses uint64 // the latest result of Config.MessageLosses
 
 	// inboundByGroup and frameParts are scratch space for splitting a peer's messages by Raft
 	// group. frameParts is in the order in which the Raft groups first appear in the frame.

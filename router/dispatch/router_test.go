@@ -34,6 +34,7 @@ type coreFixture struct {
 	quiescenceEnabled   bool
 	clusterVersionGate  *actors.Gate // sets the cluster version; nil means version 2
 	commitBytesMax      int          // bytes per commit; 0 means the default
+	messageLosses       uint64       // the result of Config.MessageLosses
 
 	wallMillis, monotonicMillis int64 // wall and monotonic clock readings, in milliseconds
 }
@@ -130,6 +131,7 @@ func (r *coreFixture) spawnCore() {
 			Logger:    cmp.Or(r.logger, slog.New(slog.DiscardHandler)),
 		},
 		Sender: r, Tables: NewTables(), Counters: &r.counters,
+		MessageLosses: func() uint64 { return r.messageLosses },
 		Writer: actors.LogWriterConfig{
 			OnFailure:      func(err error) { r.fatalErrors = append(r.fatalErrors, err) },
 			Counters:       &actors.Counters{},

@@ -142,6 +142,20 @@ func (nw *network) collectFaultCounts() {
 	}
 }
 
+// countMessageLosses implements dispatch.Config.MessageLosses for all nodes. A lost or reordered
+// frame counts too, because a real connection would have to break for that.
+func (nw *network) countMessageLosses() uint64 {
+	c := nw.inProcessTransport.Counters()
+	losses := c.FramesLost.Load() + c.FramesReordered.Load() + c.ConnectionsOpened.Load() + c.ConnectionsLost.Load() +
+		c.NodeReportsCoalesced.Load()
+	c.Each(func(name, _, _, _ string, v uint64) {
+		if name == "transport_controls_dropped_total" || name == "transport_reports_dropped_total" {
+			losses += v
+		}
+	})
+	return losses
+}
+
 // makeLossy makes the network drop a third of all frames.
 func (nw *network) makeLossy() {
 	f := nw.configuredFaults()

@@ -158,6 +158,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	c.Writer.CommitBytesMax = l.storeCommitBytesMax
 	c.Controller.Plan = l.controllerLimits
 	c.Limits = l.nodeLimits
+	c.MessageLosses = sim.network.countMessageLosses
 	c.Cleaner.KeyMapBytes = sim.compaction.keyMapBytes
 	c.Cleaner.PackBytes = sim.compaction.compactedEntryBytesMax
 	c.Cleaner.BytesPerSecond = sim.compaction.compactionBytesPerSecond
