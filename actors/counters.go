@@ -15,6 +15,7 @@ type Counters struct {
 
 	Proposals           atomic.Uint64
 	Entries             atomic.Uint64 // Raft entries proposed
+	Iterations          atomic.Uint64 // iterations of the replicas' event loops
 	Readies             atomic.Uint64 // Raft Ready structs processed
 	Applied             atomic.Uint64 // Raft entries applied
 	Undecodable         atomic.Uint64 // committed entries that could not be decoded
@@ -136,6 +137,7 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 		"Client appends and internal commands that leaders on this node proposed to Raft.", c.Proposals.Load())
 	f("replica_entries_proposed_total", "", "",
 		"Raft log entries proposed by leaders on this node. One entry can hold many appends.", c.Entries.Load())
+	f("replica_iterations_total", "", "", "Event loop iterations of the replicas on this node.", c.Iterations.Load())
 	f("replica_readies_total", "", "", "Batches of work (etcd/raft Ready structs) processed by replicas on this node.",
 		c.Readies.Load())
 	f("replica_entries_applied_total", "", "", "Committed Raft entries applied by replicas on this node.",

@@ -24,6 +24,7 @@ func (r *Replica) runLoopIteration() {
 		return
 	}
 
+	r.cfg.Counters.Iterations.Add(1)
 	r.processPendingTicks()
 	r.leaderTransfer.advancePhase()
 	r.kind.activateIfLeader()
