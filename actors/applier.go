@@ -9,11 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// storeOpsPerEntry is the expected number of keys written when a Raft entry is applied. It is used
-// to preallocate the write batch. An entry from a single producer writes four keys: the offset
-// index, the producer state, the partition's offset range and the applied state.
-const storeOpsPerEntry = 4
-
 // applier applies committed entries to the state machine and truncates the Raft log.
 type applier struct {
 	*sharedState
@@ -36,8 +31,7 @@ type applier struct {
 // unapplied bytes therefore also limits the LogWriter's queue.
 func (a *applier) apply(m *raftpb.Message) {
 	a.cfg.Board.watches.beginWrite()
-	w := a.newWrite()
-	w.Batch.Grow(storeOpsPerEntry)
+	w, done := a.newTrackedWrite()
 	began := a.cfg.Counters.nowNanos()
 	for _, e := range m.GetEntries() {
 		a.applyEntry(e, w.Batch, began)
@@ -49,15 +43,14 @@ func (a *applier) apply(m *raftpb.Message) {
 	a.putAppliedState(w.Batch)
 
 	b := a.appliedOffsetBounds()
-	w.CompletionMessage = &WriteCompleted{
-		ActorIncarnation:    a.cfg.Incarnation,
-		Responses:           m.GetResponses(),
-		IsStateMachineWrite: true,
-		ReadableEndOffset:   b.HighWatermark,
-		logStart:            b.LogStart,
-		lastStable:          b.LastStable,
-		appliedIndex:        a.appliedState.AppliedIndex,
-	}
+	done.Responses = m.GetResponses()
+	done.IsStateMachineWrite = true
+	done.ReadableEndOffset = b.HighWatermark
+	done.logStart = b.LogStart
+	done.lastStable = b.LastStable
+	done.appliedIndex = a.appliedState.AppliedIndex
+	done.watches = &a.cfg.Board.watches
+	w.CompletionMessage = done
 
 	a.disk.pendingWrites++
 	a.submitWrite(w)
@@ -101,11 +94,10 @@ func (a *applier) applyEntry(e *raftpb.Entry, b *store.Batch, committedAtNanos i
 	}
 
 	entry, err := raftcore.DecodeEntry(e.GetData())
-	var newer *raftcore.NewerVersionError
 
 	// This build is too old to apply the entry. Skipping the entry would make this replica diverge
 	// from replicas on newer builds, so stop instead.
-	if errors.As(err, &newer) {
+	if _, isNewer := errors.AsType[*raftcore.NewerVersionError](err); isNewer {
 		panic(err)
 	}
 	if err != nil { // safe to skip: every replica fails to decode it in the same way
@@ -135,7 +127,7 @@ func (a *applier) applyAtClusterVersion(e *raftcore.Entry, at raftcore.Position,
 	outcomes := a.stateMachine.Apply(at, e, b)
 	if a.appliedState.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion) {
 		a.appliedState.StateMachineHash = store.ExtendStateMachineHash(a.appliedState.StateMachineHash,
-			b.Ops()[before:], store.StateMachineKeyPrefix(a.cfg.Group, a.log.KeyGeneration()))
+			b.Ops()[before:], a.log.StateMachineKeyPrefix())
 	}
 	return outcomes
 }

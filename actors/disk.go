@@ -33,7 +33,11 @@ type diskWriteTracker struct {
 // reports whether the responses include the one for that RPC.
 func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *RaftRPC) (answered bool) {
 	m := effects.StorageAppend
-	w := d.newWrite()
+	if len(m.GetResponses()) == 0 && d.log.DeferIfCommitOnly(m) {
+		return false
+	}
+
+	w, done := d.newTrackedWrite()
 	w.Sync = effects.MustSync
 	w.hardStateOnly = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
 	d.log.Append(w.Batch, m)
@@ -44,7 +48,7 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 		w.Batch.MarkCold()
 	}
 
-	done := &WriteCompleted{ActorIncarnation: d.cfg.Incarnation, SnapshotInstalled: m.GetSnapshot() != nil}
+	done.SnapshotInstalled = m.GetSnapshot() != nil
 	w.entryCount, done.submittedAtNanos = len(m.GetEntries()), d.cfg.Counters.nowNanos()
 	if d.traces.tracedEntries != nil || d.traces.incomingWrites != nil || d.traces.election != nil {
 		w.traceState = d.traces.startWriteSpans(m)

@@ -24,6 +24,8 @@
 //	readWaiters               holds long polls that wait for the next record
 //	diskWriteTracker          submits writes to the LogWriter and detects disk stalls
 //	followerLagTracker        decides whether a follower is in sync and may serve consumers
+//	replicationFilter         drops heartbeats and commit updates that a follower does not need
+//	commitRequester           asks the leader for commit updates while a follower has readers
 //	campaigner                starts elections before the election timeout
 //	leaderTransfer            transfers leadership to another replica
 //	membershipChanger         changes the membership to match the cluster metadata
@@ -76,7 +78,8 @@
 // with their write, and the LogWriter sends them after the fsync. In general, a request carries its
 // reply, the code that fulfills the request sends the reply, and every request gets a result. A
 // response that needs no write waits only for its own replica's earlier writes
-// (fsync_barrier.go).
+// (fsync_barrier.go). A WriteCompleted that nothing waits for does not wake the replica
+// (write_completion.go).
 //
 // # Overload
 //

@@ -205,7 +205,11 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 	}
 
 	configure(&cfg)
-	opts = append(opts, actor.WithMailbox(func() actor.Mailbox { return newBatchingMailbox(0) }))
+	opts = append(opts, actor.WithMailbox(func() actor.Mailbox {
+		mailbox := newBatchingMailbox(0)
+		cfg.Board.mailbox.Store(mailbox)
+		return mailbox
+	}))
 
 	// Like ReplicaProps, but keeps a pointer to the Replica.
 	r.replicaPID = r.system.Root.Spawn(actor.PropsFromProducer(func() actor.Actor {

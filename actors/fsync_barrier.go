@@ -102,6 +102,9 @@ func (o *heldResponseSender) sendResponses(ctx actor.SenderContext, w *WriteRequ
 		u.reply.OnRPCResponse(u.response)
 	}
 
+	if done, ok := w.CompletionMessage.(*WriteCompleted); ok {
+		done.markStored(o.counters.nowNanos())
+	}
 	if w.CompletionMessage != nil {
 		ctx.Send(w.Requester, w.CompletionMessage)
 	}

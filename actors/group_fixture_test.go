@@ -253,6 +253,8 @@ func (m *testNode) SendControl(to raftcore.NodeID, c *raftv1.Control) {
 		})
 	case raftv1.Control_KIND_BEHIND:
 		m.group.nodes[to].queueForReplica(&FollowerLagNotice{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
+	case raftv1.Control_KIND_COMMIT_WANTED:
+		target.queueForReplica(&CommitUpdatesWanted{From: m.id, Follower: raftcore.ReplicaID(c.GetReplicaId())})
 	case raftv1.Control_KIND_WAKE:
 		m.group.nodes[to].queueForReplica(&WakeReplica{})
 	}

@@ -17,7 +17,7 @@ import (
 //  5. Snapshots and unary RPCs. processRaftReady runs again after each one, so that Raft's response
 //     can be matched to the request.
 //  6. Quiescing a follower, now that all earlier work is stored or in progress.
-//  7. Publishing the status.
+//  7. Publishing the status, and deciding which messages the replica needs next.
 func (r *Replica) runLoopIteration() {
 	if r.fatalErr != nil {
 		r.shutdown()
@@ -39,6 +39,10 @@ func (r *Replica) runLoopIteration() {
 	r.quiescence.tryQuiesceFollower(r.hasPendingWork)
 	r.traces.clearIncomingWrites()
 	r.publishStatus()
+
+	st := r.raftCore.Status()
+	r.commitRequester.requestIfNeeded(st)
+	r.deferCompletionsIfUnneeded(st)
 }
 
 // processPendingTicks passes the pending ticks to the replica's components. It passes at most
@@ -52,8 +56,12 @@ func (r *Replica) processPendingTicks() {
 	}
 
 	r.quiescence.ticksSinceQuiesceRequest += n
-	r.advanceExpiryTimers(r.quiescence.takeSkippedTicks())
+	skipped := r.quiescence.takeSkippedTicks()
+	r.replicationFilter.recordTicks(n, r.quiescence.mustTickBeforeQuiescing)
+	r.commitRequester.recordTicks(n + skipped)
+	r.advanceExpiryTimers(skipped)
 	if n > 0 && r.quiescence.tryQuiesceLeader(r.hasPendingWork) {
+		r.replicationFilter.sendWithheldUpdates()
 		r.quiescence.ticksSkippedWhileQuiesced = n
 		r.traces.endSpansOnQuiesce()
 		return
@@ -128,6 +136,7 @@ func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 		// starts first. The Go scheduler runs the most recently woken goroutine first. Replication
 		// should start first because it takes longer than the local write.
 		if eff.StorageAppend != nil {
+			r.replicationFilter.recordAppendedEntries(eff.StorageAppend.GetEntries())
 			if r.disk.submitStorageAppend(&eff, u) {
 				u, answered = nil, true
 			}
@@ -164,6 +173,9 @@ func (r *Replica) sendRaftMessage(m *raftpb.Message) {
 		r.outgoingSnapshots.startSnapshotTransfer(m)
 		return
 	}
+	if r.replicationFilter.shouldDrop(m) {
+		return
+	}
 
 	node := r.nodeOf(raftcore.ReplicaID(m.GetTo()))
 	if node == 0 {
@@ -180,43 +192,6 @@ func (r *Replica) sendRaftMessage(m *raftpb.Message) {
 	}
 
 	r.cfg.Sender.Send(node, raftcore.ToEnvelope(r.cfg.Group, m))
-}
-
-// onWriteCompleted passes the storage responses of a completed write to Raft. It ignores writes
-// that were submitted before this replica's actor was restarted.
-func (r *Replica) onWriteCompleted(m *WriteCompleted) {
-	if m.ActorIncarnation != r.cfg.Incarnation || r.fatalErr != nil {
-		return
-	}
-	if m.SnapshotInstalled {
-		r.reloadFromSnapshot()
-	}
-
-	for _, resp := range m.Responses {
-		if err := r.raftCore.StepLocal(resp); err != nil {
-			panic(err)
-		}
-		if r.traces.tracedEntries != nil {
-			r.traces.recordAck(resp)
-		}
-	}
-
-	r.disk.pendingWrites--
-	if m.wasEmptyWrite {
-		return
-	}
-
-	r.disk.stallTicks = 0
-	r.disk.stallTicksBeforeTransfer = r.cfg.ElectionTicks
-	if m.IsStateMachineWrite {
-		stored := StoredBounds{LogStart: m.logStart, LastStable: m.lastStable, HighWatermark: m.ReadableEndOffset}
-		r.cfg.Board.watches.endWrite(stored)
-		r.readWaiters.setReadableBounds(stored)
-		r.kind.onAppliedStateStored(m.appliedIndex)
-		return
-	}
-
-	r.metrics.recordWriteLatency(m)
 }
 
 // updateLeadership detects a gain or loss of leadership, and fails the pending requests of the term
@@ -244,6 +219,7 @@ func (r *Replica) updateLeadership() {
 	r.metrics.appendsBeingTimed = r.metrics.appendsBeingTimed[:0]
 	r.metrics.proposalsAwaitingLogWrite = 0
 	r.leaderTerm = leading
+	r.replicationFilter.onLeadershipChanged()
 	r.proposer.awaitingVoterClocks = false
 	r.proposer.ticksAwaitingVoterClocks = 0
 	r.quiescence.mustTickBeforeQuiescing = true

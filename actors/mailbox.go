@@ -32,6 +32,9 @@ type batchingMailbox struct {
 	undeliveredCount   atomic.Int64 // undelivered messages in userQueue and currentBatch
 	systemMessageCount atomic.Int64
 	running            atomic.Bool // set while runUntilEmpty is scheduled or running
+	// defersCompletions makes a WriteCompleted wait in the queue until another message arrives. Only
+	// the actor changes it. The mailbox checks the queue afterward, so no completion is overlooked.
+	defersCompletions atomic.Bool
 
 	// Only the goroutine that runs the actor uses currentBatch, nextIndexInBatch and
 	// deliveredInThisIteration.
@@ -81,7 +84,9 @@ func (b *batchingMailbox) PostUserMessage(m any) {
 	b.mu.Unlock()
 
 	b.undeliveredCount.Add(1)
-	b.scheduleIfIdle()
+	if _, isCompletion := m.(*WriteCompleted); !isCompletion || !b.defersCompletions.Load() {
+		b.scheduleIfIdle()
+	}
 }
 
 // PostSystemMessage implements actor.Mailbox.

@@ -133,9 +133,11 @@ type WriteCompleted struct {
 	logStart     raftcore.Offset // the log start offset after a state machine write
 	lastStable   raftcore.Offset // the last stable offset after a state machine write
 	appliedIndex raftcore.Index  // the applied index after a state machine write
+	watches      *watchList      // the watches to notify of a state machine write
 
 	submittedAtNanos int64 // monotonic time at which the write was sent to the LogWriter
-	proposalCount    int   // number of this leader's proposals in the write, for latency metrics
+	completedAtNanos int64
+	proposalCount    int // number of this leader's proposals in the write, for latency metrics
 	// wasEmptyWrite is set if the write had nothing to store. Its completion then does not prove
 	// that the disk works.
 	wasEmptyWrite bool

@@ -152,7 +152,8 @@ func wakeModeOf(msg any) wakeMode {
 	case Request:
 		return m.wakeMode()
 	case mailboxDrained, ticksPending, loopIterationRequest, *CancelWaitReadable, *LeaderQuiesced, *FollowerLagNotice,
-		*PeerUnreachable, *NodeSuspectedDown, *NodeReachable, actor.AutoReceiveMessage, actor.SystemMessage:
+		*CommitUpdatesWanted, *PeerUnreachable, *NodeSuspectedDown, *NodeReachable,
+		actor.AutoReceiveMessage, actor.SystemMessage:
 		return staysQuiesced
 	}
 	return wakesUntilNextTick

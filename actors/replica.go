@@ -32,6 +32,8 @@ type Replica struct {
 	raftRPCs          raftRPCQueue
 	quiescence        quiescence
 	followerLag       followerLagTracker
+	replicationFilter replicationFilter
+	commitRequester   commitRequester
 	metrics           replicaMetrics
 	traces            traces
 
@@ -99,6 +101,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.followerLag.onLeaderQuiesced(m)
 	case *FollowerLagNotice:
 		r.followerLag.onLagNotice(*m)
+	case *CommitUpdatesWanted:
+		r.replicationFilter.onCommitUpdatesWanted(m)
 	case *NodeSuspectedDown:
 		r.quiescence.onNodeSuspectedDown(m.Node, m.CampaignAfterTicks)
 	case *NodeReachable:
@@ -116,6 +120,8 @@ func (r *Replica) waitReadable(w WaitReadableRequest) {
 		_, high := r.stateMachine.Bounds()
 		w.Offset = high - 1
 	}
+
+	r.cfg.Board.watches.hadReaders.Store(true)
 	r.readWaiters.addWaiter(w)
 }
 
@@ -193,6 +199,8 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.raftRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}
 	r.followerLag = followerLagTracker{sharedState: m, membershipChanger: &r.membershipChanger}
+	r.replicationFilter.sharedState = m
+	r.commitRequester = commitRequester{sharedState: m, readWaiters: &r.readWaiters}
 	r.metrics.sharedState = m
 	r.traces.setDependencies(m, &r.membershipChanger)
 	return r

@@ -86,7 +86,7 @@ func (t *replicaMetrics) recordWriteLatency(m *WriteCompleted) {
 		return
 	}
 
-	took := c.nowNanos() - m.submittedAtNanos
+	took := m.completedAtNanos - m.submittedAtNanos
 	c.LogWrite.Observe(took)
 	if m.proposalCount > 0 {
 		c.StageFsync.ObserveN(took, m.proposalCount)

@@ -58,6 +58,7 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 		r.metrics.recordReplicationLatency(m)
 		r.campaigner.onVoteRequest(m)
 		r.followerLag.onRaftMessage(m)
+		r.replicationFilter.onRaftMessage(m)
 		if r.traces.hasOpenTraces() {
 			r.traces.recordResponse(m)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/asynkron/protoactor-go/actor"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -122,6 +123,35 @@ func (m *sharedState) countRejectedMessage(err error) {
 // newWrite returns an empty WriteRequest whose completion is reported to this replica.
 func (m *sharedState) newWrite() *WriteRequest {
 	return &WriteRequest{Batch: new(store.Batch), Requester: m.selfPID}
+}
+
+// trackedWrite holds a write on the hot path together with its usual parts, so that they take one
+// allocation.
+type trackedWrite struct {
+	request        WriteRequest
+	batch          store.Batch
+	done           WriteCompleted
+	ops            [trackedWriteOps]store.Op
+	localResponses [2]*raftpb.Message
+	peerResponses  [1]OutboundMessage
+}
+
+// trackedWriteOps is the usual number of keys in a write. Applying an entry from a single producer
+// writes the offset index, the producer state, the partition's offset range and the applied state.
+const trackedWriteOps = 4
+
+// newTrackedWrite is like newWrite, but also returns a completion for the write. The caller must
+// set CompletionMessage if it needs the completion.
+func (m *sharedState) newTrackedWrite() (*WriteRequest, *WriteCompleted) {
+	t := new(trackedWrite)
+	t.batch = store.BatchIn(t.ops[:])
+	t.request.Batch = &t.batch
+	t.request.Requester = m.selfPID
+	t.request.PeerResponses = t.peerResponses[:0]
+	t.done.ActorIncarnation = m.cfg.Incarnation
+	t.done.Responses = t.localResponses[:0]
+
+	return &t.request, &t.done
 }
 
 // submitWrite sends a write to the LogWriter.

@@ -2,14 +2,15 @@ package actors
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // Watcher receives the notifications of a [Watch].
 type Watcher interface {
-	// ReplicaChanged notifies the watcher of a change. It runs on the goroutine that changed the
-	// replica. It must not block or call methods of the Board.
+	// ReplicaChanged notifies the watcher of a change. It runs on the goroutine of the replica or
+	// of the LogWriter. It must not block or call methods of the Board.
 	//
 	// visible reports whether readers can already observe the change. If it is true, the watch has
 	// ended. If it is false, the replica is about to apply entries. It may acknowledge their
@@ -19,8 +20,8 @@ type Watcher interface {
 
 // Watch is a subscription to the next change of a replica that matters to a consumer. Such a change
 // is a write to the state machine, a change of leadership or of Status.InSync, a failure or a stop.
-// Registering a watch sends no message to the replica, so a consumer can watch thousands of idle
-// replicas cheaply.
+// Registering a watch sends no message to an idle replica, so a consumer can watch thousands of
+// them cheaply.
 //
 // A watch ends as soon as one change can be observed by readers, so an abandoned watch costs the
 // replica at most one change's notifications. A Watch must be registered with at most one Board at
@@ -58,12 +59,27 @@ type watchList struct {
 	version        StoreVersion
 	writesInFlight int // state machine writes that have not completed
 	stopped        bool
+
+	// hadReaders is set by each new watch or waiting read, and is cleared by takeHadReaders.
+	hadReaders atomic.Bool
 }
 
 // Watch registers w, unless it is registered already. To avoid missing a change, the caller must
 // read the replica's state after this call.
 func (b *Board) Watch(w *Watch) {
-	l := &b.watches
+	b.watches.add(w)
+	if b.watches.hadReaders.Swap(true) {
+		return
+	}
+
+	// Let a follower with uncommitted entries ask its leader for the commit index.
+	s, mailbox := b.Load(), b.mailbox.Load()
+	if s != nil && mailbox != nil && s.Role == raftcore.Follower && s.Last > s.Commit {
+		mailbox.PostUserMessage(loopIterationRequest{})
+	}
+}
+
+func (l *watchList) add(w *Watch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -120,6 +136,18 @@ func (l *watchList) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.length
+}
+
+// takeHadReaders reports whether a watch is registered, or a reader has come since the last call.
+func (l *watchList) takeHadReaders() bool {
+	if !l.hadReaders.Load() {
+		return false
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hadReaders.Store(l.length > 0)
+	return true
 }
 
 // beginWrite records that a state machine write is starting, and notifies the watchers. Call it

@@ -203,12 +203,8 @@ func (r *coreState) Propose(entries [][]byte) error {
 		return err
 	}
 
-	m := &raftpb.Message{
-		Type:    raftpb.MsgProp.Enum(),
-		From:    new(uint64(r.cfg.SelfID)),
-		Entries: make([]*raftpb.Entry, len(entries)),
-	}
-
+	m := newMessage(raftMessageFields{kind: raftpb.MsgProp, from: uint64(r.cfg.SelfID)})
+	m.Entries = make([]*raftpb.Entry, len(entries))
 	for i, data := range entries {
 		if len(data) > r.cfg.EntryBytesMax {
 			return fmt.Errorf("%w: the Raft entry has %d bytes, but the limit is %d",

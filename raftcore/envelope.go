@@ -50,11 +50,18 @@ func fromProtoMessageType(t raftv1.MessageType) (raftpb.MessageType, bool) {
 // neither etcd/raft nor the transport modifies it. Heartbeats are converted too; the transport
 // coalesces them later.
 func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
-	e := &raftv1.Envelope{
-		GroupId: uint64(g), FromReplica: m.GetFrom(), ToReplica: m.GetTo(), Type: toProtoMessageType(m.GetType()),
-		Term: m.GetTerm(), LogTerm: m.GetLogTerm(), Index: m.GetIndex(), Commit: m.GetCommit(),
-		Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
-	}
+	e := newEnvelope(len(m.GetEntries()))
+	e.GroupId = uint64(g)
+	e.FromReplica = m.GetFrom()
+	e.ToReplica = m.GetTo()
+	e.Type = toProtoMessageType(m.GetType())
+	e.Term = m.GetTerm()
+	e.LogTerm = m.GetLogTerm()
+	e.Index = m.GetIndex()
+	e.Commit = m.GetCommit()
+	e.Reject = m.GetReject()
+	e.RejectHint = m.GetRejectHint()
+	e.Context = m.GetContext()
 
 	if isVoteMessage(m.GetType()) {
 		// A vote message carries the term of an entry that its sender knows to be committed (see
@@ -63,17 +70,12 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		e.RejectHint, e.CommitTerm = 0, m.GetRejectHint()
 	}
 
-	if n := len(m.GetEntries()); n > 0 {
-		block := make([]raftv1.LogEntry, n)
-		e.Entries = make([]*raftv1.LogEntry, n)
-		for i, from := range m.GetEntries() {
-			to := &block[i]
-			to.Term = from.GetTerm()
-			to.Index = from.GetIndex()
-			to.Data = from.GetData()
-			to.Type = raftv1.EntryType(from.GetType())
-			e.Entries[i] = to
-		}
+	for i, from := range m.GetEntries() {
+		to := e.Entries[i]
+		to.Term = from.GetTerm()
+		to.Index = from.GetIndex()
+		to.Data = from.GetData()
+		to.Type = raftv1.EntryType(from.GetType())
 	}
 
 	if meta := m.GetSnapshot().GetMetadata(); meta != nil {
@@ -84,6 +86,31 @@ func ToEnvelope(g GroupID, m *raftpb.Message) *raftv1.Envelope {
 		}
 	}
 
+	return e
+}
+
+// newEnvelope returns an envelope with the given number of empty entries. The usual cases, with no
+// entry or one, take a single allocation.
+func newEnvelope(entryCount int) *raftv1.Envelope {
+	switch entryCount {
+	case 0:
+		return new(raftv1.Envelope)
+	case 1:
+		b := new(struct {
+			envelope raftv1.Envelope
+			entry    raftv1.LogEntry
+			entries  [1]*raftv1.LogEntry
+		})
+		b.entries[0] = &b.entry
+		b.envelope.Entries = b.entries[:]
+		return &b.envelope
+	}
+
+	block := make([]raftv1.LogEntry, entryCount)
+	e := &raftv1.Envelope{Entries: make([]*raftv1.LogEntry, entryCount)}
+	for i := range block {
+		e.Entries[i] = &block[i]
+	}
 	return e
 }
 

@@ -143,6 +143,10 @@ const (
 	// FeatureCommandEnvelope stores a partition's commands in a typed envelope (see
 	// partition.Command). An earlier build would reject them as invalid record batches.
 	FeatureCommandEnvelope = Feature(Version9)
+	// FeatureCommitUpdatesOnRequest lets a leader send a new commit index only to the followers that
+	// ask for it. A follower on an earlier build never asks, so its readers would wait for the next
+	// heartbeat.
+	FeatureCommitUpdatesOnRequest = Feature(Version9)
 )
 
 // Version returns the cluster version that introduced f.

@@ -2,7 +2,6 @@ package store
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -74,6 +73,9 @@ type Batch struct {
 	requiredClusterVersion raftcore.Version
 }
 
+// BatchIn returns an empty batch that keeps its first operations in storage.
+func BatchIn(storage []Op) Batch { return Batch{ops: storage[:0]} }
+
 // Require records that a build must support cluster version v to read the data in b.
 func (b *Batch) Require(v raftcore.Version) {
 	b.requiredClusterVersion = max(b.requiredClusterVersion, v)
@@ -82,9 +84,6 @@ func (b *Batch) Require(v raftcore.Version) {
 // Requires returns the cluster version that a build must support to read the data in b. That is the
 // highest version passed to Require, or 0 if any build can read b.
 func (b *Batch) Requires() raftcore.Version { return b.requiredClusterVersion }
-
-// Grow reserves capacity for the given number of additional operations.
-func (b *Batch) Grow(ops int) { b.ops = slices.Grow(b.ops, ops) }
 
 // Set stores value under key.
 func (b *Batch) Set(key, value []byte) { b.add(Op{Kind: Set, Key: key, Value: value}) }

@@ -38,6 +38,8 @@ type Log struct {
 	appliedState  State
 	lastIndex     raftcore.Index
 	cache         entryCache
+	// isHardStateUnwritten is set while hardState has a commit index that is in no batch yet.
+	isHardStateUnwritten bool
 	// cachedEntryTerm holds the index and term of one entry that is not in the cache, so that
 	// repeated Term calls for that entry do not read the store.
 	cachedEntryTerm raftcore.Position
@@ -50,7 +52,7 @@ type Log struct {
 	hasReplacedReplicaData bool
 	pendingDeletions       pendingDeletions
 
-	hardStateKey, appliedStateKey, entryKeyPrefix []byte
+	hardStateKey, appliedStateKey, entryKeyPrefix, stateMachineKeyPrefix []byte
 }
 
 var _ raft.Storage = (*Log)(nil)
@@ -106,6 +108,7 @@ func (l *Log) setKeyGeneration(gen uint64) {
 	l.keyGeneration = gen
 	l.appliedStateKey = generationDataKey(l.group, gen, keyKindAppliedState)
 	l.entryKeyPrefix = generationDataKey(l.group, gen, keyKindEntry)
+	l.stateMachineKeyPrefix = StateMachineKeyPrefix(l.group, gen)
 }
 
 // loadHardState loads the hard state. After a crash, the stored commit index may be below the
@@ -198,6 +201,10 @@ func (l *Log) Replica() raftcore.ReplicaID { return l.replica }
 // KeyGeneration returns the number of the current copy of the Raft group's data. That number is
 // part of the data's keys. Installing a snapshot increments it.
 func (l *Log) KeyGeneration() uint64 { return l.keyGeneration }
+
+// StateMachineKeyPrefix returns the prefix of the state machine's keys in the current generation.
+// The caller must not modify it.
+func (l *Log) StateMachineKeyPrefix() []byte { return l.stateMachineKeyPrefix }
 
 // AppliedState returns the most recently loaded or stored state. It belongs to the Log, so Clone it
 // before changing it.

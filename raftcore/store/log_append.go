@@ -26,19 +26,54 @@ func (l *Log) parseEntryIndex(key []byte) (raftcore.Index, error) {
 // If m contains a snapshot, its data must already have been received with StageSnapshot. Append
 // then replaces the Raft group's data with the snapshot.
 func (l *Log) Append(b *Batch, m *raftpb.Message) {
+	if l.DeferIfCommitOnly(m) {
+		return
+	}
+
 	if m.GetSnapshot() != nil {
 		meta := m.GetSnapshot().GetMetadata()
 		l.activateSnapshot(b, raftcore.Position{Index: raftcore.Index(meta.GetIndex()), Term: meta.GetTerm()})
 	}
 
-	// Term, Vote and Commit are all zero if m carries no hard state.
-	if m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0 {
-		l.hardState = &raftpb.HardState{Term: new(m.GetTerm()), Vote: new(m.GetVote()), Commit: new(m.GetCommit())}
-		b.Set(l.hardStateKey, encodeHardState(m.GetTerm(), m.GetVote(), m.GetCommit()))
+	l.updateHardState(m)
+	if l.isHardStateUnwritten {
+		b.Set(l.hardStateKey, encodeHardState(l.hardState.GetTerm(), l.hardState.GetVote(), l.hardState.GetCommit()))
+		l.isHardStateUnwritten = false
 	}
+
 	if len(m.GetEntries()) > 0 {
 		l.appendEntries(b, m.GetEntries())
 	}
+}
+
+// DeferIfCommitOnly reports whether the MsgStorageAppend m changes at most the commit index. If so,
+// m needs no write, and the next Append that writes anything stores the index. Meanwhile the
+// applied index takes its place after a restart (invariant 4).
+func (l *Log) DeferIfCommitOnly(m *raftpb.Message) bool {
+	changesTermOrVote := hasHardState(m) &&
+		(m.GetTerm() != l.hardState.GetTerm() || m.GetVote() != l.hardState.GetVote())
+	if changesTermOrVote || len(m.GetEntries()) > 0 || m.GetSnapshot() != nil {
+		return false
+	}
+
+	l.updateHardState(m)
+	return true
+}
+
+func hasHardState(m *raftpb.Message) bool {
+	return m.GetTerm() != 0 || m.GetVote() != 0 || m.GetCommit() != 0
+}
+
+// updateHardState copies the hard state of m, if it has one, without allocating.
+func (l *Log) updateHardState(m *raftpb.Message) {
+	if !hasHardState(m) {
+		return
+	}
+
+	*l.hardState.Term = m.GetTerm()
+	*l.hardState.Vote = m.GetVote()
+	*l.hardState.Commit = m.GetCommit()
+	l.isHardStateUnwritten = true
 }
 
 // appendEntries appends ents. If they overwrite existing entries, the whole old tail is deleted in

@@ -161,6 +161,28 @@ func TestAppendKeepsHardStateIfOmitted(t *testing.T) {
 	}
 }
 
+// A new commit index alone causes no write, but is stored no later than the next entry. A replica
+// that has an entry must know of the membership changes that were committed before it.
+func TestAppendDefersCommitIndex(t *testing.T) {
+	kv := NewMem()
+	bootstrapGroup(t, kv)
+	l := openLog(t, kv, 0)
+	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 1, 2, 8)...), true)
+
+	b := new(Batch)
+	l.Append(b, &raftpb.Message{Term: new(uint64(1)), Commit: new(uint64(3))})
+	if len(b.Ops()) != 0 {
+		t.Errorf("a new commit index caused the operations %v, want none", b.Ops())
+	}
+
+	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(4, 1, 1, 8)...), true)
+	hs, _, err := openLog(t, kv, 0).InitialState()
+	must(t, err)
+	if hs.GetCommit() != 3 {
+		t.Errorf("commit index after the next entry = %d, want 3", hs.GetCommit())
+	}
+}
+
 func TestAppendDeletesOverwrittenTail(t *testing.T) {
 	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
 		kv := open(t)

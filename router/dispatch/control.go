@@ -104,6 +104,11 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 		if _, member := r.meta.Node(from); ok && member {
 			ctx.Send(h.PID, &actors.FollowerLagNotice{Term: c.GetTerm(), Commit: raftcore.Index(c.GetCommit())})
 		}
+	case raftv1.Control_KIND_COMMIT_WANTED:
+		h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]
+		if _, member := r.meta.Node(from); ok && member {
+			ctx.Send(h.PID, &actors.CommitUpdatesWanted{From: from, Follower: raftcore.ReplicaID(c.GetReplicaId())})
+		}
 	case raftv1.Control_KIND_WAKE:
 		r.wakeReplica(ctx, from, raftcore.GroupID(c.GetGroupId()))
 	case raftv1.Control_KIND_ASK_METADATA:

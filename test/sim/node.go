@@ -282,7 +282,9 @@ func (n *node) tickLoop(incarnation int) {
 	n.sim.eventLoop.scheduleAfter(interval+n.sim.randomDuration(0, time.Millisecond), func() {
 		if n.stillRunning(incarnation) {
 			n.volume.publish()
-			n.routerCore.Tick()
+			if !n.sim.ticksSuspended {
+				n.routerCore.Tick()
+			}
 			n.tickLoop(incarnation)
 		}
 	})

@@ -20,7 +20,8 @@ const (
 )
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
-// disaster recovery, maintenance, transactions, rack failures, small disks and node replacement.
+// disaster recovery, maintenance, transactions, rack failures, small disks, node replacement and
+// latency.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -40,6 +41,9 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	}
 	if r.Violation == "" && seedRunsReplacementScenario(seed) {
 		mergeResult(&r, runReplacementScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsLatencyScenario(seed) {
+		mergeResult(&r, runLatencyScenario(seed, logLine))
 	}
 	return r
 }

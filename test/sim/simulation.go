@@ -53,6 +53,8 @@ type simulation struct {
 	// the other nodes make progress. It may be nil.
 	unavailableNode *node
 	faultPhaseOver  bool
+	// ticksSuspended makes all nodes skip their ticks, so that work which waits for a tick is stuck.
+	ticksSuspended bool
 
 	// Clients and operators.
 	workload             workload

@@ -283,6 +283,10 @@ const (
 	// leader sends it with a commit of 0 and the term after the one in which it was leader. Since
 	// cluster version 8.
 	Control_KIND_BEHIND Control_Kind = 63
+	// A follower has readers, and asks its leader to send each new commit index without waiting for
+	// the next append or heartbeat. Control.replica_id is the follower. The request expires after
+	// an election timeout. Since cluster version 9.
+	Control_KIND_COMMIT_WANTED Control_Kind = 64
 )
 
 // Enum value maps for Control_Kind.
@@ -301,6 +305,7 @@ var (
 		61: "KIND_METADATA",
 		62: "KIND_LEADS",
 		63: "KIND_BEHIND",
+		64: "KIND_COMMIT_WANTED",
 	}
 	Control_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -316,6 +321,7 @@ var (
 		"KIND_METADATA":       61,
 		"KIND_LEADS":          62,
 		"KIND_BEHIND":         63,
+		"KIND_COMMIT_WANTED":  64,
 	}
 )
 
@@ -3075,7 +3081,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
 	"\n" +
-	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xf7\x04\n" +
+	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\x8f\x05\n" +
 	"\aControl\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.multiraft.raft.v1.Control.KindR\x04kind\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
@@ -3087,7 +3093,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\bquestion\x18< \x01(\x04R\bquestion\x12\x18\n" +
 	"\aanswers\x18= \x01(\bR\aanswers\x127\n" +
 	"\x15compaction_room_bytes\x18> \x01(\x04H\x00R\x13compactionRoomBytes\x88\x01\x01\x12)\n" +
-	"\x11out_of_sync_nodes\x18F \x03(\x04R\x0eoutOfSyncNodes\"\x83\x02\n" +
+	"\x11out_of_sync_nodes\x18F \x03(\x04R\x0eoutOfSyncNodes\"\x9b\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KIND_GROUP_UNKNOWN\x10\x01\x12\x17\n" +
@@ -3103,7 +3109,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\rKIND_METADATA\x10=\x12\x0e\n" +
 	"\n" +
 	"KIND_LEADS\x10>\x12\x0f\n" +
-	"\vKIND_BEHIND\x10?B\x18\n" +
+	"\vKIND_BEHIND\x10?\x12\x16\n" +
+	"\x12KIND_COMMIT_WANTED\x10@B\x18\n" +
 	"\x16_compaction_room_bytes\"a\n" +
 	"\fTraceContext\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x14\n" +
