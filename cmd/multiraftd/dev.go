@@ -111,6 +111,7 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 
 	logger = slog.New(&shutdownWarningFilter{logger.Handler(), ctx})
 	o.memoryBytesPerNode = applyMemoryLimit(0, memlimit.FromCgroup, logger) / int64(o.nodeCount)
+	raiseTimerSlack(logger)
 	tracing.LogErrors(logger)
 
 	// In a development cluster, let a record's headers carry a trace context, so that the node adds

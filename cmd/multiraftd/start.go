@@ -53,6 +53,7 @@ func startCommand() *cobra.Command {
 
 		cfg.LogLinesLost = droppedLinesCounter(cmd.ErrOrStderr())
 		cfg.MemoryBytes = applyMemoryLimit(cfg.MemoryBytes, memlimit.FromCgroup, logger)
+		raiseTimerSlack(logger)
 		tracing.LogErrors(logger)
 
 		// Errors in the settings can be ignored, because loadConfig has validated them.

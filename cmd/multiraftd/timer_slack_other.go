@@ -1,0 +1,7 @@
+//go:build !linux
+
+package main
+
+import "log/slog"
+
+func raiseTimerSlack(*slog.Logger) {}
