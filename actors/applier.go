@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -50,6 +51,7 @@ func (a *applier) apply(m *raftpb.Message) {
 	done.lastStable = b.LastStable
 	done.appliedIndex = a.appliedState.AppliedIndex
 	done.watches = &a.cfg.Board.watches
+	done.tail = a.tailForReaders(m.GetEntries())
 	w.CompletionMessage = done
 
 	a.disk.pendingWrites++
@@ -58,6 +60,17 @@ func (a *applier) apply(m *raftpb.Message) {
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.stateMachine)
 	}
+}
+
+// tailForReaders returns the records of the last of the applied entries, or nil if the partition
+// has no readers.
+func (a *applier) tailForReaders(applied []*raftpb.Entry) *partition.Tail {
+	if a.compacted == nil || !a.cfg.Board.watches.hadReaders.Load() {
+		return nil
+	}
+
+	at := raftcore.Position{Index: a.appliedState.AppliedIndex, Term: a.appliedState.AppliedTerm}
+	return a.compacted.Tail(at, applied[len(applied)-1].GetData())
 }
 
 // putAppliedState adds two things to the batch b: the applied state, and deletes for the Raft

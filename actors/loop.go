@@ -76,6 +76,7 @@ func (r *Replica) processPendingTicks() {
 	r.traces.advanceTicks(n)
 	if n > 0 {
 		r.quiescence.allowQuiescing()
+		r.cfg.Board.watches.dropTail()
 		r.log.EvictCacheUpTo(r.membershipChanger.highestIndexToEvictFromCache())
 	}
 }

@@ -16,6 +16,7 @@ import (
 type CompactedStateMachine interface {
 	Machine
 	Summary() partition.Summary
+	Tail(lastApplied raftcore.Position, entryData []byte) *partition.Tail
 	HasTombstonesToExpire() bool
 	// TakeEntriesToRetain returns the Raft entries that hold records. Log truncation must
 	// not delete those entries. The result also lists the entries that the state machine has

@@ -127,6 +127,7 @@ func (q *quiescence) quiesce(notifyAfterTicks int32) {
 	q.quiesced = true
 	q.cfg.Ticks.setNotifyThreshold(notifyAfterTicks)
 	q.log.DropCache()
+	q.cfg.Board.watches.dropTail()
 	q.cfg.Counters.QuietStarts.Add(1)
 }
 

@@ -17,6 +17,8 @@ func (m fullyCompactedMachine) Summary() (s partition.Summary) {
 	return s
 }
 
+func (fullyCompactedMachine) Tail(raftcore.Position, []byte) *partition.Tail { return nil }
+
 func (fullyCompactedMachine) HasTombstonesToExpire() bool { return false }
 
 func (fullyCompactedMachine) RangesWithoutUncompactedRecords(store.View, store.IndexRange) ([]store.IndexRange, error) {

@@ -98,7 +98,7 @@ func TestStoreVersionChangesWithEveryWrite(t *testing.T) {
 		t.Error("StoreVersion() returned a version during a write, want none")
 	}
 
-	b.watches.endWrite(StoredBounds{})
+	b.watches.endWrite(StoredBounds{}, nil)
 	requireNewVersion(&b, "a write that leaves the bounds unchanged")
 	b.watches.resetBounds(StoredBounds{}, 1)
 	requireNewVersion(&b, "a snapshot")

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 // Watcher receives the notifications of a [Watch].
@@ -59,6 +60,9 @@ type watchList struct {
 	version        StoreVersion
 	writesInFlight int // state machine writes that have not completed
 	stopped        bool
+	// tail holds the records of the latest write. It is dropped at the next tick, so that it keeps
+	// only recent entries in memory.
+	tail *partition.Tail
 
 	// hadReaders is set by each new watch or waiting read, and is cleared by takeHadReaders.
 	hadReaders atomic.Bool
@@ -125,6 +129,25 @@ func (b *Board) StoreVersion() (v StoreVersion, ok bool) {
 	return l.version, l.version.changeCount > 0 && l.writesInFlight == 0 && !l.stopped
 }
 
+// Tail returns the last records in the store, or nil if they are not in memory or a write is in
+// flight.
+func (b *Board) Tail() *partition.Tail {
+	l := &b.watches
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.writesInFlight > 0 || l.stopped {
+		return nil
+	}
+	return l.tail
+}
+
+func (l *watchList) dropTail() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.tail = nil
+}
+
 // Stopped reports whether the replica has stopped. Its last Status is then out of date.
 func (b *Board) Stopped() bool {
 	b.watches.mu.Lock()
@@ -163,10 +186,11 @@ func (l *watchList) beginWrite() {
 }
 
 // endWrite records that the oldest state machine write in flight has completed.
-func (l *watchList) endWrite(b StoredBounds) {
+func (l *watchList) endWrite(b StoredBounds, tail *partition.Tail) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.writesInFlight--
+	l.tail = tail
 	l.bounds = b
 	l.notifyAndRemoveAll()
 }
@@ -176,6 +200,7 @@ func (l *watchList) resetBounds(b StoredBounds, incarnation uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.bounds = b
+	l.tail = nil
 	l.version = StoreVersion{incarnation, l.version.changeCount + 1}
 	l.notifyAndRemoveAll()
 }
@@ -184,6 +209,7 @@ func (l *watchList) markStopped() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.stopped = true
+	l.tail = nil
 	l.notifyAndRemoveAll()
 }
 

@@ -89,6 +89,8 @@ func (w *fixture) applyRaftEntry(timeMillis int64, payloads ...[]byte) []raftcor
 	if err := w.kv.Commit(&b, false); err != nil {
 		w.t.Fatalf("Commit: %v", err)
 	}
+
+	w.checkTailMatchesStore()
 	return outcomes
 }
 

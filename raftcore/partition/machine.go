@@ -30,6 +30,7 @@ type StateMachine struct {
 	packs             packDirectory
 	compactionHistory CompactionHistory
 	transactions      *transaction.ParticipantState
+	lastIndexRow      offsetIndexRow // the latest row written since the state machine was opened
 
 	// The following fields are temporary state for the Raft entry being applied.
 	// skippedPayloadIndexes lists the entry's payloads that stored no records, such as control
@@ -258,6 +259,7 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 			r.maxTimestamp = m.entryMaxTimestamp
 		}
 
+		m.lastIndexRow = r
 		buf = appendKey(buf, m.keyPrefix, offsetIndexKeySpace, uint64(first))
 		buf = appendIndexRow(buf, &r)
 		buf = addWriteFromBuffer(b, buf, key)

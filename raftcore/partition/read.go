@@ -72,24 +72,31 @@ func ReadBounds(v store.View, prefix []byte) (logStart, highWatermark raftcore.O
 // exceeds the limit. A read at the high watermark returns no batches. A read outside the log
 // returns an *OutOfRangeError.
 func Read(v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, opts ReadOptions) (Chunk, error) {
-	f := readResultBuilder{
+	f := newChunkBuilder(src, &opts)
+	if err := f.read(v, prefix, from, &opts); err != nil {
+		return Chunk{}, err
+	}
+	return f.finishChunk(from), nil
+}
+
+func newChunkBuilder(src RaftEntrySource, opts *ReadOptions) readResultBuilder {
+	return readResultBuilder{
 		entrySource:            src,
 		bytesLeft:              opts.MaxBytes,
 		withAppendTimes:        opts.WithAppendTimes,
 		withTransactionMarkers: opts.WithTransactionMarkers,
 		lastSkippedLeaderEpoch: -1,
 	}
+}
 
-	if err := f.read(v, prefix, from, &opts); err != nil {
-		return Chunk{}, err
-	}
-
-	if opts.WithTransactionMarkers && len(f.result.Batches) == 0 && f.result.Next > from {
+// finishChunk returns the result of a read that started at the given offset.
+func (f *readResultBuilder) finishChunk(from raftcore.Offset) Chunk {
+	if f.withTransactionMarkers && len(f.result.Batches) == 0 && f.result.Next > from {
 		marker := recordbatch.NewMarker(0, 0, true, recordbatch.NoTimestamp)
 		recordbatch.SetBase(marker, int64(f.result.Next-1), f.lastSkippedLeaderEpoch)
 		f.result.Batches = [][]byte{marker}
 	}
-	return f.result, nil
+	return f.result
 }
 
 // ReadStoredBatches is like Read, but also returns the header and append time of each batch. It
@@ -105,15 +112,8 @@ func ReadStoredBatches(
 	return f.storedBatches, nil
 }
 
-func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offset, opts *ReadOptions) error {
-	b, err := loadPartitionState(v, prefix)
-	if err != nil {
-		return err
-	}
-	if from < b.logStart || from > b.highWatermark {
-		return &OutOfRangeError{from, b.logStart, b.highWatermark}
-	}
-
+// begin sets the bounds of a read from the given offset.
+func (f *readResultBuilder) begin(b *partitionState, from raftcore.Offset, opts *ReadOptions) {
 	f.result = Chunk{
 		Next:          from,
 		LastStable:    b.lastStableOffset(),
@@ -125,6 +125,20 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 	f.endOffset = b.highWatermark
 	if opts.ReadCommitted {
 		f.endOffset = f.result.LastStable
+	}
+}
+
+func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offset, opts *ReadOptions) error {
+	b, err := loadPartitionState(v, prefix)
+	if err != nil {
+		return err
+	}
+	if from < b.logStart || from > b.highWatermark {
+		return &OutOfRangeError{from, b.logStart, b.highWatermark}
+	}
+
+	f.begin(&b, from, opts)
+	if opts.ReadCommitted {
 		f.abortedFilter = abortedBatchFilter{
 			view:               v,
 			keyPrefix:          prefix,

@@ -142,6 +142,18 @@ func (r *readCursor) readChunk() (c Records, err error) {
 }
 
 func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
+	opts := partition.ReadOptions{
+		MaxBytes:               bytesMax,
+		WithAppendTimes:        r.wantsAppendTimes,
+		ReadCommitted:          r.isReadCommitted,
+		WithTransactionMarkers: r.includesTransactionMarkers,
+	}
+
+	if tail := r.replica.Board.Tail(); tail.CanRead(r.nextOffset, &opts) {
+		chunk, err := tail.Read(r.nextOffset, &opts)
+		return Records{Chunk: chunk}, err
+	}
+
 	version, cacheable := r.replica.Board.StoreVersion()
 	key := tailcache.Key{
 		RaftGroup:       r.replica.Group,
@@ -160,17 +172,13 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	var c Records
 	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {
 		source := partition.NewRaftEntrySource(c.Memory.View(v), r.replica.Group, generation)
-		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, partition.ReadOptions{
-			MaxBytes:               bytesMax,
-			BeforeRead:             c.Memory.Expect,
-			WithAppendTimes:        r.wantsAppendTimes,
-			ReadCommitted:          r.isReadCommitted,
-			WithTransactionMarkers: r.includesTransactionMarkers,
-			PackSections:           &packSections{r.reader.packLayouts, v, r.replica.Group, generation},
-			Prefetch: func(first, last raftcore.Index) error {
-				return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
-			},
-		})
+		opts.BeforeRead = c.Memory.Expect
+		opts.PackSections = &packSections{r.reader.packLayouts, v, r.replica.Group, generation}
+		opts.Prefetch = func(first, last raftcore.Index) error {
+			return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
+		}
+
+		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, opts)
 		return err
 	})
 	// A concurrent write cannot make the cache serve stale batches. The cache key contains the

@@ -94,6 +94,24 @@ func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore
 
 	l.operationHistory.RecordReadResponse(ref, int64(r.sim.eventLoop.now), p.recordValues)
 	r.sim.recordChecker.checkRead(n, l, from, p)
+	r.checkTail(n, l.group, p)
+}
+
+// checkTail checks that the records which a replica keeps in memory for readers are the last ones
+// in its store. p is the result of a read from that store.
+func (r *readerClient) checkTail(n *node, g raftcore.GroupID, p readResult) {
+	h, ok := n.routerCore.Table().Hosted(g)
+	if !ok || h.Board.Tail() == nil {
+		return
+	}
+
+	tail := h.Board.Tail()
+	opts := new(partition.ReadOptions)
+	if !tail.CanRead(p.highWatermark-1, opts) || tail.CanRead(p.highWatermark, opts) ||
+		tail.CanRead(p.logStart-1, opts) {
+		r.sim.failf("the tail in memory is stale", "node %d, group %d: the store has offsets [%d, %d)",
+			n.id, g, p.logStart, p.highWatermark)
+	}
 }
 
 // readEndOffset asks a leader for the linearizable log start and high watermark.
