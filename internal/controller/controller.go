@@ -81,10 +81,8 @@ type controller struct {
 	// lastEmergencyPurgeTick is the tick at which deleted topics were last purged to free disk
 	// space, or 0.
 	lastEmergencyPurgeTick int
-	// lastActivityTick is the latest tick at which the cluster was not stable (see stable.go).
-	lastActivityTick int
-	rebalancing      rebalanceState
-	space            spaceLedger
+	rebalancing            rebalanceState
+	space                  spaceLedger
 }
 
 type replicaKey struct {
@@ -165,17 +163,13 @@ func (c *controller) Receive(ctx actor.Context) {
 
 func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 	c.nowTicks++
-	previous := c.latestClusterTick
 	c.latestClusterTick = w
 	if term := w.metadataLeaderTerm(); term != c.metadataLeaderTerm {
 		c.resetForTerm(term)
 	}
 	if c.metadataLeaderTerm != 0 {
 		c.trackNodeChanges()
-		lowOnSpace := c.nodesLowOnSpace()
-		c.publishNodesLowOnSpace(lowOnSpace)
-		c.recordActivityIf(len(lowOnSpace) > 0 || c.hasUnstableNode())
-		c.recordActivityIf(w.changesMetadata(previous) || c.hasPendingWork())
+		c.publishNodesLowOnSpace(c.nodesLowOnSpace())
 	}
 	if c.pendingProposalCount > 0 &&
 		c.nowTicks-c.firstPendingProposalTick > proposalExpiryElectionTimeouts*c.cfg.ElectionTicks {
@@ -188,14 +182,8 @@ func (c *controller) onTick(ctx actor.Context, w *ClusterTick) {
 		return
 	}
 
-	if c.canSkipPlanning() {
-		c.republishRebalanceWait()
-		return
-	}
-
 	p := newPlanningRound(c)
 	p.runPlanners()
-	c.recordActivityIf(!p.isEmpty())
 	c.executePlan(ctx, p)
 }
 
@@ -215,7 +203,6 @@ func (w *ClusterTick) metadataLeaderTerm() uint64 {
 func (c *controller) resetForTerm(term uint64) {
 	c.metadataLeaderTerm = term
 	c.termStartTick = c.nowTicks
-	c.lastActivityTick = c.nowTicks
 	c.pendingProposalCount = 0
 	c.lastEmergencyPurgeTick = 0
 	c.nodeReports = map[raftcore.NodeID]*nodeReport{}
@@ -290,7 +277,6 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 			c.lastLeaderChangeTick[id] = c.nowTicks
 		}
 
-		c.recordActivityIf(!report.isStableSince(before))
 		c.leaderReports[id] = report
 	}
 

@@ -16,8 +16,6 @@
 // [LeaderTransferRequest] and [UpgradeClusterVersionRequest] to the Router. Problems that it cannot
 // fix become findings (warnings) in the cluster health report.
 //
-// In a stable cluster, the controller plans less often (stable.go).
-//
 // A replica moves only to a node on which it fits (see package diskspace). The controller reserves
 // the space of every move (space.go), including an operator's move ([SpaceRequest]).
 //

@@ -23,8 +23,6 @@ type planningRound struct {
 	// clusterVersionToFinalize is the new cluster version that this node should save on disk to
 	// finalize an upgrade. It is 0 if no upgrade is due.
 	clusterVersionToFinalize raftcore.Version
-	// hasMovingGroup is true if any replica move is open, even a stalled one.
-	hasMovingGroup bool
 }
 
 // sharedPlannerState holds the inputs and outputs that all planners share.
@@ -77,7 +75,6 @@ func newPlanningRound(c *controller) *planningRound {
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
 		voters := g.Current
 		if g.Moving {
-			p.hasMovingGroup = true
 			if c.leaderReport(g.ID) != nil && !c.isMoveStalled(g) {
 				p.movesInProgressCount++
 			}
