@@ -188,7 +188,8 @@ func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 		coalescingQueue[heartbeatKey, *raftv1.Envelope]{}, coalescingQueue[controlMessageKey, *raftv1.Control]{}
 	clear(o.bulkEnvelopesPerGroup)
 
-	// Dropping the queued node status report is harmless, because the next report replaces it.
+	// The queued node status report is dropped too. After a lost connection, the next reports repeat
+	// its contents.
 	o.queuedBytes = 0
 	o.nodeReport = nil
 	return envelopes, controls

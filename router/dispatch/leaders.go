@@ -108,12 +108,13 @@ type leaderAnnouncer struct {
 	// down.
 	groupsLeftToRepeat int
 	lastRepeatTick     int
+	lastGroupCount     int // length of groupIDs at the latest call
 }
 
 // announceLeaderships sends every peer the Raft groups of which this node has just become the
 // leader, or whose in-sync replicas have changed. It also repeats some older announcements, in case
 // they were lost. It is called reportsPerElectionTimeout times per election timeout.
-func (l *leaderAnnouncer) announceLeaderships(mayHaveLost bool) {
+func (l *leaderAnnouncer) announceLeaderships(messagesMayBeLost bool) {
 	if len(l.meta.Nodes()) < 2 {
 		return
 	}
@@ -124,7 +125,11 @@ func (l *leaderAnnouncer) announceLeaderships(mayHaveLost bool) {
 		news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
 	}
 
-	if mayHaveLost || len(news) > 0 {
+	// Deleting replicas shifts groupIDs, so a rotation in progress may skip some Raft groups.
+	mayHaveSkipped := l.groupsLeftToRepeat > 0 && len(l.groupIDs) != l.lastGroupCount
+	l.lastGroupCount = len(l.groupIDs)
+
+	if messagesMayBeLost || mayHaveSkipped || len(news) > 0 {
 		// Repeat every announcement at least once in a later call.
 		l.groupsLeftToRepeat = len(l.groupIDs) + repeatedAnnouncementsMax
 	}

@@ -243,9 +243,9 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	r.refreshDiskFullStatus()
 	r.liveness.announceFailedReplicas()
 	if r.liveness.currentTick%r.reportIntervalTicks() == 0 {
-		mayHaveLost := r.checkForMessageLoss()
-		r.statusReporter.sendReport(ctx, mayHaveLost)
-		r.leaderAnnouncer.announceLeaderships(mayHaveLost)
+		messagesMayBeLost := r.checkForMessageLoss()
+		r.statusReporter.sendReport(ctx, messagesMayBeLost)
+		r.leaderAnnouncer.announceLeaderships(messagesMayBeLost)
 	}
 
 	r.statusReporter.tickController(ctx, live)

@@ -52,9 +52,9 @@ func (r *routerState) reportIntervalTicks() int {
 	return max(1, r.electionTimeoutTicks()/reportsPerElectionTimeout)
 }
 
-// sendReport sends this node's status to the metadata leader. mayHaveLost is true if an earlier
+// sendReport sends this node's status to the metadata leader. messagesMayBeLost is true if an earlier
 // report may not have arrived.
-func (r *statusReporter) sendReport(ctx actor.Context, mayHaveLost bool) {
+func (r *statusReporter) sendReport(ctx actor.Context, messagesMayBeLost bool) {
 	h := r.replicasByGroup[raftcore.MetadataGroup]
 	if h == nil {
 		return
@@ -68,7 +68,7 @@ func (r *statusReporter) sendReport(ctx actor.Context, mayHaveLost bool) {
 
 	// A new Controller starts with no reports, and discards those that arrive before its first
 	// tick. Sending everything once would therefore not be enough.
-	if mayHaveLost || st.Term != r.controllerTerm {
+	if messagesMayBeLost || st.Term != r.controllerTerm {
 		leaders := len(r.refreshReplicaStatusCache().leaderReplicas)
 		r.controllerTerm = st.Term
 		r.repeatAllUntilTick = r.liveness.currentTick + r.leaderRefreshTicks(leaders)

@@ -35,11 +35,11 @@ func newReporterFixture(t *testing.T, leadersPerReport int) reporterFixture {
 }
 
 // countLeaderReports sends the given number of reports, and counts those that list each Raft group.
-func (f reporterFixture) countLeaderReports(reports int, mayHaveLost bool) map[raftcore.GroupID]int {
+func (f reporterFixture) countLeaderReports(reports int, messagesMayBeLost bool) map[raftcore.GroupID]int {
 	f.sentReports = nil
 	for range reports {
 		f.reporter.liveness.currentTick += f.reporter.reportIntervalTicks()
-		f.reporter.sendReport(nil, mayHaveLost)
+		f.reporter.sendReport(nil, messagesMayBeLost)
 	}
 
 	if len(f.sentReports) != reports {
