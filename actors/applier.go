@@ -63,7 +63,7 @@ func (a *applier) apply(m *raftpb.Message) {
 }
 
 // tailForReaders returns the records of the last of the applied entries, or nil if the partition
-// has no readers.
+// has had no readers recently.
 func (a *applier) tailForReaders(applied []*raftpb.Entry) *partition.Tail {
 	if a.compacted == nil || !a.cfg.Board.watches.hadReaders.Load() {
 		return nil

@@ -56,8 +56,8 @@
 // A message whose sender waits for a reply implements [Request], which defines how it is served,
 // how it fails, and whether it wakes a quiesced replica.
 //
-// The traces and replicaMetrics types only observe, and never affect behavior. The same is true of
-// a [Watch], with which a consumer waits for a change without sending the replica a message.
+// The traces and replicaMetrics types only observe, and never affect behavior. With a [Watch], a
+// consumer waits for a change without waking an idle replica.
 //
 // # Retention safety
 //

@@ -11,9 +11,8 @@ import (
 // and repeated acknowledgments. Sending them through the LogWriter would also keep the order, but
 // they would wait for the writes of all other Raft groups, and a candidate could time out.
 //
-// The barrier waits only for writes that need an fsync. The other writes hold only a commit index
-// or a term. A commit index may safely be lost, and a term is fsynced before the next response (see
-// mustSync in raftcore).
+// The barrier waits only for writes that need an fsync. The other log writes hold only a term,
+// which is fsynced before the next response (see mustSync in raftcore).
 type fsyncBarrier struct {
 	mu sync.Mutex
 	// submittedWriteCount counts this replica's writes that need an fsync. durableWriteCount counts

@@ -76,8 +76,17 @@ func (r *Replica) processPendingTicks() {
 	r.traces.advanceTicks(n)
 	if n > 0 {
 		r.quiescence.allowQuiescing()
-		r.cfg.Board.watches.dropTail()
+		r.releaseTail()
 		r.log.EvictCacheUpTo(r.membershipChanger.highestIndexToEvictFromCache())
+	}
+}
+
+// releaseTail frees the records that were kept for readers. A leader also notices here that its
+// readers have left. On a follower, commitRequester does that.
+func (r *Replica) releaseTail() {
+	r.cfg.Board.watches.dropTail()
+	if r.leaderTerm != 0 && len(r.readWaiters.waitingReads) == 0 {
+		r.cfg.Board.watches.takeHadReaders()
 	}
 }
 

@@ -262,7 +262,7 @@ type WriteRequest struct {
 	traceState       *writeRequestTrace // nil if no part of the write is traced
 	// queuedAtTick is the node's tick count (see Backlog) at the time when the write was queued.
 	queuedAtTick  int64
-	hardStateOnly bool // holds only a term, a vote or a commit index
+	hardStateOnly bool // holds no entries or snapshot
 	// fsyncBarrier, if set, holds back the replica's later Raft responses until this write is
 	// durable. fsyncBarrierSeq is this write's sequence number among the replica's writes that need
 	// an fsync.

@@ -16,7 +16,7 @@ import (
 //     all entries from before that tick. The append resets the follower's election timer. If it is
 //     lost or late, the next heartbeat is sent.
 //   - A commit update, which is an append that carries only a new commit index. The next append or
-//     heartbeat carries that index too, so the follower applies the entries at most two ticks later.
+//     heartbeat carries that index too, so the follower usually applies the entries within two ticks.
 //     A follower with readers asks for the updates (see commitRequester).
 //
 // The metadata Raft group is not filtered, because every node reads its own replica.
@@ -26,9 +26,9 @@ type replicationFilter struct {
 
 	// These fields hold the last log index at the latest tick, and at the tick before it.
 	lastIndexAtTick, lastIndexAtPreviousTick uint64
-	// lastUrgentIndex is the index of the latest membership change or first entry of a term.
+	// lastControlEntryIndex is the index of the latest membership change or first entry of a term.
 	// Followers learn without delay that such an entry is committed.
-	lastUrgentIndex uint64
+	lastControlEntryIndex uint64
 }
 
 // filteredFollower is the state that a replicationFilter keeps for one follower in one term.
@@ -72,10 +72,7 @@ func (f *replicationFilter) shouldDrop(m *raftpb.Message) bool {
 
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
-		confirmsRead := len(m.GetContext()) > 0
-		hasLogGrown := f.lastIndexAtTick > f.lastIndexAtPreviousTick
-		isCaughtUp := f.follower(raftcore.ReplicaID(m.GetTo())).ackedIndex >= f.lastIndexAtPreviousTick
-		return !confirmsRead && hasLogGrown && isCaughtUp
+		return f.isRedundantHeartbeat(m)
 	case raftpb.MsgApp:
 		return f.withholdIfCommitUpdate(m)
 	}
@@ -83,11 +80,27 @@ func (f *replicationFilter) shouldDrop(m *raftpb.Message) bool {
 	return false
 }
 
+// isRedundantHeartbeat reports whether an append has replaced the heartbeat m. If not, m may in turn
+// replace the withheld commit update. Sending that update later could wake a quiesced follower.
+func (f *replicationFilter) isRedundantHeartbeat(m *raftpb.Message) bool {
+	to := f.follower(raftcore.ReplicaID(m.GetTo()))
+	confirmsRead := len(m.GetContext()) > 0
+	hasLogGrown := f.lastIndexAtTick > f.lastIndexAtPreviousTick
+	if !confirmsRead && hasLogGrown && to.ackedIndex >= f.lastIndexAtPreviousTick {
+		return true
+	}
+
+	if m.GetCommit() >= to.withheldUpdate.GetCommit() {
+		to.withheldUpdate = nil
+	}
+	return false
+}
+
 // withholdIfCommitUpdate reports whether the append m is a commit update that can wait.
 func (f *replicationFilter) withholdIfCommitUpdate(m *raftpb.Message) bool {
 	to := f.follower(raftcore.ReplicaID(m.GetTo()))
 	isCommitUpdate := len(m.GetEntries()) == 0 && m.GetCommit() > to.lastCommit && !to.awaitsProbe
-	canWait := to.lastCommit >= f.lastUrgentIndex && to.requestTicksLeft == 0
+	canWait := to.lastCommit >= f.lastControlEntryIndex && to.requestTicksLeft == 0
 
 	to.lastCommit = m.GetCommit()
 	to.awaitsProbe = false
@@ -105,7 +118,7 @@ func (f *replicationFilter) withholdIfCommitUpdate(m *raftpb.Message) bool {
 func (f *replicationFilter) recordAppendedEntries(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
-			f.lastUrgentIndex = e.GetIndex()
+			f.lastControlEntryIndex = e.GetIndex()
 		}
 	}
 }
@@ -158,7 +171,8 @@ func (f *replicationFilter) hasAckAbove(i raftcore.Index) bool {
 }
 
 // recordTicks must be called before Raft is ticked, and also for the tick that quiesces the leader.
-// If needsResponses is set, the heartbeats of this tick go to all followers.
+// If needsResponses is set, the heartbeats of this tick go to all followers. So do those of a leader
+// that runs late, because they are already further apart than usual.
 func (f *replicationFilter) recordTicks(ticks int, needsResponses bool) {
 	if ticks == 0 {
 		return
@@ -166,7 +180,7 @@ func (f *replicationFilter) recordTicks(ticks int, needsResponses bool) {
 
 	f.lastIndexAtPreviousTick = f.lastIndexAtTick
 	f.lastIndexAtTick = uint64(f.raftCore.Status().LastIndex)
-	if needsResponses {
+	if needsResponses || ticks > 1 || f.cfg.Backlog.Overloaded() {
 		f.lastIndexAtPreviousTick = math.MaxUint64
 	}
 

@@ -104,6 +104,49 @@ func TestFilterSendsUpdateBeforeQuiescing(t *testing.T) {
 	}
 }
 
+// The transport delays commit updates, so a needless one would arrive after the follower has
+// quiesced, and wake it.
+func TestFilterDropsUpdateAfterHeartbeat(t *testing.T) {
+	g, _ := newGroupAtVersion(t, raftcore.Version9, true)
+	g.tickUntil("all replicas are quiesced", g.allQuiesced)
+	g.propose("one")
+	g.nodes[1].queueForReplica(&ReadEndOffset{new(readEndOffsetResult)})
+	g.runUntilIdle()
+
+	g.delayCommitUpdatesTo[2] = true
+	g.tick(1)
+	if !g.allQuiesced() || len(g.delayedCommitUpdates) != 0 {
+		t.Errorf("quiesced = %v with %d commit updates in flight, want true and 0",
+			g.allQuiesced(), len(g.delayedCommitUpdates))
+	}
+}
+
+func TestFilterKeepsHeartbeatsWhenLate(t *testing.T) {
+	g, received := newGroupAtVersion(t, raftcore.Version9, false)
+	g.propose("one")
+
+	leader := g.nodes[1]
+	leader.ticks.addTick()
+	leader.ticks.addTick()
+	leader.queueForReplica(ticksPending{})
+	g.runUntilIdle()
+	if n := received[raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT]; n != 1 {
+		t.Errorf("follower received %d heartbeats from a leader that missed a tick, want 1", n)
+	}
+}
+
+// The health check can compare the replicas of a busy Raft group only at this earlier state.
+func TestStatusKeepsStateOfFollowers(t *testing.T) {
+	g, _ := newGroupAtVersion(t, raftcore.Version9, false)
+	g.propose("one", "two", "three")
+
+	follower := g.nodes[2].status()
+	want := AppliedHashes{follower.Applied, follower.Hash, follower.MachineHash}
+	if got := g.nodes[1].status().EarlierState; got != want {
+		t.Errorf("leader's EarlierState = %+v, want the follower's state %+v", got, want)
+	}
+}
+
 // When all appends in flight are lost, only an empty append restarts replication. It carries a new
 // commit index as long as the other follower keeps the log growing.
 func TestFilterKeepsProbeUnderLoad(t *testing.T) {

@@ -92,9 +92,29 @@ type Status struct {
 	LastLeader raftcore.NodeID
 	// LogTimeMillis is the latest leader clock in any entry that a partition has applied.
 	LogTimeMillis int64
+	// EarlierState is the replica's state before it applied the latest entries, or zero. The
+	// followers of a busy leader are usually in that state.
+	EarlierState AppliedHashes
 
 	// ledForElectionTimeout is set on a leader whose followers have had time to respond.
 	ledForElectionTimeout bool
+}
+
+// AppliedHashes holds the fields of the same names from an earlier Status with the same Version.
+type AppliedHashes struct {
+	Applied           raftcore.Index
+	Hash, MachineHash uint64
+}
+
+// earlierStateAfter returns the value of EarlierState for s, whose predecessor is last.
+func (s *Status) earlierStateAfter(last *Status) AppliedHashes {
+	switch {
+	case last == nil || last.Version != s.Version:
+		return AppliedHashes{}
+	case last.Applied == s.Applied:
+		return last.EarlierState
+	}
+	return AppliedHashes{last.Applied, last.Hash, last.MachineHash}
 }
 
 // Board holds a replica's published Status. Any goroutine can read it, or watch it for changes.
@@ -108,9 +128,10 @@ type Board struct {
 	watches      watchList
 }
 
-// Waiting returns the number of messages in the replica's mailbox.
+// Waiting returns the number of messages in the replica's mailbox. Deferred write completions do not
+// count while the replica has nothing else to do.
 func (b *Board) Waiting() int {
-	if m := b.mailbox.Load(); m != nil {
+	if m := b.mailbox.Load(); m != nil && (m.running.Load() || !m.defersCompletions.Load()) {
 		return m.UserMessageCount()
 	}
 	return 0
@@ -164,6 +185,7 @@ func (r *Replica) publishStatus() {
 
 	s.Version = r.appliedState.ClusterVersion
 	s.MachineHash = r.appliedState.StateMachineHash
+	s.EarlierState = s.earlierStateAfter(last)
 	offsets := r.partitionSummary()
 	s.LogStart = offsets.LogStart
 	s.LastStable = offsets.LastStable

@@ -60,11 +60,14 @@ func (r *Replica) awaitsWriteCompletion(st raftcore.Status) bool {
 	// A candidate counts its own vote once the vote is durable.
 	isCandidate := st.Role == raftcore.PreCandidate || st.Role == raftcore.Candidate
 
+	// A follower is in sync only once Raft counts the missed entries as applied.
+	isCatchingUp := st.Applied < r.followerLag.appliedIndexNeededForSync
+
 	hasWaitingReads := len(r.readWaiters.waitingReads) > 0
 	hasOtherWork := r.reloadingSnapshot || r.quiescence.quiesceRequest != nil || r.leaderTransfer.hasPendingWork() ||
 		r.traces.hasOpenTraces() || r.kind.hasPendingWork() || r.cfg.Group == raftcore.MetadataGroup
 
-	return canApply || canCommit || isCandidate || hasWaitingReads || hasOtherWork
+	return canApply || canCommit || isCandidate || isCatchingUp || hasWaitingReads || hasOtherWork
 }
 
 // markStored runs on the goroutine that completes the write, before m is sent to the replica.

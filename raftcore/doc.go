@@ -59,10 +59,9 @@
 //
 // etcd/raft expects every append (a MsgStorageAppend) that has responses to be synced. When a
 // follower learns that an entry is committed, its append has a response but holds only the new
-// commit index. That index does not have to survive a crash (invariant 3). Such an append is synced
-// only if an earlier term or vote is still unsynced (Core.mustSync). This halves the fsyncs of a
-// follower that receives one entry at a time. The first append with responses after a restart is
-// always synced.
+// commit index. That index does not have to survive a crash (invariant 3). Such an append causes
+// no write (store.Log.DeferIfCommitOnly), and an fsync only if an earlier term or vote is still
+// unsynced (Core.mustSync). The first append with responses after a restart is always synced.
 //
 // # Elections during membership changes
 //

@@ -29,7 +29,7 @@ func (m *StateMachine) Tail(at raftcore.Position, entryData []byte) *Tail {
 	return &Tail{state: m.state, row: m.lastIndexRow, position: at, entryData: entryData}
 }
 
-// CanRead reports whether t has all that a read from the given offset needs. t may be nil.
+// CanRead reports whether a read from the given offset can use t instead of the store. t may be nil.
 func (t *Tail) CanRead(from raftcore.Offset, opts *ReadOptions) bool {
 	if t == nil || from < max(t.row.firstOffset, t.state.firstIndexedOffset()) || from >= t.state.highWatermark {
 		return false

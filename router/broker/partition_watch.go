@@ -27,7 +27,7 @@ type WatchedReplica struct {
 }
 
 // WatchPartition makes w watch the partition's local replica for its next change, and returns that
-// replica's current state. The partition must exist in the topic. The call sends no message and
+// replica's current state. The partition must exist in the topic. The call wakes no idle replica and
 // does not read the store. The caller must eventually call w.Stop.
 func (d *Direct) WatchPartition(
 	w *PartitionWatch, watcher actors.Watcher, topic *metav1.Topic, partition int32,

@@ -3064,9 +3064,16 @@ type ReplicaStatus struct {
 	// still in the replica's Raft log, in bytes. Counted for compacted partitions only.
 	DeadBytes int64 `protobuf:"varint,110,opt,name=dead_bytes,json=deadBytes,proto3" json:"dead_bytes,omitempty"`
 	// The partition's log time in Unix milliseconds: the latest leader clock in any applied entry.
-	LogTimeMs     int64 `protobuf:"varint,111,opt,name=log_time_ms,json=logTimeMs,proto3" json:"log_time_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LogTimeMs int64 `protobuf:"varint,111,opt,name=log_time_ms,json=logTimeMs,proto3" json:"log_time_ms,omitempty"`
+	// The values of applied, hash and machine_hash before the replica applied its latest entries, or
+	// 0. The followers of a busy leader are usually at that index.
+	EarlierApplied uint64 `protobuf:"varint,120,opt,name=earlier_applied,json=earlierApplied,proto3" json:"earlier_applied,omitempty"`
+	// See earlier_applied.
+	EarlierHash uint64 `protobuf:"fixed64,121,opt,name=earlier_hash,json=earlierHash,proto3" json:"earlier_hash,omitempty"`
+	// See earlier_applied.
+	EarlierMachineHash uint64 `protobuf:"fixed64,122,opt,name=earlier_machine_hash,json=earlierMachineHash,proto3" json:"earlier_machine_hash,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ReplicaStatus) Reset() {
@@ -3305,6 +3312,27 @@ func (x *ReplicaStatus) GetDeadBytes() int64 {
 func (x *ReplicaStatus) GetLogTimeMs() int64 {
 	if x != nil {
 		return x.LogTimeMs
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetEarlierApplied() uint64 {
+	if x != nil {
+		return x.EarlierApplied
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetEarlierHash() uint64 {
+	if x != nil {
+		return x.EarlierHash
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetEarlierMachineHash() uint64 {
+	if x != nil {
+		return x.EarlierMachineHash
 	}
 	return 0
 }
@@ -6361,7 +6389,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05notes\x18\x03 \x03(\v2\x1a.multiraft.v1.HealthReasonR\x05notes\x126\n" +
 	"\bproblems\x18\x04 \x03(\v2\x1a.multiraft.v1.HealthReasonR\bproblems\"1\n" +
 	"\x14DescribeGroupRequest\x12\x19\n" +
-	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\"\xb2\a\n" +
+	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\"\xb0\b\n" +
 	"\rReplicaStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1d\n" +
@@ -6397,7 +6425,10 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x12oldest_transaction\x18d \x01(\v2\x1f.multiraft.v1.OldestTransactionR\x11oldestTransaction\x12\x1d\n" +
 	"\n" +
 	"dead_bytes\x18n \x01(\x03R\tdeadBytes\x12\x1e\n" +
-	"\vlog_time_ms\x18o \x01(\x03R\tlogTimeMs\"\xa6\x01\n" +
+	"\vlog_time_ms\x18o \x01(\x03R\tlogTimeMs\x12'\n" +
+	"\x0fearlier_applied\x18x \x01(\x04R\x0eearlierApplied\x12!\n" +
+	"\fearlier_hash\x18y \x01(\x06R\vearlierHash\x120\n" +
+	"\x14earlier_machine_hash\x18z \x01(\x06R\x12earlierMachineHash\"\xa6\x01\n" +
 	"\x11OldestTransaction\x12)\n" +
 	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\x12,\n" +
 	"\x12last_stable_offset\x18\x02 \x01(\x03R\x10lastStableOffset\x12\x19\n" +

@@ -37,11 +37,18 @@ func (c *ClusterView) upgradeProgressNotes() []*multiraftv1.HealthReason {
 // hashes.
 func divergedNodes(leader *multiraftv1.ReplicaStatus, replicas []*multiraftv1.ReplicaStatus) (nodes []raftcore.NodeID) {
 	for _, st := range replicas {
-		if st.GetFailure() != "" || st.GetApplied() != leader.GetApplied() {
+		applied, hash, machineHash := leader.GetApplied(), leader.GetHash(), leader.GetMachineHash()
+		if st.GetApplied() != applied && leader.GetEarlierApplied() != 0 {
+			// A follower learns of a commit only with the next append.
+			applied = leader.GetEarlierApplied()
+			hash, machineHash = leader.GetEarlierHash(), leader.GetEarlierMachineHash()
+		}
+		if st.GetFailure() != "" || st.GetApplied() != applied {
 			continue
 		}
+
 		hashed := min(st.GetVersion(), leader.GetVersion()) >= uint32(raftcore.FeatureStoredClusterVersion.Version())
-		if st.GetHash() != leader.GetHash() || hashed && st.GetMachineHash() != leader.GetMachineHash() {
+		if st.GetHash() != hash || hashed && st.GetMachineHash() != machineHash {
 			nodes = append(nodes, raftcore.NodeID(st.GetNodeId()))
 		}
 	}
