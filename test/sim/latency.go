@@ -48,6 +48,8 @@ func runLatencyScenario(seed uint64, logLine func(string)) sweep.Result {
 
 	sim.upgrade.initialVersion = raftcore.LatestSupportedVersion
 	sim.joinAndDrainDriver = newJoinAndDrainDriver(sim)
+	// Leader balancing starts after a minute. The scenario must end before that moves its leader.
+	sim.joinAndDrainDriver.ticksPerMinute = actors.TicksPerMinuteDefault
 	sim.wrongClockFault.rnd = sim.rnd
 	sim.faultInjector.stop()
 	sim.startNodes()
