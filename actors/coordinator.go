@@ -5,9 +5,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
 
-// coordinatorLogLimits limits the size of a coordinator's Raft log. Transactions can add thousands
-// of entries per second to that log. Unlike a partition's log, it is never truncated by retention.
-var coordinatorLogLimits = Keep{Entries: 65536, Bytes: 8 << 20}
+// These constants limit a coordinator's Raft log. Transactions can add thousands of entries per
+// second to that log. Unlike a partition's log, it is never truncated by retention.
+const (
+	coordinatorLogEntriesMin = 4096
+	coordinatorLogEntriesMax = 65536
+	coordinatorLogBytesMax   = 8 << 20
+)
 
 // coordinatorHost holds the dependencies that all components of a coordinator share.
 type coordinatorHost struct {
@@ -75,7 +79,18 @@ func (c *coordinatorKind) fillStatus(s *Status) {
 
 func (c *coordinatorKind) receiveTransactional(m Request) { c.transactions.leader.receive(m) }
 
-func (*coordinatorKind) onAppliedStateStored(raftcore.Index) {}
-func (*coordinatorKind) prepareProposal(*Propose)            {}
-func (*coordinatorKind) releaseHeldReads()                   {}
-func (*coordinatorKind) failHeldReads()                      {}
+func (c *coordinatorKind) onAppliedStateStored(raftcore.Index) { c.updateLogLimits() }
+
+// updateLogLimits lets the Raft log hold about as many entries as the state has items. A follower
+// that lags by more catches up faster from a snapshot. A longer log would only slow the node down,
+// because small entries are stored in the index, which garbage collection scans and Pebble rewrites.
+func (c *coordinatorKind) updateLogLimits() {
+	c.cfg.Keep = Keep{
+		Entries: min(max(c.machine.ItemCount(), coordinatorLogEntriesMin), coordinatorLogEntriesMax),
+		Bytes:   coordinatorLogBytesMax,
+	}
+}
+
+func (*coordinatorKind) prepareProposal(*Propose) {}
+func (*coordinatorKind) releaseHeldReads()        {}
+func (*coordinatorKind) failHeldReads()           {}

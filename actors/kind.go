@@ -53,7 +53,7 @@ func (r *Replica) setStateMachine(machine Machine) {
 			r.kind = r.coordinator
 		}
 		r.coordinator.machine = m
-		r.cfg.Keep = coordinatorLogLimits
+		r.coordinator.updateLogLimits()
 
 	case RecordStateMachine:
 		if r.partition == nil {

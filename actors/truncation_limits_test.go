@@ -1,8 +1,10 @@
 package actors
 
 import (
+	"errors"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -72,5 +74,37 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 
 		g.nodes[2].crash()
 		g.propose(makePayloads("y", row.n, row.data)...)
+	}
+}
+
+// A coordinator keeps a short Raft log unless its snapshot would be large.
+func TestCoordinatorLogFollowsStateSize(t *testing.T) {
+	t.Parallel()
+	const commits = coordinatorLogEntriesMin * 4 / 3
+
+	for _, row := range []struct {
+		offsets       int
+		wantTruncated bool
+	}{{1, true}, {commits, false}} {
+		r := newCoordinatorFixture(t)
+		r.electAsLeader()
+
+		got := &replyRecorder{}
+		for i := range commits {
+			req := got.offsetCommitRequest()
+			req.Request.(*coordinator.OffsetCommitRequest).Offsets[0].TopicId = uint64(1 + i%row.offsets)
+			r.queueForReplica(req)
+			r.ackUntilIdle(r.runUntilIdle())
+		}
+		if err := errors.Join(got.errs...); err != nil || len(got.errs) != commits {
+			t.Fatalf("offset commits = %d responses, %v, want %d successes", len(got.errs), err, commits)
+		}
+
+		st := r.status()
+		kept := int(st.Last - st.FirstIndex + 1)
+		if kept < coordinatorLogEntriesMin || (kept < commits) != row.wantTruncated {
+			t.Errorf("with %d offsets, the log keeps %d entries after %d commits, want at least %d and truncated = %v",
+				row.offsets, kept, commits, coordinatorLogEntriesMin, row.wantTruncated)
+		}
 	}
 }

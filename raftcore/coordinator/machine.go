@@ -46,6 +46,12 @@ func partitionOf(o *coordinatorv1.Committed) Partition {
 // no log of records.
 func (m *StateMachine) Bounds() (logStart, highWatermark raftcore.Offset) { return 0, 0 }
 
+// ItemCount returns the total number of consumer groups, committed offsets and transactional IDs.
+// It approximates the cost of a snapshot.
+func (m *StateMachine) ItemCount() int {
+	return len(m.groups) + m.committedOffsetCount + m.transactions.IDCount()
+}
+
 // Apply executes the commands of a committed entry in order and adds the resulting writes to b.
 func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.Batch) []raftcore.Outcome {
 	outcomes := make([]raftcore.Outcome, len(e.Payloads))

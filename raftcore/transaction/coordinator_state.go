@@ -34,6 +34,9 @@ func LoadCoordinatorState(v store.View, keyPrefix []byte) (*CoordinatorState, er
 
 func (s *CoordinatorState) key(id string) []byte { return append(slices.Clip(s.keyPrefix), id...) }
 
+// IDCount returns the number of transactional IDs.
+func (s *CoordinatorState) IDCount() int { return len(s.byID) }
+
 // All returns the states of all transactional IDs, ordered by ID. They must not be modified, and
 // are valid until the next command is applied.
 func (s *CoordinatorState) All() []*coordinatorv1.TransactionalState {
