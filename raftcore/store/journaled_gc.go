@@ -93,30 +93,38 @@ func (k *JournaledKV) hasNewDeletes() bool {
 // copied. If throttle returns false, copying stops. Only one goroutine at a time may call
 // CollectGarbage.
 func (k *JournaledKV) CollectGarbage(throttle func(bytes int) bool) error {
-	sparse, err := k.dropUnusedSegments()
+	scan, err := k.beginGCScan()
+	if err != nil {
+		return err
+	}
+
+	sparse, err := k.dropUnusedSegments(scan)
 	if err != nil {
 		return err
 	}
 	return k.reclaimSegmentSpace(sparse, throttle)
 }
 
-// dropUnusedSegments scans the index and marks the journal segments without live values for
-// deletion. It returns the sparse (mostly empty) segments. The caller should copy their live values
-// to the end of the journal, so that they can be deleted later.
-func (k *JournaledKV) dropUnusedSegments() (sparse []uint32, err error) {
-	seen := gcScanResult{deleteCommitCount: k.deleteCommitCount.Load()}
+// beginGCScan flushes the index, so that crash recovery replays no segment before the active one.
+// Only then may those segments be dropped.
+//
+// A collection must not flush more often. Every flush creates an SSTable with keys of all busy Raft
+// groups, and merging two such tables rewrites a whole level of the index.
+func (k *JournaledKV) beginGCScan() (gcScanResult, error) {
+	scan := gcScanResult{deleteCommitCount: k.deleteCommitCount.Load()}
 	end, err := k.advanceReplayPosition()
 	if err != nil {
-		return nil, err
+		return scan, err
 	}
 
-	seen.activeSegment = end.Segment()
-	if err := k.Flush(); err != nil {
-		// The flush must succeed before any segment is dropped. Otherwise crash recovery might need
-		// to replay that segment.
-		return nil, err
-	}
+	scan.activeSegment = end.Segment()
+	return scan, k.Flush()
+}
 
+// dropUnusedSegments scans the index and marks the journal segments without live values for
+// deletion. seen is the result of beginGCScan. It returns the sparse (mostly empty) segments. The
+// caller should copy their live values to the end of the journal, so that they can be deleted later.
+func (k *JournaledKV) dropUnusedSegments(seen gcScanResult) (sparse []uint32, err error) {
 	seen.liveBytesBySegment, err = k.liveBytesBySegment()
 	if err != nil {
 		return nil, k.markFailed("read the journal index: %w", err)

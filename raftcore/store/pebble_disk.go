@@ -182,14 +182,14 @@ func (s gcSchedule) isDue(now time.Time, journalBytes int64, hasNewDeletes bool)
 // A slow index scan postpones the next collection. Slow deleting and copying does not: it means
 // that there is much garbage, so the next collection should not wait.
 func (p *journaledPebble) collectGarbage(ctx context.Context) (next gcSchedule, err error) {
-	// Flush the index now, so that the flush is not timed as part of the scan. The delay until the
-	// next garbage collection is a multiple of the measured scan time.
-	if err := p.Flush(); err != nil {
+	scan, err := p.beginGCScan()
+	if err != nil {
 		return next, err
 	}
 
+	// The delay until the next collection is a multiple of the scan time, which excludes the flush.
 	began := time.Now()
-	sparse, err := p.dropUnusedSegments()
+	sparse, err := p.dropUnusedSegments(scan)
 	if err != nil {
 		return next, err
 	}
