@@ -79,11 +79,13 @@ func (b *batchingMailbox) PostUserMessage(m any) {
 		b.onUserMessagePosted(m)
 	}
 
+	// Count the message before the actor can take it. A count that is briefly too low would hide
+	// another sender's message, and a deferred completion schedules no run that would find it.
 	b.mu.Lock()
 	b.userQueue = append(b.userQueue, m)
+	b.undeliveredCount.Add(1)
 	b.mu.Unlock()
 
-	b.undeliveredCount.Add(1)
 	if _, isCompletion := m.(*WriteCompleted); !isCompletion || !b.defersCompletions.Load() {
 		b.scheduleIfIdle()
 	}

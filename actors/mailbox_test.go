@@ -2,6 +2,7 @@ package actors
 
 import (
 	"errors"
+	"sync"
 	"testing"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -34,4 +35,31 @@ func TestMailboxFailsMessagePostedDuringStop(t *testing.T) {
 	if !late.completed || !errors.Is(late.Err, ErrStopped) {
 		t.Fatalf("proposal posted while the actor stopped = %+v, want ErrStopped", late)
 	}
+}
+
+// The actor stops when the count is 0, so the count must include every message that it can take.
+func TestMailboxCountsMessageBeforeDelivery(t *testing.T) {
+	const senders, messagesPerSender = 4, 5000
+	box := newBatchingMailbox(0)
+	box.defersCompletions.Store(true)
+
+	var wg sync.WaitGroup
+	for range senders {
+		wg.Go(func() {
+			for range messagesPerSender {
+				box.PostUserMessage(&WriteCompleted{})
+
+				box.mu.Lock()
+				queued := len(box.userQueue)
+				counted := box.UserMessageCount()
+				box.mu.Unlock()
+
+				if counted != queued {
+					t.Errorf("UserMessageCount() = %d, want the %d queued messages", counted, queued)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
 }
