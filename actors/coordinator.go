@@ -81,12 +81,20 @@ func (c *coordinatorKind) receiveTransactional(m Request) { c.transactions.leade
 
 func (c *coordinatorKind) onAppliedStateStored(raftcore.Index) { c.updateLogLimits() }
 
-// updateLogLimits lets the Raft log hold about as many entries as the state has items. A follower
-// that lags by more catches up faster from a snapshot. A longer log would only slow the node down,
-// because small entries are stored in the index, which garbage collection scans and Pebble rewrites.
+// updateLogLimits lets the Raft log hold about as many entries as the state has items, because a
+// snapshot is cheaper than a longer log. Small entries are stored in the index, which garbage
+// collection scans and Pebble rewrites.
+//
+// A leader also keeps the entries that a member lacks. Otherwise a restarted member would compete
+// with large partitions for a snapshot transfer.
 func (c *coordinatorKind) updateLogLimits() {
+	entries := max(c.machine.ItemCount(), coordinatorLogEntriesMin)
+	if st := c.cfg.Board.Load(); st != nil {
+		entries = max(entries, 2*int(st.Lag())) // doubled, because the lag grows until the next call
+	}
+
 	c.cfg.Keep = Keep{
-		Entries: min(max(c.machine.ItemCount(), coordinatorLogEntriesMin), coordinatorLogEntriesMax),
+		Entries: min(entries, coordinatorLogEntriesMax),
 		Bytes:   coordinatorLogBytesMax,
 	}
 }

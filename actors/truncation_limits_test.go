@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestSnapshotInFlightLimitsTruncation(t *testing.T) {
@@ -77,15 +78,21 @@ func TestTruncationKeepsConfiguredEntries(t *testing.T) {
 	}
 }
 
-// A coordinator keeps a short Raft log unless its snapshot would be large.
-func TestCoordinatorLogFollowsStateSize(t *testing.T) {
+// A coordinator keeps a short Raft log unless its snapshot would be large or a member lags.
+func TestCoordinatorLogLength(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	const commits = coordinatorLogEntriesMin * 4 / 3
 
 	for _, row := range []struct {
 		offsets       int
+		isMemberDown  bool
 		wantTruncated bool
-	}{{1, true}, {commits, false}} {
+	}{
+		{offsets: 1, wantTruncated: true},
+		{offsets: commits},
+		{offsets: 1, isMemberDown: true},
+	} {
 		r := newCoordinatorFixture(t)
 		r.electAsLeader()
 
@@ -94,8 +101,13 @@ func TestCoordinatorLogFollowsStateSize(t *testing.T) {
 			req := got.offsetCommitRequest()
 			req.Request.(*coordinator.OffsetCommitRequest).Offsets[0].TopicId = uint64(1 + i%row.offsets)
 			r.queueForReplica(req)
-			r.ackUntilIdle(r.runUntilIdle())
+			if row.isMemberDown {
+				r.tickWithFollowerAcks(1)
+			} else {
+				r.tickAndAckAll(1)
+			}
 		}
+
 		if err := errors.Join(got.errs...); err != nil || len(got.errs) != commits {
 			t.Fatalf("offset commits = %d responses, %v, want %d successes", len(got.errs), err, commits)
 		}
@@ -103,8 +115,8 @@ func TestCoordinatorLogFollowsStateSize(t *testing.T) {
 		st := r.status()
 		kept := int(st.Last - st.FirstIndex + 1)
 		if kept < coordinatorLogEntriesMin || (kept < commits) != row.wantTruncated {
-			t.Errorf("with %d offsets, the log keeps %d entries after %d commits, want at least %d and truncated = %v",
-				row.offsets, kept, commits, coordinatorLogEntriesMin, row.wantTruncated)
+			t.Errorf("%+v: the log keeps %d entries after %d commits, want at least %d and truncated = %v",
+				row, kept, commits, coordinatorLogEntriesMin, row.wantTruncated)
 		}
 	}
 }
