@@ -108,7 +108,7 @@ type leaderAnnouncer struct {
 	// down.
 	groupsLeftToRepeat int
 	lastRepeatTick     int
-	lastGroupCount     int // length of groupIDs at the latest call
+	lastGroupIDChanges int // value of groupIDChanges at the latest call
 }
 
 // announceLeaderships sends every peer the Raft groups of which this node has just become the
@@ -125,10 +125,7 @@ func (l *leaderAnnouncer) announceLeaderships(messagesMayBeLost bool) {
 		news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
 	}
 
-	// Deleting replicas shifts groupIDs, so a rotation in progress may skip some Raft groups.
-	mayHaveSkipped := l.groupsLeftToRepeat > 0 && len(l.groupIDs) != l.lastGroupCount
-	l.lastGroupCount = len(l.groupIDs)
-
+	mayHaveSkipped := l.checkForShiftedRotation()
 	if messagesMayBeLost || mayHaveSkipped || len(news) > 0 {
 		// Repeat every announcement at least once in a later call.
 		l.groupsLeftToRepeat = len(l.groupIDs) + repeatedAnnouncementsMax
@@ -145,6 +142,15 @@ func (l *leaderAnnouncer) announceLeaderships(messagesMayBeLost bool) {
 			}
 		}
 	}
+}
+
+// checkForShiftedRotation reports whether replicas were added or deleted since the last call, during
+// a rotation. That shifts groupIDs, so the rotation may skip some Raft groups.
+func (l *leaderAnnouncer) checkForShiftedRotation() bool {
+	hasChanged := l.groupIDChanges != l.lastGroupIDChanges
+	l.lastGroupIDChanges = l.groupIDChanges
+
+	return hasChanged && l.groupsLeftToRepeat > 0
 }
 
 func (l *leaderAnnouncer) isRepeatDue() bool {

@@ -3,6 +3,8 @@ package dispatch
 import (
 	"testing"
 
+	"github.com/asynkron/protoactor-go/actor"
+
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -137,5 +139,29 @@ func TestNewLeaderAnnouncedBeforeISRChange(t *testing.T) {
 		if got := l.takeUnannounced(leaders, 1); len(got) != 1 || got[0].Group != want {
 			t.Fatalf("takeUnannounced(limit 1) = %+v, want only Raft group %d", got, want)
 		}
+	}
+}
+
+// Replacing a replica shifts the rotation, although the number of replicas stays the same.
+func TestRotationNoticesReplacedReplica(t *testing.T) {
+	l := leaderAnnouncer{routerState: &routerState{
+		replicasByGroup: map[raftcore.GroupID]*Hosted{},
+		replicasByPID:   map[string]*Hosted{},
+	}}
+
+	old := &Hosted{Group: 2, PID: actor.NewPID("", "old")}
+	l.registerReplica(old)
+	if l.checkForShiftedRotation() {
+		t.Error("checkForShiftedRotation() without a rotation = true, want false")
+	}
+
+	l.groupsLeftToRepeat = 1
+	l.unregisterReplica(old)
+	l.registerReplica(&Hosted{Group: 3, PID: actor.NewPID("", "new")})
+	if !l.checkForShiftedRotation() {
+		t.Error("checkForShiftedRotation() after a replica was replaced = false, want true")
+	}
+	if l.checkForShiftedRotation() {
+		t.Error("checkForShiftedRotation() without a further change = true, want false")
 	}
 }
