@@ -273,6 +273,15 @@ func TestReplacementReportsFullDisk(t *testing.T) {
 				f.StartWithoutWaiting(f.configureNext(1, disk.attach))
 				f.wantWaiting(4, "not registered in the cluster metadata", "disk is nearly full")
 
+				c := openClient(t, client.Config{Addrs: []string{f.Configs[2].ClientAddr}})
+				health, err := c.ClusterHealth(t.Context())
+				must(t, err)
+
+				reasons := fmt.Sprint(health.GetReasons())
+				if !strings.Contains(reasons, "disk of node 4") || strings.Contains(reasons, "network link") {
+					t.Errorf("ClusterHealth() = %s, want the full disk and no broken link", reasons)
+				}
+
 				disk.freeBytes.Store(ampleFreeBytes)
 				f.waitCaughtUp(4)
 			})

@@ -8,13 +8,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
+func isNearlyFull(level multiraftv1.DiskSpace) bool {
+	return level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT
+}
+
 // diskProblems returns a health problem for each node whose disk has stalled or is nearly full.
 func (c *ClusterView) diskProblems() []*multiraftv1.HealthReason {
 	var full, stalled FindingList
 	for _, n := range c.nodes {
 		resp := c.statusByNode[raftcore.NodeID(n.GetNodeId())]
 		level := resp.GetDiskSpace()
-		if level == multiraftv1.DiskSpace_DISK_SPACE_LOW || level == multiraftv1.DiskSpace_DISK_SPACE_SHORT {
+		if isNearlyFull(level) {
 			why := fmt.Sprintf("only %d MiB of %d MiB are free. Partition leadership moves to other nodes. "+
 				"Appends to a partition fail with DISK_FULL unless a majority of its replicas has free space",
 				resp.GetDiskFreeBytes()>>20, resp.GetDiskBytes()>>20)

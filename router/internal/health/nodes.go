@@ -158,7 +158,7 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 	var cut []link
 	for _, n := range slices.Sorted(maps.Keys(c.statusByNode)) {
 		for _, m := range toNodeIDs(c.statusByNode[n].GetMisses()) {
-			if c.statusByNode[m] == nil {
+			if c.statusByNode[m] == nil || lacksSpaceForMetadata(c.statusByNode[m]) {
 				continue
 			}
 			l := link{min(n, m), max(n, m)}
@@ -179,6 +179,12 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 	}
 
 	return links.findingsWithOverflowSummary()
+}
+
+// lacksSpaceForMetadata reports whether a new node has a full disk and no cluster metadata. Such a
+// node does not know its peers, so it sends them no heartbeats. diskProblems reports the cause.
+func lacksSpaceForMetadata(status *multiraftv1.NodeStatusResponse) bool {
+	return status.GetMetadataApplied() == 0 && isNearlyFull(status.GetDiskSpace())
 }
 
 func (c *ClusterView) peerAddr(n raftcore.NodeID) string {
