@@ -2,12 +2,9 @@ package transport
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
@@ -43,7 +40,7 @@ type NetworkFaults struct {
 // rand returns a number in [0, n).
 //
 // With a single-threaded scheduler and a seeded rand, the network is deterministic. With
-// time.AfterFunc, it can connect real nodes. Every frame is marshaled and unmarshaled in transit,
+// time.AfterFunc, it can connect real nodes. Every frame is encoded and decoded as in a Transport,
 // so that nodes share no memory.
 type InprocNetwork struct {
 	schedule func(delay time.Duration, f func())
@@ -103,6 +100,7 @@ type inprocConn struct {
 	// goroutine at a time may do so.
 	framesAwaitingReceiver fifo[[]byte]
 	deliveryInProgress     bool
+	decoder                inprocDecoder // used only by that goroutine
 }
 
 // NewInprocNetwork returns a network with no nodes and no faults.
@@ -372,7 +370,7 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 		copies = 2
 	}
 
-	bytes := mustMarshalFrame(f)
+	bytes := mustEncodeFrame(f)
 	n.counters.BytesSent.Add(uint64(len(bytes) * copies))
 	c.lastSentSeq++
 	for i := range copies {
@@ -428,18 +426,18 @@ func (n *InprocNetwork) handleFrameArrival(a frameDelivery) {
 	for c.framesAwaitingReceiver.len() > 0 && !c.closed {
 		b := c.framesAwaitingReceiver.pop()
 		n.mu.Unlock()
-		n.deliverFrameToReceiver(a.from, c.to, b)
+		n.deliverFrameToReceiver(a.from, c, b)
 		n.mu.Lock()
 	}
 
 	c.deliveryInProgress = false
 }
 
-func (n *InprocNetwork) deliverFrameToReceiver(from uint64, to *InprocEndpoint, b []byte) {
-	f := mustUnmarshalFrame(b)
+func (n *InprocNetwork) deliverFrameToReceiver(from uint64, c *inprocConn, b []byte) {
+	f := c.decoder.mustDecode(b)
 	n.counters.BytesReceived.Add(uint64(len(b)))
 	n.counters.countReceivedFrame(f)
-	to.receiver.Frame(from, f)
+	c.to.receiver.Frame(from, f)
 }
 
 func (n *InprocNetwork) shouldInjectFault(perMille uint64) bool {
@@ -456,20 +454,4 @@ func (n *InprocNetwork) randomDelay(latePerMille uint64) time.Duration {
 		return n.faults.DelayMin
 	}
 	return n.faults.DelayMin + time.Duration(n.rand(uint64(spread)+1))
-}
-
-func mustMarshalFrame(f *raftv1.Frame) []byte {
-	b, err := proto.Marshal(f)
-	if err != nil {
-		panic(fmt.Sprintf("transport: cannot marshal a frame: %v", err))
-	}
-	return b
-}
-
-func mustUnmarshalFrame(b []byte) *raftv1.Frame {
-	f := &raftv1.Frame{}
-	if err := proto.Unmarshal(b, f); err != nil {
-		panic(fmt.Sprintf("transport: cannot unmarshal a frame that was just marshaled: %v", err))
-	}
-	return f
 }

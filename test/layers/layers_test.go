@@ -505,7 +505,7 @@ var determinismRules = []determinismRule{
 	{
 		appliesToPaths: "transport/outbox*.go transport/inproc*.go transport/fifo*.go transport/queue*.go " +
 			"transport/size*.go transport/losses*.go transport/incarnations*.go transport/snapshot_transfer*.go " +
-			"transport/traces*.go",
+			"transport/traces*.go transport/frame_encode.go transport/frame_decode.go transport/wire_reader.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "the envelope logic and the in-process network run in the simulator",
