@@ -15,6 +15,10 @@ const (
 
 	// cpuProfileStepRequests is the number of requests between two checks of the clock.
 	cpuProfileStepRequests = 300
+
+	// allocationProfilePartitionsMax limits the workloads that get allocation profiles. Nodes that
+	// record every allocation are too slow to run thousands of partitions.
+	allocationProfilePartitionsMax = 1000
 )
 
 // profiler saves profiles of a warm cluster in files whose names start with prefix.
@@ -27,6 +31,10 @@ func saveProfiles(ctx context.Context, o *options, w workload) error {
 	prefix := filepath.Join(o.profileDir, w.name)
 	if err := profileNewCluster(ctx, config, w, prefix+"-cpu", profileCPU); err != nil {
 		return fmt.Errorf("saving CPU profiles: %w", err)
+	}
+
+	if w.topics*w.partitionsPerTopic > allocationProfilePartitionsMax {
+		return nil
 	}
 
 	config.Env = []string{"GODEBUG=memprofilerate=1"}

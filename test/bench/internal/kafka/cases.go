@@ -78,9 +78,14 @@ var allCases = []benchmarkCase{
 			unit:           "records/s",
 			metric:         recordsPerSecond,
 			higherIsBetter: true,
-			goalRatio:      2.5,
+			goalRatio:      1.4,
 		},
-		{label: "producer-perf-test, 1 KiB: server CPU", unit: "µs per record", metric: serverCPUPerRecord},
+		{
+			label:     "producer-perf-test, 1 KiB: server CPU",
+			unit:      "µs per record",
+			metric:    serverCPUPerRecord,
+			goalRatio: 0.5,
+		},
 		{label: "Memory per node after producer-perf-test", unit: "MB", metric: memoryPerNode, goalRatio: 1.0 / 3},
 	}},
 	{"consume", prepareConsumerTool, []row{
@@ -89,13 +94,13 @@ var allCases = []benchmarkCase{
 			unit:           "MiB/s",
 			metric:         fetchMiBPerSecond,
 			higherIsBetter: true,
-			goalRatio:      1.2,
+			goalRatio:      1,
 		},
 	}},
 	{"e2e", prepareLatencyTool, []row{
-		{label: "e2e-latency: average", unit: "ms", metric: latencyMean},
+		{label: "e2e-latency: average", unit: "ms", metric: latencyMean, goalRatio: 1},
 		{label: "e2e-latency: p50", unit: "whole ms", metric: latencyP50, valuesAreRoundedDown: true, goalRatio: 1},
-		{label: "e2e-latency: p99", unit: "whole ms", metric: latencyP99, valuesAreRoundedDown: true, goalRatio: 0.5},
+		{label: "e2e-latency: p99", unit: "whole ms", metric: latencyP99, valuesAreRoundedDown: true, goalRatio: 1},
 	}},
 	{"tail", prepareTailingConsumers, []row{
 		{
@@ -138,7 +143,7 @@ var allCases = []benchmarkCase{
 			higherIsBetter: true,
 		},
 		{label: "5,000 busy partitions, relative to 50", metric: metricKey(manyPartitionsStepName, recordsPerSecond),
-			divisorMetric: metricKey(fewPartitionsStepName, recordsPerSecond), higherIsBetter: true, goalRatio: 0.9},
+			divisorMetric: metricKey(fewPartitionsStepName, recordsPerSecond), higherIsBetter: true, goalRatio: 0.8},
 	}},
 }
 

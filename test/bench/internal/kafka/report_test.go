@@ -26,7 +26,7 @@ func TestReportRows(t *testing.T) {
 	partitions := caseResult{Name: "partitions"}
 	for range 2 {
 		partitions.record(multiraftd, fewPartitionsStepName, metrics{recordsPerSecond: 1000})
-		partitions.record(multiraftd, manyPartitionsStepName, metrics{recordsPerSecond: 800})
+		partitions.record(multiraftd, manyPartitionsStepName, metrics{recordsPerSecond: 600})
 		partitions.record(kafka, fewPartitionsStepName, metrics{recordsPerSecond: 500})
 		partitions.record(kafka, manyPartitionsStepName, metrics{recordsPerSecond: 100})
 	}
@@ -36,19 +36,19 @@ func TestReportRows(t *testing.T) {
 	all := results{Cases: []caseResult{
 		partitions, failed,
 		newCaseResult("produce-1KiB", recordsPerSecond, []float64{30000, 60000}, []float64{10000, 20000}),
-		newCaseResult("consume", fetchMiBPerSecond, []float64{100, 100}, []float64{50, 200}),
+		newCaseResult("consume", fetchMiBPerSecond, []float64{90, 90}, []float64{50, 200}),
 		newCaseResult("e2e", latencyP50, []float64{1}, []float64{0}),
 		newCaseResult("tail", serverCPUPerRecord, []float64{1500}, nil),
 	}}
 
 	got := all.markdown()
 	for _, want := range []string{
-		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | at least 2.5 | met |",
-		"| at least 1.2 | missed, but the interval includes the goal |",
+		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | at least 1.4 | met |",
+		"| at least 1 | missed, but the interval includes the goal |",
 		"p50 (whole ms) | 1 | 0 | 3.00 | at most 1 | missed |",
 		"(µs per record) | 1,500 |  |  | at most 0.33 |  |",
-		"relative to 50 | 0.80 (0.80 to 0.80) | 0.20 (0.20 to 0.20) | 4.00 (4.00 to 4.00) | multiraftd at " +
-			"least 0.9 | missed |",
+		"relative to 50 | 0.60 (0.60 to 0.60) | 0.20 (0.20 to 0.20) | 3.00 (3.00 to 3.00) | multiraftd at " +
+			"least 0.8 | missed |",
 		"random keys (records/s) |  |  |  |  | failed |",
 		`The case keys failed: "a broker exited"`,
 	} {
