@@ -81,7 +81,7 @@ func Compress(b []byte, c Codec) ([]byte, error) {
 // modes: levels below 3, levels 3 to 5 (the default), and higher levels. Snappy has no levels.
 func CompressAtLevel(b []byte, c Codec, level int) ([]byte, error) {
 	if len(b) > InflatedBytesMax {
-		return nil, decompressedTooLargeError()
+		return nil, decompressedTooLargeError(InflatedBytesMax)
 	}
 
 	out := bytes.NewBuffer(make([]byte, 0, len(b)/2+HeaderBytes))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/snappy"
@@ -25,22 +26,37 @@ const InflatedBytesMax = 8 << 20
 //
 // Inflate also accepts S2, an extension of Snappy, because stored batches may use it. Use
 // InflateStrict to validate a new batch.
-func Inflate(b []byte) ([]byte, error) { return inflate(b, snappy.Decode) }
+func Inflate(b []byte) ([]byte, error) { return inflate(b, snappy.Decode, InflatedBytesMax) }
+
+// InflateUpTo is like Inflate, but with the given limit in place of InflatedBytesMax.
+func InflateUpTo(b []byte, bytesMax int) ([]byte, error) {
+	return inflate(b, snappy.Decode, max(bytesMax, HeaderBytes))
+}
 
 // InflateStrict is like Inflate, but returns ErrMalformed for a Snappy batch that uses the S2
 // extensions. Most Kafka consumers cannot decompress such a batch, and would stop at its offset.
-func InflateStrict(b []byte) ([]byte, error) { return inflate(b, snappy.DecodeStrict) }
+func InflateStrict(b []byte) ([]byte, error) {
+	return inflate(b, snappy.DecodeStrict, InflatedBytesMax)
+}
 
 // snappyDecodeFunc decodes one Snappy block.
 type snappyDecodeFunc func(dst, src []byte) ([]byte, error)
 
-func inflate(b []byte, decodeSnappy snappyDecodeFunc) ([]byte, error) {
+// inflateBuffer holds a batch while it is decompressed.
+type inflateBuffer struct {
+	*bytes.Buffer
+	bytesMax int
+}
+
+func (out inflateBuffer) bytesLeft() int { return out.bytesMax - out.Len() }
+
+func inflate(b []byte, decodeSnappy snappyDecodeFunc, bytesMax int) ([]byte, error) {
 	info, err := CheckStored(b)
 	if err != nil {
 		return nil, err
 	}
 
-	out := bytes.NewBuffer(make([]byte, 0, min(InflatedBytesMax, 4*len(b))))
+	out := inflateBuffer{bytes.NewBuffer(make([]byte, 0, min(bytesMax, 4*len(b)))), bytesMax}
 	out.Write(b[:HeaderBytes])
 	if err := decompressRecords(out, Codec(info.Compression), b[HeaderBytes:],
 		decodeSnappy); errors.Is(err, ErrBatchTooLarge) {
@@ -52,7 +68,7 @@ func inflate(b []byte, decodeSnappy snappyDecodeFunc) ([]byte, error) {
 	return setCodecAndChecksum(out.Bytes(), Plain), nil
 }
 
-func decompressRecords(out *bytes.Buffer, codec Codec, b []byte, decodeSnappy snappyDecodeFunc) error {
+func decompressRecords(out inflateBuffer, codec Codec, b []byte, decodeSnappy snappyDecodeFunc) error {
 	switch codec {
 	case Plain:
 		out.Write(b)
@@ -72,19 +88,19 @@ func decompressRecords(out *bytes.Buffer, codec Codec, b []byte, decodeSnappy sn
 	}
 }
 
-// copyWithSizeLimit copies r to out and fails if out would exceed InflatedBytesMax.
-func copyWithSizeLimit(out *bytes.Buffer, r io.Reader) error {
-	if _, err := io.Copy(out, io.LimitReader(r, int64(InflatedBytesMax-out.Len()+1))); err != nil {
+// copyWithSizeLimit copies r to out and fails if out would exceed its limit.
+func copyWithSizeLimit(out inflateBuffer, r io.Reader) error {
+	if _, err := io.Copy(out.Buffer, io.LimitReader(r, int64(out.bytesLeft()+1))); err != nil {
 		return err
 	}
-	if out.Len() > InflatedBytesMax {
-		return decompressedTooLargeError()
+	if out.bytesLeft() < 0 {
+		return decompressedTooLargeError(out.bytesMax)
 	}
 	return nil
 }
 
-func decompressedTooLargeError() error {
-	return fmt.Errorf("%w: the uncompressed size exceeds %d bytes", ErrBatchTooLarge, InflatedBytesMax)
+func decompressedTooLargeError(bytesMax int) error {
+	return fmt.Errorf("%w: the uncompressed size exceeds %d bytes", ErrBatchTooLarge, bytesMax)
 }
 
 // zstdDecodeWindowBytesMax is the largest zstd window that the decoder accepts. The highest
@@ -104,7 +120,7 @@ const zstdBlockBytesMax = 128 << 10
 // InflatedBytesMax, because the decoder stops early if a maximum-size block would no longer fit.
 var zstdBuffers = sync.Pool{New: func() any { return new([InflatedBytesMax + zstdBlockBytesMax]byte) }}
 
-func decompressZstd(out *bytes.Buffer, b []byte) error {
+func decompressZstd(out inflateBuffer, b []byte) error {
 	d, err := zstdDecoder()
 	if err != nil {
 		return err
@@ -113,10 +129,11 @@ func decompressZstd(out *bytes.Buffer, b []byte) error {
 	buf := zstdBuffers.Get().(*[InflatedBytesMax + zstdBlockBytesMax]byte)
 	defer zstdBuffers.Put(buf)
 
-	limit := InflatedBytesMax - out.Len()
-	plain, err := d.DecodeAll(b, buf[:0:limit+zstdBlockBytesMax])
+	limit := out.bytesLeft()
+	dst := slices.Grow(buf[:0], limit+zstdBlockBytesMax) // allocates only for a limit above InflatedBytesMax
+	plain, err := d.DecodeAll(b, dst[:0:limit+zstdBlockBytesMax])
 	if len(plain) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) {
-		return decompressedTooLargeError()
+		return decompressedTooLargeError(out.bytesMax)
 	}
 
 	out.Write(plain)
@@ -131,7 +148,7 @@ const xerialHeaderBytes = 16
 
 // decompressSnappy decompresses both forms that Kafka clients send: xerial framing or a single
 // block.
-func decompressSnappy(out *bytes.Buffer, b []byte, decode snappyDecodeFunc) error {
+func decompressSnappy(out inflateBuffer, b []byte, decode snappyDecodeFunc) error {
 	if !bytes.HasPrefix(b, xerialMagic) {
 		return decompressSnappyBlock(out, b, decode)
 	}
@@ -158,13 +175,13 @@ func decompressSnappy(out *bytes.Buffer, b []byte, decode snappyDecodeFunc) erro
 	return nil
 }
 
-func decompressSnappyBlock(out *bytes.Buffer, b []byte, decode snappyDecodeFunc) error {
+func decompressSnappyBlock(out inflateBuffer, b []byte, decode snappyDecodeFunc) error {
 	n, err := snappy.DecodedLen(b)
 	if err != nil {
 		return err
 	}
-	if n > InflatedBytesMax-out.Len() {
-		return decompressedTooLargeError()
+	if n > out.bytesLeft() {
+		return decompressedTooLargeError(out.bytesMax)
 	}
 
 	plain, err := decode(nil, b)
