@@ -147,6 +147,12 @@ const (
 	// ask for it. A follower on an earlier build never asks, so its readers would wait for the next
 	// heartbeat.
 	FeatureCommitUpdatesOnRequest = Feature(Version9)
+	// FeatureConditionalAppend lets an append require a high watermark. An earlier build would store
+	// the batch at any offset.
+	FeatureConditionalAppend = Feature(Version9)
+	// FeatureMirror adds read-only topics that follow another cluster, the command that skips offsets,
+	// and copied offset commits.
+	FeatureMirror = Feature(Version9)
 )
 
 // Version returns the cluster version that introduced f.

@@ -78,6 +78,8 @@ func (m *StateMachine) applyCommand(payload []byte, term uint64, e *raftcore.Ent
 		accepted = m.applyGroupOrOffsetDeletion(op.Forget, b)
 	case *coordinatorv1.Command_Consumers:
 		accepted = m.applyMemberChanges(op.Consumers, term, e.Time, b)
+	case *coordinatorv1.Command_CopiedCommit:
+		accepted = e.Version.Has(raftcore.FeatureMirror) && m.applyCopiedCommit(op.CopiedCommit, e.Time, b)
 	default:
 		if e.Version.Has(raftcore.FeatureTransactions) {
 			return m.applyTransactionCommand(&c, term, e.Time, b)

@@ -216,7 +216,7 @@ func (m *StateMachine) applyCommandSinceVersion8(
 	case *metav1.Command_UnpinPartitions:
 		return m.unpinPartitions(c.UnpinPartitions, b)
 	default:
-		return raftcore.Outcome{Verdict: raftcore.Invalid}
+		return m.applyMirrorCommand(c, entryVersion, b)
 	}
 }
 

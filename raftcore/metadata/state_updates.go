@@ -99,6 +99,7 @@ func shallowCopyTopic(t *metav1.Topic) *metav1.Topic {
 		ReplicasWish: t.GetReplicasWish(),
 		FirstOffsets: t.GetFirstOffsets(),
 		UndeletedMs:  t.GetUndeletedMs(),
+		Mirror:       t.GetMirror(),
 	}
 }
 

@@ -23,7 +23,8 @@ func (m *topicCommandHandler) createTopic(
 	}
 
 	err := cmp.Or(checkSettingsSupported(c.GetConfig().GetSettings(), entryVersion),
-		m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion))
+		m.validateCreateTopic(c, entryVersion), validateCreateFirstOffsets(c, entryVersion),
+		validateCreateMirror(c, entryVersion))
 	if err != nil {
 		return refusedOutcome(err)
 	}
@@ -35,6 +36,7 @@ func (m *topicCommandHandler) createTopic(
 		RequestId:    c.GetRequestId(),
 		Config:       c.GetConfig(),
 		FirstOffsets: c.GetFirstOffsets(),
+		Mirror:       c.GetMirror(),
 	}
 
 	m.createPartitions(t, c, b)

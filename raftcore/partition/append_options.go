@@ -39,8 +39,13 @@ type AppendOptions struct {
 	// The option requires raftcore.FeatureLogAppendTime.
 	LogAppendTime bool
 
+	// IsConditional stores the batch only if the high watermark equals ExpectedOffset. An idempotent
+	// retry is still reported as a duplicate. The option requires raftcore.FeatureConditionalAppend.
+	IsConditional bool
+
 	BaseOffset     raftcore.Offset // only with KeepOffsets
 	EarliestOffset raftcore.Offset // only with IsRetry
+	ExpectedOffset raftcore.Offset // only with IsConditional
 }
 
 // Encoded options are a uvarint of these flags, followed by the values of the options that are set,
@@ -50,17 +55,19 @@ const (
 	flagIsRetry
 	flagOldestUnacked
 	flagLogAppendTime
+	flagIsConditional
 
 	knownAppendFlags = 1<<iota - 1
 )
 
-const appendOptionsBytesMax = 3 * binary.MaxVarintLen64
+const appendOptionsBytesMax = 4 * binary.MaxVarintLen64
 
 func (o *AppendOptions) appendTo(dst []byte) []byte {
 	flags := flagIf(o.KeepOffsets, flagKeepOffsets) |
 		flagIf(o.IsRetry, flagIsRetry) |
 		flagIf(o.OldestUnacked, flagOldestUnacked) |
-		flagIf(o.LogAppendTime, flagLogAppendTime)
+		flagIf(o.LogAppendTime, flagLogAppendTime) |
+		flagIf(o.IsConditional, flagIsConditional)
 	dst = binary.AppendUvarint(dst, flags)
 
 	if o.KeepOffsets {
@@ -68,6 +75,9 @@ func (o *AppendOptions) appendTo(dst []byte) []byte {
 	}
 	if o.IsRetry {
 		dst = binary.AppendUvarint(dst, uint64(o.EarliestOffset))
+	}
+	if o.IsConditional {
+		dst = binary.AppendUvarint(dst, uint64(o.ExpectedOffset))
 	}
 	return dst
 }
@@ -86,6 +96,7 @@ func (f *varintFieldDecoder) readAppendOptions() AppendOptions {
 		IsRetry:       flags&flagIsRetry != 0,
 		OldestUnacked: flags&flagOldestUnacked != 0,
 		LogAppendTime: flags&flagLogAppendTime != 0,
+		IsConditional: flags&flagIsConditional != 0,
 	}
 
 	if o.KeepOffsets {
@@ -93,6 +104,9 @@ func (f *varintFieldDecoder) readAppendOptions() AppendOptions {
 	}
 	if o.IsRetry {
 		o.EarliestOffset = f.offset()
+	}
+	if o.IsConditional {
+		o.ExpectedOffset = f.offset()
 	}
 	return o
 }

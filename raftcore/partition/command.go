@@ -18,6 +18,7 @@ const (
 	KindTimeIndexBackfill Kind = 4
 	KindReplacement       Kind = 5
 	KindTransaction       Kind = 6
+	KindSkip              Kind = 7
 )
 
 // Command is one payload of a partition's Raft entry, independent of the form in which it is stored.
@@ -79,6 +80,11 @@ func (m *StateMachine) applyCommand(c *Command, entry entryContext, b *store.Bat
 	case KindTransaction:
 		if t, ok := decodeTransactionCommand(c.Body); ok && version.Has(raftcore.FeatureTransactions) {
 			return m.applyTransactionCommand(t, b)
+		}
+
+	case KindSkip:
+		if s, ok := decodeSkip(c.Body); ok && version.Has(raftcore.FeatureMirror) {
+			return m.applySkip(s)
 		}
 	}
 

@@ -54,6 +54,7 @@
 //	KindTimeIndexBackfill  uvarint EndOffset, varint MaxTimestamp (from raftcore.Version4)
 //	KindReplacement        byte 1, the fields of Replacement, then a pack if any (from raftcore.Version8)
 //	KindTransaction        a ParticipantCommand in protobuf (from raftcore.Version8)
+//	KindSkip               uvarints From, To (from raftcore.Version9, so only in an envelope)
 //
 // # Retention and truncation
 //

@@ -27,6 +27,16 @@ var ErrTooManyProducers = errors.New(
 var ErrOffsetInUse = errors.New("partition: cannot append the batch at its own offsets, " +
 	"because the partition already extends beyond its base offset")
 
+// UnexpectedOffsetError rejects a conditional append or a Skip.
+type UnexpectedOffsetError struct {
+	Expected, HighWatermark raftcore.Offset
+}
+
+func (e *UnexpectedOffsetError) Error() string {
+	return fmt.Sprintf("the append expects the partition to end at offset %d, but the partition ends at offset %d",
+		e.Expected, e.HighWatermark)
+}
+
 // ErrStaleCompactionStep rejects a compaction step (a Replacement command) that was computed from
 // an earlier state of the partition.
 var ErrStaleCompactionStep = errors.New(

@@ -53,7 +53,7 @@ func (c Command) appendLegacy(dst []byte) []byte {
 	o := &c.Options
 
 	info, err := recordbatch.ParseStoredHeader(batch)
-	if c.Kind != KindAppend || err != nil || o.KeepOffsets && !o.hasValidBaseOffset() {
+	if c.Kind != KindAppend || err != nil || o.IsConditional || o.KeepOffsets && !o.hasValidBaseOffset() {
 		// These bytes could be decoded as a different command. Zeros get the verdict Invalid.
 		clear(batch)
 		return dst

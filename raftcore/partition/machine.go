@@ -141,6 +141,12 @@ func (m *StateMachine) applyRecordBatch(batch []byte, opts *AppendOptions, b *st
 		o, session = m.checkProducerSequence(&info, opts)
 	}
 
+	if o.Verdict == raftcore.Accepted && opts.IsConditional {
+		if err := m.checkExpectedOffset(opts.ExpectedOffset); err != nil {
+			o.Verdict = raftcore.Refused
+			o.Value = err
+		}
+	}
 	if o.Verdict == raftcore.Accepted && opts.KeepOffsets && opts.BaseOffset < m.state.highWatermark {
 		o.Verdict = raftcore.Refused
 		o.Value = ErrOffsetInUse

@@ -352,6 +352,8 @@ func (f *readResultBuilder) addBatchesOfIndexRow(r *offsetIndexRow) error {
 			batch = c.Body
 		case KindTransaction:
 			batch = convertCommandToMarker(c.Body, r.logAppendTimeMillis)
+		case KindSkip:
+			batch, offset = convertSkipToMarker(c.Body, r.logAppendTimeMillis)
 		}
 
 		info, err := recordbatch.ParseStoredHeader(batch)

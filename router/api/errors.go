@@ -37,6 +37,7 @@ var statusByReason = [reason.Count]struct {
 	reason.OutcomeUnknown:  {codes.Aborted, 0},
 	reason.Overloaded:      {codes.ResourceExhausted, 50 * time.Millisecond},
 	reason.DiskFull:        {codes.ResourceExhausted, time.Second},
+	reason.TopicReadOnly:   {codes.FailedPrecondition, 500 * time.Millisecond},
 	reason.SequenceGap:     {codes.FailedPrecondition, 0},
 	reason.UnknownProducer: {codes.FailedPrecondition, 0},
 	reason.ProducerFenced:  {codes.FailedPrecondition, 0},

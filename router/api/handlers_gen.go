@@ -357,3 +357,52 @@ func (s *Services) SetAuthorization(
 ) (*multiraftv1.SetAuthorizationResponse, error) {
 	return callBroker(ctx, req, s.broker.AccessAdmin.SetAuthorization)
 }
+
+// ListMirrors implements MirrorService.ListMirrors.
+func (s *Services) ListMirrors(
+	ctx context.Context, req *multiraftv1.ListMirrorsRequest,
+) (*multiraftv1.ListMirrorsResponse, error) {
+	return callBroker(ctx, req, s.broker.Mirrors.ListMirrors)
+}
+
+// StartMirror implements MirrorService.StartMirror.
+func (s *Services) StartMirror(
+	ctx context.Context, req *multiraftv1.StartMirrorRequest,
+) (*multiraftv1.StartMirrorResponse, error) {
+	return callBroker(ctx, req, s.broker.Mirrors.StartMirror)
+}
+
+// PromoteMirrors implements MirrorService.PromoteMirrors.
+func (s *Services) PromoteMirrors(
+	ctx context.Context, req *multiraftv1.PromoteMirrorsRequest,
+) (*multiraftv1.PromoteMirrorsResponse, error) {
+	return callBroker(ctx, req, s.broker.Mirrors.PromoteMirrors)
+}
+
+// RecordMirrorFault implements MirrorService.RecordMirrorFault.
+func (s *Services) RecordMirrorFault(
+	ctx context.Context, req *multiraftv1.RecordMirrorFaultRequest,
+) (*multiraftv1.RecordMirrorFaultResponse, error) {
+	return callBroker(ctx, req, s.broker.Mirrors.RecordMirrorFault)
+}
+
+// AdvanceLogStart implements MirrorService.AdvanceLogStart.
+func (s *Services) AdvanceLogStart(
+	ctx context.Context, req *multiraftv1.AdvanceLogStartRequest,
+) (*multiraftv1.AdvanceLogStartResponse, error) {
+	return callBroker(ctx, req, s.broker.Mirrors.AdvanceLogStart)
+}
+
+// CopyOffsets implements MirrorService.CopyOffsets.
+func (s *Services) CopyOffsets(
+	ctx context.Context, req *multiraftv1.CopyOffsetsRequest,
+) (*multiraftv1.CopyOffsetsResponse, error) {
+	return callBroker(ctx, req, s.broker.ConsumerGroups.CopyOffsets)
+}
+
+// ReportMirrors implements MirrorService.ReportMirrors.
+func (s *Services) ReportMirrors(
+	ctx context.Context, req *multiraftv1.ReportMirrorsRequest,
+) (*multiraftv1.ReportMirrorsResponse, error) {
+	return callBroker(ctx, req, s.broker.Mirrors.ReportMirrors)
+}

@@ -33,6 +33,7 @@ var serviceDescs = []*grpc.ServiceDesc{
 	&multiraftv1.AccessService_ServiceDesc,
 	&multiraftv1.TransactionService_ServiceDesc,
 	&multiraftv1.TransactionAdminService_ServiceDesc,
+	&multiraftv1.MirrorService_ServiceDesc,
 }
 
 func unknownMethodError(method string) error {

@@ -122,6 +122,7 @@ type unimplementedServers struct {
 	multiraftv1.UnimplementedTransactionAdminServiceServer
 	multiraftv1.UnimplementedConsumerServiceServer
 	multiraftv1.UnimplementedAccessServiceServer
+	multiraftv1.UnimplementedMirrorServiceServer
 }
 
 // NewServices creates the services of a node. The caller must call Close to stop them.
@@ -189,4 +190,5 @@ func (s *Services) Register(r grpc.ServiceRegistrar) {
 	multiraftv1.RegisterTransactionAdminServiceServer(r, s)
 	multiraftv1.RegisterConsumerServiceServer(r, s)
 	multiraftv1.RegisterAccessServiceServer(r, s)
+	multiraftv1.RegisterMirrorServiceServer(r, s)
 }

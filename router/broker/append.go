@@ -100,6 +100,16 @@ func (s *Appender) prepareAppend(
 		return err
 	}
 
+	if err := s.validator.checkExpectedOffset(item); err != nil {
+		return err
+	}
+	if err := s.validator.checkMirrorState(item); err != nil {
+		return err
+	}
+	if isSkip(item) {
+		return s.prepareSkip(ctx, a, item)
+	}
+
 	if id := item.GetTransactionalId(); id != "" {
 		if err := transactions.CheckTransactionalID(s.deps.Backend, id); err != nil {
 			return err
@@ -112,10 +122,11 @@ func (s *Appender) prepareAppend(
 		if err := s.authorizeExplicitOffsets(ctx, item); err != nil {
 			return err
 		}
-		// KeepOffsets marks a restore from backup. The topic has accepted these records before, so
-		// skip the size and key checks. The size check could fail now if the batch was
+		// KeepOffsets marks a restore from backup, or a mirror. The topic has accepted these records
+		// before, so skip the size and key checks. The size check could fail now if the batch was
 		// recompressed.
 		rules.BatchBytesMax = math.MaxInt
+		rules.DecompressedRecordBytesMax = math.MaxInt
 		rules.RequiresKeys = false
 	}
 
@@ -142,6 +153,9 @@ func (s *Appender) prepareAppend(
 		BaseOffset:    batch.baseOffsetAsSent,
 		OldestUnacked: a.isOldestUnackedBatch,
 		LogAppendTime: rules.LogAppendTime && !item.GetKeepTimestamps(),
+
+		IsConditional:  item.ExpectedOffset != nil,
+		ExpectedOffset: raftcore.Offset(item.GetExpectedOffset()),
 	})
 	a.Msg.FirstSentAgoMillis = millisSinceFirstSent(item)
 	s.deps.Proposer.Prepare(&a.Proposal)
@@ -218,7 +232,7 @@ func (s *Appender) AppendOnce(
 			receipt, err := a.BuildReceipt(it.GetPartition(), res)
 			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
 		}, func(o RequestOrigin, n raftcore.NodeID) (*multiraftv1.AppendOnceResponse, error) {
-			if err := s.validator.encodeRecordsForForwarding(it); err != nil {
+			if err := s.validator.prepareForForwarding(it); err != nil {
 				return nil, err
 			}
 			return routing.ForwardToNode[multiraftv1.AppendOnceResponse](ctx, s.deps.Routes, o, n,

@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/internal/mirrors"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/internal/routing"
 	"github.com/multiraftd/multiraftd/router/internal/transactions"
@@ -29,6 +30,7 @@ type Broker struct {
 	ConsumerGroups      *ConsumerGroups
 	TransactionAdmin    *TransactionAdmin
 	AccessAdmin         *AccessAdmin
+	Mirrors             *mirrors.Service
 	LocalTransactions   *LocalTransactions
 
 	TransactionalProducers *TransactionalProducers
@@ -44,8 +46,8 @@ type Broker struct {
 	backgroundLoops sync.WaitGroup
 }
 
-// New returns a broker and starts two goroutines that run until Close. One fails proposals that
-// have timed out, and the other measures consumer lag.
+// New returns a broker and starts three goroutines that run until Close. They fail proposals that
+// have timed out, measure consumer lag, and expire the reports about mirrors.
 func New(cfg Config) *Broker {
 	d := operation.NewDeps(cfg)
 	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
@@ -55,6 +57,8 @@ func New(cfg Config) *Broker {
 	groups, monitor := consumergroups.New(d, lagTracker)
 	collector := inspect.NewCollector(d, lagTracker)
 	admins := admin.New(&admin.Deps{Deps: d, Status: collector, Limits: validator, Logs: partitionLogs{reader}})
+
+	mirrorService := mirrors.New(d, partitionLogs{reader})
 
 	producerIDs := transactions.NewProducerIDAllocator(d)
 	localTransactions := transactions.NewLocal(d, producerIDs)
@@ -67,7 +71,8 @@ func New(cfg Config) *Broker {
 		PlacementAdmin:         admins.Placement,
 		PackAdmin:              admins.Packs,
 		NodeAdmin:              admins.Nodes,
-		StatusReporter:         inspect.NewStatusReporter(d, collector),
+		StatusReporter:         inspect.NewStatusReporter(d, collector, mirrorService),
+		Mirrors:                mirrorService,
 		ConsumerGroups:         groups,
 		TransactionAdmin:       transactions.NewAdmin(d),
 		AccessAdmin:            admins.Access,
@@ -84,6 +89,7 @@ func New(cfg Config) *Broker {
 
 	b.backgroundLoops.Go(func() { d.Admission.FailStuckProposalsLoop(d.CallTracker.DrainEndedCtx) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.CallTracker.DrainStartedCtx) })
+	b.backgroundLoops.Go(func() { mirrorService.Run(d.CallTracker.DrainStartedCtx) })
 	return b
 }
 

@@ -13,6 +13,7 @@
 //	StatusReporter       node and cluster status, health
 //	ConsumerGroups       consumer groups, their offsets and their lag
 //	TransactionAdmin     list, describe and abort transactions
+//	Mirrors              topics that follow another cluster
 //	AccessAdmin          users, ACLs and quotas
 //	LocalTransactions    the transaction coordinators that this node leads
 //

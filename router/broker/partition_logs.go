@@ -3,12 +3,13 @@ package broker
 import (
 	"context"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// partitionLogs implements [admin.PartitionLogs] with the fetch path.
+// partitionLogs implements [admin.PartitionLogs] and [mirrors.PartitionLogs] with the fetch path.
 type partitionLogs struct{ reader *Reader }
 
 func (p partitionLogs) AwaitLinearizable(ctx context.Context, h *dispatch.Hosted) error {
@@ -25,5 +26,11 @@ func (p partitionLogs) WithStoreView(h *dispatch.Hosted, f func(store.View, []by
 func (p partitionLogs) ProposeAndAwaitStored(ctx context.Context, h *dispatch.Hosted, command partition.Command) error {
 	leader := &Led{reader: p.reader, replica: h}
 	_, err := leader.proposeAndAwaitStored(ctx, &readCursor{reader: p.reader, ctx: ctx, replica: h}, command)
+	return err
+}
+
+func (p partitionLogs) DeleteRecords(ctx context.Context, h *dispatch.Hosted, before raftcore.Offset) error {
+	leader := &Led{reader: p.reader, replica: h}
+	_, err := leader.deleteRecords(ctx, before)
 	return err
 }

@@ -82,6 +82,14 @@ func (s *batchValidator) validateAppendItem(
 	return b, nil
 }
 
+// prepareForForwarding checks and converts an item that this node forwards to the leader.
+func (s *batchValidator) prepareForForwarding(it *multiraftv1.AppendItem) error {
+	if err := s.checkExpectedOffset(it); err != nil {
+		return err
+	}
+	return s.encodeRecordsForForwarding(it)
+}
+
 // encodeRecordsForForwarding replaces an item's list of records with the equivalent record batch,
 // before the item is forwarded to the leader.
 //

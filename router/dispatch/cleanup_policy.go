@@ -17,6 +17,11 @@ func retentionPolicyOf(t *metav1.Topic) partition.Retention {
 		// "delete".
 		return partition.Retention{}
 	}
+	if metadata.IsFollowing(t) {
+		// The copier deletes records when the source does. Kafka keeps records beyond its retention
+		// limits, and a consumer group may still need them.
+		return partition.Retention{}
+	}
 
 	r := partition.Retention{Millis: t.GetConfig().GetRetentionMs(), Bytes: t.GetConfig().GetRetentionBytes()}
 	if r.Millis > 0 {

@@ -54,7 +54,7 @@ func kindOf(msg any) requestKind {
 		return leaderTransfer
 
 	case *actors.Propose, *actors.TransactionalOffsetCommit, *transaction.AddRequest, *transaction.AbortRequest,
-		*coordinator.OffsetCommitRequest, *coordinator.DeleteGroupRequest:
+		*coordinator.OffsetCommitRequest, *coordinator.CopyOffsetsRequest, *coordinator.DeleteGroupRequest:
 		return singleProposal
 	case *transaction.EndRequest:
 		if !m.AwaitParticipants {

@@ -55,10 +55,11 @@ const (
 	NodeUnverified          // a node has no TLS certificate bound to its ID
 	QuotaExceeded           // the user has exceeded a produce or fetch quota
 	OffsetGap               // the read reached an offset gap, and the client does not support gaps
-	OffsetInUse             // an append at explicit offsets starts below the high watermark
+	OffsetInUse             // the high watermark does not allow the offset that an append requires
 	UnknownTransactionalID  // the transactional ID does not exist, or has another producer ID
 	InvalidTransactionState // the request contradicts the state of the transaction
 	PackNotLost             // a replica may still have the records of a pack to drop
+	TopicReadOnly           // the topic follows a source cluster
 	Count                   // the number of reasons
 )
 
@@ -78,6 +79,7 @@ var reasonNames = [Count]string{
 	InvalidBatch:      "INVALID_BATCH",
 	OffsetGap:         "OFFSET_GAP",
 	OffsetInUse:       "OFFSET_IN_USE",
+	TopicReadOnly:     "TOPIC_READ_ONLY",
 	InvalidTimestamp:  "INVALID_TIMESTAMP",
 	CorruptBatch:      "CORRUPT_BATCH",
 	UnknownTopic:      "UNKNOWN_TOPIC",

@@ -81,6 +81,14 @@ var importRules = []importRule{
 		allowedImports:     "actors raftcore raftcore/compaction raftcore/store",
 		allowedTestImports: "raftcore/partition proto/...",
 	},
+	{
+		packagePattern: "internal/mirror",
+		allowedImports: "internal/mirror/... client router/settings raftcore raftcore/compaction raftcore/metadata " +
+			"raftcore/acl proto/...",
+		allowedTestImports: "node raftcore/store test/testkit/nodes",
+	},
+	{packagePattern: "internal/mirror/convert", allowedImports: "proto/..."},
+	{packagePattern: "internal/mirror/source", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
 	{packagePattern: "internal/repairer", allowedImports: "actors raftcore raftcore/store proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
 	{
@@ -158,7 +166,7 @@ var importRules = []importRule{
 		allowedImports: "actors internal/quote router/access router/dispatch router/internal/audit " +
 			"router/internal/clienterr router/internal/flow router/internal/health " +
 			"router/internal/inspect router/internal/operation router/internal/routing router/reason " +
-			"router/outcome router/settings raftcore/... proto/...",
+			"router/internal/mirrors router/outcome router/settings raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/clienterr",
@@ -168,7 +176,12 @@ var importRules = []importRule{
 		packagePattern: "router/internal/consumergroups",
 		allowedImports: "actors router/access router/dispatch router/internal/clienterr router/internal/lag " +
 			"router/internal/operation router/internal/routing router/reason transport/guard " +
-			"raftcore/... proto/...",
+			"router/internal/mirrors raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/mirrors",
+		allowedImports: "internal/topicdefaults router/dispatch router/internal/clienterr router/internal/health " +
+			"router/internal/operation router/internal/routing router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/inspect",
@@ -322,6 +335,11 @@ var importRules = []importRule{
 	},
 	// The other mrctl subcommand packages share cli, flagvalue and output, and never import each other.
 	{
+		packagePattern: "cmd/mrctl/internal/mirror",
+		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
+			"cmd/internal/cliutil internal/mirror/... client proto/...",
+	},
+	{
 		packagePattern: "cmd/mrctl/internal/...",
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
 			"internal/recordshift internal/topicdefaults cmd/internal/cliutil proto/... " +
@@ -452,7 +470,7 @@ var dependencyRules = []dependencyRule{
 	{
 		restrictedImports: "github.com/twmb/franz-go/...",
 		allowedImporters: "router/kafka/... proto/consumerprotocol test/kafka/apps/harness test/chaos " +
-			"test/bench/... test/kafka/survival test/kafka/diff",
+			"test/bench/... test/kafka/survival test/kafka/diff internal/mirror internal/mirror/source",
 		reason: "the rest must not know Kafka's requests and codes",
 	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",

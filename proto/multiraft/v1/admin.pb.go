@@ -603,7 +603,10 @@ type CreateTopicRequest struct {
 	// many nodes as the replication factor, or none to let the cluster choose. Before cluster version
 	// 9, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE). Older builds ignore this
 	// field.
-	Assignments   []*ReplicaAssignment `protobuf:"bytes,10,rep,name=assignments,proto3" json:"assignments,omitempty"`
+	Assignments []*ReplicaAssignment `protobuf:"bytes,10,rep,name=assignments,proto3" json:"assignments,omitempty"`
+	// If set, the topic follows this source, and rejects producers until it is promoted. Requires
+	// cluster version 9. Older builds ignore this field, so call MirrorService.ListMirrors first.
+	Mirror        *MirrorSource `protobuf:"bytes,11,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +711,68 @@ func (x *CreateTopicRequest) GetAssignments() []*ReplicaAssignment {
 	return nil
 }
 
+func (x *CreateTopicRequest) GetMirror() *MirrorSource {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
+// MirrorSource identifies the topic from which a mirrored topic is copied.
+type MirrorSource struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Kafka cluster ID of the source, 1 to 255 bytes.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// Kafka topic ID at the source, 16 bytes. All are zero if the source has no topic IDs.
+	TopicId       []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorSource) Reset() {
+	*x = MirrorSource{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorSource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorSource) ProtoMessage() {}
+
+func (x *MirrorSource) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorSource.ProtoReflect.Descriptor instead.
+func (*MirrorSource) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MirrorSource) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *MirrorSource) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
 // ReplicaAssignment lists the nodes of one new partition.
 type ReplicaAssignment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -719,7 +784,7 @@ type ReplicaAssignment struct {
 
 func (x *ReplicaAssignment) Reset() {
 	*x = ReplicaAssignment{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +796,7 @@ func (x *ReplicaAssignment) String() string {
 func (*ReplicaAssignment) ProtoMessage() {}
 
 func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +809,7 @@ func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReplicaAssignment) GetNodes() []uint64 {
@@ -768,7 +833,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +845,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +858,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -827,7 +892,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +904,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +917,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Retention) GetRetentionMs() int64 {
@@ -899,7 +964,7 @@ type AlterTopicRequest struct {
 
 func (x *AlterTopicRequest) Reset() {
 	*x = AlterTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -911,7 +976,7 @@ func (x *AlterTopicRequest) String() string {
 func (*AlterTopicRequest) ProtoMessage() {}
 
 func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -924,7 +989,7 @@ func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicRequest.ProtoReflect.Descriptor instead.
 func (*AlterTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AlterTopicRequest) GetTopic() isAlterTopicRequest_Topic {
@@ -1024,7 +1089,7 @@ type AlterTopicResponse struct {
 
 func (x *AlterTopicResponse) Reset() {
 	*x = AlterTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1101,7 @@ func (x *AlterTopicResponse) String() string {
 func (*AlterTopicResponse) ProtoMessage() {}
 
 func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1114,7 @@ func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicResponse.ProtoReflect.Descriptor instead.
 func (*AlterTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AlterTopicResponse) GetTopicId() uint64 {
@@ -1107,7 +1172,7 @@ type AddPartitionsRequest struct {
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1184,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1197,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AddPartitionsRequest) GetTopic() isAddPartitionsRequest_Topic {
@@ -1209,7 +1274,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1286,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1299,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AddPartitionsResponse) GetTopicId() uint64 {
@@ -1284,7 +1349,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1361,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1374,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteTopicRequest) GetTopic() isDeleteTopicRequest_Topic {
@@ -1378,7 +1443,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1455,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1468,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteTopicResponse) GetTopicId() uint64 {
@@ -1445,7 +1510,7 @@ type UndeleteTopicRequest struct {
 
 func (x *UndeleteTopicRequest) Reset() {
 	*x = UndeleteTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1522,7 @@ func (x *UndeleteTopicRequest) String() string {
 func (*UndeleteTopicRequest) ProtoMessage() {}
 
 func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1535,7 @@ func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UndeleteTopicRequest) GetTopic() isUndeleteTopicRequest_Topic {
@@ -1541,7 +1606,7 @@ type UndeleteTopicResponse struct {
 
 func (x *UndeleteTopicResponse) Reset() {
 	*x = UndeleteTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1618,7 @@ func (x *UndeleteTopicResponse) String() string {
 func (*UndeleteTopicResponse) ProtoMessage() {}
 
 func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1631,7 @@ func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UndeleteTopicResponse) GetTopicId() uint64 {
@@ -1606,7 +1671,7 @@ type ListDeletedTopicsRequest struct {
 
 func (x *ListDeletedTopicsRequest) Reset() {
 	*x = ListDeletedTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1618,7 +1683,7 @@ func (x *ListDeletedTopicsRequest) String() string {
 func (*ListDeletedTopicsRequest) ProtoMessage() {}
 
 func (x *ListDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1631,7 +1696,7 @@ func (x *ListDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeletedTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeletedTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 // DeletedTopicSummary describes one deleted topic that can be restored.
@@ -1658,7 +1723,7 @@ type DeletedTopicSummary struct {
 
 func (x *DeletedTopicSummary) Reset() {
 	*x = DeletedTopicSummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +1735,7 @@ func (x *DeletedTopicSummary) String() string {
 func (*DeletedTopicSummary) ProtoMessage() {}
 
 func (x *DeletedTopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1748,7 @@ func (x *DeletedTopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicSummary.ProtoReflect.Descriptor instead.
 func (*DeletedTopicSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeletedTopicSummary) GetName() string {
@@ -1748,7 +1813,7 @@ type ListDeletedTopicsResponse struct {
 
 func (x *ListDeletedTopicsResponse) Reset() {
 	*x = ListDeletedTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1760,7 +1825,7 @@ func (x *ListDeletedTopicsResponse) String() string {
 func (*ListDeletedTopicsResponse) ProtoMessage() {}
 
 func (x *ListDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1773,7 +1838,7 @@ func (x *ListDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeletedTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeletedTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListDeletedTopicsResponse) GetTopics() []*DeletedTopicSummary {
@@ -1801,7 +1866,7 @@ type KeepDeletedTopicsRequest struct {
 
 func (x *KeepDeletedTopicsRequest) Reset() {
 	*x = KeepDeletedTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1878,7 @@ func (x *KeepDeletedTopicsRequest) String() string {
 func (*KeepDeletedTopicsRequest) ProtoMessage() {}
 
 func (x *KeepDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1891,7 @@ func (x *KeepDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepDeletedTopicsRequest.ProtoReflect.Descriptor instead.
 func (*KeepDeletedTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KeepDeletedTopicsRequest) GetKeepMs() int64 {
@@ -1845,7 +1910,7 @@ type KeepDeletedTopicsResponse struct {
 
 func (x *KeepDeletedTopicsResponse) Reset() {
 	*x = KeepDeletedTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1922,7 @@ func (x *KeepDeletedTopicsResponse) String() string {
 func (*KeepDeletedTopicsResponse) ProtoMessage() {}
 
 func (x *KeepDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1935,7 @@ func (x *KeepDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepDeletedTopicsResponse.ProtoReflect.Descriptor instead.
 func (*KeepDeletedTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 // AutoCreateBlock is a topic name that nodes do not auto-create.
@@ -1886,7 +1951,7 @@ type AutoCreateBlock struct {
 
 func (x *AutoCreateBlock) Reset() {
 	*x = AutoCreateBlock{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +1963,7 @@ func (x *AutoCreateBlock) String() string {
 func (*AutoCreateBlock) ProtoMessage() {}
 
 func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +1976,7 @@ func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCreateBlock.ProtoReflect.Descriptor instead.
 func (*AutoCreateBlock) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AutoCreateBlock) GetName() string {
@@ -1937,7 +2002,7 @@ type ListAutoCreateBlocksRequest struct {
 
 func (x *ListAutoCreateBlocksRequest) Reset() {
 	*x = ListAutoCreateBlocksRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2014,7 @@ func (x *ListAutoCreateBlocksRequest) String() string {
 func (*ListAutoCreateBlocksRequest) ProtoMessage() {}
 
 func (x *ListAutoCreateBlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2027,7 @@ func (x *ListAutoCreateBlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAutoCreateBlocksRequest.ProtoReflect.Descriptor instead.
 func (*ListAutoCreateBlocksRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 // ListAutoCreateBlocksResponse lists the blocked topic names.
@@ -1979,7 +2044,7 @@ type ListAutoCreateBlocksResponse struct {
 
 func (x *ListAutoCreateBlocksResponse) Reset() {
 	*x = ListAutoCreateBlocksResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2056,7 @@ func (x *ListAutoCreateBlocksResponse) String() string {
 func (*ListAutoCreateBlocksResponse) ProtoMessage() {}
 
 func (x *ListAutoCreateBlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2069,7 @@ func (x *ListAutoCreateBlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAutoCreateBlocksResponse.ProtoReflect.Descriptor instead.
 func (*ListAutoCreateBlocksResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListAutoCreateBlocksResponse) GetBlocks() []*AutoCreateBlock {
@@ -2034,7 +2099,7 @@ type UnblockAutoCreateRequest struct {
 
 func (x *UnblockAutoCreateRequest) Reset() {
 	*x = UnblockAutoCreateRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2111,7 @@ func (x *UnblockAutoCreateRequest) String() string {
 func (*UnblockAutoCreateRequest) ProtoMessage() {}
 
 func (x *UnblockAutoCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2124,7 @@ func (x *UnblockAutoCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreateRequest.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreateRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UnblockAutoCreateRequest) GetName() string {
@@ -2090,7 +2155,7 @@ type UnblockAutoCreateResponse struct {
 
 func (x *UnblockAutoCreateResponse) Reset() {
 	*x = UnblockAutoCreateResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2167,7 @@ func (x *UnblockAutoCreateResponse) String() string {
 func (*UnblockAutoCreateResponse) ProtoMessage() {}
 
 func (x *UnblockAutoCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2180,7 @@ func (x *UnblockAutoCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreateResponse.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreateResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UnblockAutoCreateResponse) GetRemoved() uint32 {
@@ -2143,7 +2208,7 @@ type BlockAutoCreateRequest struct {
 
 func (x *BlockAutoCreateRequest) Reset() {
 	*x = BlockAutoCreateRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2155,7 +2220,7 @@ func (x *BlockAutoCreateRequest) String() string {
 func (*BlockAutoCreateRequest) ProtoMessage() {}
 
 func (x *BlockAutoCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2168,7 +2233,7 @@ func (x *BlockAutoCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreateRequest.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreateRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BlockAutoCreateRequest) GetBlocks() []*AutoCreateBlock {
@@ -2189,7 +2254,7 @@ type BlockAutoCreateResponse struct {
 
 func (x *BlockAutoCreateResponse) Reset() {
 	*x = BlockAutoCreateResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2266,7 @@ func (x *BlockAutoCreateResponse) String() string {
 func (*BlockAutoCreateResponse) ProtoMessage() {}
 
 func (x *BlockAutoCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2279,7 @@ func (x *BlockAutoCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreateResponse.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreateResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BlockAutoCreateResponse) GetOverflowed() bool {
@@ -2239,7 +2304,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2316,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2329,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CreateTopicResponse) GetTopicId() uint64 {
@@ -2301,7 +2366,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2378,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2391,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListTopicsRequest) GetRequireLeader() bool {
@@ -2359,7 +2424,7 @@ type TopicSummary struct {
 
 func (x *TopicSummary) Reset() {
 	*x = TopicSummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2436,7 @@ func (x *TopicSummary) String() string {
 func (*TopicSummary) ProtoMessage() {}
 
 func (x *TopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2449,7 @@ func (x *TopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSummary.ProtoReflect.Descriptor instead.
 func (*TopicSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TopicSummary) GetName() string {
@@ -2447,7 +2512,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2524,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2537,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*TopicSummary {
@@ -2491,7 +2556,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2568,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2581,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 // NodeInfo describes one node, from the cluster metadata and the node's own status.
@@ -2547,7 +2612,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2624,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2637,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -2665,7 +2730,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2677,7 +2742,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2690,7 +2755,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ClusterStatusResponse) GetClusterId() string {
@@ -2765,7 +2830,7 @@ type ClusterHealthRequest struct {
 
 func (x *ClusterHealthRequest) Reset() {
 	*x = ClusterHealthRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +2842,7 @@ func (x *ClusterHealthRequest) String() string {
 func (*ClusterHealthRequest) ProtoMessage() {}
 
 func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +2855,7 @@ func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthRequest.ProtoReflect.Descriptor instead.
 func (*ClusterHealthRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 // HealthReason describes one problem.
@@ -2812,7 +2877,7 @@ type HealthReason struct {
 
 func (x *HealthReason) Reset() {
 	*x = HealthReason{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +2889,7 @@ func (x *HealthReason) String() string {
 func (*HealthReason) ProtoMessage() {}
 
 func (x *HealthReason) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +2902,7 @@ func (x *HealthReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReason.ProtoReflect.Descriptor instead.
 func (*HealthReason) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HealthReason) GetWhat() string {
@@ -2892,7 +2957,7 @@ type ClusterHealthResponse struct {
 
 func (x *ClusterHealthResponse) Reset() {
 	*x = ClusterHealthResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2904,7 +2969,7 @@ func (x *ClusterHealthResponse) String() string {
 func (*ClusterHealthResponse) ProtoMessage() {}
 
 func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2917,7 +2982,7 @@ func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthResponse.ProtoReflect.Descriptor instead.
 func (*ClusterHealthResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ClusterHealthResponse) GetHealthy() bool {
@@ -2959,7 +3024,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2971,7 +3036,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2984,7 +3049,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DescribeGroupRequest) GetGroupId() uint64 {
@@ -3078,7 +3143,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3155,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3168,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplicaStatus) GetGroupId() uint64 {
@@ -3354,7 +3419,7 @@ type OldestTransaction struct {
 
 func (x *OldestTransaction) Reset() {
 	*x = OldestTransaction{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3431,7 @@ func (x *OldestTransaction) String() string {
 func (*OldestTransaction) ProtoMessage() {}
 
 func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3444,7 @@ func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldestTransaction.ProtoReflect.Descriptor instead.
 func (*OldestTransaction) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OldestTransaction) GetTransactionalId() string {
@@ -3442,7 +3507,7 @@ type ReplicaDetail struct {
 
 func (x *ReplicaDetail) Reset() {
 	*x = ReplicaDetail{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3454,7 +3519,7 @@ func (x *ReplicaDetail) String() string {
 func (*ReplicaDetail) ProtoMessage() {}
 
 func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3467,7 +3532,7 @@ func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDetail.ProtoReflect.Descriptor instead.
 func (*ReplicaDetail) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReplicaDetail) GetVote() uint64 {
@@ -3569,7 +3634,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3581,7 +3646,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3594,7 +3659,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MemberProgress) GetReplicaId() uint64 {
@@ -3689,7 +3754,7 @@ type EntrySummary struct {
 
 func (x *EntrySummary) Reset() {
 	*x = EntrySummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3701,7 +3766,7 @@ func (x *EntrySummary) String() string {
 func (*EntrySummary) ProtoMessage() {}
 
 func (x *EntrySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3714,7 +3779,7 @@ func (x *EntrySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySummary.ProtoReflect.Descriptor instead.
 func (*EntrySummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EntrySummary) GetIndex() uint64 {
@@ -3778,7 +3843,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3790,7 +3855,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3803,7 +3868,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DescribeGroupResponse) GetGroupId() uint64 {
@@ -3860,7 +3925,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3872,7 +3937,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3885,7 +3950,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LostRange) GetRecovery() uint64 {
@@ -3931,7 +3996,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3943,7 +4008,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3956,7 +4021,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NodeStatusRequest) GetGroupIds() []uint64 {
@@ -4027,7 +4092,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4039,7 +4104,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4052,7 +4117,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NodeStatusResponse) GetNodeId() uint64 {
@@ -4210,7 +4275,7 @@ type RegisterNodeRequest struct {
 
 func (x *RegisterNodeRequest) Reset() {
 	*x = RegisterNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4287,7 @@ func (x *RegisterNodeRequest) String() string {
 func (*RegisterNodeRequest) ProtoMessage() {}
 
 func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4300,7 @@ func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*RegisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RegisterNodeRequest) GetNodeId() uint64 {
@@ -4317,7 +4382,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4329,7 +4394,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4342,7 +4407,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 // JoinNodeRequest describes a node that is joining the cluster.
@@ -4364,7 +4429,7 @@ type JoinNodeRequest struct {
 
 func (x *JoinNodeRequest) Reset() {
 	*x = JoinNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4441,7 @@ func (x *JoinNodeRequest) String() string {
 func (*JoinNodeRequest) ProtoMessage() {}
 
 func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4454,7 @@ func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeRequest.ProtoReflect.Descriptor instead.
 func (*JoinNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *JoinNodeRequest) GetStoreId() string {
@@ -4444,7 +4509,7 @@ type JoinNodeResponse struct {
 
 func (x *JoinNodeResponse) Reset() {
 	*x = JoinNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4521,7 @@ func (x *JoinNodeResponse) String() string {
 func (*JoinNodeResponse) ProtoMessage() {}
 
 func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4534,7 @@ func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeResponse.ProtoReflect.Descriptor instead.
 func (*JoinNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *JoinNodeResponse) GetClusterId() string {
@@ -4513,7 +4578,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4525,7 +4590,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4538,7 +4603,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -4576,7 +4641,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4653,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4666,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DrainNodeResponse) GetReplicasLeft() uint32 {
@@ -4660,7 +4725,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4737,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4750,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -4711,7 +4776,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4788,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4801,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 // FinalizeUpgradeRequest has no fields.
@@ -4748,7 +4813,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4760,7 +4825,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4773,7 +4838,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 // FinalizeUpgradeResponse contains the active cluster version.
@@ -4787,7 +4852,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4864,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4877,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
@@ -4836,7 +4901,7 @@ type CanStopRequest struct {
 
 func (x *CanStopRequest) Reset() {
 	*x = CanStopRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4848,7 +4913,7 @@ func (x *CanStopRequest) String() string {
 func (*CanStopRequest) ProtoMessage() {}
 
 func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4861,7 +4926,7 @@ func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopRequest.ProtoReflect.Descriptor instead.
 func (*CanStopRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CanStopRequest) GetNodeId() uint64 {
@@ -4895,7 +4960,7 @@ type CanStopResponse struct {
 
 func (x *CanStopResponse) Reset() {
 	*x = CanStopResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4907,7 +4972,7 @@ func (x *CanStopResponse) String() string {
 func (*CanStopResponse) ProtoMessage() {}
 
 func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4920,7 +4985,7 @@ func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopResponse.ProtoReflect.Descriptor instead.
 func (*CanStopResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CanStopResponse) GetCanStop() bool {
@@ -4976,7 +5041,7 @@ type MovePartitionRequest struct {
 
 func (x *MovePartitionRequest) Reset() {
 	*x = MovePartitionRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5053,7 @@ func (x *MovePartitionRequest) String() string {
 func (*MovePartitionRequest) ProtoMessage() {}
 
 func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5066,7 @@ func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionRequest.ProtoReflect.Descriptor instead.
 func (*MovePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MovePartitionRequest) GetTopic() string {
@@ -5071,7 +5136,7 @@ type MovePartitionResponse struct {
 
 func (x *MovePartitionResponse) Reset() {
 	*x = MovePartitionResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5148,7 @@ func (x *MovePartitionResponse) String() string {
 func (*MovePartitionResponse) ProtoMessage() {}
 
 func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5161,7 @@ func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionResponse.ProtoReflect.Descriptor instead.
 func (*MovePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MovePartitionResponse) GetTargetId() uint64 {
@@ -5163,7 +5228,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5175,7 +5240,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5188,7 +5253,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *TransferLeaderRequest) GetTopic() string {
@@ -5223,7 +5288,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5235,7 +5300,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5248,7 +5313,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TransferLeaderResponse) GetLeader() uint64 {
@@ -5267,7 +5332,7 @@ type DescribeRebalancingRequest struct {
 
 func (x *DescribeRebalancingRequest) Reset() {
 	*x = DescribeRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5344,7 @@ func (x *DescribeRebalancingRequest) String() string {
 func (*DescribeRebalancingRequest) ProtoMessage() {}
 
 func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5357,7 @@ func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 // AutomaticMove moves one replica of a partition or consumer group coordinator to another node.
@@ -5316,7 +5381,7 @@ type AutomaticMove struct {
 
 func (x *AutomaticMove) Reset() {
 	*x = AutomaticMove{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5328,7 +5393,7 @@ func (x *AutomaticMove) String() string {
 func (*AutomaticMove) ProtoMessage() {}
 
 func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5341,7 +5406,7 @@ func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMove.ProtoReflect.Descriptor instead.
 func (*AutomaticMove) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AutomaticMove) GetTopic() string {
@@ -5401,7 +5466,7 @@ type AutomaticMoves struct {
 
 func (x *AutomaticMoves) Reset() {
 	*x = AutomaticMoves{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5413,7 +5478,7 @@ func (x *AutomaticMoves) String() string {
 func (*AutomaticMoves) ProtoMessage() {}
 
 func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5426,7 +5491,7 @@ func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMoves.ProtoReflect.Descriptor instead.
 func (*AutomaticMoves) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AutomaticMoves) GetMoves() []*AutomaticMove {
@@ -5463,7 +5528,7 @@ type PinnedPartition struct {
 
 func (x *PinnedPartition) Reset() {
 	*x = PinnedPartition{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5540,7 @@ func (x *PinnedPartition) String() string {
 func (*PinnedPartition) ProtoMessage() {}
 
 func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5553,7 @@ func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedPartition.ProtoReflect.Descriptor instead.
 func (*PinnedPartition) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PinnedPartition) GetTopic() string {
@@ -5535,7 +5600,7 @@ type DescribeRebalancingResponse struct {
 
 func (x *DescribeRebalancingResponse) Reset() {
 	*x = DescribeRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5547,7 +5612,7 @@ func (x *DescribeRebalancingResponse) String() string {
 func (*DescribeRebalancingResponse) ProtoMessage() {}
 
 func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5560,7 +5625,7 @@ func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DescribeRebalancingResponse) GetEnabled() bool {
@@ -5637,7 +5702,7 @@ type SetRebalancingRequest struct {
 
 func (x *SetRebalancingRequest) Reset() {
 	*x = SetRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5649,7 +5714,7 @@ func (x *SetRebalancingRequest) String() string {
 func (*SetRebalancingRequest) ProtoMessage() {}
 
 func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5662,7 +5727,7 @@ func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetRebalancingRequest) GetEnabled() bool {
@@ -5681,7 +5746,7 @@ type SetRebalancingResponse struct {
 
 func (x *SetRebalancingResponse) Reset() {
 	*x = SetRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +5758,7 @@ func (x *SetRebalancingResponse) String() string {
 func (*SetRebalancingResponse) ProtoMessage() {}
 
 func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +5771,7 @@ func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 // UnpinPartitionsRequest selects the partitions to unpin.
@@ -5722,7 +5787,7 @@ type UnpinPartitionsRequest struct {
 
 func (x *UnpinPartitionsRequest) Reset() {
 	*x = UnpinPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5734,7 +5799,7 @@ func (x *UnpinPartitionsRequest) String() string {
 func (*UnpinPartitionsRequest) ProtoMessage() {}
 
 func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5747,7 +5812,7 @@ func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *UnpinPartitionsRequest) GetTopic() string {
@@ -5775,7 +5840,7 @@ type UnpinPartitionsResponse struct {
 
 func (x *UnpinPartitionsResponse) Reset() {
 	*x = UnpinPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5787,7 +5852,7 @@ func (x *UnpinPartitionsResponse) String() string {
 func (*UnpinPartitionsResponse) ProtoMessage() {}
 
 func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5800,7 +5865,7 @@ func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
@@ -5827,7 +5892,7 @@ type FindCorruptPackRequest struct {
 
 func (x *FindCorruptPackRequest) Reset() {
 	*x = FindCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5839,7 +5904,7 @@ func (x *FindCorruptPackRequest) String() string {
 func (*FindCorruptPackRequest) ProtoMessage() {}
 
 func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5852,7 +5917,7 @@ func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FindCorruptPackRequest) GetTopic() string {
@@ -5898,7 +5963,7 @@ type FindCorruptPackResponse struct {
 
 func (x *FindCorruptPackResponse) Reset() {
 	*x = FindCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +5975,7 @@ func (x *FindCorruptPackResponse) String() string {
 func (*FindCorruptPackResponse) ProtoMessage() {}
 
 func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +5988,7 @@ func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
@@ -5970,7 +6035,7 @@ type CorruptPack struct {
 
 func (x *CorruptPack) Reset() {
 	*x = CorruptPack{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5982,7 +6047,7 @@ func (x *CorruptPack) String() string {
 func (*CorruptPack) ProtoMessage() {}
 
 func (x *CorruptPack) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5995,7 +6060,7 @@ func (x *CorruptPack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
 func (*CorruptPack) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CorruptPack) GetFirstOffset() int64 {
@@ -6066,7 +6131,7 @@ type DropCorruptPackRequest struct {
 
 func (x *DropCorruptPackRequest) Reset() {
 	*x = DropCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6143,7 @@ func (x *DropCorruptPackRequest) String() string {
 func (*DropCorruptPackRequest) ProtoMessage() {}
 
 func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6156,7 @@ func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DropCorruptPackRequest) GetTopic() string {
@@ -6140,7 +6205,7 @@ type DropCorruptPackResponse struct {
 
 func (x *DropCorruptPackResponse) Reset() {
 	*x = DropCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6217,7 @@ func (x *DropCorruptPackResponse) String() string {
 func (*DropCorruptPackResponse) ProtoMessage() {}
 
 func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6230,7 @@ func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
@@ -6200,7 +6265,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05value\"Z\n" +
 	"\x10GetTraceResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12-\n" +
-	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xaf\x03\n" +
+	"\x05spans\x18\x02 \x03(\v2\x17.multiraft.v1.TraceSpanR\x05spans\"\xe3\x03\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -6218,8 +6283,13 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"compacting\x18\t \x01(\bH\x00R\n" +
 	"compacting\x88\x01\x01\x12A\n" +
 	"\vassignments\x18\n" +
-	" \x03(\v2\x1f.multiraft.v1.ReplicaAssignmentR\vassignmentsB\r\n" +
-	"\v_compacting\")\n" +
+	" \x03(\v2\x1f.multiraft.v1.ReplicaAssignmentR\vassignments\x122\n" +
+	"\x06mirror\x18\v \x01(\v2\x1a.multiraft.v1.MirrorSourceR\x06mirrorB\r\n" +
+	"\v_compacting\"H\n" +
+	"\fMirrorSource\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\")\n" +
 	"\x11ReplicaAssignment\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"G\n" +
 	"\fTopicSetting\x12\x12\n" +
@@ -6717,7 +6787,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                     // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                     // 1: multiraft.v1.MemberState
@@ -6728,187 +6798,189 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*TraceAttribute)(nil),               // 6: multiraft.v1.TraceAttribute
 	(*GetTraceResponse)(nil),             // 7: multiraft.v1.GetTraceResponse
 	(*CreateTopicRequest)(nil),           // 8: multiraft.v1.CreateTopicRequest
-	(*ReplicaAssignment)(nil),            // 9: multiraft.v1.ReplicaAssignment
-	(*TopicSetting)(nil),                 // 10: multiraft.v1.TopicSetting
-	(*Retention)(nil),                    // 11: multiraft.v1.Retention
-	(*AlterTopicRequest)(nil),            // 12: multiraft.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),           // 13: multiraft.v1.AlterTopicResponse
-	(*AddPartitionsRequest)(nil),         // 14: multiraft.v1.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),        // 15: multiraft.v1.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),           // 16: multiraft.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),          // 17: multiraft.v1.DeleteTopicResponse
-	(*UndeleteTopicRequest)(nil),         // 18: multiraft.v1.UndeleteTopicRequest
-	(*UndeleteTopicResponse)(nil),        // 19: multiraft.v1.UndeleteTopicResponse
-	(*ListDeletedTopicsRequest)(nil),     // 20: multiraft.v1.ListDeletedTopicsRequest
-	(*DeletedTopicSummary)(nil),          // 21: multiraft.v1.DeletedTopicSummary
-	(*ListDeletedTopicsResponse)(nil),    // 22: multiraft.v1.ListDeletedTopicsResponse
-	(*KeepDeletedTopicsRequest)(nil),     // 23: multiraft.v1.KeepDeletedTopicsRequest
-	(*KeepDeletedTopicsResponse)(nil),    // 24: multiraft.v1.KeepDeletedTopicsResponse
-	(*AutoCreateBlock)(nil),              // 25: multiraft.v1.AutoCreateBlock
-	(*ListAutoCreateBlocksRequest)(nil),  // 26: multiraft.v1.ListAutoCreateBlocksRequest
-	(*ListAutoCreateBlocksResponse)(nil), // 27: multiraft.v1.ListAutoCreateBlocksResponse
-	(*UnblockAutoCreateRequest)(nil),     // 28: multiraft.v1.UnblockAutoCreateRequest
-	(*UnblockAutoCreateResponse)(nil),    // 29: multiraft.v1.UnblockAutoCreateResponse
-	(*BlockAutoCreateRequest)(nil),       // 30: multiraft.v1.BlockAutoCreateRequest
-	(*BlockAutoCreateResponse)(nil),      // 31: multiraft.v1.BlockAutoCreateResponse
-	(*CreateTopicResponse)(nil),          // 32: multiraft.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),            // 33: multiraft.v1.ListTopicsRequest
-	(*TopicSummary)(nil),                 // 34: multiraft.v1.TopicSummary
-	(*ListTopicsResponse)(nil),           // 35: multiraft.v1.ListTopicsResponse
-	(*ClusterStatusRequest)(nil),         // 36: multiraft.v1.ClusterStatusRequest
-	(*NodeInfo)(nil),                     // 37: multiraft.v1.NodeInfo
-	(*ClusterStatusResponse)(nil),        // 38: multiraft.v1.ClusterStatusResponse
-	(*ClusterHealthRequest)(nil),         // 39: multiraft.v1.ClusterHealthRequest
-	(*HealthReason)(nil),                 // 40: multiraft.v1.HealthReason
-	(*ClusterHealthResponse)(nil),        // 41: multiraft.v1.ClusterHealthResponse
-	(*DescribeGroupRequest)(nil),         // 42: multiraft.v1.DescribeGroupRequest
-	(*ReplicaStatus)(nil),                // 43: multiraft.v1.ReplicaStatus
-	(*OldestTransaction)(nil),            // 44: multiraft.v1.OldestTransaction
-	(*ReplicaDetail)(nil),                // 45: multiraft.v1.ReplicaDetail
-	(*MemberProgress)(nil),               // 46: multiraft.v1.MemberProgress
-	(*EntrySummary)(nil),                 // 47: multiraft.v1.EntrySummary
-	(*DescribeGroupResponse)(nil),        // 48: multiraft.v1.DescribeGroupResponse
-	(*LostRange)(nil),                    // 49: multiraft.v1.LostRange
-	(*NodeStatusRequest)(nil),            // 50: multiraft.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),           // 51: multiraft.v1.NodeStatusResponse
-	(*RegisterNodeRequest)(nil),          // 52: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),         // 53: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),              // 54: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),             // 55: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),             // 56: multiraft.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),            // 57: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),            // 58: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),           // 59: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),       // 60: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),      // 61: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),               // 62: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),              // 63: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),         // 64: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),        // 65: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),        // 66: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),       // 67: multiraft.v1.TransferLeaderResponse
-	(*DescribeRebalancingRequest)(nil),   // 68: multiraft.v1.DescribeRebalancingRequest
-	(*AutomaticMove)(nil),                // 69: multiraft.v1.AutomaticMove
-	(*AutomaticMoves)(nil),               // 70: multiraft.v1.AutomaticMoves
-	(*PinnedPartition)(nil),              // 71: multiraft.v1.PinnedPartition
-	(*DescribeRebalancingResponse)(nil),  // 72: multiraft.v1.DescribeRebalancingResponse
-	(*SetRebalancingRequest)(nil),        // 73: multiraft.v1.SetRebalancingRequest
-	(*SetRebalancingResponse)(nil),       // 74: multiraft.v1.SetRebalancingResponse
-	(*UnpinPartitionsRequest)(nil),       // 75: multiraft.v1.UnpinPartitionsRequest
-	(*UnpinPartitionsResponse)(nil),      // 76: multiraft.v1.UnpinPartitionsResponse
-	(*FindCorruptPackRequest)(nil),       // 77: multiraft.v1.FindCorruptPackRequest
-	(*FindCorruptPackResponse)(nil),      // 78: multiraft.v1.FindCorruptPackResponse
-	(*CorruptPack)(nil),                  // 79: multiraft.v1.CorruptPack
-	(*DropCorruptPackRequest)(nil),       // 80: multiraft.v1.DropCorruptPackRequest
-	(*DropCorruptPackResponse)(nil),      // 81: multiraft.v1.DropCorruptPackResponse
+	(*MirrorSource)(nil),                 // 9: multiraft.v1.MirrorSource
+	(*ReplicaAssignment)(nil),            // 10: multiraft.v1.ReplicaAssignment
+	(*TopicSetting)(nil),                 // 11: multiraft.v1.TopicSetting
+	(*Retention)(nil),                    // 12: multiraft.v1.Retention
+	(*AlterTopicRequest)(nil),            // 13: multiraft.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),           // 14: multiraft.v1.AlterTopicResponse
+	(*AddPartitionsRequest)(nil),         // 15: multiraft.v1.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),        // 16: multiraft.v1.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),           // 17: multiraft.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),          // 18: multiraft.v1.DeleteTopicResponse
+	(*UndeleteTopicRequest)(nil),         // 19: multiraft.v1.UndeleteTopicRequest
+	(*UndeleteTopicResponse)(nil),        // 20: multiraft.v1.UndeleteTopicResponse
+	(*ListDeletedTopicsRequest)(nil),     // 21: multiraft.v1.ListDeletedTopicsRequest
+	(*DeletedTopicSummary)(nil),          // 22: multiraft.v1.DeletedTopicSummary
+	(*ListDeletedTopicsResponse)(nil),    // 23: multiraft.v1.ListDeletedTopicsResponse
+	(*KeepDeletedTopicsRequest)(nil),     // 24: multiraft.v1.KeepDeletedTopicsRequest
+	(*KeepDeletedTopicsResponse)(nil),    // 25: multiraft.v1.KeepDeletedTopicsResponse
+	(*AutoCreateBlock)(nil),              // 26: multiraft.v1.AutoCreateBlock
+	(*ListAutoCreateBlocksRequest)(nil),  // 27: multiraft.v1.ListAutoCreateBlocksRequest
+	(*ListAutoCreateBlocksResponse)(nil), // 28: multiraft.v1.ListAutoCreateBlocksResponse
+	(*UnblockAutoCreateRequest)(nil),     // 29: multiraft.v1.UnblockAutoCreateRequest
+	(*UnblockAutoCreateResponse)(nil),    // 30: multiraft.v1.UnblockAutoCreateResponse
+	(*BlockAutoCreateRequest)(nil),       // 31: multiraft.v1.BlockAutoCreateRequest
+	(*BlockAutoCreateResponse)(nil),      // 32: multiraft.v1.BlockAutoCreateResponse
+	(*CreateTopicResponse)(nil),          // 33: multiraft.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),            // 34: multiraft.v1.ListTopicsRequest
+	(*TopicSummary)(nil),                 // 35: multiraft.v1.TopicSummary
+	(*ListTopicsResponse)(nil),           // 36: multiraft.v1.ListTopicsResponse
+	(*ClusterStatusRequest)(nil),         // 37: multiraft.v1.ClusterStatusRequest
+	(*NodeInfo)(nil),                     // 38: multiraft.v1.NodeInfo
+	(*ClusterStatusResponse)(nil),        // 39: multiraft.v1.ClusterStatusResponse
+	(*ClusterHealthRequest)(nil),         // 40: multiraft.v1.ClusterHealthRequest
+	(*HealthReason)(nil),                 // 41: multiraft.v1.HealthReason
+	(*ClusterHealthResponse)(nil),        // 42: multiraft.v1.ClusterHealthResponse
+	(*DescribeGroupRequest)(nil),         // 43: multiraft.v1.DescribeGroupRequest
+	(*ReplicaStatus)(nil),                // 44: multiraft.v1.ReplicaStatus
+	(*OldestTransaction)(nil),            // 45: multiraft.v1.OldestTransaction
+	(*ReplicaDetail)(nil),                // 46: multiraft.v1.ReplicaDetail
+	(*MemberProgress)(nil),               // 47: multiraft.v1.MemberProgress
+	(*EntrySummary)(nil),                 // 48: multiraft.v1.EntrySummary
+	(*DescribeGroupResponse)(nil),        // 49: multiraft.v1.DescribeGroupResponse
+	(*LostRange)(nil),                    // 50: multiraft.v1.LostRange
+	(*NodeStatusRequest)(nil),            // 51: multiraft.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),           // 52: multiraft.v1.NodeStatusResponse
+	(*RegisterNodeRequest)(nil),          // 53: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),         // 54: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),              // 55: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),             // 56: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),             // 57: multiraft.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),            // 58: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),            // 59: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),           // 60: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),       // 61: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),      // 62: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),               // 63: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),              // 64: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),         // 65: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),        // 66: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),        // 67: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),       // 68: multiraft.v1.TransferLeaderResponse
+	(*DescribeRebalancingRequest)(nil),   // 69: multiraft.v1.DescribeRebalancingRequest
+	(*AutomaticMove)(nil),                // 70: multiraft.v1.AutomaticMove
+	(*AutomaticMoves)(nil),               // 71: multiraft.v1.AutomaticMoves
+	(*PinnedPartition)(nil),              // 72: multiraft.v1.PinnedPartition
+	(*DescribeRebalancingResponse)(nil),  // 73: multiraft.v1.DescribeRebalancingResponse
+	(*SetRebalancingRequest)(nil),        // 74: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),       // 75: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),       // 76: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),      // 77: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),       // 78: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),      // 79: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                  // 80: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),       // 81: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),      // 82: multiraft.v1.DropCorruptPackResponse
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	6,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
 	5,  // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
-	11, // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
-	10, // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	9,  // 4: multiraft.v1.CreateTopicRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
-	10, // 5: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	11, // 6: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
-	10, // 7: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
-	9,  // 8: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
-	21, // 9: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	25, // 10: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	25, // 11: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	11, // 12: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
-	10, // 13: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	34, // 14: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
-	37, // 15: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	40, // 16: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
-	40, // 17: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
-	40, // 18: multiraft.v1.ClusterHealthResponse.problems:type_name -> multiraft.v1.HealthReason
-	0,  // 19: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
-	45, // 20: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
-	44, // 21: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
-	46, // 22: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
-	47, // 23: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
-	1,  // 24: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
-	43, // 25: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	49, // 26: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	43, // 27: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	40, // 28: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	2,  // 29: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	40, // 30: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	37, // 31: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	40, // 32: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	40, // 33: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	40, // 34: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	3,  // 35: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	69, // 36: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	70, // 37: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	70, // 38: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	70, // 39: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	71, // 40: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	79, // 41: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	79, // 42: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	8,  // 43: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	12, // 44: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	14, // 45: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	16, // 46: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	18, // 47: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	20, // 48: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	23, // 49: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	26, // 50: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	28, // 51: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	30, // 52: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	33, // 53: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	36, // 54: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	39, // 55: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	42, // 56: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	50, // 57: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	52, // 58: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	54, // 59: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	56, // 60: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	58, // 61: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	60, // 62: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	62, // 63: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	64, // 64: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	66, // 65: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	68, // 66: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	73, // 67: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	75, // 68: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	77, // 69: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	80, // 70: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,  // 71: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	32, // 72: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	13, // 73: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	15, // 74: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	17, // 75: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	19, // 76: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	22, // 77: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	24, // 78: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	27, // 79: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	29, // 80: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	31, // 81: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	35, // 82: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	38, // 83: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	41, // 84: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	48, // 85: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	51, // 86: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	53, // 87: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	55, // 88: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	57, // 89: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	59, // 90: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	61, // 91: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	63, // 92: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	65, // 93: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	67, // 94: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	72, // 95: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	74, // 96: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	76, // 97: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	78, // 98: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	81, // 99: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	7,  // 100: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	72, // [72:101] is the sub-list for method output_type
-	43, // [43:72] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	12, // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
+	11, // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	10, // 4: multiraft.v1.CreateTopicRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	9,  // 5: multiraft.v1.CreateTopicRequest.mirror:type_name -> multiraft.v1.MirrorSource
+	11, // 6: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	12, // 7: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
+	11, // 8: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
+	10, // 9: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	22, // 10: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
+	26, // 11: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	26, // 12: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	12, // 13: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
+	11, // 14: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
+	35, // 15: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
+	38, // 16: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	41, // 17: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
+	41, // 18: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
+	41, // 19: multiraft.v1.ClusterHealthResponse.problems:type_name -> multiraft.v1.HealthReason
+	0,  // 20: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
+	46, // 21: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
+	45, // 22: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
+	47, // 23: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
+	48, // 24: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
+	1,  // 25: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
+	44, // 26: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	50, // 27: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
+	44, // 28: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	41, // 29: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	2,  // 30: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	41, // 31: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	38, // 32: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	41, // 33: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	41, // 34: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	41, // 35: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	3,  // 36: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	70, // 37: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	71, // 38: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	71, // 39: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	71, // 40: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	72, // 41: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	80, // 42: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	80, // 43: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	8,  // 44: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	13, // 45: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	15, // 46: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	17, // 47: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	19, // 48: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	21, // 49: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	24, // 50: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	27, // 51: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	29, // 52: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	31, // 53: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	34, // 54: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	37, // 55: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	40, // 56: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	43, // 57: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	51, // 58: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	53, // 59: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	55, // 60: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	57, // 61: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	59, // 62: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	61, // 63: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	63, // 64: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	65, // 65: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	67, // 66: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	69, // 67: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	74, // 68: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	76, // 69: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	78, // 70: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	81, // 71: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,  // 72: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	33, // 73: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	14, // 74: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	16, // 75: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	18, // 76: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	20, // 77: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	23, // 78: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	25, // 79: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	28, // 80: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	30, // 81: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	32, // 82: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	36, // 83: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	39, // 84: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	42, // 85: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	49, // 86: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	52, // 87: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	54, // 88: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	56, // 89: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	58, // 90: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	60, // 91: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	62, // 92: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	64, // 93: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	66, // 94: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	68, // 95: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	73, // 96: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	75, // 97: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	77, // 98: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	79, // 99: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	82, // 100: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	7,  // 101: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	73, // [73:102] is the sub-list for method output_type
+	44, // [44:73] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -6921,31 +6993,31 @@ func file_multiraft_v1_admin_proto_init() {
 		(*TraceAttribute_Number)(nil),
 	}
 	file_multiraft_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
-	file_multiraft_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
-	file_multiraft_v1_admin_proto_msgTypes[8].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[7].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[9].OneofWrappers = []any{
 		(*AlterTopicRequest_Name)(nil),
 		(*AlterTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[10].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[11].OneofWrappers = []any{
 		(*AddPartitionsRequest_Name)(nil),
 		(*AddPartitionsRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[12].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[13].OneofWrappers = []any{
 		(*DeleteTopicRequest_Name)(nil),
 		(*DeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[14].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[15].OneofWrappers = []any{
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[71].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   78,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -362,6 +362,7 @@ type AppendItem struct {
 	//
 	//	*AppendItem_Batch
 	//	*AppendItem_Records
+	//	*AppendItem_SkipTo
 	Content isAppendItem_Content `protobuf_oneof:"content"`
 	// W3C traceparent of the client's trace. It overrides a traceparent in the record headers. If
 	// empty, the node decides whether to trace the append.
@@ -388,8 +389,12 @@ type AppendItem struct {
 	// then use the batch field, and the batch must have the transactional flag and the transaction's
 	// producer ID and epoch. Older builds ignore this field, but reject a batch with that flag.
 	TransactionalId string `protobuf:"bytes,10,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If present, the node stores the item only if the partition's high watermark equals this value.
+	// Otherwise the item fails with OFFSET_IN_USE. Older builds ignore this field, so check
+	// DescribeResponse.takes_expected_offset first.
+	ExpectedOffset *int64 `protobuf:"varint,11,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AppendItem) Reset() {
@@ -468,6 +473,15 @@ func (x *AppendItem) GetRecords() *RecordList {
 	return nil
 }
 
+func (x *AppendItem) GetSkipTo() int64 {
+	if x != nil {
+		if x, ok := x.Content.(*AppendItem_SkipTo); ok {
+			return x.SkipTo
+		}
+	}
+	return 0
+}
+
 func (x *AppendItem) GetTraceparent() string {
 	if x != nil {
 		return x.Traceparent
@@ -503,6 +517,13 @@ func (x *AppendItem) GetTransactionalId() string {
 	return ""
 }
 
+func (x *AppendItem) GetExpectedOffset() int64 {
+	if x != nil && x.ExpectedOffset != nil {
+		return *x.ExpectedOffset
+	}
+	return 0
+}
+
 type isAppendItem_Content interface {
 	isAppendItem_Content()
 }
@@ -520,9 +541,17 @@ type AppendItem_Records struct {
 	Records *RecordList `protobuf:"bytes,5,opt,name=records,proto3,oneof"`
 }
 
+type AppendItem_SkipTo struct {
+	// No records: the item advances the high watermark from expected_offset to this offset, and
+	// leaves a gap. The item must also set keep_offsets.
+	SkipTo int64 `protobuf:"varint,12,opt,name=skip_to,json=skipTo,proto3,oneof"`
+}
+
 func (*AppendItem_Batch) isAppendItem_Content() {}
 
 func (*AppendItem_Records) isAppendItem_Content() {}
+
+func (*AppendItem_SkipTo) isAppendItem_Content() {}
 
 // Receipt acknowledges an append. The records have been fsynced on a majority of the replicas.
 type Receipt struct {
@@ -1787,6 +1816,11 @@ type DescribeResponse struct {
 	// True if the cluster accepts compressed batches. Once true, the value stays true. False if an
 	// upgrade has not been finalized or the node runs a build without compression support.
 	TakesCompressed bool `protobuf:"varint,8,opt,name=takes_compressed,json=takesCompressed,proto3" json:"takes_compressed,omitempty"`
+	// True if the cluster supports AppendItem.expected_offset, which requires cluster version 9. Once
+	// true, the value stays true.
+	TakesExpectedOffset bool `protobuf:"varint,9,opt,name=takes_expected_offset,json=takesExpectedOffset,proto3" json:"takes_expected_offset,omitempty"`
+	// True if the topic follows a source cluster, and therefore rejects producers.
+	Following bool `protobuf:"varint,10,opt,name=following,proto3" json:"following,omitempty"`
 	// Kafka topic settings that are set explicitly, sorted by name.
 	Settings []*TopicSetting `protobuf:"bytes,90,rep,name=settings,proto3" json:"settings,omitempty"`
 	// True if the topic is compacted by key. If cleanup.policy was set to "compact" under a release
@@ -1882,6 +1916,20 @@ func (x *DescribeResponse) GetTakesCompressed() bool {
 	return false
 }
 
+func (x *DescribeResponse) GetTakesExpectedOffset() bool {
+	if x != nil {
+		return x.TakesExpectedOffset
+	}
+	return false
+}
+
+func (x *DescribeResponse) GetFollowing() bool {
+	if x != nil {
+		return x.Following
+	}
+	return false
+}
+
 func (x *DescribeResponse) GetSettings() []*TopicSetting {
 	if x != nil {
 		return x.Settings
@@ -1918,7 +1966,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x06_value\"<\n" +
 	"\n" +
 	"RecordList\x12.\n" +
-	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\x9c\x03\n" +
+	"\arecords\x18\x01 \x03(\v2\x14.multiraft.v1.RecordR\arecords\"\xf9\x03\n" +
 	"\n" +
 	"AppendItem\x12\x1d\n" +
 	"\n" +
@@ -1926,15 +1974,18 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x03 \x01(\rR\tpartition\x12\x16\n" +
 	"\x05batch\x18\x04 \x01(\fH\x00R\x05batch\x124\n" +
-	"\arecords\x18\x05 \x01(\v2\x18.multiraft.v1.RecordListH\x00R\arecords\x12 \n" +
+	"\arecords\x18\x05 \x01(\v2\x18.multiraft.v1.RecordListH\x00R\arecords\x12\x19\n" +
+	"\askip_to\x18\f \x01(\x03H\x00R\x06skipTo\x12 \n" +
 	"\vtraceparent\x18\x06 \x01(\tR\vtraceparent\x12.\n" +
 	"\x11first_sent_ms_ago\x18\a \x01(\x04H\x01R\x0efirstSentMsAgo\x88\x01\x01\x12'\n" +
 	"\x0fkeep_timestamps\x18\b \x01(\bR\x0ekeepTimestamps\x12!\n" +
 	"\fkeep_offsets\x18\t \x01(\bR\vkeepOffsets\x12)\n" +
 	"\x10transactional_id\x18\n" +
-	" \x01(\tR\x0ftransactionalIdB\t\n" +
+	" \x01(\tR\x0ftransactionalId\x12,\n" +
+	"\x0fexpected_offset\x18\v \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01B\t\n" +
 	"\acontentB\x14\n" +
-	"\x12_first_sent_ms_ago\"\xd3\x01\n" +
+	"\x12_first_sent_ms_agoB\x12\n" +
+	"\x10_expected_offset\"\xd3\x01\n" +
 	"\aReceipt\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12!\n" +
 	"\ffirst_offset\x18\x02 \x01(\x03R\vfirstOffset\x12\x14\n" +
@@ -2041,7 +2092,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
 	"clientAddr\x12\x12\n" +
-	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xa8\x03\n" +
+	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xfa\x03\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -2052,7 +2103,10 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x10record_bytes_max\x18\x05 \x01(\rR\x0erecordBytesMax\x12!\n" +
 	"\fretention_ms\x18\x06 \x01(\x03R\vretentionMs\x12'\n" +
 	"\x0fretention_bytes\x18\a \x01(\x03R\x0eretentionBytes\x12)\n" +
-	"\x10takes_compressed\x18\b \x01(\bR\x0ftakesCompressed\x126\n" +
+	"\x10takes_compressed\x18\b \x01(\bR\x0ftakesCompressed\x122\n" +
+	"\x15takes_expected_offset\x18\t \x01(\bR\x13takesExpectedOffset\x12\x1c\n" +
+	"\tfollowing\x18\n" +
+	" \x01(\bR\tfollowing\x126\n" +
 	"\bsettings\x18Z \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12\x1e\n" +
 	"\n" +
 	"compacting\x18[ \x01(\bR\n" +
@@ -2153,6 +2207,7 @@ func file_multiraft_v1_log_proto_init() {
 	file_multiraft_v1_log_proto_msgTypes[5].OneofWrappers = []any{
 		(*AppendItem_Batch)(nil),
 		(*AppendItem_Records)(nil),
+		(*AppendItem_SkipTo)(nil),
 	}
 	file_multiraft_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*AppendResult_Receipt)(nil),

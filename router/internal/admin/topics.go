@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/mirrors"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/internal/routing"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -48,6 +49,11 @@ func (s *TopicAdmin) CreateTopic(
 	if err := cmp.Or(s.checkSettingsSupported(req.GetSettings()), s.checkInitialLogOffsets(req)); err != nil {
 		return nil, err
 	}
+	if req.GetMirror() != nil {
+		if err := mirrors.CheckBuilds(s.deps.Backend); err != nil {
+			return nil, err
+		}
+	}
 
 	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
@@ -63,6 +69,14 @@ func (s *TopicAdmin) createTopicAsLeader(
 	}
 	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.deps.Backend.Version()); err != nil {
 		return nil, err
+	}
+
+	var mirror *metav1.Mirror
+	if req.GetMirror() != nil {
+		if err := mirrors.CheckSupported(s.deps.Backend); err != nil {
+			return nil, err
+		}
+		mirror = mirrors.NewMirror(req.GetMirror(), cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli()))
 	}
 
 	config, err := s.newTopicConfig(req)
@@ -85,6 +99,7 @@ func (s *TopicAdmin) createTopicAsLeader(
 			FirstOffsets: req.GetFirstOffsets(),
 			AutoCreate:   req.GetAutoCreate(),
 			Assignments:  toMetadataAssignments(req.GetAssignments()),
+			Mirror:       mirror,
 		}},
 	})
 	if err != nil {

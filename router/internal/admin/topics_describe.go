@@ -6,6 +6,8 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
@@ -55,6 +57,9 @@ func (s *TopicAdmin) describeTopic(
 		Settings:        toAPISettings(topic.GetConfig().GetSettings()),
 		Compacting:      topic.GetConfig().GetCompacting(),
 		TakesCompressed: s.deps.Limits.ClusterSupportsCompression(),
+
+		TakesExpectedOffset: s.deps.Backend.Version().Has(raftcore.FeatureConditionalAppend),
+		Following:           metadata.IsFollowing(topic),
 	}
 
 	for _, n := range m.Nodes() {

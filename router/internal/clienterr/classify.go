@@ -30,6 +30,7 @@ func Classify(err error, m *metadata.State) *reason.Error {
 	var badMeta *metadata.InvalidError
 	var limit *metadata.LimitError
 	var offset *partition.OutOfRangeError
+	var unexpected *partition.UnexpectedOffsetError
 	var full *dispatch.DiskFullError
 	var denied *access.DeniedError
 	var quota *access.QuotaExceededError
@@ -71,6 +72,10 @@ func Classify(err error, m *metadata.State) *reason.Error {
 		return reason.Errorf(reason.Stopping, "%v", err)
 	case errors.As(err, &offset):
 		return outOfRangeError(offset)
+	case errors.As(err, &unexpected):
+		f = reason.Errorf(reason.OffsetInUse, "%v", unexpected)
+		f.Metadata = map[string]string{"high_watermark": strconv.FormatInt(int64(unexpected.HighWatermark), 10)}
+		return f
 	case is(partition.ErrOffsetInUse):
 		return reason.Errorf(reason.OffsetInUse, "cannot append the batch with keep_offsets: "+
 			"its base offset is below the partition's high watermark. Check whether the batch is already stored, "+

@@ -29,6 +29,12 @@ func (l *FindingList) add(f *multiraftv1.HealthReason) {
 	l.findings = append(l.findings, f)
 }
 
+func (l *FindingList) addAll(findings []*multiraftv1.HealthReason) {
+	for _, f := range findings {
+		l.add(f)
+	}
+}
+
 func (l *FindingList) findingsWithOverflowSummary() []*multiraftv1.HealthReason {
 	if l.omittedCount == 0 {
 		return l.findings

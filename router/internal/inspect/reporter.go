@@ -26,11 +26,17 @@ const raftGroupsPerDetailQueryMax = 16
 type StatusReporter struct {
 	deps            *operation.Deps
 	statusCollector *Collector
+	mirrors         MirrorHealth
+}
+
+// MirrorHealth provides the health findings about mirrored topics.
+type MirrorHealth interface {
+	Findings() (problems, notes []*multiraftv1.HealthReason)
 }
 
 // NewStatusReporter returns the StatusReporter of a node.
-func NewStatusReporter(d *operation.Deps, c *Collector) *StatusReporter {
-	return &StatusReporter{deps: d, statusCollector: c}
+func NewStatusReporter(d *operation.Deps, c *Collector, mirrors MirrorHealth) *StatusReporter {
+	return &StatusReporter{deps: d, statusCollector: c, mirrors: mirrors}
 }
 
 // NodeStatus returns this node's status, or relays the request to the node that req selects.
@@ -150,7 +156,14 @@ func (s *StatusReporter) ClusterHealth(
 	if ok || err != nil {
 		return resp, clienterr.From(s.deps.Backend, err)
 	}
-	return s.statusCollector.collectClusterView(ctx).HealthReport(s.deps.Config.AccessGate.On()), nil
+
+	resp = s.statusCollector.collectClusterView(ctx).HealthReport(s.deps.Config.AccessGate.On())
+	problems, notes := s.mirrors.Findings()
+	resp.Reasons = append(resp.Reasons, problems...)
+	resp.Problems = append(resp.Problems, problems...)
+	resp.Notes = append(resp.Notes, notes...)
+	resp.Healthy = len(resp.GetReasons()) == 0
+	return resp, nil
 }
 
 // CanStop reports whether every Raft group would keep its quorum if a node or a rack stopped.

@@ -24,6 +24,9 @@ func createTopicActions(_ *metadata.State, r *multiraftv1.CreateTopicRequest) it
 	if r.Compacting != nil {
 		a = a.WithDetail("compacting", r.GetCompacting())
 	}
+	if r.GetMirror() != nil {
+		a = a.WithDetail("source_cluster", r.GetMirror().GetClusterId())
+	}
 	return singleAction(withSettings(a, r.GetSettings()))
 }
 

@@ -15,7 +15,12 @@ var adminService = newService("AdminService", []*RPC{
 		Name:      "CreateTopic",
 		Purpose:   "Creates a topic.",
 		HandledBy: "TopicAdmin",
-		Requires:  []Permission{toCreateTopic((*multiraftv1.CreateTopicRequest).GetName)},
+		Requires: []Permission{
+			onlyIf("for a mirror",
+				func(r *multiraftv1.CreateTopicRequest) bool { return r.GetMirror() != nil },
+				onCluster(acl.Alter)),
+			toCreateTopic((*multiraftv1.CreateTopicRequest).GetName),
+		},
 		Reasons: leaderReasons(reason.TopicExists, reason.NotEnoughNodes, reason.UpgradeIncomplete,
 			reason.InvalidArgument),
 		Audit: auditWith(createTopicActions, "topic", audit.CreateTopic, audit.AutoCreateTopic),

@@ -40,7 +40,7 @@ var logService = newService("LogService", []*RPC{
 			reason.ProducerFenced, reason.UnknownTransactionalID, reason.InvalidTransactionState,
 			reason.OffsetInUse, reason.RecordTooLarge, reason.BatchTooLarge, reason.InvalidBatch,
 			reason.InvalidTimestamp, reason.CorruptBatch, reason.UpgradeIncomplete, reason.UnknownTopic,
-			reason.UnknownPartition, reason.InvalidArgument),
+			reason.UnknownPartition, reason.TopicReadOnly, reason.InvalidArgument),
 	},
 	{
 		Name:     "Read",

@@ -101,8 +101,13 @@ func onEachTopicName(op acl.Operation) Permission {
 	})
 }
 
+// offsetsRequest is a request that stores committed offsets.
+type offsetsRequest interface {
+	GetOffsets() []*multiraftv1.OffsetToCommit
+}
+
 func onEachCommittedTopic(op acl.Operation) Permission {
-	return newPermission(op, "topic:orders", func(a *Authorizer, r *multiraftv1.CommitOffsetsRequest) error {
+	return newPermission(op, "topic:orders", func(a *Authorizer, r offsetsRequest) error {
 		for _, o := range r.GetOffsets() {
 			if err := a.topics.AuthorizeTopic(a.ctx, op, o.GetTopicId()); err != nil {
 				return err

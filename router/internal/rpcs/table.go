@@ -36,7 +36,8 @@ const protoPackage = "multiraft.v1"
 
 // All holds the rows of all services. Callers must not modify it.
 var All = slices.Concat(
-	logService, transactionService, consumerService, adminService, transactionAdminService, accessService)
+	logService, transactionService, consumerService, adminService, transactionAdminService, accessService,
+	mirrorService)
 
 var byFullMethod, byRequestName = indexRPCs()
 

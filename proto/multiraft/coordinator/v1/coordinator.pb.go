@@ -39,6 +39,7 @@ type Command struct {
 	//	*Command_RecoverTransactions
 	//	*Command_Participant
 	//	*Command_TransactionalCommit
+	//	*Command_CopiedCommit
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -153,6 +154,15 @@ func (x *Command) GetTransactionalCommit() *TransactionalCommit {
 	return nil
 }
 
+func (x *Command) GetCopiedCommit() *CopiedCommit {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CopiedCommit); ok {
+			return x.CopiedCommit
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -197,6 +207,11 @@ type Command_TransactionalCommit struct {
 	TransactionalCommit *TransactionalCommit `protobuf:"bytes,8,opt,name=transactional_commit,json=transactionalCommit,proto3,oneof"`
 }
 
+type Command_CopiedCommit struct {
+	// Stores offsets from the source of a mirror. Requires cluster version 9.
+	CopiedCommit *CopiedCommit `protobuf:"bytes,9,opt,name=copied_commit,json=copiedCommit,proto3,oneof"`
+}
+
 func (*Command_Commit) isCommand_Command() {}
 
 func (*Command_Generation) isCommand_Command() {}
@@ -213,6 +228,64 @@ func (*Command_Participant) isCommand_Command() {}
 
 func (*Command_TransactionalCommit) isCommand_Command() {}
 
+func (*Command_CopiedCommit) isCommand_Command() {}
+
+// CopiedCommit stores offsets that a consumer group committed in another cluster. It skips each
+// partition in which a local commit takes precedence.
+type CopiedCommit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group ID.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// One entry per partition.
+	Entries       []*CopiedCommit_Entry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopiedCommit) Reset() {
+	*x = CopiedCommit{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopiedCommit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopiedCommit) ProtoMessage() {}
+
+func (x *CopiedCommit) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopiedCommit.ProtoReflect.Descriptor instead.
+func (*CopiedCommit) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CopiedCommit) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CopiedCommit) GetEntries() []*CopiedCommit_Entry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
 // TransactionalCommit stores offsets that take effect when their transaction commits.
 type TransactionalCommit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -226,7 +299,7 @@ type TransactionalCommit struct {
 
 func (x *TransactionalCommit) Reset() {
 	*x = TransactionalCommit{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -238,7 +311,7 @@ func (x *TransactionalCommit) String() string {
 func (*TransactionalCommit) ProtoMessage() {}
 
 func (x *TransactionalCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[1]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -251,7 +324,7 @@ func (x *TransactionalCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionalCommit.ProtoReflect.Descriptor instead.
 func (*TransactionalCommit) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TransactionalCommit) GetProducer() *ProducerIdentity {
@@ -282,7 +355,7 @@ type PendingOffsets struct {
 
 func (x *PendingOffsets) Reset() {
 	*x = PendingOffsets{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -294,7 +367,7 @@ func (x *PendingOffsets) String() string {
 func (*PendingOffsets) ProtoMessage() {}
 
 func (x *PendingOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[2]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -307,7 +380,7 @@ func (x *PendingOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingOffsets.ProtoReflect.Descriptor instead.
 func (*PendingOffsets) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PendingOffsets) GetGroup() string {
@@ -337,7 +410,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -349,7 +422,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[3]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -362,7 +435,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Commit) GetGroup() string {
@@ -393,14 +466,16 @@ type Committed struct {
 	// Metadata that the client stored with the offset.
 	Metadata string `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// Log append time of the commit, in Unix milliseconds. Set by the state machine.
-	TimeMs        int64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// True if a CopiedCommit stored the offset. Set by the state machine.
+	Copied        bool `protobuf:"varint,7,opt,name=copied,proto3" json:"copied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Committed) Reset() {
 	*x = Committed{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -412,7 +487,7 @@ func (x *Committed) String() string {
 func (*Committed) ProtoMessage() {}
 
 func (x *Committed) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[4]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -425,7 +500,7 @@ func (x *Committed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Committed.ProtoReflect.Descriptor instead.
 func (*Committed) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{4}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Committed) GetTopicId() uint64 {
@@ -470,6 +545,13 @@ func (x *Committed) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *Committed) GetCopied() bool {
+	if x != nil {
+		return x.Copied
+	}
+	return false
+}
+
 // Generation is a consumer group's membership between two rebalances. Stored in the state machine.
 type Generation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -503,7 +585,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +597,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[5]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +610,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Generation) GetGroup() string {
@@ -636,7 +718,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +730,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[6]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +743,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Member) GetId() string {
@@ -740,7 +822,7 @@ type Protocol struct {
 
 func (x *Protocol) Reset() {
 	*x = Protocol{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +834,7 @@ func (x *Protocol) String() string {
 func (*Protocol) ProtoMessage() {}
 
 func (x *Protocol) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[7]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +847,7 @@ func (x *Protocol) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protocol.ProtoReflect.Descriptor instead.
 func (*Protocol) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Protocol) GetName() string {
@@ -797,7 +879,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +891,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[8]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +904,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Forget) GetGroup() string {
@@ -864,7 +946,7 @@ type Consumers struct {
 
 func (x *Consumers) Reset() {
 	*x = Consumers{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +958,7 @@ func (x *Consumers) String() string {
 func (*Consumers) ProtoMessage() {}
 
 func (x *Consumers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[9]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +971,7 @@ func (x *Consumers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumers.ProtoReflect.Descriptor instead.
 func (*Consumers) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Consumers) GetGeneration() *Generation {
@@ -962,7 +1044,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1056,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[10]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1069,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Consumer) GetId() string {
@@ -1108,7 +1190,7 @@ type Classic struct {
 
 func (x *Classic) Reset() {
 	*x = Classic{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1202,7 @@ func (x *Classic) String() string {
 func (*Classic) ProtoMessage() {}
 
 func (x *Classic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[11]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1215,7 @@ func (x *Classic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Classic.ProtoReflect.Descriptor instead.
 func (*Classic) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Classic) GetSessionMs() int64 {
@@ -1166,7 +1248,7 @@ type Assigned struct {
 
 func (x *Assigned) Reset() {
 	*x = Assigned{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1260,7 @@ func (x *Assigned) String() string {
 func (*Assigned) ProtoMessage() {}
 
 func (x *Assigned) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[12]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1273,7 @@ func (x *Assigned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assigned.ProtoReflect.Descriptor instead.
 func (*Assigned) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Assigned) GetTopicId() uint64 {
@@ -1215,6 +1297,61 @@ func (x *Assigned) GetSince() []int32 {
 	return nil
 }
 
+// Entry is the offset of one partition.
+type CopiedCommit_Entry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset.
+	Offset *Committed `protobuf:"bytes,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The offset also replaces a local commit from before this time, in Unix milliseconds.
+	ReplacesBeforeMs int64 `protobuf:"varint,2,opt,name=replaces_before_ms,json=replacesBeforeMs,proto3" json:"replaces_before_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *CopiedCommit_Entry) Reset() {
+	*x = CopiedCommit_Entry{}
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopiedCommit_Entry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopiedCommit_Entry) ProtoMessage() {}
+
+func (x *CopiedCommit_Entry) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopiedCommit_Entry.ProtoReflect.Descriptor instead.
+func (*CopiedCommit_Entry) Descriptor() ([]byte, []int) {
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *CopiedCommit_Entry) GetOffset() *Committed {
+	if x != nil {
+		return x.Offset
+	}
+	return nil
+}
+
+func (x *CopiedCommit_Entry) GetReplacesBeforeMs() int64 {
+	if x != nil {
+		return x.ReplacesBeforeMs
+	}
+	return 0
+}
+
 // Entry is the offset of one transaction.
 type PendingOffsets_Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1228,7 +1365,7 @@ type PendingOffsets_Entry struct {
 
 func (x *PendingOffsets_Entry) Reset() {
 	*x = PendingOffsets_Entry{}
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1377,7 @@ func (x *PendingOffsets_Entry) String() string {
 func (*PendingOffsets_Entry) ProtoMessage() {}
 
 func (x *PendingOffsets_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[13]
+	mi := &file_multiraft_coordinator_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1390,7 @@ func (x *PendingOffsets_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingOffsets_Entry.ProtoReflect.Descriptor instead.
 func (*PendingOffsets_Entry) Descriptor() ([]byte, []int) {
-	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{2, 0}
+	return file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP(), []int{3, 0}
 }
 
 func (x *PendingOffsets_Entry) GetProducerId() int64 {
@@ -1274,7 +1411,7 @@ var File_multiraft_coordinator_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"*multiraft/coordinator/v1/coordinator.proto\x12\x18multiraft.coordinator.v1\x1a*multiraft/coordinator/v1/transaction.proto\"\x85\x05\n" +
+	"*multiraft/coordinator/v1/coordinator.proto\x12\x18multiraft.coordinator.v1\x1a*multiraft/coordinator/v1/transaction.proto\"\xd4\x05\n" +
 	"\aCommand\x12:\n" +
 	"\x06commit\x18\x01 \x01(\v2 .multiraft.coordinator.v1.CommitH\x00R\x06commit\x12F\n" +
 	"\n" +
@@ -1285,8 +1422,15 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\vtransaction\x18\x05 \x01(\v2,.multiraft.coordinator.v1.TransactionCommandH\x00R\vtransaction\x12b\n" +
 	"\x14recover_transactions\x18\x06 \x01(\v2-.multiraft.coordinator.v1.RecoverTransactionsH\x00R\x13recoverTransactions\x12P\n" +
 	"\vparticipant\x18\a \x01(\v2,.multiraft.coordinator.v1.ParticipantCommandH\x00R\vparticipant\x12b\n" +
-	"\x14transactional_commit\x18\b \x01(\v2-.multiraft.coordinator.v1.TransactionalCommitH\x00R\x13transactionalCommitB\t\n" +
-	"\acommand\"\x97\x01\n" +
+	"\x14transactional_commit\x18\b \x01(\v2-.multiraft.coordinator.v1.TransactionalCommitH\x00R\x13transactionalCommit\x12M\n" +
+	"\rcopied_commit\x18\t \x01(\v2&.multiraft.coordinator.v1.CopiedCommitH\x00R\fcopiedCommitB\t\n" +
+	"\acommand\"\xe0\x01\n" +
+	"\fCopiedCommit\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12F\n" +
+	"\aentries\x18\x02 \x03(\v2,.multiraft.coordinator.v1.CopiedCommit.EntryR\aentries\x1ar\n" +
+	"\x05Entry\x12;\n" +
+	"\x06offset\x18\x01 \x01(\v2#.multiraft.coordinator.v1.CommittedR\x06offset\x12,\n" +
+	"\x12replaces_before_ms\x18\x02 \x01(\x03R\x10replacesBeforeMs\"\x97\x01\n" +
 	"\x13TransactionalCommit\x12F\n" +
 	"\bproducer\x18\x01 \x01(\v2*.multiraft.coordinator.v1.ProducerIdentityR\bproducer\x128\n" +
 	"\x06commit\x18\x02 \x01(\v2 .multiraft.coordinator.v1.CommitR\x06commit\"\xd7\x01\n" +
@@ -1299,14 +1443,15 @@ const file_multiraft_coordinator_v1_coordinator_proto_rawDesc = "" +
 	"\x06offset\x18\x02 \x01(\v2#.multiraft.coordinator.v1.CommittedR\x06offset\"]\n" +
 	"\x06Commit\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12=\n" +
-	"\aoffsets\x18\x02 \x03(\v2#.multiraft.coordinator.v1.CommittedR\aoffsets\"\xb4\x01\n" +
+	"\aoffsets\x18\x02 \x03(\v2#.multiraft.coordinator.v1.CommittedR\aoffsets\"\xcc\x01\n" +
 	"\tCommitted\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12!\n" +
 	"\fleader_epoch\x18\x04 \x01(\x05R\vleaderEpoch\x12\x1a\n" +
 	"\bmetadata\x18\x05 \x01(\tR\bmetadata\x12\x17\n" +
-	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\"\xd6\x02\n" +
+	"\atime_ms\x18\x06 \x01(\x03R\x06timeMs\x12\x16\n" +
+	"\x06copied\x18\a \x01(\bR\x06copied\"\xd6\x02\n" +
 	"\n" +
 	"Generation\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
@@ -1390,56 +1535,61 @@ func file_multiraft_coordinator_v1_coordinator_proto_rawDescGZIP() []byte {
 	return file_multiraft_coordinator_v1_coordinator_proto_rawDescData
 }
 
-var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_multiraft_coordinator_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_multiraft_coordinator_v1_coordinator_proto_goTypes = []any{
 	(*Command)(nil),              // 0: multiraft.coordinator.v1.Command
-	(*TransactionalCommit)(nil),  // 1: multiraft.coordinator.v1.TransactionalCommit
-	(*PendingOffsets)(nil),       // 2: multiraft.coordinator.v1.PendingOffsets
-	(*Commit)(nil),               // 3: multiraft.coordinator.v1.Commit
-	(*Committed)(nil),            // 4: multiraft.coordinator.v1.Committed
-	(*Generation)(nil),           // 5: multiraft.coordinator.v1.Generation
-	(*Member)(nil),               // 6: multiraft.coordinator.v1.Member
-	(*Protocol)(nil),             // 7: multiraft.coordinator.v1.Protocol
-	(*Forget)(nil),               // 8: multiraft.coordinator.v1.Forget
-	(*Consumers)(nil),            // 9: multiraft.coordinator.v1.Consumers
-	(*Consumer)(nil),             // 10: multiraft.coordinator.v1.Consumer
-	(*Classic)(nil),              // 11: multiraft.coordinator.v1.Classic
-	(*Assigned)(nil),             // 12: multiraft.coordinator.v1.Assigned
-	(*PendingOffsets_Entry)(nil), // 13: multiraft.coordinator.v1.PendingOffsets.Entry
-	(*TransactionCommand)(nil),   // 14: multiraft.coordinator.v1.TransactionCommand
-	(*RecoverTransactions)(nil),  // 15: multiraft.coordinator.v1.RecoverTransactions
-	(*ParticipantCommand)(nil),   // 16: multiraft.coordinator.v1.ParticipantCommand
-	(*ProducerIdentity)(nil),     // 17: multiraft.coordinator.v1.ProducerIdentity
+	(*CopiedCommit)(nil),         // 1: multiraft.coordinator.v1.CopiedCommit
+	(*TransactionalCommit)(nil),  // 2: multiraft.coordinator.v1.TransactionalCommit
+	(*PendingOffsets)(nil),       // 3: multiraft.coordinator.v1.PendingOffsets
+	(*Commit)(nil),               // 4: multiraft.coordinator.v1.Commit
+	(*Committed)(nil),            // 5: multiraft.coordinator.v1.Committed
+	(*Generation)(nil),           // 6: multiraft.coordinator.v1.Generation
+	(*Member)(nil),               // 7: multiraft.coordinator.v1.Member
+	(*Protocol)(nil),             // 8: multiraft.coordinator.v1.Protocol
+	(*Forget)(nil),               // 9: multiraft.coordinator.v1.Forget
+	(*Consumers)(nil),            // 10: multiraft.coordinator.v1.Consumers
+	(*Consumer)(nil),             // 11: multiraft.coordinator.v1.Consumer
+	(*Classic)(nil),              // 12: multiraft.coordinator.v1.Classic
+	(*Assigned)(nil),             // 13: multiraft.coordinator.v1.Assigned
+	(*CopiedCommit_Entry)(nil),   // 14: multiraft.coordinator.v1.CopiedCommit.Entry
+	(*PendingOffsets_Entry)(nil), // 15: multiraft.coordinator.v1.PendingOffsets.Entry
+	(*TransactionCommand)(nil),   // 16: multiraft.coordinator.v1.TransactionCommand
+	(*RecoverTransactions)(nil),  // 17: multiraft.coordinator.v1.RecoverTransactions
+	(*ParticipantCommand)(nil),   // 18: multiraft.coordinator.v1.ParticipantCommand
+	(*ProducerIdentity)(nil),     // 19: multiraft.coordinator.v1.ProducerIdentity
 }
 var file_multiraft_coordinator_v1_coordinator_proto_depIdxs = []int32{
-	3,  // 0: multiraft.coordinator.v1.Command.commit:type_name -> multiraft.coordinator.v1.Commit
-	5,  // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
-	8,  // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
-	9,  // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
-	14, // 4: multiraft.coordinator.v1.Command.transaction:type_name -> multiraft.coordinator.v1.TransactionCommand
-	15, // 5: multiraft.coordinator.v1.Command.recover_transactions:type_name -> multiraft.coordinator.v1.RecoverTransactions
-	16, // 6: multiraft.coordinator.v1.Command.participant:type_name -> multiraft.coordinator.v1.ParticipantCommand
-	1,  // 7: multiraft.coordinator.v1.Command.transactional_commit:type_name -> multiraft.coordinator.v1.TransactionalCommit
-	17, // 8: multiraft.coordinator.v1.TransactionalCommit.producer:type_name -> multiraft.coordinator.v1.ProducerIdentity
-	3,  // 9: multiraft.coordinator.v1.TransactionalCommit.commit:type_name -> multiraft.coordinator.v1.Commit
-	13, // 10: multiraft.coordinator.v1.PendingOffsets.entries:type_name -> multiraft.coordinator.v1.PendingOffsets.Entry
-	4,  // 11: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
-	6,  // 12: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
-	7,  // 13: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	4,  // 14: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
-	5,  // 15: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
-	10, // 16: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
-	12, // 17: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
-	12, // 18: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
-	12, // 19: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
-	11, // 20: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
-	7,  // 21: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
-	4,  // 22: multiraft.coordinator.v1.PendingOffsets.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	4,  // 0: multiraft.coordinator.v1.Command.commit:type_name -> multiraft.coordinator.v1.Commit
+	6,  // 1: multiraft.coordinator.v1.Command.generation:type_name -> multiraft.coordinator.v1.Generation
+	9,  // 2: multiraft.coordinator.v1.Command.forget:type_name -> multiraft.coordinator.v1.Forget
+	10, // 3: multiraft.coordinator.v1.Command.consumers:type_name -> multiraft.coordinator.v1.Consumers
+	16, // 4: multiraft.coordinator.v1.Command.transaction:type_name -> multiraft.coordinator.v1.TransactionCommand
+	17, // 5: multiraft.coordinator.v1.Command.recover_transactions:type_name -> multiraft.coordinator.v1.RecoverTransactions
+	18, // 6: multiraft.coordinator.v1.Command.participant:type_name -> multiraft.coordinator.v1.ParticipantCommand
+	2,  // 7: multiraft.coordinator.v1.Command.transactional_commit:type_name -> multiraft.coordinator.v1.TransactionalCommit
+	1,  // 8: multiraft.coordinator.v1.Command.copied_commit:type_name -> multiraft.coordinator.v1.CopiedCommit
+	14, // 9: multiraft.coordinator.v1.CopiedCommit.entries:type_name -> multiraft.coordinator.v1.CopiedCommit.Entry
+	19, // 10: multiraft.coordinator.v1.TransactionalCommit.producer:type_name -> multiraft.coordinator.v1.ProducerIdentity
+	4,  // 11: multiraft.coordinator.v1.TransactionalCommit.commit:type_name -> multiraft.coordinator.v1.Commit
+	15, // 12: multiraft.coordinator.v1.PendingOffsets.entries:type_name -> multiraft.coordinator.v1.PendingOffsets.Entry
+	5,  // 13: multiraft.coordinator.v1.Commit.offsets:type_name -> multiraft.coordinator.v1.Committed
+	7,  // 14: multiraft.coordinator.v1.Generation.members:type_name -> multiraft.coordinator.v1.Member
+	8,  // 15: multiraft.coordinator.v1.Member.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	5,  // 16: multiraft.coordinator.v1.Forget.offsets:type_name -> multiraft.coordinator.v1.Committed
+	6,  // 17: multiraft.coordinator.v1.Consumers.generation:type_name -> multiraft.coordinator.v1.Generation
+	11, // 18: multiraft.coordinator.v1.Consumers.changed:type_name -> multiraft.coordinator.v1.Consumer
+	13, // 19: multiraft.coordinator.v1.Consumer.reads:type_name -> multiraft.coordinator.v1.Assigned
+	13, // 20: multiraft.coordinator.v1.Consumer.revoked:type_name -> multiraft.coordinator.v1.Assigned
+	13, // 21: multiraft.coordinator.v1.Consumer.target:type_name -> multiraft.coordinator.v1.Assigned
+	12, // 22: multiraft.coordinator.v1.Consumer.classic:type_name -> multiraft.coordinator.v1.Classic
+	8,  // 23: multiraft.coordinator.v1.Classic.protocols:type_name -> multiraft.coordinator.v1.Protocol
+	5,  // 24: multiraft.coordinator.v1.CopiedCommit.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
+	5,  // 25: multiraft.coordinator.v1.PendingOffsets.Entry.offset:type_name -> multiraft.coordinator.v1.Committed
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_coordinator_v1_coordinator_proto_init() }
@@ -1457,6 +1607,7 @@ func file_multiraft_coordinator_v1_coordinator_proto_init() {
 		(*Command_RecoverTransactions)(nil),
 		(*Command_Participant)(nil),
 		(*Command_TransactionalCommit)(nil),
+		(*Command_CopiedCommit)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1464,7 +1615,7 @@ func file_multiraft_coordinator_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_coordinator_v1_coordinator_proto_rawDesc), len(file_multiraft_coordinator_v1_coordinator_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -162,6 +162,9 @@ type Command struct {
 	//	*Command_UnblockAutoCreate
 	//	*Command_SetRebalancing
 	//	*Command_UnpinPartitions
+	//	*Command_StartMirror
+	//	*Command_PromoteMirrors
+	//	*Command_RecordMirrorFault
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -429,6 +432,33 @@ func (x *Command) GetUnpinPartitions() *UnpinPartitions {
 	return nil
 }
 
+func (x *Command) GetStartMirror() *StartMirror {
+	if x != nil {
+		if x, ok := x.Command.(*Command_StartMirror); ok {
+			return x.StartMirror
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPromoteMirrors() *PromoteMirrors {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PromoteMirrors); ok {
+			return x.PromoteMirrors
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordMirrorFault() *RecordMirrorFault {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RecordMirrorFault); ok {
+			return x.RecordMirrorFault
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -558,6 +588,21 @@ type Command_UnpinPartitions struct {
 	UnpinPartitions *UnpinPartitions `protobuf:"bytes,34,opt,name=unpin_partitions,json=unpinPartitions,proto3,oneof"`
 }
 
+type Command_StartMirror struct {
+	// Makes an existing topic follow a source.
+	StartMirror *StartMirror `protobuf:"bytes,35,opt,name=start_mirror,json=startMirror,proto3,oneof"`
+}
+
+type Command_PromoteMirrors struct {
+	// Makes following topics writable.
+	PromoteMirrors *PromoteMirrors `protobuf:"bytes,36,opt,name=promote_mirrors,json=promoteMirrors,proto3,oneof"`
+}
+
+type Command_RecordMirrorFault struct {
+	// Records that a partition differs from its source.
+	RecordMirrorFault *RecordMirrorFault `protobuf:"bytes,37,opt,name=record_mirror_fault,json=recordMirrorFault,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_CreateTopic) isCommand_Command() {}
@@ -608,6 +653,342 @@ func (*Command_SetRebalancing) isCommand_Command() {}
 
 func (*Command_UnpinPartitions) isCommand_Command() {}
 
+func (*Command_StartMirror) isCommand_Command() {}
+
+func (*Command_PromoteMirrors) isCommand_Command() {}
+
+func (*Command_RecordMirrorFault) isCommand_Command() {}
+
+// Mirror describes a topic that is copied from another cluster. Stored with the topic since version
+// 9.
+type Mirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Kafka cluster ID of the source.
+	SourceClusterId string `protobuf:"bytes,1,opt,name=source_cluster_id,json=sourceClusterId,proto3" json:"source_cluster_id,omitempty"`
+	// Kafka topic ID at the source.
+	SourceTopicId []byte `protobuf:"bytes,2,opt,name=source_topic_id,json=sourceTopicId,proto3" json:"source_topic_id,omitempty"`
+	// Time at which the topic began to follow, in Unix milliseconds.
+	StartMs int64 `protobuf:"varint,3,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	// True if the topic existed before then, so it can have older committed offsets.
+	Existed bool `protobuf:"varint,4,opt,name=existed,proto3" json:"existed,omitempty"`
+	// End offset of each partition at promotion. Empty while the topic follows.
+	Cut []int64 `protobuf:"varint,5,rep,packed,name=cut,proto3" json:"cut,omitempty"`
+	// At most one fault of each kind per partition, sorted by partition.
+	Faults        []*MirrorFault `protobuf:"bytes,6,rep,name=faults,proto3" json:"faults,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mirror) Reset() {
+	*x = Mirror{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mirror) ProtoMessage() {}
+
+func (x *Mirror) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
+func (*Mirror) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Mirror) GetSourceClusterId() string {
+	if x != nil {
+		return x.SourceClusterId
+	}
+	return ""
+}
+
+func (x *Mirror) GetSourceTopicId() []byte {
+	if x != nil {
+		return x.SourceTopicId
+	}
+	return nil
+}
+
+func (x *Mirror) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *Mirror) GetExisted() bool {
+	if x != nil {
+		return x.Existed
+	}
+	return false
+}
+
+func (x *Mirror) GetCut() []int64 {
+	if x != nil {
+		return x.Cut
+	}
+	return nil
+}
+
+func (x *Mirror) GetFaults() []*MirrorFault {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+// MirrorFault is the stored form of multiraft.v1.MirrorFault.
+type MirrorFault struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// True if the source has other records in the range, and false if records were missed.
+	Diverged bool `protobuf:"varint,2,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// First offset of the range.
+	FromOffset int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
+	// Offset after the range.
+	ToOffset int64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	// Time of the latest occurrence, in Unix milliseconds.
+	TimeMs        int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorFault) Reset() {
+	*x = MirrorFault{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorFault) ProtoMessage() {}
+
+func (x *MirrorFault) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorFault.ProtoReflect.Descriptor instead.
+func (*MirrorFault) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *MirrorFault) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *MirrorFault) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
+}
+
+func (x *MirrorFault) GetFromOffset() int64 {
+	if x != nil {
+		return x.FromOffset
+	}
+	return 0
+}
+
+func (x *MirrorFault) GetToOffset() int64 {
+	if x != nil {
+		return x.ToOffset
+	}
+	return 0
+}
+
+func (x *MirrorFault) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+// StartMirror makes an ordinary or promoted topic follow a source. Since version 9.
+type StartMirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// The source and the start time.
+	Mirror        *Mirror `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartMirror) Reset() {
+	*x = StartMirror{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartMirror) ProtoMessage() {}
+
+func (x *StartMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartMirror.ProtoReflect.Descriptor instead.
+func (*StartMirror) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StartMirror) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *StartMirror) GetMirror() *Mirror {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
+// PromoteMirrors records the cuts of following topics, atomically. Since version 9.
+type PromoteMirrors struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topics to promote. Topics that are already promoted do not change.
+	Topics        []*PromoteMirrors_Entry `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteMirrors) Reset() {
+	*x = PromoteMirrors{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteMirrors) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteMirrors) ProtoMessage() {}
+
+func (x *PromoteMirrors) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteMirrors.ProtoReflect.Descriptor instead.
+func (*PromoteMirrors) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PromoteMirrors) GetTopics() []*PromoteMirrors_Entry {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+// RecordMirrorFault adds a fault to a following topic. Since version 9.
+type RecordMirrorFault struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// The fault.
+	Fault         *MirrorFault `protobuf:"bytes,2,opt,name=fault,proto3" json:"fault,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordMirrorFault) Reset() {
+	*x = RecordMirrorFault{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordMirrorFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordMirrorFault) ProtoMessage() {}
+
+func (x *RecordMirrorFault) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordMirrorFault.ProtoReflect.Descriptor instead.
+func (*RecordMirrorFault) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RecordMirrorFault) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *RecordMirrorFault) GetFault() *MirrorFault {
+	if x != nil {
+		return x.Fault
+	}
+	return nil
+}
+
 // AutoCreateBlock is a topic name that must not be auto-created. Stored in the state machine since
 // version 8. A stored block without a name records that the list of blocks has overflowed.
 type AutoCreateBlock struct {
@@ -622,7 +1003,7 @@ type AutoCreateBlock struct {
 
 func (x *AutoCreateBlock) Reset() {
 	*x = AutoCreateBlock{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +1015,7 @@ func (x *AutoCreateBlock) String() string {
 func (*AutoCreateBlock) ProtoMessage() {}
 
 func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +1028,7 @@ func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCreateBlock.ProtoReflect.Descriptor instead.
 func (*AutoCreateBlock) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AutoCreateBlock) GetName() string {
@@ -676,7 +1057,7 @@ type BlockAutoCreate struct {
 
 func (x *BlockAutoCreate) Reset() {
 	*x = BlockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +1069,7 @@ func (x *BlockAutoCreate) String() string {
 func (*BlockAutoCreate) ProtoMessage() {}
 
 func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +1082,7 @@ func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreate.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BlockAutoCreate) GetBlocks() []*AutoCreateBlock {
@@ -724,7 +1105,7 @@ type UnblockAutoCreate struct {
 
 func (x *UnblockAutoCreate) Reset() {
 	*x = UnblockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +1117,7 @@ func (x *UnblockAutoCreate) String() string {
 func (*UnblockAutoCreate) ProtoMessage() {}
 
 func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +1130,7 @@ func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreate.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UnblockAutoCreate) GetName() string {
@@ -778,7 +1159,7 @@ type AlterCluster struct {
 
 func (x *AlterCluster) Reset() {
 	*x = AlterCluster{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +1171,7 @@ func (x *AlterCluster) String() string {
 func (*AlterCluster) ProtoMessage() {}
 
 func (x *AlterCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +1184,7 @@ func (x *AlterCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterCluster.ProtoReflect.Descriptor instead.
 func (*AlterCluster) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{4}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AlterCluster) GetKeepDeletedMs() int64 {
@@ -826,7 +1207,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +1219,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +1232,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterSettings) GetKeepDeletedMs() int64 {
@@ -888,7 +1269,7 @@ type DeletedTopic struct {
 
 func (x *DeletedTopic) Reset() {
 	*x = DeletedTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +1281,7 @@ func (x *DeletedTopic) String() string {
 func (*DeletedTopic) ProtoMessage() {}
 
 func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +1294,7 @@ func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopic.ProtoReflect.Descriptor instead.
 func (*DeletedTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeletedTopic) GetTopic() *Topic {
@@ -962,7 +1343,7 @@ type UndeleteTopic struct {
 
 func (x *UndeleteTopic) Reset() {
 	*x = UndeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1355,7 @@ func (x *UndeleteTopic) String() string {
 func (*UndeleteTopic) ProtoMessage() {}
 
 func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1368,7 @@ func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopic.ProtoReflect.Descriptor instead.
 func (*UndeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *UndeleteTopic) GetTopicId() uint64 {
@@ -1033,7 +1414,7 @@ type DropDeleted struct {
 
 func (x *DropDeleted) Reset() {
 	*x = DropDeleted{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1426,7 @@ func (x *DropDeleted) String() string {
 func (*DropDeleted) ProtoMessage() {}
 
 func (x *DropDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1439,7 @@ func (x *DropDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropDeleted.ProtoReflect.Descriptor instead.
 func (*DropDeleted) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DropDeleted) GetTopicId() uint64 {
@@ -1088,7 +1469,7 @@ type DateDeletion struct {
 
 func (x *DateDeletion) Reset() {
 	*x = DateDeletion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1481,7 @@ func (x *DateDeletion) String() string {
 func (*DateDeletion) ProtoMessage() {}
 
 func (x *DateDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1494,7 @@ func (x *DateDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateDeletion.ProtoReflect.Descriptor instead.
 func (*DateDeletion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DateDeletion) GetTopicId() uint64 {
@@ -1150,7 +1531,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1543,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1556,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Recover) GetRecovery() uint64 {
@@ -1221,7 +1602,7 @@ type Recovered struct {
 
 func (x *Recovered) Reset() {
 	*x = Recovered{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1614,7 @@ func (x *Recovered) String() string {
 func (*Recovered) ProtoMessage() {}
 
 func (x *Recovered) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1627,7 @@ func (x *Recovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
 func (*Recovered) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Recovered) GetGroupId() uint64 {
@@ -1293,7 +1674,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1686,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1699,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Cut) GetRecovery() uint64 {
@@ -1383,7 +1764,7 @@ type ChangeAccess struct {
 
 func (x *ChangeAccess) Reset() {
 	*x = ChangeAccess{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1395,7 +1776,7 @@ func (x *ChangeAccess) String() string {
 func (*ChangeAccess) ProtoMessage() {}
 
 func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1408,7 +1789,7 @@ func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccess.ProtoReflect.Descriptor instead.
 func (*ChangeAccess) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ChangeAccess) GetRevision() uint64 {
@@ -1487,7 +1868,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1880,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1893,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Access) GetRevision() uint64 {
@@ -1568,7 +1949,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1961,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1974,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *User) GetUserId() uint64 {
@@ -1644,7 +2025,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +2037,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +2050,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Credential) GetMechanism() string {
@@ -1724,7 +2105,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +2117,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +2130,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Quota) GetAppendBytes() uint64 {
@@ -1809,7 +2190,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +2202,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +2215,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Rule) GetRuleId() uint64 {
@@ -1917,7 +2298,7 @@ type ReplaceReplica struct {
 
 func (x *ReplaceReplica) Reset() {
 	*x = ReplaceReplica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2310,7 @@ func (x *ReplaceReplica) String() string {
 func (*ReplaceReplica) ProtoMessage() {}
 
 func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2323,7 @@ func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceReplica.ProtoReflect.Descriptor instead.
 func (*ReplaceReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReplaceReplica) GetGroupId() uint64 {
@@ -1981,7 +2362,7 @@ type CreateCoordinators struct {
 
 func (x *CreateCoordinators) Reset() {
 	*x = CreateCoordinators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2374,7 @@ func (x *CreateCoordinators) String() string {
 func (*CreateCoordinators) ProtoMessage() {}
 
 func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2387,7 @@ func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCoordinators.ProtoReflect.Descriptor instead.
 func (*CreateCoordinators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CreateCoordinators) GetGroups() uint32 {
@@ -2040,7 +2421,7 @@ type AddPartitions struct {
 
 func (x *AddPartitions) Reset() {
 	*x = AddPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2433,7 @@ func (x *AddPartitions) String() string {
 func (*AddPartitions) ProtoMessage() {}
 
 func (x *AddPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2446,7 @@ func (x *AddPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitions.ProtoReflect.Descriptor instead.
 func (*AddPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AddPartitions) GetTopicId() uint64 {
@@ -2112,7 +2493,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2505,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2518,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RaiseVersion) GetVersion() uint32 {
@@ -2165,7 +2546,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2177,7 +2558,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2190,7 +2571,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClusterVersion) GetVersion() uint32 {
@@ -2215,7 +2596,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +2608,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +2621,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RegisterNode) GetNode() *Node {
@@ -2281,14 +2662,16 @@ type CreateTopic struct {
 	AutoCreate bool `protobuf:"varint,8,opt,name=auto_create,json=autoCreate,proto3" json:"auto_create,omitempty"`
 	// Nodes of each partition. If present, the partitions are pinned and away is ignored. Since
 	// version 9.
-	Assignments   []*ReplicaAssignment `protobuf:"bytes,9,rep,name=assignments,proto3" json:"assignments,omitempty"`
+	Assignments []*ReplicaAssignment `protobuf:"bytes,9,rep,name=assignments,proto3" json:"assignments,omitempty"`
+	// If set, the topic follows a source. Since version 9.
+	Mirror        *Mirror `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2683,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2696,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -2379,6 +2762,13 @@ func (x *CreateTopic) GetAssignments() []*ReplicaAssignment {
 	return nil
 }
 
+func (x *CreateTopic) GetMirror() *Mirror {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
 // ReplicaAssignment lists the nodes of one new partition.
 type ReplicaAssignment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2390,7 +2780,7 @@ type ReplicaAssignment struct {
 
 func (x *ReplicaAssignment) Reset() {
 	*x = ReplicaAssignment{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2792,7 @@ func (x *ReplicaAssignment) String() string {
 func (*ReplicaAssignment) ProtoMessage() {}
 
 func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2805,7 @@ func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReplicaAssignment) GetNodes() []uint64 {
@@ -2446,7 +2836,7 @@ type TopicConfig struct {
 
 func (x *TopicConfig) Reset() {
 	*x = TopicConfig{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2848,7 @@ func (x *TopicConfig) String() string {
 func (*TopicConfig) ProtoMessage() {}
 
 func (x *TopicConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2861,7 @@ func (x *TopicConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicConfig.ProtoReflect.Descriptor instead.
 func (*TopicConfig) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TopicConfig) GetRetentionMs() int64 {
@@ -2515,7 +2905,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2917,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2930,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -2581,7 +2971,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2593,7 +2983,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2606,7 +2996,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AlterTopic) GetTopicId() uint64 {
@@ -2670,7 +3060,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2682,7 +3072,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2695,7 +3085,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -2739,7 +3129,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +3141,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +3154,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JoinNode) GetNode() *Node {
@@ -2787,7 +3177,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +3189,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +3202,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetNodeState) GetNodeId() uint64 {
@@ -2847,7 +3237,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +3249,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +3262,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RemoveNode) GetNodeId() uint64 {
@@ -2924,7 +3314,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3326,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3339,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetTarget) GetGroupId() uint64 {
@@ -3008,7 +3398,7 @@ type GroupSettled struct {
 
 func (x *GroupSettled) Reset() {
 	*x = GroupSettled{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3410,7 @@ func (x *GroupSettled) String() string {
 func (*GroupSettled) ProtoMessage() {}
 
 func (x *GroupSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3423,7 @@ func (x *GroupSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettled.ProtoReflect.Descriptor instead.
 func (*GroupSettled) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupSettled) GetGroupId() uint64 {
@@ -3065,7 +3455,7 @@ type ReplicaGone struct {
 
 func (x *ReplicaGone) Reset() {
 	*x = ReplicaGone{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +3467,7 @@ func (x *ReplicaGone) String() string {
 func (*ReplicaGone) ProtoMessage() {}
 
 func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3480,7 @@ func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaGone.ProtoReflect.Descriptor instead.
 func (*ReplicaGone) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReplicaGone) GetNodeId() uint64 {
@@ -3129,7 +3519,7 @@ type AllocateProducers struct {
 
 func (x *AllocateProducers) Reset() {
 	*x = AllocateProducers{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3141,7 +3531,7 @@ func (x *AllocateProducers) String() string {
 func (*AllocateProducers) ProtoMessage() {}
 
 func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3154,7 +3544,7 @@ func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducers.ProtoReflect.Descriptor instead.
 func (*AllocateProducers) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AllocateProducers) GetCount() uint32 {
@@ -3201,7 +3591,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3603,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3616,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -3316,7 +3706,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3328,7 +3718,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3341,7 +3731,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RemovedNode) GetNodeId() uint64 {
@@ -3381,7 +3771,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3393,7 +3783,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3406,7 +3796,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Removal) GetNodeId() uint64 {
@@ -3443,7 +3833,7 @@ type MetadataVoters struct {
 
 func (x *MetadataVoters) Reset() {
 	*x = MetadataVoters{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3845,7 @@ func (x *MetadataVoters) String() string {
 func (*MetadataVoters) ProtoMessage() {}
 
 func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3858,7 @@ func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataVoters.ProtoReflect.Descriptor instead.
 func (*MetadataVoters) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MetadataVoters) GetNodeIds() []uint64 {
@@ -3498,7 +3888,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +3900,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +3913,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -3558,7 +3948,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3960,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3973,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Target) GetTargetId() uint64 {
@@ -3625,7 +4015,7 @@ type SetRebalancing struct {
 
 func (x *SetRebalancing) Reset() {
 	*x = SetRebalancing{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +4027,7 @@ func (x *SetRebalancing) String() string {
 func (*SetRebalancing) ProtoMessage() {}
 
 func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +4040,7 @@ func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
 func (*SetRebalancing) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetRebalancing) GetEnabled() bool {
@@ -3673,7 +4063,7 @@ type UnpinPartitions struct {
 
 func (x *UnpinPartitions) Reset() {
 	*x = UnpinPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3685,7 +4075,7 @@ func (x *UnpinPartitions) String() string {
 func (*UnpinPartitions) ProtoMessage() {}
 
 func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3698,7 +4088,7 @@ func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
 func (*UnpinPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UnpinPartitions) GetTopicId() uint64 {
@@ -3752,7 +4142,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +4154,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +4167,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -3873,14 +4263,16 @@ type Topic struct {
 	// Since version 4.
 	FirstOffsets []int64 `protobuf:"varint,8,rep,packed,name=first_offsets,json=firstOffsets,proto3" json:"first_offsets,omitempty"`
 	// Time at which the topic was last undeleted, in Unix milliseconds. Since version 6.
-	UndeletedMs   int64 `protobuf:"varint,9,opt,name=undeleted_ms,json=undeletedMs,proto3" json:"undeleted_ms,omitempty"`
+	UndeletedMs int64 `protobuf:"varint,9,opt,name=undeleted_ms,json=undeletedMs,proto3" json:"undeleted_ms,omitempty"`
+	// Set if the topic follows a source or has been promoted. Since version 9.
+	Mirror        *Mirror `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +4284,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +4297,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -3971,6 +4363,13 @@ func (x *Topic) GetUndeletedMs() int64 {
 	return 0
 }
 
+func (x *Topic) GetMirror() *Mirror {
+	if x != nil {
+		return x.Mirror
+	}
+	return nil
+}
+
 // Allocators holds the next free IDs. Stored in the state machine.
 type Allocators struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3992,7 +4391,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4403,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4416,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -4070,7 +4469,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4481,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4494,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -4112,11 +4511,66 @@ func (x *Membership) GetTargetId() uint64 {
 	return 0
 }
 
+// Entry is the cut of one topic.
+type PromoteMirrors_Entry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// See Mirror.cut.
+	Cut           []int64 `protobuf:"varint,2,rep,packed,name=cut,proto3" json:"cut,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PromoteMirrors_Entry) Reset() {
+	*x = PromoteMirrors_Entry{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PromoteMirrors_Entry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PromoteMirrors_Entry) ProtoMessage() {}
+
+func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PromoteMirrors_Entry.ProtoReflect.Descriptor instead.
+func (*PromoteMirrors_Entry) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{4, 0}
+}
+
+func (x *PromoteMirrors_Entry) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *PromoteMirrors_Entry) GetCut() []int64 {
+	if x != nil {
+		return x.Cut
+	}
+	return nil
+}
+
 var File_multiraft_meta_v1_meta_proto protoreflect.FileDescriptor
 
 const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xb6\x0e\n" +
+	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xa1\x10\n" +
 	"\aCommand\x12F\n" +
 	"\rregister_node\x18\x01 \x01(\v2\x1f.multiraft.meta.v1.RegisterNodeH\x00R\fregisterNode\x12C\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.CreateTopicH\x00R\vcreateTopic\x12U\n" +
@@ -4146,8 +4600,36 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x11block_auto_create\x18\x1f \x01(\v2\".multiraft.meta.v1.BlockAutoCreateH\x00R\x0fblockAutoCreate\x12V\n" +
 	"\x13unblock_auto_create\x18  \x01(\v2$.multiraft.meta.v1.UnblockAutoCreateH\x00R\x11unblockAutoCreate\x12L\n" +
 	"\x0fset_rebalancing\x18! \x01(\v2!.multiraft.meta.v1.SetRebalancingH\x00R\x0esetRebalancing\x12O\n" +
-	"\x10unpin_partitions\x18\" \x01(\v2\".multiraft.meta.v1.UnpinPartitionsH\x00R\x0funpinPartitionsB\t\n" +
-	"\acommand\"=\n" +
+	"\x10unpin_partitions\x18\" \x01(\v2\".multiraft.meta.v1.UnpinPartitionsH\x00R\x0funpinPartitions\x12C\n" +
+	"\fstart_mirror\x18# \x01(\v2\x1e.multiraft.meta.v1.StartMirrorH\x00R\vstartMirror\x12L\n" +
+	"\x0fpromote_mirrors\x18$ \x01(\v2!.multiraft.meta.v1.PromoteMirrorsH\x00R\x0epromoteMirrors\x12V\n" +
+	"\x13record_mirror_fault\x18% \x01(\v2$.multiraft.meta.v1.RecordMirrorFaultH\x00R\x11recordMirrorFaultB\t\n" +
+	"\acommand\"\xdb\x01\n" +
+	"\x06Mirror\x12*\n" +
+	"\x11source_cluster_id\x18\x01 \x01(\tR\x0fsourceClusterId\x12&\n" +
+	"\x0fsource_topic_id\x18\x02 \x01(\fR\rsourceTopicId\x12\x19\n" +
+	"\bstart_ms\x18\x03 \x01(\x03R\astartMs\x12\x18\n" +
+	"\aexisted\x18\x04 \x01(\bR\aexisted\x12\x10\n" +
+	"\x03cut\x18\x05 \x03(\x03R\x03cut\x126\n" +
+	"\x06faults\x18\x06 \x03(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x06faults\"\x9e\x01\n" +
+	"\vMirrorFault\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
+	"\bdiverged\x18\x02 \x01(\bR\bdiverged\x12\x1f\n" +
+	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
+	"fromOffset\x12\x1b\n" +
+	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\x12\x17\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"[\n" +
+	"\vStartMirror\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x121\n" +
+	"\x06mirror\x18\x02 \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\"\x87\x01\n" +
+	"\x0ePromoteMirrors\x12?\n" +
+	"\x06topics\x18\x01 \x03(\v2'.multiraft.meta.v1.PromoteMirrors.EntryR\x06topics\x1a4\n" +
+	"\x05Entry\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x10\n" +
+	"\x03cut\x18\x02 \x03(\x03R\x03cut\"d\n" +
+	"\x11RecordMirrorFault\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x124\n" +
+	"\x05fault\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x05fault\"=\n" +
 	"\x0fAutoCreateBlock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"M\n" +
@@ -4272,7 +4754,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\"e\n" +
 	"\fRegisterNode\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.multiraft.meta.v1.NodeR\x04node\x12(\n" +
-	"\x10earlier_boot_ids\x18\x02 \x03(\fR\x0eearlierBootIds\"\xd6\x02\n" +
+	"\x10earlier_boot_ids\x18\x02 \x03(\fR\x0eearlierBootIds\"\x89\x03\n" +
 	"\vCreateTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -4286,7 +4768,9 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\rfirst_offsets\x18\a \x03(\x03R\ffirstOffsets\x12\x1f\n" +
 	"\vauto_create\x18\b \x01(\bR\n" +
 	"autoCreate\x12F\n" +
-	"\vassignments\x18\t \x03(\v2$.multiraft.meta.v1.ReplicaAssignmentR\vassignments\")\n" +
+	"\vassignments\x18\t \x03(\v2$.multiraft.meta.v1.ReplicaAssignmentR\vassignments\x121\n" +
+	"\x06mirror\x18\n" +
+	" \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\")\n" +
 	"\x11ReplicaAssignment\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"\xb6\x01\n" +
 	"\vTopicConfig\x12!\n" +
@@ -4399,7 +4883,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\amembers\x18\a \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\amembers\x12#\n" +
 	"\rreplicas_wish\x18\b \x01(\x04R\freplicasWish\x12\x16\n" +
 	"\x06pinned\x18\t \x01(\bR\x06pinned\x12*\n" +
-	"\x04cuts\x18\x14 \x03(\v2\x16.multiraft.meta.v1.CutR\x04cuts\"\xd4\x02\n" +
+	"\x04cuts\x18\x14 \x03(\v2\x16.multiraft.meta.v1.CutR\x04cuts\"\x87\x03\n" +
 	"\x05Topic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12<\n" +
@@ -4412,7 +4896,9 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06config\x18\x06 \x01(\v2\x1e.multiraft.meta.v1.TopicConfigR\x06config\x12#\n" +
 	"\rreplicas_wish\x18\a \x01(\x04R\freplicasWish\x12#\n" +
 	"\rfirst_offsets\x18\b \x03(\x03R\ffirstOffsets\x12!\n" +
-	"\fundeleted_ms\x18\t \x01(\x03R\vundeletedMs\"\x99\x01\n" +
+	"\fundeleted_ms\x18\t \x01(\x03R\vundeletedMs\x121\n" +
+	"\x06mirror\x18\n" +
+	" \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\"\x99\x01\n" +
 	"\n" +
 	"Allocators\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x19\n" +
@@ -4448,124 +4934,139 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
-	(NodeState)(0),             // 0: multiraft.meta.v1.NodeState
-	(MoveReason)(0),            // 1: multiraft.meta.v1.MoveReason
-	(*Command)(nil),            // 2: multiraft.meta.v1.Command
-	(*AutoCreateBlock)(nil),    // 3: multiraft.meta.v1.AutoCreateBlock
-	(*BlockAutoCreate)(nil),    // 4: multiraft.meta.v1.BlockAutoCreate
-	(*UnblockAutoCreate)(nil),  // 5: multiraft.meta.v1.UnblockAutoCreate
-	(*AlterCluster)(nil),       // 6: multiraft.meta.v1.AlterCluster
-	(*ClusterSettings)(nil),    // 7: multiraft.meta.v1.ClusterSettings
-	(*DeletedTopic)(nil),       // 8: multiraft.meta.v1.DeletedTopic
-	(*UndeleteTopic)(nil),      // 9: multiraft.meta.v1.UndeleteTopic
-	(*DropDeleted)(nil),        // 10: multiraft.meta.v1.DropDeleted
-	(*DateDeletion)(nil),       // 11: multiraft.meta.v1.DateDeletion
-	(*Recover)(nil),            // 12: multiraft.meta.v1.Recover
-	(*Recovered)(nil),          // 13: multiraft.meta.v1.Recovered
-	(*Cut)(nil),                // 14: multiraft.meta.v1.Cut
-	(*ChangeAccess)(nil),       // 15: multiraft.meta.v1.ChangeAccess
-	(*Access)(nil),             // 16: multiraft.meta.v1.Access
-	(*User)(nil),               // 17: multiraft.meta.v1.User
-	(*Credential)(nil),         // 18: multiraft.meta.v1.Credential
-	(*Quota)(nil),              // 19: multiraft.meta.v1.Quota
-	(*Rule)(nil),               // 20: multiraft.meta.v1.Rule
-	(*ReplaceReplica)(nil),     // 21: multiraft.meta.v1.ReplaceReplica
-	(*CreateCoordinators)(nil), // 22: multiraft.meta.v1.CreateCoordinators
-	(*AddPartitions)(nil),      // 23: multiraft.meta.v1.AddPartitions
-	(*RaiseVersion)(nil),       // 24: multiraft.meta.v1.RaiseVersion
-	(*ClusterVersion)(nil),     // 25: multiraft.meta.v1.ClusterVersion
-	(*RegisterNode)(nil),       // 26: multiraft.meta.v1.RegisterNode
-	(*CreateTopic)(nil),        // 27: multiraft.meta.v1.CreateTopic
-	(*ReplicaAssignment)(nil),  // 28: multiraft.meta.v1.ReplicaAssignment
-	(*TopicConfig)(nil),        // 29: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),       // 30: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),         // 31: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),        // 32: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),           // 33: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),       // 34: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),         // 35: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),          // 36: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),       // 37: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),        // 38: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),  // 39: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),               // 40: multiraft.meta.v1.Node
-	(*RemovedNode)(nil),        // 41: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),            // 42: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),     // 43: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),            // 44: multiraft.meta.v1.Replica
-	(*Target)(nil),             // 45: multiraft.meta.v1.Target
-	(*SetRebalancing)(nil),     // 46: multiraft.meta.v1.SetRebalancing
-	(*UnpinPartitions)(nil),    // 47: multiraft.meta.v1.UnpinPartitions
-	(*Partition)(nil),          // 48: multiraft.meta.v1.Partition
-	(*Topic)(nil),              // 49: multiraft.meta.v1.Topic
-	(*Allocators)(nil),         // 50: multiraft.meta.v1.Allocators
-	(*Membership)(nil),         // 51: multiraft.meta.v1.Membership
+	(NodeState)(0),               // 0: multiraft.meta.v1.NodeState
+	(MoveReason)(0),              // 1: multiraft.meta.v1.MoveReason
+	(*Command)(nil),              // 2: multiraft.meta.v1.Command
+	(*Mirror)(nil),               // 3: multiraft.meta.v1.Mirror
+	(*MirrorFault)(nil),          // 4: multiraft.meta.v1.MirrorFault
+	(*StartMirror)(nil),          // 5: multiraft.meta.v1.StartMirror
+	(*PromoteMirrors)(nil),       // 6: multiraft.meta.v1.PromoteMirrors
+	(*RecordMirrorFault)(nil),    // 7: multiraft.meta.v1.RecordMirrorFault
+	(*AutoCreateBlock)(nil),      // 8: multiraft.meta.v1.AutoCreateBlock
+	(*BlockAutoCreate)(nil),      // 9: multiraft.meta.v1.BlockAutoCreate
+	(*UnblockAutoCreate)(nil),    // 10: multiraft.meta.v1.UnblockAutoCreate
+	(*AlterCluster)(nil),         // 11: multiraft.meta.v1.AlterCluster
+	(*ClusterSettings)(nil),      // 12: multiraft.meta.v1.ClusterSettings
+	(*DeletedTopic)(nil),         // 13: multiraft.meta.v1.DeletedTopic
+	(*UndeleteTopic)(nil),        // 14: multiraft.meta.v1.UndeleteTopic
+	(*DropDeleted)(nil),          // 15: multiraft.meta.v1.DropDeleted
+	(*DateDeletion)(nil),         // 16: multiraft.meta.v1.DateDeletion
+	(*Recover)(nil),              // 17: multiraft.meta.v1.Recover
+	(*Recovered)(nil),            // 18: multiraft.meta.v1.Recovered
+	(*Cut)(nil),                  // 19: multiraft.meta.v1.Cut
+	(*ChangeAccess)(nil),         // 20: multiraft.meta.v1.ChangeAccess
+	(*Access)(nil),               // 21: multiraft.meta.v1.Access
+	(*User)(nil),                 // 22: multiraft.meta.v1.User
+	(*Credential)(nil),           // 23: multiraft.meta.v1.Credential
+	(*Quota)(nil),                // 24: multiraft.meta.v1.Quota
+	(*Rule)(nil),                 // 25: multiraft.meta.v1.Rule
+	(*ReplaceReplica)(nil),       // 26: multiraft.meta.v1.ReplaceReplica
+	(*CreateCoordinators)(nil),   // 27: multiraft.meta.v1.CreateCoordinators
+	(*AddPartitions)(nil),        // 28: multiraft.meta.v1.AddPartitions
+	(*RaiseVersion)(nil),         // 29: multiraft.meta.v1.RaiseVersion
+	(*ClusterVersion)(nil),       // 30: multiraft.meta.v1.ClusterVersion
+	(*RegisterNode)(nil),         // 31: multiraft.meta.v1.RegisterNode
+	(*CreateTopic)(nil),          // 32: multiraft.meta.v1.CreateTopic
+	(*ReplicaAssignment)(nil),    // 33: multiraft.meta.v1.ReplicaAssignment
+	(*TopicConfig)(nil),          // 34: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),         // 35: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),           // 36: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),          // 37: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),             // 38: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),         // 39: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),           // 40: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),            // 41: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),         // 42: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),          // 43: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),    // 44: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),                 // 45: multiraft.meta.v1.Node
+	(*RemovedNode)(nil),          // 46: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),              // 47: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),       // 48: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),              // 49: multiraft.meta.v1.Replica
+	(*Target)(nil),               // 50: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),       // 51: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),      // 52: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),            // 53: multiraft.meta.v1.Partition
+	(*Topic)(nil),                // 54: multiraft.meta.v1.Topic
+	(*Allocators)(nil),           // 55: multiraft.meta.v1.Allocators
+	(*Membership)(nil),           // 56: multiraft.meta.v1.Membership
+	(*PromoteMirrors_Entry)(nil), // 57: multiraft.meta.v1.PromoteMirrors.Entry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
-	26, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
-	27, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	39, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	33, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	34, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	35, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	36, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	37, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	38, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	31, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	32, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
-	24, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
-	22, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
-	23, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
-	21, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
-	15, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
-	9,  // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
-	10, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
-	11, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
-	6,  // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
-	12, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
-	4,  // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
-	5,  // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	46, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
-	47, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
-	3,  // 25: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	49, // 26: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	13, // 27: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	44, // 28: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	14, // 29: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	17, // 30: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	20, // 31: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	20, // 32: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	19, // 33: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	19, // 34: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	18, // 35: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	19, // 36: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	28, // 37: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	40, // 38: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	29, // 39: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	28, // 40: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	30, // 41: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	30, // 42: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	40, // 43: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 44: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 45: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 46: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	44, // 47: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 48: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	44, // 49: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	45, // 50: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	44, // 51: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	44, // 52: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	14, // 53: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	48, // 54: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	29, // 55: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	44, // 56: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	31, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
+	32, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
+	44, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	38, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	39, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	40, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	41, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	42, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	43, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	36, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	37, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	29, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
+	27, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
+	28, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
+	26, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
+	20, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
+	14, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
+	15, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
+	16, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
+	11, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
+	17, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
+	9,  // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
+	10, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
+	51, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	52, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	5,  // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
+	6,  // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
+	7,  // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
+	4,  // 28: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
+	3,  // 29: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
+	57, // 30: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	4,  // 31: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
+	8,  // 32: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
+	54, // 33: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	18, // 34: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	49, // 35: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	19, // 36: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	22, // 37: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	25, // 38: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	25, // 39: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	24, // 40: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	24, // 41: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	23, // 42: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	24, // 43: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	33, // 44: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	45, // 45: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	34, // 46: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	33, // 47: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	3,  // 48: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	35, // 49: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	35, // 50: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	45, // 51: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 52: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 53: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 54: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	49, // 55: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 56: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	49, // 57: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	50, // 58: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	49, // 59: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	49, // 60: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	19, // 61: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	53, // 62: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	34, // 63: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	3,  // 64: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	49, // 65: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -4599,22 +5100,25 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_UnblockAutoCreate)(nil),
 		(*Command_SetRebalancing)(nil),
 		(*Command_UnpinPartitions)(nil),
+		(*Command_StartMirror)(nil),
+		(*Command_PromoteMirrors)(nil),
+		(*Command_RecordMirrorFault)(nil),
 	}
-	file_multiraft_meta_v1_meta_proto_msgTypes[4].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[5].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[8].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[12].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[9].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[10].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[13].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[28].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[29].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[45].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[17].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[18].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[33].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[34].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[50].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   50,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,6 +23,7 @@ var reasonToKafkaError = map[reason.Reason]*kerr.Error{
 	reason.ReplicaFailed:  kerr.KafkaStorageError,
 	reason.DiskFull:       kerr.KafkaStorageError,
 	reason.Overloaded:     kerr.NotEnoughReplicas,
+	reason.TopicReadOnly:  kerr.NotEnoughReplicas, // retriable, so a producer waits for the promotion
 
 	reason.SequenceGap:     kerr.OutOfOrderSequenceNumber,
 	reason.UnknownProducer: kerr.UnknownProducerID,

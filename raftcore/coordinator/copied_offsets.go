@@ -1,0 +1,104 @@
+package coordinator
+
+import (
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// copiedOffsetRefreshMillis is the age at which an unchanged copied offset is stored again, so that
+// it does not expire while the source still has it.
+const copiedOffsetRefreshMillis = 24 * 60 * 60 * 1000
+
+// CopyOffsetsRequest stores offsets that a consumer group committed at the source of a mirror. It
+// requires raftcore.FeatureMirror. A request that changes nothing causes no write, so the copier
+// need not remember what it has sent.
+type CopyOffsetsRequest struct {
+	Group     string
+	Entries   []*coordinatorv1.CopiedCommit_Entry
+	NowMillis int64
+	// Reply reports whether the consumer group has moved: it has members here, or a local commit
+	// takes precedence over one of the entries.
+	Reply func(hasMoved bool, err error)
+}
+
+// Refuse implements Request.
+func (r *CopyOffsetsRequest) Refuse(err error) { r.Reply(false, err) }
+
+func (r *CopyOffsetsRequest) serveOnCoordinator(c *Coordinator) {
+	if !isValidGroupID(r.Group) {
+		r.Refuse(ErrInvalidGroupID)
+		return
+	}
+
+	m := c.stateMachine
+	hasMoved := m.hasStoredMembers(r.Group)
+	commit := &coordinatorv1.CopiedCommit{Group: r.Group}
+	for _, e := range r.Entries {
+		switch {
+		case len(e.GetOffset().GetMetadata()) > OffsetMetadataBytesMax:
+			r.Refuse(ErrOffsetMetadataTooLarge)
+			return
+		case m.hasLocalCommit(r.Group, e):
+			hasMoved = true
+		case !r.isStored(m, e.GetOffset()):
+			commit.Entries = append(commit.Entries, e)
+		}
+	}
+
+	switch {
+	case len(commit.Entries) == 0:
+		r.Reply(hasMoved, nil)
+	case m.committedOffsetCount+m.pendingOffsets.count+len(commit.Entries) > c.limits.Offsets,
+		c.wouldExceedGroupLimit(r.Group):
+		r.Refuse(ErrLimitReached)
+	default:
+		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_CopiedCommit{CopiedCommit: commit}}
+		c.proposeCommand(command, func(err error) { r.Reply(hasMoved, err) })
+	}
+}
+
+// isStored reports whether o has been copied recently.
+func (r *CopyOffsetsRequest) isStored(m *StateMachine, o *coordinatorv1.Committed) bool {
+	stored := m.committedOffset(r.Group, partitionOf(o))
+	return stored.GetCopied() && stored.GetOffset() == o.GetOffset() && stored.GetMetadata() == o.GetMetadata() &&
+		r.NowMillis-stored.GetTimeMs() < copiedOffsetRefreshMillis
+}
+
+func (m *StateMachine) applyCopiedCommit(c *coordinatorv1.CopiedCommit, now int64, b *store.Batch) bool {
+	if !isValidGroupID(c.GetGroup()) {
+		return false
+	}
+
+	for _, e := range c.GetEntries() {
+		if o := e.GetOffset(); o != nil && !m.hasLocalCommit(c.GetGroup(), e) {
+			o.Copied = true
+			m.storeOffset(c.GetGroup(), o, now, b)
+		}
+	}
+	return true
+}
+
+// hasLocalCommit reports whether a commit in this cluster takes precedence over e. A check for
+// members would not be enough, because a consumer group is empty while its application restarts.
+func (m *StateMachine) hasLocalCommit(group string, e *coordinatorv1.CopiedCommit_Entry) bool {
+	p := partitionOf(e.GetOffset())
+	if len(m.pendingOffsets.entries(groupPartition{group, p})) > 0 {
+		return true
+	}
+
+	stored := m.committedOffset(group, p)
+	return stored != nil && !stored.GetCopied() && stored.GetTimeMs() >= e.GetReplacesBeforeMs()
+}
+
+// committedOffset returns a consumer group's committed offset in p, or nil.
+func (m *StateMachine) committedOffset(group string, p Partition) *coordinatorv1.Committed {
+	if g := m.groups[group]; g != nil {
+		return g.offsets[p]
+	}
+	return nil
+}
+
+func (m *StateMachine) hasStoredMembers(group string) bool {
+	g := m.groups[group]
+	return g != nil && len(g.generation.GetMembers())+len(g.consumers) > 0
+}

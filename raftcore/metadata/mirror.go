@@ -1,0 +1,193 @@
+package metadata
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+const (
+	sourceClusterIDBytesMax = 255
+	sourceTopicIDBytes      = 16
+)
+
+// IsFollowing reports whether t is a mirrored topic that has not been promoted. t may be nil.
+func IsFollowing(t *metav1.Topic) bool { return t.GetMirror() != nil && !IsPromoted(t) }
+
+// IsPromoted reports whether t is a mirrored topic that has been promoted. t may be nil.
+func IsPromoted(t *metav1.Topic) bool { return len(t.GetMirror().GetCut()) > 0 }
+
+// AcceptsAppend reports whether t accepts an append from a copier (isCopy) or from a producer.
+//
+// Partitions store no mirror state, so each node decides by its own metadata. Stale metadata only
+// prolongs the rejection of producers, and a late copy can land only at or above the cut.
+func AcceptsAppend(t *metav1.Topic, isCopy bool) bool {
+	if isCopy {
+		return !IsPromoted(t)
+	}
+	return !IsFollowing(t)
+}
+
+// FollowingTopic returns the topic with the given ID, or an error unless that topic follows a source.
+func (s *State) FollowingTopic(id uint64) (*metav1.Topic, error) {
+	t, ok := s.Topic(id)
+	if !ok {
+		return nil, fmt.Errorf("%w: %d", ErrUnknownTopic, id)
+	}
+	if !IsFollowing(t) {
+		return nil, invalidFieldErrorf("topic_id", "topic %s does not follow a source cluster", t.GetName())
+	}
+	return t, nil
+}
+
+func validateCreateMirror(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
+	if c.GetMirror() == nil {
+		return nil
+	}
+	if !entryVersion.Has(raftcore.FeatureMirror) {
+		return invalidFieldErrorf("mirror",
+			"cluster version %d does not support mirrors; upgrade all nodes, then run mrctl cluster finalize",
+			entryVersion)
+	}
+	return validateMirrorSource(c.GetMirror())
+}
+
+func validateMirrorSource(m *metav1.Mirror) error {
+	if n := len(m.GetSourceClusterId()); n == 0 || n > sourceClusterIDBytesMax {
+		return invalidFieldErrorf("cluster_id", "the source's cluster ID has %d bytes, but must have 1 to %d",
+			n, sourceClusterIDBytesMax)
+	}
+	if n := len(m.GetSourceTopicId()); n != sourceTopicIDBytes {
+		return invalidFieldErrorf("topic_id", "the source's topic ID has %d bytes, but must have %d",
+			n, sourceTopicIDBytes)
+	}
+	return nil
+}
+
+// applyMirrorCommand executes the commands that change Topic.mirror. It rejects any other command as
+// invalid.
+func (m *topicCommandHandler) applyMirrorCommand(
+	command any, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
+	if !entryVersion.Has(raftcore.FeatureMirror) {
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
+	}
+
+	switch c := command.(type) {
+	case *metav1.Command_StartMirror:
+		return m.startMirror(c.StartMirror, b)
+	case *metav1.Command_PromoteMirrors:
+		return m.promoteMirrors(c.PromoteMirrors, b)
+	case *metav1.Command_RecordMirrorFault:
+		return m.recordMirrorFault(c.RecordMirrorFault, b)
+	default:
+		return raftcore.Outcome{Verdict: raftcore.Invalid}
+	}
+}
+
+func (m *topicCommandHandler) startMirror(c *metav1.StartMirror, b *store.Batch) raftcore.Outcome {
+	t, ok := m.state.Topic(c.GetTopicId())
+	if !ok {
+		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
+	}
+
+	next := c.GetMirror()
+	if err := validateMirrorSource(next); err != nil {
+		return refusedOutcome(err)
+	}
+
+	if current := t.GetMirror(); IsFollowing(t) {
+		if current.GetSourceClusterId() == next.GetSourceClusterId() &&
+			bytes.Equal(current.GetSourceTopicId(), next.GetSourceTopicId()) {
+			return raftcore.Outcome{Verdict: raftcore.Duplicate}
+		}
+		return refusedOutcome(invalidFieldErrorf("source", "topic %s already follows another source", t.GetName()))
+	}
+
+	next.Existed = true
+	m.storeMirror(t, next, b)
+	return raftcore.Outcome{}
+}
+
+func (m *topicCommandHandler) promoteMirrors(c *metav1.PromoteMirrors, b *store.Batch) raftcore.Outcome {
+	for _, e := range c.GetTopics() {
+		if err := m.validatePromotion(e); err != nil {
+			return refusedOutcome(err)
+		}
+	}
+
+	outcome := raftcore.Outcome{Verdict: raftcore.Duplicate}
+	for _, e := range c.GetTopics() {
+		if t, _ := m.state.Topic(e.GetTopicId()); IsFollowing(t) {
+			next := proto.CloneOf(t.GetMirror())
+			next.Cut = e.GetCut()
+			m.storeMirror(t, next, b)
+			outcome.Verdict = raftcore.Accepted
+		}
+	}
+	return outcome
+}
+
+func (m *topicCommandHandler) validatePromotion(e *metav1.PromoteMirrors_Entry) error {
+	if t, _ := m.state.Topic(e.GetTopicId()); IsPromoted(t) {
+		return nil
+	}
+
+	t, err := m.state.FollowingTopic(e.GetTopicId())
+	if err != nil {
+		return err
+	}
+	if len(e.GetCut()) != len(t.GetPartitions()) || slices.Min(e.GetCut()) < 0 {
+		return invalidFieldErrorf("offsets", "the cut of topic %s needs an offset of 0 or more for each of %d partitions",
+			t.GetName(), len(t.GetPartitions()))
+	}
+	return nil
+}
+
+// recordMirrorFault merges a fault with an earlier one of the same kind and partition, which bounds
+// the size of a topic's metadata.
+func (m *topicCommandHandler) recordMirrorFault(c *metav1.RecordMirrorFault, b *store.Batch) raftcore.Outcome {
+	t, err := m.state.FollowingTopic(c.GetTopicId())
+	if err != nil {
+		return refusedOutcome(err)
+	}
+
+	f := c.GetFault()
+	if int(f.GetPartition()) >= len(t.GetPartitions()) || f.GetFromOffset() < 0 ||
+		f.GetFromOffset() >= f.GetToOffset() {
+		return refusedOutcome(invalidFieldErrorf("fault",
+			"the fault must name a partition of topic %s and a range of at least one offset", t.GetName()))
+	}
+
+	next := proto.CloneOf(t.GetMirror())
+	i := slices.IndexFunc(next.Faults, func(other *metav1.MirrorFault) bool {
+		return other.GetPartition() == f.GetPartition() && other.GetDiverged() == f.GetDiverged()
+	})
+	if i >= 0 {
+		f.FromOffset = min(f.FromOffset, next.Faults[i].GetFromOffset())
+		f.ToOffset = max(f.ToOffset, next.Faults[i].GetToOffset())
+		next.Faults[i] = f
+	} else {
+		next.Faults = append(next.Faults, f)
+		slices.SortStableFunc(next.Faults, func(a, b *metav1.MirrorFault) int {
+			return cmp.Compare(a.GetPartition(), b.GetPartition())
+		})
+	}
+
+	m.storeMirror(t, next, b)
+	return raftcore.Outcome{}
+}
+
+func (m *topicCommandHandler) storeMirror(t *metav1.Topic, mirror *metav1.Mirror, b *store.Batch) {
+	next := shallowCopyTopic(t)
+	next.Mirror = mirror
+	m.state = withTopicReplaced(m.state, next)
+	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), next)
+}

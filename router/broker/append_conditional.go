@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"context"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// checkExpectedOffset validates the condition of an append. It must also run before an item is
+// forwarded, because a leader on an older build would ignore the condition.
+func (s *batchValidator) checkExpectedOffset(it *multiraftv1.AppendItem) error {
+	if it.ExpectedOffset == nil {
+		return nil
+	}
+	if !s.backend.Version().Has(raftcore.FeatureConditionalAppend) {
+		return clienterr.NeedsUpgrade(s.backend, "a conditional append", raftcore.FeatureConditionalAppend)
+	}
+	if o := raftcore.Offset(it.GetExpectedOffset()); o < 0 || o > partition.BaseOffsetMax {
+		return reason.InvalidField("expected_offset", "%d is out of range: the offset must be 0 to %d",
+			o, int64(partition.BaseOffsetMax))
+	}
+	return nil
+}
+
+// checkMirrorState rejects producers while a topic follows a source, and the copier afterward.
+func (s *batchValidator) checkMirrorState(it *multiraftv1.AppendItem) error {
+	t, _ := s.backend.Table().Meta.Topic(it.GetTopicId())
+	switch {
+	case metadata.AcceptsAppend(t, isCopy(it)):
+		return nil
+	case isCopy(it):
+		return reason.InvalidField("keep_offsets", "topic %s has been promoted, and accepts no more copied records",
+			t.GetName())
+	default:
+		return reason.Errorf(reason.TopicReadOnly,
+			"topic %s is a read-only mirror of another cluster; to make it writable, run mrctl mirror promote",
+			t.GetName())
+	}
+}
+
+// isCopy reports whether an item has the form that the copier of a mirror uses.
+func isCopy(it *multiraftv1.AppendItem) bool { return it.GetKeepOffsets() && it.ExpectedOffset != nil }
+
+func isSkip(it *multiraftv1.AppendItem) bool {
+	_, ok := it.GetContent().(*multiraftv1.AppendItem_SkipTo)
+	return ok
+}
+
+// prepareSkip is the part of prepareAppend for an item that has skip_to in place of records.
+func (s *Appender) prepareSkip(ctx context.Context, a *InFlightAppend, it *multiraftv1.AppendItem) error {
+	if !isCopy(it) || it.GetTransactionalId() != "" {
+		return reason.InvalidField("skip_to",
+			"requires keep_offsets and expected_offset, and cannot be part of a transaction")
+	}
+
+	skip := partition.Skip{From: raftcore.Offset(it.GetExpectedOffset()), To: raftcore.Offset(it.GetSkipTo())}
+	if !skip.IsValid() {
+		return reason.InvalidField("skip_to", "%d is out of range: the offset must be %d to %d",
+			skip.To, skip.From+1, int64(partition.BaseOffsetMax))
+	}
+	if err := s.authorizeRestoredBatch(ctx, acl.Alter, it.GetTopicId()); err != nil {
+		return err
+	}
+
+	a.Msg.Command = skip.Command()
+	s.deps.Proposer.Prepare(&a.Proposal)
+	return nil
+}

@@ -1,0 +1,76 @@
+package consumergroups
+
+import (
+	"context"
+	"time"
+
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/mirrors"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// CopyOffsets stores the offsets that a consumer group committed at the source of a mirror.
+func (s *ConsumerGroups) CopyOffsets(
+	ctx context.Context, req *multiraftv1.CopyOffsetsRequest,
+) (*multiraftv1.CopyOffsetsResponse, error) {
+	g, err := s.coordinatorRaftGroup(req.GetGroup())
+	if err != nil {
+		return nil, err
+	}
+
+	return mirrors.ServeAtLeader(ctx, s.deps, g, routing.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CopyOffsetsResponse, error) {
+			entries, err := s.parseCopiedOffsets(req)
+			if err != nil {
+				return nil, err
+			}
+
+			hasMoved, err := callCoordinator(ctx, s.deps, h, func(reply func(bool, error)) coordinator.Request {
+				return &coordinator.CopyOffsetsRequest{
+					Group:     req.GetGroup(),
+					Entries:   entries,
+					NowMillis: time.Now().UnixMilli(),
+					Reply:     reply,
+				}
+			})
+			return &multiraftv1.CopyOffsetsResponse{Moved: hasMoved}, err
+		})
+}
+
+func (s *ConsumerGroups) parseCopiedOffsets(
+	req *multiraftv1.CopyOffsetsRequest,
+) (entries []*coordinatorv1.CopiedCommit_Entry, err error) {
+	offsets, err := ParseOffsetCommit(s.deps, &multiraftv1.CommitOffsetsRequest{Offsets: req.GetOffsets()})
+	if err != nil {
+		return nil, err
+	}
+
+	meta := s.deps.Backend.Table().Meta
+	for _, o := range offsets {
+		t, _ := meta.Topic(o.GetTopicId())
+		mirror := t.GetMirror()
+		if mirror == nil {
+			return nil, reason.InvalidField("offsets", "the topic with ID %d is not mirrored", o.GetTopicId())
+		}
+
+		// Above the cut, the two clusters have different records.
+		if cut := mirror.GetCut(); int(o.GetPartition()) < len(cut) {
+			o.Offset = min(o.Offset, cut[o.GetPartition()])
+		} else if len(cut) > 0 {
+			continue
+		}
+
+		// In a topic that was created as a mirror, every local commit is newer than the mirror, so no
+		// clocks need to be compared.
+		entry := &coordinatorv1.CopiedCommit_Entry{Offset: o}
+		if mirror.GetExisted() {
+			entry.ReplacesBeforeMs = mirror.GetStartMs()
+		}
+		entries = append(entries, entry)
+	}
+	return entries, nil
+}

@@ -1,0 +1,165 @@
+package mirrors
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// These limits bound the memory for reports.
+const (
+	problemsPerTopicMax = 5
+	textBytesMax        = 1024
+	skippedTopicsMax    = 10_000
+	groupsMax           = 50_000
+)
+
+// namedReportLifetime is how long a report about a skipped topic or a consumer group is shown. It is
+// short, because an outdated report could call a consumer group ready to move.
+const namedReportLifetime = 20 * time.Second
+
+type received[T any] struct {
+	report T
+	at     time.Time
+}
+
+// topicKey identifies one period in which a topic is mirrored.
+type topicKey struct {
+	topicID     uint64
+	startMillis int64
+}
+
+// reportTable holds the latest reports of all copiers. The reports are never modified. The zero value
+// is ready for use.
+type reportTable struct {
+	mu sync.Mutex
+	// topics keeps a report for as long as its topic is mirrored, so that a forced promotion can show
+	// the last known lag. A nil report holds the time at which the wait for the first report began.
+	topics        map[topicKey]received[*multiraftv1.MirrorTopicReport]
+	skippedTopics namedReports[*multiraftv1.MirrorTopicReport]
+	groups        namedReports[*multiraftv1.MirrorGroupReport]
+}
+
+func validateReport(req *multiraftv1.ReportMirrorsRequest) error {
+	longest := 0
+	for _, t := range req.GetTopics() {
+		if len(t.GetProblems()) > problemsPerTopicMax {
+			return reason.InvalidField("problems", "a topic's report may have at most %d problems", problemsPerTopicMax)
+		}
+
+		longest = max(longest, len(t.GetName()))
+		for _, p := range t.GetProblems() {
+			longest = max(longest, len(p.GetWhat()), len(p.GetWhy()), len(p.GetTry()))
+		}
+	}
+	for _, g := range req.GetGroups() {
+		longest = max(longest, len(g.GetGroup()), len(g.GetError()))
+	}
+
+	if longest > textBytesMax {
+		return reason.Errorf(reason.InvalidArgument, "the report has a text of %d bytes, but the limit is %d",
+			longest, textBytesMax)
+	}
+	return nil
+}
+
+func (r *reportTable) add(req *multiraftv1.ReportMirrorsRequest, meta *metadata.State, now time.Time) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.topics == nil {
+		r.topics = map[topicKey]received[*multiraftv1.MirrorTopicReport]{}
+	}
+
+	allFit := true
+	for _, report := range req.GetTopics() {
+		if report.GetTopicId() == 0 {
+			allFit = r.skippedTopics.put(report.GetName(), report, now, skippedTopicsMax) && allFit
+		} else if t, _ := meta.Topic(report.GetTopicId()); t.GetMirror() != nil {
+			key := topicKey{t.GetTopicId(), t.GetMirror().GetStartMs()}
+			r.topics[key] = received[*multiraftv1.MirrorTopicReport]{report, now}
+		}
+	}
+	for _, report := range req.GetGroups() {
+		allFit = r.groups.put(report.GetGroup(), report, now, groupsMax) && allFit
+	}
+
+	if !allFit {
+		return reason.Errorf(reason.InvalidArgument,
+			"the cluster keeps reports about at most %d skipped topics and %d consumer groups", skippedTopicsMax, groupsMax)
+	}
+	return nil
+}
+
+// expire drops outdated reports, and starts the wait for each mirrored topic that has no report.
+func (r *reportTable) expire(meta *metadata.State, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	topics := map[topicKey]received[*multiraftv1.MirrorTopicReport]{}
+	for _, t := range meta.Topics() {
+		if t.GetMirror() == nil {
+			continue
+		}
+
+		key := topicKey{t.GetTopicId(), t.GetMirror().GetStartMs()}
+		latest, ok := r.topics[key]
+		if !ok {
+			latest.at = now
+		}
+		topics[key] = latest
+	}
+
+	r.topics = topics
+	r.skippedTopics.expire(now)
+	r.groups.expire(now)
+}
+
+// fill adds the reports to a response that already lists the mirrored topics.
+func (r *reportTable) fill(resp *multiraftv1.ListMirrorsResponse, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	for _, t := range resp.GetTopics() {
+		if latest, ok := r.topics[topicKey{t.GetTopicId(), t.GetStartMs()}]; ok {
+			t.Report = latest.report
+			t.ReportAgeMs = now.Sub(latest.at).Milliseconds()
+		}
+	}
+
+	resp.SkippedTopics = r.skippedTopics.sorted(now)
+	resp.Groups = r.groups.sorted(now)
+}
+
+// namedReports holds reports that expire after namedReportLifetime.
+type namedReports[T any] map[string]received[T]
+
+// put stores a report. It returns false if the name is new and there are countMax reports already.
+func (m *namedReports[T]) put(name string, report T, now time.Time, countMax int) bool {
+	if _, ok := (*m)[name]; !ok && len(*m) >= countMax {
+		return false
+	}
+
+	if *m == nil {
+		*m = namedReports[T]{}
+	}
+	(*m)[name] = received[T]{report, now}
+	return true
+}
+
+func (m *namedReports[T]) expire(now time.Time) {
+	maps.DeleteFunc(*m, func(_ string, r received[T]) bool { return now.Sub(r.at) > namedReportLifetime })
+}
+
+func (m *namedReports[T]) sorted(now time.Time) (reports []T) {
+	m.expire(now)
+	for _, name := range slices.Sorted(maps.Keys(*m)) {
+		reports = append(reports, (*m)[name].report)
+	}
+	return reports
+}
