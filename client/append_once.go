@@ -17,41 +17,72 @@ import (
 // idempotent: if an attempt may have been stored, AppendOnce returns [OutcomeUnknown] instead of
 // retrying. Use a [Producer] for anything but occasional records.
 func (c *Client) AppendOnce(ctx context.Context, topic string, partition int, records ...Record) (Receipt, error) {
-	receipt, cached, err := c.unaryAppender.lookupTopicAndAppend(ctx, topic, partition, records)
-	if cached && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)) {
-		// The cached metadata may be stale, for example if the topic was re-created. Nothing was
-		// stored, so a retry is safe.
-		receipt, _, err = c.unaryAppender.lookupTopicAndAppend(ctx, topic, partition, records)
-	}
-	return receipt, err
+	return c.unaryAppender.append(ctx, topic, unaryAppend{partition: partition, records: records})
 }
 
-// unaryAppender implements [Client.AppendOnce] and caches the topic metadata that it needs.
+// AppendAt appends records to one partition as a single batch, but only if the first record gets the
+// given offset. If the partition's high watermark is any other offset, AppendAt stores nothing and
+// returns [OffsetInUse]. Writers can thus detect each other without a lock.
+//
+// The condition makes retries safe, so the records are stored at most once. The error is
+// [OutcomeUnknown] if an attempt may have been stored; read the offset to find out. Before cluster
+// version 9, the error is [UpgradeIncomplete].
+func (c *Client) AppendAt(
+	ctx context.Context, topic string, partition int, offset int64, records ...Record,
+) (Receipt, error) {
+	return c.unaryAppender.append(ctx, topic, unaryAppend{partition: partition, expectedOffset: &offset, records: records})
+}
+
+// unaryAppend holds the arguments of one append.
+type unaryAppend struct {
+	partition      int
+	expectedOffset *int64 // nil unless the append is conditional
+	records        []Record
+}
+
+// unaryAppender implements [Client.AppendOnce] and [Client.AppendAt], and caches the topic metadata
+// that they need.
 type unaryAppender struct {
 	client     *Client
 	topicCache map[string]*multiraftv1.DescribeResponse // by topic name; guarded by Client.mu
 }
 
+func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend) (Receipt, error) {
+	receipt, cached, err := a.lookupTopicAndAppend(ctx, topic, u)
+	if cached && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition) || errors.Is(err, UpgradeIncomplete)) {
+		// The cached metadata may be stale, for example if the topic was re-created. Nothing was
+		// stored, so a retry is safe.
+		receipt, _, err = a.lookupTopicAndAppend(ctx, topic, u)
+	}
+	return receipt, err
+}
+
 // lookupTopicAndAppend looks up the topic and appends the records. cached reports whether the
 // topic's metadata came from the cache.
 func (a *unaryAppender) lookupTopicAndAppend(
-	ctx context.Context, topic string, partition int, records []Record,
+	ctx context.Context, topic string, u unaryAppend,
 ) (r Receipt, cached bool, err error) {
 	desc, cached, err := a.lookupTopic(ctx, topic)
 	if err != nil {
 		return Receipt{}, false, err
 	}
 
-	r, err = a.appendToKnownTopic(ctx, desc, partition, records)
-	if err != nil {
+	r, err = a.appendToKnownTopic(ctx, desc, u)
+	if err != nil && !errors.Is(err, OffsetInUse) {
 		a.evictCachedTopic(topic)
 	}
 	return r, cached, err
 }
 
 func (a *unaryAppender) appendToKnownTopic(
-	ctx context.Context, desc *multiraftv1.DescribeResponse, partition int, records []Record,
+	ctx context.Context, desc *multiraftv1.DescribeResponse, u unaryAppend,
 ) (Receipt, error) {
+	if u.expectedOffset != nil && !desc.GetTakesExpectedOffset() {
+		return Receipt{}, newClientSideAppendError(UpgradeIncomplete, codes.FailedPrecondition,
+			"a conditional append requires cluster version 9; upgrade all nodes, then run mrctl cluster finalize")
+	}
+
+	partition, records := u.partition, u.records
 	if partition < 0 || partition >= len(desc.GetPartitions()) {
 		return Receipt{}, newClientSideAppendError(UnknownPartition, codes.NotFound,
 			"topic %s has only partitions 0 to %d; partition %d does not exist",
@@ -63,6 +94,8 @@ func (a *unaryAppender) appendToKnownTopic(
 		return Receipt{}, err
 	}
 
+	item.ExpectedOffset = u.expectedOffset
+
 	span := a.client.startAppendSpan(desc.GetName(), uint32(partition), len(records), trace.Context{})
 	item.Traceparent = span.At().Traceparent()
 	var receipt *multiraftv1.Receipt
@@ -70,7 +103,7 @@ func (a *unaryAppender) appendToKnownTopic(
 		operationName:         "append",
 		preferredNodeID:       desc.GetPartitions()[partition].GetLeader(),
 		attemptTimeout:        appendTimeout,
-		atMostOnce:            true,
+		atMostOnce:            u.expectedOffset == nil,
 		unknownOutcomeMessage: unknownAppendMessage,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
 			r, e := callAppendOnceRPC(ctx, multiraftv1.NewLogServiceClient(conn), item)

@@ -96,10 +96,13 @@ const (
 	// OffsetGap means that a read reached offsets without records, and the client did not declare
 	// that it supports such gaps. This package always declares that support.
 	OffsetGap Reason = "OFFSET_GAP"
-	// OffsetInUse means that a batch could not be stored at its original offsets, because the
-	// partition already extends beyond the batch's base offset. It occurs with
-	// ProducerConfig.KeepOffsets, for example while a backup is restored.
+	// OffsetInUse means that a batch could not be stored at the required offset. After
+	// [Client.AppendAt], Error.Metadata contains the partition's high_watermark. With
+	// ProducerConfig.KeepOffsets, the partition already extends beyond the batch's base offset.
 	OffsetInUse Reason = "OFFSET_IN_USE"
+	// TopicReadOnly means that the topic is a mirror that has not been promoted. The Client retries
+	// the append.
+	TopicReadOnly Reason = "TOPIC_READ_ONLY"
 	// UnknownTransactionalID means that the transactional ID does not exist, has expired, or belongs
 	// to another producer ID.
 	UnknownTransactionalID Reason = "UNKNOWN_TRANSACTIONAL_ID"
