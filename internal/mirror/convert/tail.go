@@ -1,0 +1,118 @@
+package convert
+
+import (
+	"encoding/binary"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+// TailRecordsMax is the number of records that are compared with the source. One would be too few,
+// because compaction at the source can remove it.
+const TailRecordsMax = 16
+
+// decodedPartBytesMax limits how much of a batch is decoded at a time for the comparison.
+const decodedPartBytesMax = 64 << 10
+
+// Tail describes the end of a partition in this cluster.
+type Tail struct {
+	// From and End are the range to compare. End is the high watermark. The caller must pass every
+	// record of the range to Add.
+	From, End int64
+	// IsCompacted is true if the topic is compacted, so the source may lack some records.
+	IsCompacted bool
+	// CleanEnd is the offset below which compaction in this cluster may have removed records.
+	CleanEnd int64
+
+	records []recordDigest
+}
+
+type recordDigest struct {
+	offset int64
+	hash   uint64
+}
+
+// Add adds the next record. It narrows the range to the last TailRecordsMax records.
+func (t *Tail) Add(r *recordbatch.Record) {
+	if r.Offset < t.From || r.Offset >= t.End {
+		return
+	}
+
+	t.records = append(t.records, recordDigest{r.Offset, hashRecord(r)})
+	t.records = t.records[max(0, len(t.records)-TailRecordsMax):]
+	t.From = t.records[0].offset
+}
+
+// HasRecords reports whether the range holds any record.
+func (t *Tail) HasRecords() bool { return len(t.records) > 0 }
+
+func hashRecord(r *recordbatch.Record) uint64 {
+	fields := binary.AppendVarint(nil, r.TimestampMillis)
+	add := func(b []byte) {
+		hash := uint64(0) // null differs from empty
+		if b != nil {
+			hash = xxhash.Sum64(b)
+		}
+		fields = binary.BigEndian.AppendUint64(fields, hash)
+	}
+
+	add(r.Key)
+	add(r.Value)
+	for _, h := range r.Headers {
+		add([]byte(h.Key))
+		add(h.Value)
+	}
+	return xxhash.Sum64(fields)
+}
+
+// compareBatch compares a source batch's records from the given offset on, and drops the matching
+// records from t.
+func (t *Tail) compareBatch(batch []byte, from int64, batchBytesMax int) error {
+	return forEachPart(batch, from, decodedPartBytesMax, func(part []byte) (bool, error) {
+		info, err := recordbatch.ParseStoredHeader(part)
+		if err != nil || info.BaseOffset >= t.End {
+			return false, err
+		}
+		if len(part) > max(batchBytesMax, decodedPartBytesMax) {
+			// No stored record is this large, and decoding its headers could take much more memory.
+			return false, &DivergedError{info.BaseOffset}
+		}
+
+		records, err := recordbatch.Decode(part)
+		for i := 0; err == nil && i < len(records) && records[i].Offset < t.End; i++ {
+			err = t.compareRecord(&records[i])
+		}
+		return true, err
+	})
+}
+
+func (t *Tail) compareRecord(r *recordbatch.Record) error {
+	if err := t.checkNoneBefore(r.Offset); err != nil {
+		return err
+	}
+
+	isStored := t.HasRecords() && t.records[0].offset == r.Offset
+	if isStored && t.records[0].hash != hashRecord(r) || !isStored && r.Offset >= t.CleanEnd {
+		return &DivergedError{r.Offset}
+	}
+
+	t.dropBefore(r.Offset + 1)
+	return nil
+}
+
+// checkNoneBefore is called when the source has no more records before the given offset.
+func (t *Tail) checkNoneBefore(offset int64) error {
+	if t.HasRecords() && t.records[0].offset < offset && !t.IsCompacted {
+		return &DivergedError{t.records[0].offset}
+	}
+
+	t.dropBefore(offset)
+	return nil
+}
+
+func (t *Tail) dropBefore(offset int64) {
+	for t.HasRecords() && t.records[0].offset < offset {
+		t.records = t.records[1:]
+	}
+}
