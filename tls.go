@@ -1,0 +1,116 @@
+package source
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+const pemAdvice = "only unencrypted PEM is supported; convert JKS with `keytool -importkeystore`, " +
+	"PKCS12 with `openssl pkcs12 -nodes`, or an encrypted key with `openssl pkey`"
+
+var pemBoundary = regexp.MustCompile(`-----(BEGIN|END) [A-Z0-9 ]+-----`)
+
+func (s settings) loadTLS() (func(string) *tls.Config, error) {
+	base, err := s.loadCertificates()
+	if err != nil {
+		return nil, err
+	}
+
+	switch protocols := strings.ToLower(cmp.Or(s["ssl.enabled.protocols"], "tlsv1.2")); {
+	case strings.Contains(protocols, "tlsv1.2"):
+		base.MinVersion = tls.VersionTLS12
+	case strings.Contains(protocols, "tlsv1.3"):
+		base.MinVersion = tls.VersionTLS13
+	default:
+		return nil, errors.New("ssl.enabled.protocols has no supported version; add TLSv1.2 or TLSv1.3")
+	}
+
+	if !strings.EqualFold(cmp.Or(s["enable.ssl.certificate.verification"], "true"), "true") {
+		return nil, errors.New("enable.ssl.certificate.verification must be true; trust the CA with ssl.ca.location")
+	}
+
+	switch algorithm, isSet := s["ssl.endpoint.identification.algorithm"]; {
+	case !isSet, strings.EqualFold(algorithm, "https"):
+	case trimQuotes(algorithm) == "", strings.EqualFold(algorithm, "none"):
+		// crypto/tls cannot skip only the host name, so the callback verifies the chain.
+		base.InsecureSkipVerify = true
+		base.VerifyConnection = func(state tls.ConnectionState) error {
+			options := x509.VerifyOptions{Roots: base.RootCAs, Intermediates: x509.NewCertPool()}
+			for _, certificate := range state.PeerCertificates[1:] {
+				options.Intermediates.AddCert(certificate)
+			}
+
+			_, err := state.PeerCertificates[0].Verify(options)
+			return err
+		}
+	default:
+		return nil, errors.New("ssl.endpoint.identification.algorithm is invalid; use https or none")
+	}
+
+	return func(host string) *tls.Config {
+		config := base.Clone()
+		config.ServerName = host
+		return config
+	}, nil
+}
+
+func (s settings) loadCertificates() (*tls.Config, error) {
+	caName, ca, caErr := s.readPEM("ssl.truststore.location", "ssl.truststore.certificates",
+		"ssl.ca.location", "ssl.ca.pem")
+	chainName, chain, chainErr := s.readPEM("ssl.keystore.certificate.chain", "ssl.keystore.location",
+		"ssl.certificate.location", "ssl.certificate.pem")
+	keyName, key, keyErr := s.readPEM("ssl.keystore.key", "ssl.keystore.location", "ssl.key.location", "ssl.key.pem")
+	if err := cmp.Or(caErr, chainErr, keyErr); err != nil {
+		return nil, err
+	}
+
+	config := new(tls.Config)
+	if ca != nil {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(ca) {
+			return nil, fmt.Errorf("%s has no valid certificate; provide the CA certificate as PEM", caName)
+		}
+	}
+
+	if chain != nil || key != nil {
+		pair, err := tls.X509KeyPair(chain, key)
+		if err != nil {
+			return nil, fmt.Errorf("%s and %s: %w; provide a certificate and its key", chainName, keyName, err)
+		}
+
+		config.Certificates = []tls.Certificate{pair}
+	}
+
+	return config, nil
+}
+
+// readPEM returns the synonym that is set and its PEM data, which is nil if none is set.
+func (s settings) readPEM(keys ...string) (string, []byte, error) {
+	key, err := s.pick(keys...)
+	value := trimQuotes(strings.TrimSpace(s[key]))
+	if err != nil || value == "" || key == "ssl.ca.location" && value == "probe" {
+		return key, nil, err
+	}
+
+	if strings.HasSuffix(key, ".location") {
+		data, err := readFile(value)
+		if err != nil {
+			return key, nil, fmt.Errorf("open the file in %s: %w", key, err)
+		}
+
+		value = string(data)
+	}
+
+	isEncrypted := strings.Contains(value, "BEGIN ENCRYPTED") || strings.Contains(value, "4,ENCRYPTED")
+	if isEncrypted || !pemBoundary.MatchString(value) {
+		return key, nil, fmt.Errorf("%s: %s", key, pemAdvice)
+	}
+
+	// Continued lines lose the line breaks that encoding/pem requires around a boundary.
+	return key, []byte(pemBoundary.ReplaceAllString(value, "\n$0\n")), nil
+}
