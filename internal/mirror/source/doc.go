@@ -17,6 +17,11 @@
 // are divided because kgo sends such a request to many brokers and keeps all their responses.
 //
 // The bound applies to one attempt of one request. The caller limits concurrent requests, retries
-// and decompression. The bound excludes kgo's metadata cache and the state of open connections.
+// and decompression. The figures exclude allocator rounding and the state of open connections.
+//
+// They also exclude kgo's metadata cache, which copies every topic that Client.Request receives in
+// a Metadata response and has no size limit. Broker.Request bypasses the cache, so use it for all
+// requests that name topics.
+//
 // Producing with acks=0 and the unframed SASL exchange of Kafka before 1.0 are not supported.
 package source
