@@ -63,9 +63,8 @@ func (m Mirrors) Start(ctx context.Context, topicID uint64, source *multiraftv1.
 }
 
 // Promote makes following topics writable.
-func (m Mirrors) Promote(ctx context.Context, cuts []*multiraftv1.MirrorCut) error {
-	_, err := callMirrorService(ctx, m, "promote mirrors", multiraftv1.MirrorServiceClient.PromoteMirrors,
-		&multiraftv1.PromoteMirrorsRequest{Cuts: cuts})
+func (m Mirrors) Promote(ctx context.Context, req *multiraftv1.PromoteMirrorsRequest) error {
+	_, err := callMirrorService(ctx, m, "promote mirrors", multiraftv1.MirrorServiceClient.PromoteMirrors, req)
 	return err
 }
 

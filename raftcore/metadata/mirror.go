@@ -128,6 +128,7 @@ func (m *topicCommandHandler) promoteMirrors(c *metav1.PromoteMirrors, b *store.
 		if t, _ := m.state.Topic(e.GetTopicId()); IsFollowing(t) {
 			next := proto.CloneOf(t.GetMirror())
 			next.Cut = e.GetCut()
+			next.Forced = c.GetForced()
 			m.storeMirror(t, next, b)
 			outcome.Verdict = raftcore.Accepted
 		}

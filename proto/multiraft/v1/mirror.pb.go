@@ -274,7 +274,9 @@ type MirroredTopic struct {
 	// Latest report. Absent if the current metadata leader has received none.
 	Report *MirrorTopicReport `protobuf:"bytes,9,opt,name=report,proto3" json:"report,omitempty"`
 	// Milliseconds since that report, or since the metadata leader began to wait for one.
-	ReportAgeMs   int64 `protobuf:"varint,10,opt,name=report_age_ms,json=reportAgeMs,proto3" json:"report_age_ms,omitempty"`
+	ReportAgeMs int64 `protobuf:"varint,10,opt,name=report_age_ms,json=reportAgeMs,proto3" json:"report_age_ms,omitempty"`
+	// See PromoteMirrorsRequest.forced.
+	Forced        bool `protobuf:"varint,11,opt,name=forced,proto3" json:"forced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,6 +379,13 @@ func (x *MirroredTopic) GetReportAgeMs() int64 {
 		return x.ReportAgeMs
 	}
 	return 0
+}
+
+func (x *MirroredTopic) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
 }
 
 // MirrorFault describes how a partition differs from its source.
@@ -777,7 +786,10 @@ func (x *MirrorCut) GetOffsets() []int64 {
 type PromoteMirrorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One cut per topic.
-	Cuts          []*MirrorCut `protobuf:"bytes,1,rep,name=cuts,proto3" json:"cuts,omitempty"`
+	Cuts []*MirrorCut `protobuf:"bytes,1,rep,name=cuts,proto3" json:"cuts,omitempty"`
+	// True if the source may have more records. The topics then accept no more copied offsets, because
+	// the output that an application wrote before such an offset may be missing.
+	Forced        bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -817,6 +829,13 @@ func (x *PromoteMirrorsRequest) GetCuts() []*MirrorCut {
 		return x.Cuts
 	}
 	return nil
+}
+
+func (x *PromoteMirrorsRequest) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
 }
 
 // PromoteMirrorsResponse has no fields.
@@ -1260,7 +1279,7 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x0fbatch_bytes_max\x18\b \x01(\rR\rbatchBytesMax\x12(\n" +
 	"\x10record_bytes_max\x18\t \x01(\rR\x0erecordBytesMax\x12)\n" +
 	"\x10default_replicas\x18\n" +
-	" \x01(\rR\x0fdefaultReplicas\"\xeb\x02\n" +
+	" \x01(\rR\x0fdefaultReplicas\"\x83\x03\n" +
 	"\rMirroredTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -1274,7 +1293,8 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x06faults\x18\b \x03(\v2\x19.multiraft.v1.MirrorFaultR\x06faults\x127\n" +
 	"\x06report\x18\t \x01(\v2\x1f.multiraft.v1.MirrorTopicReportR\x06report\x12\"\n" +
 	"\rreport_age_ms\x18\n" +
-	" \x01(\x03R\vreportAgeMs\"\x9e\x01\n" +
+	" \x01(\x03R\vreportAgeMs\x12\x16\n" +
+	"\x06forced\x18\v \x01(\bR\x06forced\"\x9e\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
 	"\bdiverged\x18\x02 \x01(\bR\bdiverged\x12\x1f\n" +
@@ -1301,9 +1321,10 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x13StartMirrorResponse\"@\n" +
 	"\tMirrorCut\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x18\n" +
-	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\"D\n" +
+	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\"\\\n" +
 	"\x15PromoteMirrorsRequest\x12+\n" +
-	"\x04cuts\x18\x01 \x03(\v2\x17.multiraft.v1.MirrorCutR\x04cuts\"\x18\n" +
+	"\x04cuts\x18\x01 \x03(\v2\x17.multiraft.v1.MirrorCutR\x04cuts\x12\x16\n" +
+	"\x06forced\x18\x02 \x01(\bR\x06forced\"\x18\n" +
 	"\x16PromoteMirrorsResponse\"f\n" +
 	"\x18RecordMirrorFaultRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12/\n" +

@@ -56,6 +56,9 @@ func (s *ConsumerGroups) parseCopiedOffsets(
 		if mirror == nil {
 			return nil, reason.InvalidField("offsets", "the topic with ID %d is not mirrored", o.GetTopicId())
 		}
+		if mirror.GetForced() {
+			continue
+		}
 
 		// Above the cut, the two clusters have different records.
 		if cut := mirror.GetCut(); int(o.GetPartition()) < len(cut) {

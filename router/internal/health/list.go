@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -29,9 +30,12 @@ func (l *FindingList) add(f *multiraftv1.HealthReason) {
 	l.findings = append(l.findings, f)
 }
 
-func (l *FindingList) addAll(findings []*multiraftv1.HealthReason) {
+// addDistinct adds the findings whose summaries are not listed yet.
+func (l *FindingList) addDistinct(findings []*multiraftv1.HealthReason) {
 	for _, f := range findings {
-		l.add(f)
+		if !slices.ContainsFunc(l.findings, func(listed *multiraftv1.HealthReason) bool { return listed.What == f.What }) {
+			l.add(f)
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ func MirrorFindings(
 	for _, t := range status.GetTopics() {
 		age := time.Duration(t.GetReportAgeMs()) * time.Millisecond
 		if age < mirrorReportTimeout {
-			reported.addAll(t.GetReport().GetProblems())
+			reported.addDistinct(t.GetReport().GetProblems())
 		}
 		if t.GetPromoted() {
 			continue
@@ -51,7 +51,7 @@ func MirrorFindings(
 	}
 
 	for _, t := range status.GetSkippedTopics() {
-		reported.addAll(t.GetProblems())
+		reported.addDistinct(t.GetProblems())
 	}
 
 	for _, g := range status.GetGroups() {

@@ -115,7 +115,7 @@ func (s *Service) PromoteMirrors(
 		return nil, reason.InvalidField("cuts", "the request must list at least one topic")
 	}
 
-	c := new(metav1.PromoteMirrors)
+	c := &metav1.PromoteMirrors{Forced: req.GetForced()}
 	for _, cut := range req.GetCuts() {
 		c.Topics = append(c.Topics, &metav1.PromoteMirrors_Entry{TopicId: cut.GetTopicId(), Cut: cut.GetOffsets()})
 	}

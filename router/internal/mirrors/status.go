@@ -116,6 +116,7 @@ func describeTopic(t *metav1.Topic) *multiraftv1.MirroredTopic {
 		StartMs:    m.GetStartMs(),
 		Promoted:   metadata.IsPromoted(t),
 		Cut:        m.GetCut(),
+		Forced:     m.GetForced(),
 	}
 
 	for _, f := range m.GetFaults() {

@@ -98,7 +98,8 @@ var toReportMirrors = newPermission(acl.Alter, "cluster", func(a *Authorizer, _ 
 func promoteMirrorsActions(meta *metadata.State, r *multiraftv1.PromoteMirrorsRequest) iter.Seq[audit.Action] {
 	return func(yield func(audit.Action) bool) {
 		for _, cut := range r.GetCuts() {
-			if !yield(audit.NewAction(promoteMirrorOperation, audit.TopicTargetByID(meta, cut.GetTopicId()))) {
+			action := audit.NewAction(promoteMirrorOperation, audit.TopicTargetByID(meta, cut.GetTopicId()))
+			if !yield(action.WithFlag("forced", r.GetForced())) {
 				return
 			}
 		}

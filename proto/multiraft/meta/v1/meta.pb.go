@@ -674,7 +674,9 @@ type Mirror struct {
 	// End offset of each partition at promotion. Empty while the topic follows.
 	Cut []int64 `protobuf:"varint,5,rep,packed,name=cut,proto3" json:"cut,omitempty"`
 	// At most one fault of each kind per partition, sorted by partition.
-	Faults        []*MirrorFault `protobuf:"bytes,6,rep,name=faults,proto3" json:"faults,omitempty"`
+	Faults []*MirrorFault `protobuf:"bytes,6,rep,name=faults,proto3" json:"faults,omitempty"`
+	// True if the topic was promoted without a comparison with the source.
+	Forced        bool `protobuf:"varint,7,opt,name=forced,proto3" json:"forced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -749,6 +751,13 @@ func (x *Mirror) GetFaults() []*MirrorFault {
 		return x.Faults
 	}
 	return nil
+}
+
+func (x *Mirror) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
 }
 
 // MirrorFault is the stored form of multiraft.v1.MirrorFault.
@@ -892,7 +901,9 @@ func (x *StartMirror) GetMirror() *Mirror {
 type PromoteMirrors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topics to promote. Topics that are already promoted do not change.
-	Topics        []*PromoteMirrors_Entry `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []*PromoteMirrors_Entry `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// See Mirror.forced.
+	Forced        bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -932,6 +943,13 @@ func (x *PromoteMirrors) GetTopics() []*PromoteMirrors_Entry {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *PromoteMirrors) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
 }
 
 // RecordMirrorFault adds a fault to a following topic. Since version 9.
@@ -4604,14 +4622,15 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\fstart_mirror\x18# \x01(\v2\x1e.multiraft.meta.v1.StartMirrorH\x00R\vstartMirror\x12L\n" +
 	"\x0fpromote_mirrors\x18$ \x01(\v2!.multiraft.meta.v1.PromoteMirrorsH\x00R\x0epromoteMirrors\x12V\n" +
 	"\x13record_mirror_fault\x18% \x01(\v2$.multiraft.meta.v1.RecordMirrorFaultH\x00R\x11recordMirrorFaultB\t\n" +
-	"\acommand\"\xdb\x01\n" +
+	"\acommand\"\xf3\x01\n" +
 	"\x06Mirror\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\tR\x0fsourceClusterId\x12&\n" +
 	"\x0fsource_topic_id\x18\x02 \x01(\fR\rsourceTopicId\x12\x19\n" +
 	"\bstart_ms\x18\x03 \x01(\x03R\astartMs\x12\x18\n" +
 	"\aexisted\x18\x04 \x01(\bR\aexisted\x12\x10\n" +
 	"\x03cut\x18\x05 \x03(\x03R\x03cut\x126\n" +
-	"\x06faults\x18\x06 \x03(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x06faults\"\x9e\x01\n" +
+	"\x06faults\x18\x06 \x03(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x06faults\x12\x16\n" +
+	"\x06forced\x18\a \x01(\bR\x06forced\"\x9e\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
 	"\bdiverged\x18\x02 \x01(\bR\bdiverged\x12\x1f\n" +
@@ -4621,9 +4640,10 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"[\n" +
 	"\vStartMirror\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x121\n" +
-	"\x06mirror\x18\x02 \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\"\x87\x01\n" +
+	"\x06mirror\x18\x02 \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\"\x9f\x01\n" +
 	"\x0ePromoteMirrors\x12?\n" +
-	"\x06topics\x18\x01 \x03(\v2'.multiraft.meta.v1.PromoteMirrors.EntryR\x06topics\x1a4\n" +
+	"\x06topics\x18\x01 \x03(\v2'.multiraft.meta.v1.PromoteMirrors.EntryR\x06topics\x12\x16\n" +
+	"\x06forced\x18\x02 \x01(\bR\x06forced\x1a4\n" +
 	"\x05Entry\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03cut\x18\x02 \x03(\x03R\x03cut\"d\n" +
