@@ -76,12 +76,30 @@ type disasterScenario struct{ sim *simulation }
 
 // loseDisksAndRecover stops all nodes, discards most disks, and recovers the cluster from the rest.
 func (ds *disasterScenario) loseDisksAndRecover() {
-	sim := ds.sim
-	if sim.violation != nil {
+	rc, survivors, lost := ds.loseDisks()
+	if rc == nil {
 		return
 	}
 
-	survivors := ds.isolateSurvivors()
+	rc.start(survivors)
+	if ds.sim.violation != nil {
+		return
+	}
+
+	rc.checkRecoveredRecords()
+	rc.checkPartitionsAcceptAppends()
+	rc.restartLostNodes(lost)
+}
+
+// loseDisks stops all nodes and plans a recovery from a minority of the disks. rc is nil if there
+// is nothing to recover, or after a violation.
+func (ds *disasterScenario) loseDisks() (rc *recoveredCluster, survivors []*node, lost []raftcore.NodeID) {
+	sim := ds.sim
+	if sim.violation != nil {
+		return nil, nil, nil
+	}
+
+	survivors = ds.isolateSurvivors()
 	for _, n := range sim.nodes {
 		n.restartDisabled = true
 		if n.up {
@@ -90,11 +108,10 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	}
 
 	if sim.violation != nil {
-		return
+		return nil, nil, nil
 	}
 
 	var reports []*recovery.Report
-	var lost []raftcore.NodeID
 	for _, n := range sim.nodes {
 		if !slices.Contains(survivors, n) {
 			lost = append(lost, raftcore.NodeID(n.id))
@@ -104,7 +121,7 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 		r, err := recovery.BuildReport(n.memStore, sim.singleBatchProducers.limits)
 		if err != nil {
 			sim.failf("a disk can't be surveyed", "node %d: %v", n.id, err)
-			return
+			return nil, nil, nil
 		}
 		reports = append(reports, r)
 	}
@@ -112,22 +129,21 @@ func (ds *disasterScenario) loseDisksAndRecover() {
 	plan, err := planRecovery(reports)
 	if err != nil {
 		sim.failf("nothing can be decided", "%v", err)
-		return
+		return nil, nil, nil
 	}
 	if plan == nil {
-		return
+		return nil, nil, nil
 	}
 
 	sim.recordFault(disksLost,
 		"the disks of nodes %v are lost; %d groups are recovered from other replicas, %d need no recovery",
 		lost, len(plan.GroupRecoveries), plan.HealthyGroupCount)
-	rc := &recoveredCluster{sim: sim, recoveryPlan: plan, lastTermBeforeDisaster: map[raftcore.GroupID]uint64{}}
+	rc = &recoveredCluster{sim: sim, recoveryPlan: plan, lastTermBeforeDisaster: map[raftcore.GroupID]uint64{}}
 	for r := range sim.raftChecker.leaderByTerm { // takes the maximum: the order does not matter
 		rc.lastTermBeforeDisaster[r.group] = max(rc.lastTermBeforeDisaster[r.group], r.term)
 	}
 
-	rc.start(survivors)
-	rc.restartLostNodes(lost)
+	return rc, survivors, lost
 }
 
 // isolateSurvivors chooses the nodes whose disks will survive, which are at most half of all nodes.
@@ -192,7 +208,7 @@ type recoveredCluster struct {
 }
 
 // start applies the recovery plan to the surviving disks, starts their nodes, and checks that all
-// Raft groups work.
+// Raft groups elect a leader.
 func (rc *recoveredCluster) start(survivors []*node) {
 	sim := rc.sim
 	sim.faultInjector.stop()
@@ -219,9 +235,6 @@ func (rc *recoveredCluster) start(survivors []*node) {
 		sim.violation == nil {
 		sim.failf("no afterlife", "%s, %v after a recovery", rc.describeLeaderlessGroup(), recoveryTimeout)
 	}
-
-	rc.checkRecoveredRecords()
-	rc.checkPartitionsAcceptAppends()
 }
 
 func (rc *recoveredCluster) applyRecoveryPlan(n *node) error {

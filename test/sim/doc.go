@@ -4,6 +4,7 @@
 //	make sim SEEDS=1000                 run many seeds (a sweep)
 //	make sim SEED=17 V=1                replay one seed with an event log
 //	make sim SEED=1 ARGS="-crowd 2000"  run the overload scenario with 2,000 partitions
+//	make sim SEEDS=5000 ARGS=-mirror    run only the short mirror scenario
 //	make sim-selftest                   check that every mutation is detected
 //
 // A sweep prints one digest of the traces of all its seeds. A change that only moves or renames
@@ -83,6 +84,8 @@
 //	transactional/       a pipeline has exactly one output, and no transaction stays open
 //	rebalancing.go       automatic moves are safe, wait for stable nodes, skip pinned partitions,
 //	rebalancing/         balance the cluster and stop; a balanced cluster survives a rack's loss
+//	mirror.go            a mirror has the source's committed records or reports the difference, is
+//	mirrored/            read-only until promoted, and copies offsets only after their records
 //	maintenance.go       every Raft group can commit after an action that can-stop, remove or
 //	                     drain has approved
 //	disk_space_check.go  background work never fills a disk, and dead data is freed; small_disks.go

@@ -5,6 +5,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/mirrored"
 	"github.com/multiraftd/multiraftd/test/sim/rebalancing"
 	"github.com/multiraftd/multiraftd/test/sim/transactional"
 	"github.com/multiraftd/multiraftd/transport"
@@ -98,7 +99,8 @@ const (
 	transactionMessageDelayed
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
-	numFaultKinds         = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
+	firstMirrorEvent      = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
+	numFaultKinds         = firstMirrorEvent + faultKind(mirrored.EventKindCount)
 )
 
 var faultNames = [numFaultKinds]string{
@@ -142,6 +144,13 @@ var faultNames = [numFaultKinds]string{
 	"commands that unpinned partitions",
 	"racks lost", "racks lost beyond the replacement delay", "rack labels changed",
 	"rack losses that all Raft groups survived",
+	"batches mirrored", "gaps skipped by a copier", "conflicts of conditional appends", "copier crashes",
+	"compacted source batches fetched", "aborted source batches fetched", "source responses emptied",
+	"source responses cut short", "source tails lost", "missed ranges reported", "divergences reported",
+	"disaster recoveries of a mirror", "mirrored partitions shortened by a recovery",
+	"promotions at a random time", "promotions after the source stopped", "appends rejected before a promotion",
+	"appends checked against a stale mirror state", "offset checkpoints held back", "copied offsets fetched",
+	"copied commits that lost to a local one", "transactional offsets held open in a mirror",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

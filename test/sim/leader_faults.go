@@ -206,8 +206,13 @@ func (lf *leaderFaultInjector) scheduleDeposeLeader() {
 }
 
 // pickGroupToDepose returns the Raft group whose leader deposeLeaderDuringRead will depose. That is
-// a partition that has readers or, in the transaction scenario, a coordinator's Raft group.
+// a partition that has readers or, in the transaction scenario, a coordinator's Raft group. The
+// mirror scenario uses any Raft group.
 func (lf *leaderFaultInjector) pickGroupToDepose() (raftcore.GroupID, bool) {
+	if lf.sim.mirror != nil {
+		groups := lf.sim.activeRaftGroups()
+		return groups[lf.deposeLeaderRand.IntN(len(groups))], true
+	}
 	if t := lf.sim.transactions; t != nil {
 		return t.coordinatorGroups[lf.deposeLeaderRand.IntN(len(t.coordinatorGroups))], true
 	}

@@ -33,6 +33,14 @@ type options struct {
 	overloadScenarioPartitions int
 }
 
+// runSeed runs the scenarios that the options select.
+func (o options) runSeed(seed uint64, logLine func(string)) sweep.Result {
+	if o.sweep.MirrorOnly {
+		return runMirrorScenario(seed, logLine)
+	}
+	return runSeed(seed, logLine)
+}
+
 func main() {
 	o, err := parseFlags(os.Args[1:], os.Stderr)
 	if err != nil {
@@ -52,7 +60,7 @@ func main() {
 		// worker by closing its stdin.
 		signal.Ignore(os.Interrupt)
 		err = sweep.RunSeedRequestLoop(os.Stdin, os.Stdout, func(seed uint64) sweep.Result {
-			return runSeed(seed, nil)
+			return o.runSeed(seed, nil)
 		})
 	case o.runMutationSelfTest:
 		err = sweep.CheckMutationsDetected(o.sweep, os.Stdout)
@@ -86,6 +94,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 		"activate this planted bug; with -selftest, check only these (comma-separated)")
 	fs.IntVar(&o.overloadScenarioPartitions, "crowd", 0,
 		"with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
+	fs.BoolVar(&o.sweep.MirrorOnly, "mirror", false, "run only the short mirror scenario, for every seed")
 	fs.BoolVar(&o.runAsSweepWorker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -101,6 +110,8 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 		invalid = errors.New("mrsim: -seeds 0: at least 1")
 	case o.overloadScenarioPartitions < 0 || o.overloadScenarioPartitions > 0 && o.seed == 0:
 		invalid = errors.New("mrsim: -crowd needs -seed, and at least one partition")
+	case o.overloadScenarioPartitions > 0 && o.sweep.MirrorOnly:
+		invalid = errors.New("mrsim: -crowd and -mirror cannot be combined")
 	case o.verbose && o.seed == 0:
 		invalid = errors.New("mrsim: -v needs -seed: the trace of one run is long enough")
 	}
@@ -124,10 +135,10 @@ func replaySeed(o options, out io.Writer) error {
 	if o.overloadScenarioPartitions > 0 {
 		r = runOverloadScenario(o.seed, o.overloadScenarioPartitions, logLine)
 	} else {
-		r = runSeed(o.seed, logLine)
+		r = o.runSeed(o.seed, logLine)
 	}
 
-	t := sweep.NewResultTotals(sweep.Options{FirstSeed: o.seed, FaultNames: faultNames[:]})
+	t := sweep.NewResultTotals(sweep.Options{FirstSeed: o.seed, FaultNames: faultNames[:], MirrorOnly: o.sweep.MirrorOnly})
 	t.Add(r)
 	fmt.Fprintf(buffered, "seed %d: trace %016x\n", r.Seed, r.TraceHash)
 	t.Print(buffered, time.Since(began))

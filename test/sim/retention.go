@@ -93,10 +93,10 @@ func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
 		return
 	}
 
-	if rc.sim.transactions != nil {
+	if rc.sim.transactions != nil || rc.sim.mirror != nil {
 		// The check below expects a record at the log start offset, but with transactions that
-		// offset may hold a commit or abort marker. transactionScenario checks such logs with its
-		// own reads.
+		// offset may hold a commit or abort marker. A mirror may have a gap there. Both scenarios
+		// check their logs with their own reads.
 		return
 	}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
@@ -20,8 +21,8 @@ const (
 )
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
-// disaster recovery, maintenance, transactions, rack failures, small disks, node replacement and
-// latency.
+// disaster recovery, maintenance, transactions, rack failures, small disks, node replacement,
+// latency and mirroring.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -44,6 +45,12 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	}
 	if r.Violation == "" && seedRunsLatencyScenario(seed) {
 		mergeResult(&r, runLatencyScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsMirrorScenario(seed) {
+		// The mirror's trace is not part of the seed's hash. A run with -mirror prints its own.
+		traceHash := r.TraceHash
+		mergeResult(&r, runMirrorScenario(seed, logLine))
+		r.TraceHash = traceHash
 	}
 	return r
 }
@@ -125,6 +132,44 @@ type standardScenario struct {
 	// plannedFaultPhaseEnd is the simulated time at which fault injection is scheduled to stop. One
 	// fault (partialLeaveJointFault) can stop it earlier.
 	plannedFaultPhaseEnd time.Duration
+}
+
+// await runs the simulation until describeObstacle returns "", and fails it if that takes too long.
+func (sc *standardScenario) await(limit time.Duration, describeObstacle func() string) {
+	if !sc.sim.eventLoop.await(limit, func() bool { return describeObstacle() == "" }) && sc.sim.violation == nil {
+		sc.sim.failf("liveness", "after %v: %s", limit, describeObstacle())
+	}
+}
+
+// bootstrapWithCoordinators waits for the cluster, creates coordinators and returns their Raft
+// groups.
+func (sc *standardScenario) bootstrapWithCoordinators(count uint32) (groups []raftcore.GroupID) {
+	sim := sc.sim
+	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
+		return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.livenessChecker.allNodesRegistered()
+	}) {
+		sim.failf("liveness", "the cluster does not come up")
+		return nil
+	}
+
+	sc.await(bootstrapTimeout, func() string {
+		coordinators := sim.nodes[0].routerCore.Table().Meta.Coordinators()
+		if coordinators == nil {
+			sim.proposeMetadata(nil,
+				&metav1.Command{
+					Command: &metav1.Command_CreateCoordinators{
+						CreateCoordinators: &metav1.CreateCoordinators{Groups: count},
+					},
+				}, nil)
+			return "there are no coordinators"
+		}
+
+		for _, p := range coordinators.GetPartitions() {
+			groups = append(groups, raftcore.GroupID(p.GetGroupId()))
+		}
+		return ""
+	})
+	return groups
 }
 
 // bootstrap waits for the cluster, creates the first topic and starts the clients, without faults.
@@ -311,13 +356,9 @@ func (sc *standardScenario) maybeMakeNodeUnavailable() *node {
 	return n
 }
 
-// restoreAllNodes starts all nodes and waits until the replicas of each Raft group have converged.
-func (sc *standardScenario) restoreAllNodes() {
+// startAllNodes ends all faults, and starts every node that is down or has failed.
+func (sc *standardScenario) startAllNodes() {
 	sim := sc.sim
-	if sim.violation != nil {
-		return
-	}
-
 	sim.faultInjector.stop()
 	sim.unavailableNode = nil
 	for _, n := range sim.nodes {
@@ -327,7 +368,16 @@ func (sc *standardScenario) restoreAllNodes() {
 		}
 		n.start()
 	}
+}
 
+// restoreAllNodes starts all nodes and waits until the replicas of each Raft group have converged.
+func (sc *standardScenario) restoreAllNodes() {
+	sim := sc.sim
+	if sim.violation != nil {
+		return
+	}
+
+	sc.startAllNodes()
 	if !sim.eventLoop.await(convergeTimeout, func() bool {
 		return sim.livenessChecker.hasNoPendingWork() && sim.livenessChecker.describeUnconvergedReplica() == ""
 	}) && sim.violation == nil {

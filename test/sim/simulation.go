@@ -71,6 +71,7 @@ type simulation struct {
 	consumerGroup        *consumerGroup       // nil if there is no consumer group
 	aclChecker           *aclChecker          // nil if there are no users or ACLs
 	transactions         *transactionScenario // nil in other scenarios
+	mirror               *mirrorScenario      // nil in other scenarios
 
 	// Fault injectors.
 	faultInjector          faultInjector
@@ -350,6 +351,9 @@ func (sim *simulation) activeRaftGroups() []raftcore.GroupID {
 		}
 	}
 
+	if sim.mirror != nil {
+		return append(all, sim.mirror.coordinatorGroups...)
+	}
 	if sim.transactions != nil {
 		return append(all, sim.transactions.coordinatorGroups...)
 	}

@@ -51,6 +51,15 @@ func (ta *topicAdmin) createNamedTopic(name string, partitions, replicas int, on
 func (ta *topicAdmin) createTopicWithConfig(
 	name string, partitions, replicas int, config *metav1.TopicConfig, onCreated func(),
 ) *trackedTopic {
+	r := ta.trackNewTopic(name, partitions, replicas, config, onCreated)
+	r.sendCreate()
+	return r
+}
+
+// trackNewTopic prepares a CreateTopic request. The caller must call sendCreate.
+func (ta *topicAdmin) trackNewTopic(
+	name string, partitions, replicas int, config *metav1.TopicConfig, onCreated func(),
+) *trackedTopic {
 	r := &trackedTopic{
 		sim:                   ta.sim,
 		createRequestNumber:   len(ta.trackedTopics) + 1,
@@ -73,7 +82,6 @@ func (ta *topicAdmin) createTopicWithConfig(
 		metadataIndex: 1,
 	}}
 	ta.trackedTopics = append(ta.trackedTopics, r)
-	r.sendCreate()
 	return r
 }
 

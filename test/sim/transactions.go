@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
-	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -124,42 +123,9 @@ func newTransactionScenario(seed uint64, logLine func(string)) *transactionScena
 	return sc
 }
 
-// await runs the simulation until describeObstacle returns "", and fails it if that takes too long.
-func (sc *transactionScenario) await(limit time.Duration, describeObstacle func() string) {
-	if !sc.sim.eventLoop.await(limit, func() bool { return describeObstacle() == "" }) && sc.sim.violation == nil {
-		sc.sim.failf("liveness", "after %v: %s", limit, describeObstacle())
-	}
-}
-
 func (sc *transactionScenario) createCoordinators() {
-	sim := sc.sim
-	count := uint32(1 + min(sc.rnd.IntN(3), 1))
-	if !sim.eventLoop.await(bootstrapTimeout, func() bool {
-		return sim.leaderOf(raftcore.MetadataGroup) != nil && sim.livenessChecker.allNodesRegistered()
-	}) {
-		sim.failf("liveness", "the cluster does not come up")
-		return
-	}
-
-	sc.await(bootstrapTimeout, func() string {
-		coordinators := sim.nodes[0].routerCore.Table().Meta.Coordinators()
-		if coordinators == nil {
-			sim.proposeMetadata(nil,
-				&metav1.Command{
-					Command: &metav1.Command_CreateCoordinators{
-						CreateCoordinators: &metav1.CreateCoordinators{Groups: count},
-					},
-				}, nil)
-			return "there are no coordinators"
-		}
-
-		for _, p := range coordinators.GetPartitions() {
-			sc.coordinatorGroups = append(sc.coordinatorGroups, raftcore.GroupID(p.GetGroupId()))
-		}
-
-		sc.metadata = sim.nodes[0].routerCore.Table().Meta
-		return ""
-	})
+	sc.coordinatorGroups = sc.bootstrapWithCoordinators(uint32(1 + min(sc.rnd.IntN(3), 1)))
+	sc.metadata = sc.sim.nodes[0].routerCore.Table().Meta
 }
 
 // createTopics creates two output topics. The second is often compacted, and is sometimes deleted
@@ -290,7 +256,7 @@ func (sc *transactionScenario) read(
 ) (next raftcore.Offset, ok bool) {
 	opts := sc.sim.readOptions(1 + sc.rnd.IntN(2000))
 	opts.ReadCommitted, opts.WithTransactionMarkers = committedOnly, sc.rnd.IntN(2) == 0
-	chunk, err := n.readChunk(l.group, from, opts)
+	chunk, err := readChunk(n.routerCore.View, l.group, from, opts)
 	if model := sc.modelByGroup[l.group]; err == nil {
 		model.CheckOffsets(chunk.LogStart, chunk.LastStable, chunk.HighWatermark, l.retention.requestedDeleteOffset)
 		if sc.sim.violation == nil {
@@ -308,10 +274,10 @@ func (sc *transactionScenario) read(
 	return chunk.Next, sc.sim.violation == nil
 }
 
-func (n *node) readChunk(
-	g raftcore.GroupID, from raftcore.Offset, opts partition.ReadOptions,
+func readChunk(
+	openView func() (store.View, error), g raftcore.GroupID, from raftcore.Offset, opts partition.ReadOptions,
 ) (_ partition.Chunk, err error) {
-	v, err := n.routerCore.View()
+	v, err := openView()
 	if err != nil {
 		return partition.Chunk{}, err
 	}
@@ -362,11 +328,11 @@ func (sc *transactionScenario) checkReplicaOffsets(s *actors.Status) {
 
 // sendMessage sends a message between a transaction coordinator and a Raft group that takes part in
 // a transaction. It sometimes delays the message or a copy of it, so that later messages overtake
-// it.
+// it. If sc is nil, it delays nothing.
 func (sc *transactionScenario) sendMessage(from *node, to uint64, env *raftv1.Envelope) {
-	sim := sc.sim
+	sim := from.sim
 	incarnation := from.incarnation
-	if sim.faultInjector.enabled && sc.rnd.IntN(1000) < sc.messageDelayPerMille {
+	if sc != nil && sim.faultInjector.enabled && sc.rnd.IntN(1000) < sc.messageDelayPerMille {
 		late := proto.CloneOf(env)
 		sim.recordFault(transactionMessageDelayed, "")
 		sim.eventLoop.scheduleAfter(sim.randomDuration(0, 100*time.Millisecond<<sc.rnd.IntN(5)), func() {

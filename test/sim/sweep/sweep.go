@@ -17,6 +17,7 @@ type Options struct {
 	WorkerBinary         string        // worker executable; empty means the current one
 	SeedTimeout          time.Duration // 0 means SeedTimeoutDefault
 	FaultNames           []string      // names of the fault kinds, indexed like Result.FaultCounts
+	MirrorOnly           bool          // run only the mirror scenario
 }
 
 // Run runs the simulations for a range of seeds and reports progress periodically. It stops early

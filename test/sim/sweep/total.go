@@ -32,6 +32,7 @@ type Result struct {
 type ResultTotals struct {
 	seedCount          uint64
 	firstSeed          uint64
+	mirrorOnly         bool
 	simulatedTime      time.Duration
 	ackedRecords       uint64
 	faultNames         []string // indexed by fault kind
@@ -50,6 +51,7 @@ type ResultTotals struct {
 func NewResultTotals(o Options) *ResultTotals {
 	return &ResultTotals{
 		firstSeed:   o.FirstSeed,
+		mirrorOnly:  o.MirrorOnly,
 		faultNames:  o.FaultNames,
 		faultCounts: make([]uint64, len(o.FaultNames)),
 	}
@@ -105,9 +107,14 @@ func (t *ResultTotals) Err() error {
 		return nil
 	}
 
+	args := ""
+	if t.mirrorOnly {
+		args = " ARGS=-mirror"
+	}
+
 	first := t.failedResults[0]
-	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1) %s",
-		len(t.failedResults), t.seedCount, first.Seed, first.Seed, first.Violation)
+	return fmt.Errorf("%d of %d seeds failed; seed %d (make sim SEED=%d V=1%s) %s",
+		len(t.failedResults), t.seedCount, first.Seed, first.Seed, args, first.Violation)
 }
 
 // faultsNeverInjected returns the names of the fault kinds that no seed injected.

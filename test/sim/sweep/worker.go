@@ -20,6 +20,10 @@ const SeedTimeoutDefault = 2 * time.Minute
 // running fails.
 func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	cmd := exec.Command(cmp.Or(o.WorkerBinary, os.Args[0]), "-worker", "-bug", o.MutationName)
+	if o.MirrorOnly {
+		cmd.Args = append(cmd.Args, "-mirror")
+	}
+
 	// One CPU runs the simulation and one the garbage collector. Simulations are small and short,
 	// so the collector can run rarely.
 	cmd.Env = append(os.Environ(), WorkerModeEnvVar+"=1", "GOMAXPROCS=2", "GOGC=400")
