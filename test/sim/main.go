@@ -138,7 +138,8 @@ func replaySeed(o options, out io.Writer) error {
 		r = o.runSeed(o.seed, logLine)
 	}
 
-	t := sweep.NewResultTotals(sweep.Options{FirstSeed: o.seed, FaultNames: faultNames[:], MirrorOnly: o.sweep.MirrorOnly})
+	o.sweep.FirstSeed = o.seed
+	t := sweep.NewResultTotals(o.sweep)
 	t.Add(r)
 	fmt.Fprintf(buffered, "seed %d: trace %016x\n", r.Seed, r.TraceHash)
 	t.Print(buffered, time.Since(began))
