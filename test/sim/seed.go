@@ -1,0 +1,49 @@
+package main
+
+import "github.com/multiraftd/multiraftd/test/sim/sweep"
+
+// runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
+// disaster recovery, maintenance, transactions, rack failures, small disks, node replacement,
+// latency and mirroring.
+func runSeed(seed uint64, logLine func(string)) sweep.Result {
+	r := runStandardScenario(seed, logLine)
+	if r.Violation == "" && seedRunsDisasterScenario(seed) {
+		mergeResult(&r, runDisasterScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsTransactionScenario(seed) {
+		mergeResult(&r, runTransactionScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsRackScenario(seed) {
+		mergeResult(&r, runRackScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsMaintenanceScenario(seed) {
+		mergeResult(&r, newMaintenanceScenario(seed, logLine).run())
+	}
+	if r.Violation == "" && seedRunsSmallDiskScenario(seed) {
+		mergeResult(&r, runSmallDiskScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsReplacementScenario(seed) {
+		mergeResult(&r, runReplacementScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsLatencyScenario(seed) {
+		mergeResult(&r, runLatencyScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsMirrorScenario(seed) {
+		// The mirror's trace is not part of the seed's hash. A run with -mirror prints its own.
+		traceHash := r.TraceHash
+		mergeResult(&r, runMirrorScenario(seed, logLine))
+		r.TraceHash = traceHash
+	}
+	return r
+}
+
+// mergeResult adds to r the result of another simulation of the same seed.
+func mergeResult(r *sweep.Result, o sweep.Result) {
+	r.TraceHash = (r.TraceHash ^ o.TraceHash) * fnvPrime
+	r.SimulatedTime = r.SimulatedTime + o.SimulatedTime
+	r.AckedRecords = r.AckedRecords + o.AckedRecords
+	r.Violation = o.Violation
+	for k, n := range o.FaultCounts {
+		r.FaultCounts[k] += n
+	}
+}
