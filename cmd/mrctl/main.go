@@ -20,6 +20,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cluster"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/consumer"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/kubernetes"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/mirror"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
@@ -134,6 +135,7 @@ stderr.`,
 		apply.NewCommand(o),
 		backup.NewCommand(o),
 		backup.NewRestoreCommand(o),
+		mirror.NewCommand(o),
 		kubernetes.NewCommand(o),
 		trace.NewCommand(o),
 		security.NewCertCommand(o),

@@ -16,8 +16,8 @@ const InflatedBytesMax = 64 << 20
 // offsetMax is the highest offset at which a topic can be created.
 const offsetMax = 1 << 60
 
-// Positions and flags in a batch header. Package recordbatch cannot parse the source's headers, because
-// it rejects empty batches and the delete horizon flag.
+// Positions and flags in a batch header. Package recordbatch cannot parse the source's headers,
+// because it rejects empty batches and the delete horizon flag.
 const (
 	lengthAt          = 8
 	lengthEnd         = 12
@@ -44,8 +44,8 @@ type sourceBatch struct {
 	producerID            int64
 }
 
-// parseFirstBatch parses the batch at the start of b. ok is false if b holds only a part of a batch, as
-// the end of a fetch response may.
+// parseFirstBatch parses the batch at the start of b. ok is false if b holds only a part of a
+// batch, as the end of a fetch response may.
 func parseFirstBatch(b []byte) (batch sourceBatch, ok bool, err error) {
 	if len(b) <= magicAt {
 		return batch, false, nil
@@ -69,7 +69,8 @@ func parseFirstBatch(b []byte) (batch sourceBatch, ok bool, err error) {
 	base := int64(binary.BigEndian.Uint64(b))
 	lastDelta := int64(int32(binary.BigEndian.Uint32(b[lastOffsetDeltaAt:])))
 	if base < 0 || base > offsetMax || lastDelta < 0 {
-		return batch, false, fmt.Errorf("%w: base offset %d, last offset delta %d", recordbatch.ErrMalformed, base, lastDelta)
+		return batch, false, fmt.Errorf("%w: base offset %d, last offset delta %d",
+			recordbatch.ErrMalformed, base, lastDelta)
 	}
 
 	return sourceBatch{
@@ -93,8 +94,8 @@ func (b *sourceBatch) recordCount() int64 {
 // withoutProducer returns a copy of b that belongs to no producer and no transaction. A foreign
 // producer ID could collide with one of this cluster, whose batches would then count as duplicates.
 //
-// Clearing the delete horizon flag changes no timestamp, because the records' timestamps are relative
-// to the header field that holds the horizon.
+// Clearing the delete horizon flag changes no timestamp, because the records' timestamps are
+// relative to the header field that holds the horizon.
 func (b *sourceBatch) withoutProducer() []byte {
 	clean := slices.Clone(b.bytes)
 	clean[flagsAt] &^= transactionalFlag | controlFlag | deleteHorizonFlag
@@ -116,8 +117,8 @@ func (b *sourceBatch) isAbortMarker() (isAbort bool, err error) {
 	return isAbort, err
 }
 
-// isStorable reports whether the nodes accept the encoding of a batch without a producer. They do not
-// if compaction has removed its last record, or if it is too large.
+// isStorable reports whether the nodes accept the encoding of a batch without a producer. They do
+// not if compaction has removed its last record, or if it is too large.
 func isStorable(batch []byte, codec recordbatch.Codec, bytesMax int) bool {
 	if len(batch) > bytesMax {
 		return false
@@ -128,13 +129,16 @@ func isStorable(batch []byte, codec recordbatch.Codec, bytesMax int) bool {
 		batch, err = recordbatch.InflateStrict(batch)
 	}
 	if err == nil {
-		_, err = recordbatch.ValidateStored(batch, recordbatch.Limits{RecordBytesMax: math.MaxInt, BatchBytesMax: math.MaxInt})
+		_, err = recordbatch.ValidateStored(batch, recordbatch.Limits{
+			RecordBytesMax: math.MaxInt,
+			BatchBytesMax:  math.MaxInt,
+		})
 	}
 	return err == nil
 }
 
-// forEachPart decompresses a batch, and calls f with uncompressed parts of at most bytesMax bytes that
-// hold the records from the given offset on. It stops when f returns false or an error.
+// forEachPart decompresses a batch, and calls f with uncompressed parts of at most bytesMax bytes
+// that hold the records from the given offset on. It stops when f returns false or an error.
 func forEachPart(batch []byte, from int64, bytesMax int, f func(part []byte) (more bool, err error)) error {
 	// Try the usual limit first, because the higher one needs a large buffer.
 	plain, err := recordbatch.Inflate(batch)

@@ -20,8 +20,8 @@ type Progress struct {
 // Checkpoint holds the source's committed offsets until it is safe to store them.
 //
 // An application commits an input offset after it has written the output for that input. The high
-// watermarks are read after the offsets, so they cover that output, in whichever partition it is. Storing
-// the offsets earlier could lose the output in a failover.
+// watermarks are read after the offsets, so they cover that output, in whichever partition it is.
+// Storing the offsets earlier could lose the output in a failover.
 type Checkpoint struct {
 	Offsets        map[string][]*multiraftv1.OffsetToCommit // by consumer group
 	HighWatermarks map[Partition]int64
@@ -38,8 +38,8 @@ func (c *Checkpoint) IsReached(progressOf func(Partition) Progress) bool {
 }
 
 // OffsetsToStore returns a consumer group's offsets, once the checkpoint is reached. It omits the
-// partitions that have stopped. It lowers an offset to the high watermark, because Kafka lets a client
-// commit any number.
+// partitions that have stopped. It lowers an offset to the high watermark, because Kafka lets a
+// client commit any number.
 func (c *Checkpoint) OffsetsToStore(
 	group string, progressOf func(Partition) Progress,
 ) (offsets []*multiraftv1.OffsetToCommit) {

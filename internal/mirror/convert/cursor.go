@@ -59,11 +59,12 @@ func (c *Cursor) End() int64 { return c.end }
 // IsVerified reports whether the comparison with the source has finished.
 func (c *Cursor) IsVerified() bool { return c.fetchOffset >= c.tail.End }
 
-// SawCompaction reports whether the last conversion passed offsets whose records the source had removed.
+// SawCompaction reports whether the last conversion passed offsets whose records the source had
+// removed.
 func (c *Cursor) SawCompaction() bool { return c.sawCompaction }
 
-// Convert returns the items for the response to a fetch at FetchOffset. They do not alias f. If there is
-// an error, the items cover the records before the cause, and should still be stored.
+// Convert returns the items for the response to a fetch at FetchOffset. They do not alias f. If
+// there is an error, the items cover the records before the cause, and should still be stored.
 func (c *Cursor) Convert(f Fetched) ([]Item, error) {
 	c.sawCompaction = false
 	startEnd := c.end
@@ -83,9 +84,9 @@ func (c *Cursor) Convert(f Fetched) ([]Item, error) {
 	return c.takeItems(), err
 }
 
-// HandleOutOfRange is called if the source rejects FetchOffset, with the current bounds of its log. If the
-// source has deleted records that were not copied, it returns one item that skips them. The caller must
-// record the loss before it stores that item.
+// HandleOutOfRange is called if the source rejects FetchOffset, with the current bounds of its log.
+// If the source has deleted records that were not copied, it returns one item that skips them. The
+// caller must record the loss before it stores that item.
 func (c *Cursor) HandleOutOfRange(logStart, highWatermark int64) ([]Item, error) {
 	switch {
 	case highWatermark < c.end:
@@ -104,7 +105,8 @@ func (c *Cursor) HandleOutOfRange(logStart, highWatermark int64) ([]Item, error)
 }
 
 func (c *Cursor) sourceBehindError(highWatermark int64) error {
-	return fmt.Errorf("%w: the source ends at offset %d, and the copy at offset %d", ErrSourceBehind, highWatermark, c.end)
+	return fmt.Errorf("%w: the source ends at offset %d, and the copy at offset %d",
+		ErrSourceBehind, highWatermark, c.end)
 }
 
 func (c *Cursor) convertBatches(f Fetched) error {
@@ -132,8 +134,8 @@ func (c *Cursor) convertBatches(f Fetched) error {
 }
 
 // postponeBatch handles a batch that ends above the response's high watermark. Kafka reads the high
-// watermark before the records, so that can happen once. If it happens again, the base offset is wrong:
-// the checksum does not cover it, and storing the batch would leave a permanent gap.
+// watermark before the records, so that can happen once. If it happens again, the base offset is
+// wrong: the checksum does not cover it, and storing the batch would leave a permanent gap.
 func (c *Cursor) postponeBatch(b *sourceBatch, highWatermark int64) error {
 	if b.endOffset == c.postponedEnd {
 		return fmt.Errorf("the batch ends at offset %d, above the high watermark %d", b.endOffset, highWatermark)
@@ -170,8 +172,8 @@ func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 	return nil
 }
 
-// copyRecords adds items for the records of b from the given offset on. isComplete is false if the output
-// became full.
+// copyRecords adds items for the records of b from the given offset on. isComplete is false if the
+// output became full.
 func (c *Cursor) copyRecords(b *sourceBatch, from int64) (isComplete bool, err error) {
 	batch := b.withoutProducer()
 	if b.baseOffset >= from && isStorable(batch, b.codec(), c.batchBytesMax) {

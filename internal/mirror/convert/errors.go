@@ -8,8 +8,8 @@ import (
 var (
 	// ErrOldFormat means that the source stores records in message format 0 or 1.
 	ErrOldFormat = errors.New("the source stores records in message format 0 or 1")
-	// ErrSourceBehind means that the source's log ends before the copy does. That is normal for a moment
-	// after a leader change at the source.
+	// ErrSourceBehind means that the source's log ends before the copy does. That is normal for a
+	// moment after a leader change at the source.
 	ErrSourceBehind = errors.New("the source's log is shorter than the copy")
 )
 

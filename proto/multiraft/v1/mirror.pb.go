@@ -276,9 +276,11 @@ type MirroredTopic struct {
 	// Milliseconds since that report, or since the metadata leader began to wait for one.
 	ReportAgeMs int64 `protobuf:"varint,10,opt,name=report_age_ms,json=reportAgeMs,proto3" json:"report_age_ms,omitempty"`
 	// See PromoteMirrorsRequest.forced.
-	Forced        bool `protobuf:"varint,11,opt,name=forced,proto3" json:"forced,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Forced bool `protobuf:"varint,11,opt,name=forced,proto3" json:"forced,omitempty"`
+	// Value of delete.retention.ms. Absent unless the topic is compacted.
+	DeleteRetentionMs *int64 `protobuf:"varint,12,opt,name=delete_retention_ms,json=deleteRetentionMs,proto3,oneof" json:"delete_retention_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *MirroredTopic) Reset() {
@@ -386,6 +388,13 @@ func (x *MirroredTopic) GetForced() bool {
 		return x.Forced
 	}
 	return false
+}
+
+func (x *MirroredTopic) GetDeleteRetentionMs() int64 {
+	if x != nil && x.DeleteRetentionMs != nil {
+		return *x.DeleteRetentionMs
+	}
+	return 0
 }
 
 // MirrorFault describes how a partition differs from its source.
@@ -1279,7 +1288,7 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x0fbatch_bytes_max\x18\b \x01(\rR\rbatchBytesMax\x12(\n" +
 	"\x10record_bytes_max\x18\t \x01(\rR\x0erecordBytesMax\x12)\n" +
 	"\x10default_replicas\x18\n" +
-	" \x01(\rR\x0fdefaultReplicas\"\x83\x03\n" +
+	" \x01(\rR\x0fdefaultReplicas\"\xd0\x03\n" +
 	"\rMirroredTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -1294,7 +1303,9 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x06report\x18\t \x01(\v2\x1f.multiraft.v1.MirrorTopicReportR\x06report\x12\"\n" +
 	"\rreport_age_ms\x18\n" +
 	" \x01(\x03R\vreportAgeMs\x12\x16\n" +
-	"\x06forced\x18\v \x01(\bR\x06forced\"\x9e\x01\n" +
+	"\x06forced\x18\v \x01(\bR\x06forced\x123\n" +
+	"\x13delete_retention_ms\x18\f \x01(\x03H\x00R\x11deleteRetentionMs\x88\x01\x01B\x16\n" +
+	"\x14_delete_retention_ms\"\x9e\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
 	"\bdiverged\x18\x02 \x01(\bR\bdiverged\x12\x1f\n" +
@@ -1444,6 +1455,7 @@ func file_multiraft_v1_mirror_proto_init() {
 	}
 	file_multiraft_v1_admin_proto_init()
 	file_multiraft_v1_consumer_proto_init()
+	file_multiraft_v1_mirror_proto_msgTypes[2].OneofWrappers = []any{}
 	file_multiraft_v1_mirror_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -8,6 +8,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
@@ -117,6 +118,10 @@ func describeTopic(t *metav1.Topic) *multiraftv1.MirroredTopic {
 		Promoted:   metadata.IsPromoted(t),
 		Cut:        m.GetCut(),
 		Forced:     m.GetForced(),
+	}
+
+	if policy := compaction.PolicyOf(t.GetConfig()); policy.Enabled {
+		d.DeleteRetentionMs = &policy.DeleteRetentionMillis
 	}
 
 	for _, f := range m.GetFaults() {

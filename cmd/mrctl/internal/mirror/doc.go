@@ -1,0 +1,3 @@
+// Package mirror implements "mrctl mirror", which copies topics from another cluster with the same
+// offsets. The logic is in package internal/mirror.
+package mirror

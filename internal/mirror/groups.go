@@ -1,0 +1,119 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const offsetsPerRequest = 1000
+
+// offsetsByGroup converts the source's offsets in the topics that topicIDs lists. It omits the
+// consumer groups that have none there.
+func offsetsByGroup(groups []sourceGroup, topicIDs map[string]uint64) map[string][]*multiraftv1.OffsetToCommit {
+	byGroup := map[string][]*multiraftv1.OffsetToCommit{}
+	for _, g := range groups {
+		for _, o := range g.offsets {
+			if id, ok := topicIDs[o.topic]; ok {
+				byGroup[g.name] = append(byGroup[g.name], &multiraftv1.OffsetToCommit{
+					TopicId:   id,
+					Partition: uint32(o.partition),
+					Offset:    o.offset,
+					Metadata:  o.metadata,
+				})
+			}
+		}
+	}
+	return byGroup
+}
+
+// storedGroup is the result of storing a consumer group's offsets.
+type storedGroup struct {
+	offsets  []*multiraftv1.OffsetToCommit // as read from the source; nil unless all were stored
+	hasMoved bool
+	err      error
+}
+
+// storeOffsets stores the offsets of a checkpoint that has been reached.
+func storeOffsets(
+	ctx context.Context, local *client.Client, c *convert.Checkpoint,
+	progressOf func(convert.Partition) convert.Progress,
+) map[string]storedGroup {
+	names := slices.Collect(maps.Keys(c.Offsets))
+	results := make([]storedGroup, len(names))
+	errs := forEach(ctx, names, func(ctx context.Context, i int, name string) error {
+		offsets := c.OffsetsToStore(name, progressOf)
+		for chunk := range slices.Chunk(offsets, offsetsPerRequest) {
+			hasMoved, err := local.Mirrors().CopyOffsets(ctx, name, chunk)
+			if err != nil {
+				return err
+			}
+			results[i].hasMoved = results[i].hasMoved || hasMoved
+		}
+
+		if len(offsets) == len(c.Offsets[name]) {
+			results[i].offsets = c.Offsets[name]
+		}
+		return nil
+	})
+
+	stored := map[string]storedGroup{}
+	for i, name := range names {
+		results[i].err = errs[i]
+		stored[name] = results[i]
+	}
+	return stored
+}
+
+// groupTracker derives the state of each consumer group.
+type groupTracker struct {
+	stored   map[string]storedGroup // as of the last checkpoint that was reached
+	failures map[string]failure
+}
+
+// buildReports compares the source's current offsets with the stored ones.
+func (t *groupTracker) buildReports(
+	groups []sourceGroup, current map[string][]*multiraftv1.OffsetToCommit,
+) (reports []*multiraftv1.MirrorGroupReport) {
+	failures := map[string]failure{}
+	for _, g := range groups {
+		if g.err == nil && len(current[g.name]) == 0 {
+			continue
+		}
+
+		stored := t.stored[g.name]
+		r := &multiraftv1.MirrorGroupReport{Group: reportText(g.name), State: stored.state(&g, current[g.name])}
+		f := t.failures[g.name].after(cmp.Or(g.err, stored.err))
+		if f.isDue() {
+			r.Error = reportText(f.err.Error())
+		}
+
+		failures[g.name] = f
+		reports = append(reports, r)
+	}
+
+	t.failures = failures
+	return reports
+}
+
+func (s *storedGroup) state(source *sourceGroup, current []*multiraftv1.OffsetToCommit) multiraftv1.MirrorGroupState {
+	isEqual := func(a, b *multiraftv1.OffsetToCommit) bool { return proto.Equal(a, b) }
+	switch {
+	case s.hasMoved && source.hasMembers:
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_ON_BOTH_SIDES
+	case s.hasMoved:
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_MOVED
+	case source.hasMembers:
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_AT_SOURCE
+	case source.err == nil && slices.EqualFunc(s.offsets, current, isEqual):
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY
+	}
+	return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING
+}

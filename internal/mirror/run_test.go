@@ -1,0 +1,232 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+const (
+	groupWaiting = multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING
+	groupReady   = multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY
+	groupMoved   = multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_MOVED
+)
+
+// beginTransaction writes one record to partition 0 in a new transaction.
+func (c *testCluster) beginTransaction(topic, value string) (end func(kgo.TransactionEndTry)) {
+	c.t.Helper()
+	producer, err := kgo.NewClient(
+		kgo.SeedBrokers(c.nodes.Configs[1].KafkaAddrs...),
+		kgo.Dialer(testkit.NetworkOf(c.t).DialContext),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.TransactionalID(value),
+		kgo.TransactionTimeout(10*time.Minute))
+	testkit.Must(c.t, err)
+	c.t.Cleanup(producer.Close)
+
+	testkit.Must(c.t, producer.BeginTransaction())
+	testkit.Must(c.t, producer.ProduceSync(c.t.Context(), &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
+	return func(result kgo.TransactionEndTry) {
+		testkit.Must(c.t, producer.EndTransaction(c.t.Context(), result))
+		testkit.Eventually(c.t, "the marker is stored", func() bool {
+			p := c.describe(topic).GetPartitions()[0]
+			return p.GetLastStableOffset() == p.GetHighWatermark()
+		})
+	}
+}
+
+func TestMigration(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.produce("orders", "a", "b")
+		old.beginTransaction("orders", "committed")(kgo.TryCommit)
+		old.beginTransaction("orders", "aborted")(kgo.TryAbort)
+		old.commit("billing", 1)
+
+		stop := here.follow(old, RunConfig{})
+		here.awaitCopyOf(old, "orders")
+		here.awaitGroupState(groupReady)
+		here.wantCommitted("billing", 1)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 1100*time.Millisecond)
+		defer cancel()
+		if _, err := here.AppendOnce(ctx, "orders", 0, client.Record{}); !errors.Is(err, client.TopicReadOnly) {
+			t.Fatalf("append before the promotion: error = %v, want TopicReadOnly", err)
+		}
+
+		// Promote copies the last offsets itself, and can be repeated.
+		stop()
+		old.commit("billing", 6)
+		for range 2 {
+			result, err := here.promote(old)
+			testkit.Must(t, err)
+			if got := result.GetTopics()[0].GetCut(); !slices.Equal(got, []int64{6, 0}) {
+				t.Fatalf("cut = %v, want [6 0]", got)
+			}
+		}
+
+		here.wantCommitted("billing", 6)
+		_, err := here.AppendAt(t.Context(), "orders", 0, 6, client.Record{})
+		testkit.Must(t, err)
+	})
+}
+
+func TestRunFollowsTopicChanges(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		topics, err := NewFilter([]string{"order|orders", "pay.*"})
+		testkit.Must(t, err)
+		here.follow(old, RunConfig{Topics: topics})
+		here.awaitCopyOf(old, "orders")
+
+		old.createTopic("payments", 1)
+		old.createTopic("orders-old", 1)
+		old.produce("orders", "a", "b", "c")
+		old.produce("payments", "p")
+		_, _, err = old.AddPartitions(t.Context(), "orders", 3)
+		testkit.Must(t, err)
+		here.awaitCopyOf(old, "payments")
+		here.awaitCopyOf(old, "orders")
+
+		old.deleteRecords(2)
+		here.awaitCopyOf(old, "orders")
+
+		change := client.TopicChange{Settings: map[string]string{"retention.ms": "7200000"}}
+		_, err = old.AlterTopicWith(t.Context(), "orders", change)
+		testkit.Must(t, err)
+		time.Sleep(settingsInterval + roundInterval)
+
+		if got := here.describe("orders").GetRetentionMs(); got != 7200000 {
+			t.Errorf("retention = %d ms, want 7200000", got)
+		}
+		if _, err := here.Describe(t.Context(), "orders-old", false); !errors.Is(err, client.UnknownTopic) {
+			t.Errorf("describing a topic outside the filter: error = %v, want UnknownTopic", err)
+		}
+		here.awaitNoProblem()
+	})
+}
+
+// An input offset waits for the output, even in a topic that was created just before the commit.
+func TestRunHoldsOffsetsForOutput(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.produce("orders", "a", "b", "c")
+		old.commit("billing", 1)
+		here.follow(old, RunConfig{})
+		here.awaitGroupState(groupReady)
+
+		old.createTopic("invoices", 1)
+		end := old.beginTransaction("invoices", "blocks the mirror")
+		old.produce("invoices", "output")
+		old.commit("billing", 2)
+		time.Sleep(3 * roundInterval)
+		here.awaitGroupState(groupWaiting)
+		here.wantCommitted("billing", 1)
+
+		_, err := here.promote(old)
+		wantErrorWith(t, err, "partition 0 of topic invoices ends at offset 0 here and at 2 at the source")
+
+		end(kgo.TryAbort)
+		here.awaitGroupState(groupReady)
+		here.wantCommitted("billing", 2)
+
+		here.commit("billing", 0)
+		old.commit("billing", 3)
+		here.awaitGroupState(groupMoved)
+		here.wantCommitted("billing", 0)
+	})
+}
+
+func TestRunLimitsRateAndShowsProgress(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		for range 30 {
+			old.produce("orders", strings.Repeat("x", 1000)) // 3 KB
+		}
+
+		start := time.Now()
+		here.follow(old, RunConfig{BytesPerSecond: 3100})
+		here.awaitStatus("the status predicts the end after about 30 s", func(s *multiraftv1.ListMirrorsResponse) bool {
+			if len(s.GetTopics()) == 0 {
+				return false
+			}
+			r := s.GetTopics()[0].GetReport()
+			end := time.Since(start) + time.Duration(r.GetRemainingMs())*time.Millisecond
+			return r.GetLag() > 10 && r.GetSourceOffsets() == 30 && (end-30*time.Second).Abs() < 5*time.Second
+		})
+
+		here.awaitCopyOf(old, "orders")
+		if took := time.Since(start); took < 27*time.Second {
+			t.Errorf("the copy took %v, want about 30s", took)
+		}
+	})
+}
+
+func TestTwoCopiersThroughRestarts(t *testing.T) {
+	testkit.Integration(t)
+	withTwoClusters(t, 3, func(t *testing.T, old, here *testCluster) {
+		here.follow(old, RunConfig{})
+		here.follow(old, RunConfig{})
+		here.awaitCopyOf(old, "orders")
+
+		for _, cluster := range []*testCluster{here, old} {
+			for _, id := range cluster.nodes.IDs() {
+				old.produce("orders", "before")
+				cluster.nodes.Stop(id)
+				for i := range 5 {
+					time.Sleep(time.Second)
+					old.produce("orders", fmt.Sprint(id, i))
+				}
+
+				here.awaitCopyOf(old, "orders")
+				cluster.nodes.Start(id)
+			}
+		}
+
+		here.awaitNoProblem()
+		other := make(chan error)
+		go func() {
+			_, err := here.promote(old)
+			other <- err
+		}()
+		_, err := here.promote(old, "orders")
+		testkit.Must(t, errors.Join(err, <-other))
+	})
+}
+
+func TestExistingSwitchesOverAndBack(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, primary, standby *testCluster) {
+		for round := range int64(3) {
+			primary.produce("orders", fmt.Sprint(round))
+			primary.commit("billing", round+1)
+			time.Sleep(time.Second)
+
+			stop := standby.follow(primary, RunConfig{Existing: true})
+			standby.awaitCopyOf(primary, "orders")
+			standby.awaitGroupState(groupReady)
+			_, err := standby.promote(primary)
+			testkit.Must(t, err)
+			standby.wantCommitted("billing", round+1)
+
+			time.Sleep(settingsInterval + roundInterval)
+			if standby.describe("orders").GetFollowing() {
+				t.Fatal("the running copier has undone the promotion")
+			}
+
+			stop()
+			primary, standby = standby, primary
+		}
+	})
+}
+
+func TestRunRejectsItsOwnCluster(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, _ *testCluster) {
+		wantErrorWith(t, Run(t.Context(), old.withSource(old), RunConfig{Existing: true}), "this cluster itself")
+	})
+}

@@ -1,0 +1,145 @@
+package mirror
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// mirroredTopic is a topic of this copier, as of one round. It does not change after that round.
+type mirroredTopic struct {
+	*multiraftv1.MirroredTopic
+	source    *sourceTopic // nil if the source no longer has the topic
+	sourceErr error        // why source is nil
+	// copiers has one element per partition, or none if the topic is promoted.
+	copiers []*partitionCopier
+	// offsetsAfterCut counts the source's offsets that a promoted topic lacks.
+	offsetsAfterCut int64
+}
+
+// topicSet holds mirrored topics by ID.
+type topicSet map[uint64]*mirroredTopic
+
+// sourcePartitions returns the partitions of the topics that the source still has.
+func (s topicSet) sourcePartitions() (all []sourcePartition) {
+	for _, t := range s {
+		if t.source != nil {
+			all = append(all, partitionsOf(t.source)...)
+		}
+	}
+	return all
+}
+
+// byTopicID returns the offsets of the following topics.
+func (s topicSet) byTopicID(offsets map[topicPartition]int64) map[convert.Partition]int64 {
+	byID := map[convert.Partition]int64{}
+	for id, t := range s {
+		for i := range t.copiers {
+			byID[convert.Partition{TopicID: id, Index: uint32(i)}] = offsets[topicPartition{t.GetName(), int32(i)}]
+		}
+	}
+	return byID
+}
+
+// progressOf returns the state of a partition for a convert.Checkpoint.
+func (s topicSet) progressOf(p convert.Partition) convert.Progress {
+	t := s[p.TopicID]
+	switch {
+	case t != nil && int(p.Index) < len(t.copiers):
+		return t.copiers[p.Index].tracker.status().progress()
+	case t != nil && t.GetPromoted() && !t.GetForced():
+		return convert.Progress{End: math.MaxInt64}
+	}
+	return convert.Progress{IsStopped: true}
+}
+
+// observeSourceBounds passes the source's offsets to the partitions, which may be unable to fetch.
+func (t *mirroredTopic) observeSourceBounds(starts, ends map[topicPartition]int64) {
+	for i, c := range t.copiers {
+		p := topicPartition{t.GetName(), int32(i)}
+		if start, ok := starts[p]; ok {
+			c.tracker.setSourceStart(start)
+		}
+		if end, ok := ends[p]; ok {
+			c.tracker.setSourceEnd(end)
+		}
+	}
+
+	if !t.GetPromoted() || t.source == nil {
+		return
+	}
+	for i, p := range partitionsOf(t.source) {
+		cut := int64(0) // the source may have added partitions
+		if i < len(t.GetCut()) {
+			cut = t.GetCut()[i]
+		}
+		t.offsetsAfterCut += max(0, ends[p.topicPartition]-cut)
+	}
+}
+
+// copierPool runs a partitionCopier for each partition of the following topics.
+type copierPool struct {
+	pipeline   *pipeline
+	running    map[copierKey]runningCopier
+	goroutines sync.WaitGroup
+}
+
+// copierKey changes whenever a partition needs a new copier. After a disaster recovery, the log may
+// be shorter than the copier assumes, and an idle partition makes no append that would reveal it.
+type copierKey struct {
+	convert.Partition
+	startMillis int64
+	recovery    uint64
+}
+
+type runningCopier struct {
+	*partitionCopier
+	stop context.CancelFunc
+}
+
+// update starts and stops copiers, and sets the field copiers of each topic.
+func (p *copierPool) update(ctx context.Context, topics topicSet, recovery uint64) {
+	previous := p.running
+	p.running = map[copierKey]runningCopier{}
+	for id, t := range topics {
+		if t.GetPromoted() {
+			continue
+		}
+
+		for i := range t.GetPartitions() {
+			key := copierKey{convert.Partition{TopicID: id, Index: i}, t.GetStartMs(), recovery}
+			c, ok := previous[key]
+			if !ok {
+				c = p.start(ctx, t.MirroredTopic, i)
+			}
+
+			c.tracker.setTombstoneRetention(t.DeleteRetentionMs)
+			delete(previous, key)
+			p.running[key] = c
+			t.copiers = append(t.copiers, c.partitionCopier)
+		}
+	}
+
+	for _, c := range previous {
+		c.stop()
+	}
+}
+
+func (p *copierPool) start(ctx context.Context, t *multiraftv1.MirroredTopic, index uint32) runningCopier {
+	ctx, stop := context.WithCancel(ctx)
+	c := &partitionCopier{pipeline: p.pipeline, topic: t, index: int(index)}
+
+	hasDiverged := slices.ContainsFunc(t.GetFaults(), func(f *multiraftv1.MirrorFault) bool {
+		return f.GetDiverged() && f.GetPartition() == index
+	})
+	if hasDiverged {
+		c.tracker.setDiverged()
+	} else {
+		p.goroutines.Go(func() { c.run(ctx) })
+	}
+	return runningCopier{c, stop}
+}
