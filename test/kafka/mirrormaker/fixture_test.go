@@ -64,7 +64,7 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 		Settings: []string{"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 			"log.cleaner.dedupe.buffer.size=2097152",
 			// This broker-wide default must not appear on the copied topics. MirrorMaker does not
-			// copy such defaults, as docs/coming-from-kafka.md warns.
+			// copy such defaults, as docs/mirrormaker.md warns.
 			"log.retention.hours=720"},
 	}
 	testkit.Must(t, servers.Format(testkit.Context(t)))
@@ -79,11 +79,11 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 var propertiesBlockPattern = regexp.MustCompile("(?s)```properties\n(.*?)```")
 
 func (f *fixture) startMirrorMaker(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/coming-from-kafka.md")
+	page, err := os.ReadFile("../../../docs/mirrormaker.md")
 	testkit.Must(t, err)
 	documented := propertiesBlockPattern.FindSubmatch(page)
 	if documented == nil {
-		t.Fatal("docs/coming-from-kafka.md has no properties block")
+		t.Fatal("docs/mirrormaker.md has no properties block")
 	}
 
 	// The documented configuration excludes rejectedSetting, a topic setting that multiraftd
