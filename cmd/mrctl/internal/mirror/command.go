@@ -31,6 +31,7 @@ To migrate, start "mrctl mirror run", move the consumers, stop the producers, ru
 	}
 
 	cmd.AddCommand(newRunCommand(o), newStatusCommand(o), newPromoteCommand(o))
+	cmd.AddCommand(newCheckCommand(o), newACLsCommand(o), newBackCommand(o))
 	return cmd
 }
 

@@ -1,0 +1,72 @@
+package mirror
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/mirror"
+	"github.com/multiraftd/multiraftd/internal/quote"
+)
+
+func newCheckCommand(o *cli.Options) *cobra.Command {
+	var source sourceFlag
+	var filters filterFlags
+	cmd := &cobra.Command{
+		Use:   "check --source FILE [--topic REGEXP]... [--group REGEXP]...",
+		Short: "List what would not carry over from the source",
+		Long: `List what would not carry over from the source, with a fix for each item.
+
+The command changes nothing, and reads only the oldest batch of each partition. It exits
+with code 10 if it finds a problem. Notes do not change the exit code.`,
+		Example: cli.FormatExamples("mrctl mirror check --source old.properties"),
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			topics, groups, err := filters.parse()
+			if err != nil {
+				return err
+			}
+
+			return source.withClusters(cmd, o, func(c *mirror.Clusters) error {
+				result, err := mirror.Check(cmd.Context(), c, topics, groups)
+				if err != nil {
+					return err
+				}
+
+				return printWithFindings(cmd, o, result, result.Findings, func(w io.Writer) {
+					fmt.Fprintf(w, "topics: %d, partitions: %d, consumer groups: %d, problems: %d\n",
+						result.Topics, result.Partitions, result.Groups, len(result.Problems))
+				})
+			})
+		},
+	}
+
+	source.bind(cmd)
+	filters.bind(cmd)
+	return cmd
+}
+
+// printWithFindings prints a result, and returns cli.ErrCheckFailed if it has problems.
+func printWithFindings(cmd *cobra.Command, o *cli.Options, result any, f mirror.Findings, text func(io.Writer)) error {
+	err := o.PrintJSONOrText(cmd.OutOrStdout(), result, func(w io.Writer) {
+		text(w)
+		printFindings(w, "problem", f.Problems)
+		printFindings(w, "note", f.Notes)
+	})
+
+	if err == nil && len(f.Problems) > 0 {
+		return cli.ErrCheckFailed
+	}
+	return err
+}
+
+func printFindings(w io.Writer, label string, findings []mirror.Finding) {
+	for _, f := range findings {
+		fmt.Fprintf(w, "%s: %s\n", label, quote.Printable(f.Subject+": "+f.Message))
+		if f.Fix != "" {
+			fmt.Fprintf(w, "  fix: %s\n", quote.Printable(f.Fix))
+		}
+	}
+}

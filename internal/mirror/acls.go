@@ -1,0 +1,219 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+const aclsPerRequest = 500
+
+var (
+	distinguishedName = regexp.MustCompile(`(?i)[:,] *CN=`)
+	// javaIPv6 is the only spelling of an IPv6 address that every Kafka release matches.
+	javaIPv6 = regexp.MustCompile(`^((0|[1-9a-f][0-9a-f]*)(:|$)){8}$`)
+)
+
+// ACLResult describes the source's ACLs and users. If it has problems, nothing was copied.
+type ACLResult struct {
+	HasAuthorizer bool     `json:"source_has_authorizer"`
+	ACLs          []string `json:"acls"`  // the ACLs that can be represented here
+	Added         int      `json:"added"` // how many of them this call has added
+	MissingUsers  []string `json:"missing_users"`
+	Findings
+
+	rules []acl.Rule
+}
+
+// CopyACLs adds the source's ACLs to this cluster, and removes none. It adds all DENY ACLs first,
+// so an interrupted call has not granted more than the source does.
+func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, error) {
+	if _, _, err := c.describeBoth(ctx); err != nil {
+		return nil, err
+	}
+
+	result, err := c.planACLs(ctx)
+	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return nil, fmt.Errorf("%w; at the source, allow the user to Describe the cluster", err)
+	}
+	if err != nil || isDryRun || len(result.Problems) > 0 {
+		return result, err
+	}
+
+	for chunk := range slices.Chunk(result.rules, aclsPerRequest) {
+		added, err := c.addACLs(ctx, chunk)
+		if err != nil {
+			return nil, err
+		}
+		result.Added += added
+	}
+	return result, nil
+}
+
+func (c *Clusters) addACLs(ctx context.Context, rules []acl.Rule) (added int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	var add []*multiraftv1.AccessRule
+	for _, r := range rules {
+		add = append(add, &multiraftv1.AccessRule{
+			Principal: r.Principal,
+			Operation: r.Operation.String(),
+			Kind:      r.Kind.String(),
+			Name:      r.Name,
+			Prefixed:  r.Prefixed,
+			Deny:      r.Deny,
+			Host:      strings.TrimPrefix(r.Host, acl.AnyHost),
+		})
+	}
+
+	resp, err := c.local.ChangeRules(ctx, add, nil)
+	return int(resp.GetAdded()), err
+}
+
+func (c *Clusters) planACLs(ctx context.Context) (*ACLResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType = kmsg.ACLResourceTypeAny
+	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
+	req.Operation = kmsg.ACLOperationAny
+	req.PermissionType = kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, c.source.client)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		return nil, fmt.Errorf("list the source's ACLs: %w", err)
+	}
+
+	result := convertACLs(resp.Resources)
+	result.HasAuthorizer = err == nil
+	return result, c.findMissingUsers(ctx, result)
+}
+
+func convertACLs(resources []kmsg.DescribeACLsResponseResource) *ACLResult {
+	result := &ACLResult{ACLs: []string{}, MissingUsers: []string{}, Findings: newFindings()}
+	for _, resource := range resources {
+		for _, entry := range resource.ACLs {
+			rule, err := convertACL(resource, entry)
+			subject := fmt.Sprintf("ACL %v %s %v on %v %s",
+				entry.PermissionType, entry.Principal, entry.Operation, resource.ResourceType, resource.ResourceName)
+
+			switch {
+			case err == nil:
+				result.rules = append(result.rules, rule)
+			case entry.PermissionType == kmsg.ACLPermissionTypeAllow:
+				result.addNote(subject, "omitted: "+err.Error(), "if it is needed, replace it with mrctl acl allow")
+			default:
+				result.addProblem(subject, "cannot be represented: "+err.Error(),
+					"replace this ACL at the source, or create all ACLs by hand with mrctl acl")
+			}
+		}
+	}
+
+	if len(result.rules) > metadata.RulesMax {
+		result.addProblem("ACLs", fmt.Sprintf("%d ACLs exceed the limit of %d", len(result.rules), metadata.RulesMax),
+			"combine ACLs at the source, with prefixes")
+	}
+
+	rank := map[bool]int{true: 0, false: 1}
+	slices.SortFunc(result.rules, func(a, b acl.Rule) int {
+		return cmp.Or(rank[a.Deny]-rank[b.Deny], cmp.Compare(a.String(), b.String()))
+	})
+	for _, r := range result.rules {
+		result.ACLs = append(result.ACLs, r.String())
+	}
+	return result
+}
+
+func convertACL(resource kmsg.DescribeACLsResponseResource, e kmsg.DescribeACLsResponseResourceACL) (acl.Rule, error) {
+	r := acl.Rule{
+		Principal: e.Principal,
+		Host:      e.Host,
+		Operation: acl.Operation(e.Operation),
+		Deny:      e.PermissionType != kmsg.ACLPermissionTypeAllow,
+		Pattern: acl.Pattern{
+			Resource: acl.Resource{Kind: acl.Kind(resource.ResourceType), Name: resource.ResourceName},
+			Prefixed: resource.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+		},
+	}
+
+	switch {
+	case !r.Prefixed && resource.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral:
+		return r, errors.New("the pattern type is neither LITERAL nor PREFIXED")
+	case distinguishedName.MatchString(r.Principal):
+		return r, errors.New("this cluster identifies a certificate by its common name, not its distinguished name")
+	case !r.Deny && !isPortableHost(r.Host):
+		return r, fmt.Errorf("the host %q may match no client at the source", r.Host)
+	}
+
+	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {
+		return r, err
+	}
+	return metadata.NormalizeNewRule(r)
+}
+
+// isPortableHost reports whether host also works in a source that compares hosts as text. Such a
+// source stores a CIDR range, but grants nothing for it.
+func isPortableHost(host string) bool {
+	addr, err := netip.ParseAddr(host)
+	return host == acl.AnyHost || err == nil && (addr.Is4() || !addr.Is4In6() && javaIPv6.MatchString(host))
+}
+
+// findMissingUsers lists the source's SCRAM users and ACL principals that are not users here.
+func (c *Clusters) findMissingUsers(ctx context.Context, result *ACLResult) error {
+	names := map[string]bool{}
+	for _, r := range result.rules {
+		if r.Principal != acl.AnyPrincipal && r.Principal != acl.AnonymousPrincipal {
+			names[strings.TrimPrefix(r.Principal, "User:")] = true
+		}
+	}
+
+	scram, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, c.source.client)
+	if err == nil {
+		err = kerr.ErrorForCode(scram.ErrorCode)
+		for _, u := range scram.Results {
+			names[u.User] = true
+		}
+	}
+	if err != nil {
+		result.addNote("users", "list the source's SCRAM users: "+err.Error(), "compare the users by hand")
+	}
+
+	local, err := c.local.ListUsers(ctx)
+	if err != nil {
+		return err
+	}
+	for _, u := range local.GetUsers() {
+		delete(names, u.GetName())
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		if err := metadata.ValidateUserName(name); err != nil {
+			result.addNote("user "+name, err.Error(), "if the user needs a password, choose another name")
+			continue
+		}
+		result.MissingUsers = append(result.MissingUsers, name)
+	}
+
+	if len(result.rules) > 0 && !local.GetAuthorization() {
+		result.addNote("ACLs", "authorization is disabled in this cluster, so every client has full access",
+			"after copying the ACLs, run mrctl cluster authorization on")
+	}
+	return nil
+}

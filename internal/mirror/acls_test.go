@@ -1,0 +1,62 @@
+package mirror
+
+import (
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func (c *testCluster) addACLs(rules ...*multiraftv1.AccessRule) {
+	_, err := c.ChangeRules(c.t.Context(), rules, nil)
+	testkit.Must(c.t, err)
+}
+
+func (c *testCluster) copyACLs(old *testCluster, isDryRun bool, want []*multiraftv1.AccessRule) *ACLResult {
+	c.t.Helper()
+	result, err := CopyACLs(c.t.Context(), c.withSource(old), isDryRun)
+	testkit.Must(c.t, err)
+
+	got, err := c.ListRules(c.t.Context(), "")
+	if err != nil || !slices.EqualFunc(got, want, func(a, b *multiraftv1.AccessRule) bool {
+		return proto.Equal(a, b)
+	}) {
+		c.t.Fatalf("ACLs = %v, %v, want %v", got, err, want)
+	}
+	return result
+}
+
+func TestCopyACLsIsRepeatable(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		fromHost := client.Allow("shop", "describe", "cluster")
+		fromHost.Host = "10.0.0.1"
+		old.addACLs(fromHost, client.Allow("*", "read", "topic:o*"), client.Deny("shop", "read", "topic:orders"))
+		want, err := old.ListRules(t.Context(), "")
+		testkit.Must(t, err)
+
+		fromHost.Host = "10.0.0.0/8"
+		old.addACLs(fromHost)
+		plan := here.copyACLs(old, true, nil)
+		wantFinding(t, plan.Notes, "10.0.0.0/8")
+		if !plan.rules[0].Deny || !slices.Equal(plan.MissingUsers, []string{"shop"}) {
+			t.Fatalf("plan = %+v, want the DENY first, and the user shop", plan)
+		}
+
+		for _, added := range []int{3, 0} {
+			if got := here.copyACLs(old, false, want).Added; got != added {
+				t.Fatalf("added %d ACLs, want %d", got, added)
+			}
+		}
+	})
+}
+
+func TestCopyACLsNeedsEveryDeny(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.addACLs(client.Allow("*", "read", "topic:*"), client.Deny("CN=guest,O=shop", "read", "topic:orders"))
+		wantFinding(t, here.copyACLs(old, false, nil).Problems, "distinguished name")
+	})
+}

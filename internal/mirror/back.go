@@ -1,0 +1,234 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const (
+	// backQuietPeriod is how long Back watches for producers, and waits for new settings to spread.
+	backQuietPeriod = 2 * time.Second
+	// concurrentReturnsMax limits the memory of Back. A partition holds one response from each
+	// cluster and one batch.
+	concurrentReturnsMax = 4
+)
+
+// BackResult describes a call of Back. Its problems are consumer groups that need another call.
+type BackResult struct {
+	Topics []BackTopic `json:"topics"`
+	Groups []string    `json:"groups"` // the consumer groups that can resume at the source
+	Findings
+}
+
+// BackTopic counts the records after a topic's cut.
+type BackTopic struct {
+	Topic    string `json:"topic"`
+	Copied   int64  `json:"copied"`
+	Verified int64  `json:"verified"` // records that an earlier call had copied
+}
+
+// rollback holds the state of one call of Back.
+type rollback struct {
+	*Clusters
+	topics []*backTopic
+	result BackResult
+}
+
+type backTopic struct {
+	*multiraftv1.MirroredTopic
+	described     *multiraftv1.DescribeResponse
+	batchBytesMax int // the source's limit
+	partitions    []*backPartition
+}
+
+// Back copies the records after the cut to the source, and then the committed offsets. Without
+// names, it selects all topics mirrored from the source. It can be interrupted and repeated.
+//
+// The result is never nil. After an error, its notes list the settings that were changed.
+func Back(ctx context.Context, c *Clusters, names []string) (*BackResult, error) {
+	r := &rollback{Clusters: c, result: BackResult{[]BackTopic{}, []string{}, newFindings()}}
+	if err := r.selectTopics(ctx, names); err != nil {
+		return &r.result, err
+	}
+	return &r.result, r.run(ctx)
+}
+
+func (r *rollback) run(ctx context.Context) error {
+	// Neither cluster changes until all partitions have passed these checks.
+	if err := r.requireQuiet(ctx, backQuietPeriod); err != nil {
+		return err
+	}
+	if err := r.forEachPartition(ctx, (*backPartition).verify); err != nil {
+		return err
+	}
+
+	for _, t := range r.topics {
+		if err := r.prepare(ctx, t); err != nil {
+			return fmt.Errorf("prepare topic %s: %w", t.GetName(), err)
+		}
+	}
+
+	groups, err := r.readLocalGroups(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.requireQuiet(ctx, backQuietPeriod); err != nil {
+		return err
+	}
+	if err := r.forEachPartition(ctx, (*backPartition).copyRecords); err != nil {
+		return err
+	}
+	if err := r.requireQuiet(ctx, 0); err != nil {
+		return err
+	}
+
+	r.summarize()
+	return r.commitGroups(ctx, groups)
+}
+
+func (r *rollback) selectTopics(ctx context.Context, names []string) error {
+	meta, mirrors, err := r.describeBoth(ctx)
+	if err != nil {
+		return err
+	}
+
+	selected, err := selectMirrors(mirrors, names, meta.clusterID)
+	if err != nil {
+		return err
+	}
+
+	for _, m := range selected {
+		if !m.GetPromoted() {
+			r.result.addNote("topic "+m.GetName(), "the topic was not promoted, so only offsets go back", "")
+		}
+		if err := r.addTopic(ctx, meta, m); err != nil {
+			return fmt.Errorf("topic %s: %w", m.GetName(), err)
+		}
+	}
+	return r.noteUnmirroredTopics(ctx, mirrors)
+}
+
+func (r *rollback) addTopic(ctx context.Context, meta *sourceMetadata, m *multiraftv1.MirroredTopic) error {
+	source, err := meta.sourceOf(m)
+	if err != nil {
+		return err
+	}
+	if m.GetPromoted() && len(source.leaders) > int(m.GetPartitions()) {
+		return fmt.Errorf("the source has %d partitions; add the missing ones here first", len(source.leaders))
+	}
+	if slices.ContainsFunc(m.GetFaults(), (*multiraftv1.MirrorFault).GetDiverged) {
+		return fmt.Errorf("the copy has diverged from cluster %s; name the other topics", meta.clusterID)
+	}
+
+	t := &backTopic{MirroredTopic: m}
+	if err := r.refresh(ctx, t); err != nil {
+		return err
+	}
+
+	for i := range t.described.GetPartitions() {
+		t.partitions = append(t.partitions, newBackPartition(r.Clusters, t, i, i >= len(source.leaders)))
+	}
+	r.topics = append(r.topics, t)
+	return nil
+}
+
+func (r *rollback) noteUnmirroredTopics(ctx context.Context, mirrors *multiraftv1.ListMirrorsResponse) error {
+	isMirrored := map[string]bool{}
+	for _, t := range mirrors.GetTopics() {
+		isMirrored[t.GetName()] = true
+	}
+
+	local, err := r.listLocalTopics(ctx)
+	for _, t := range local {
+		if !isMirrored[t.GetName()] {
+			r.result.addNote("topic "+t.GetName(), "the topic was created in this cluster, and stays here",
+				"if the source needs it, copy it with MirrorMaker 2")
+		}
+	}
+	return err
+}
+
+// refresh describes t again. It returns an error if a producer has written since the last call.
+func (r *rollback) refresh(ctx context.Context, t *backTopic) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	now, err := r.local.Describe(ctx, t.GetName(), true)
+	if err != nil {
+		return err
+	}
+
+	isOpen := func(p *multiraftv1.PartitionInfo) bool { return p.GetLastStableOffset() < p.GetHighWatermark() }
+	hasSameEnd := func(a, b *multiraftv1.PartitionInfo) bool { return a.GetHighWatermark() == b.GetHighWatermark() }
+	switch {
+	case now.GetTopicId() != t.GetTopicId():
+		return errLocalTopicReplaced
+	case slices.ContainsFunc(now.GetPartitions(), isOpen):
+		return fmt.Errorf("%w; %s", errOpenTransaction, diagnose(errOpenTransaction).advice)
+	case t.described == nil, now.GetFollowing():
+	case !slices.EqualFunc(t.described.GetPartitions(), now.GetPartitions(), hasSameEnd):
+		return errStillWriting
+	}
+
+	t.described = now
+	return nil
+}
+
+func (r *rollback) requireQuiet(ctx context.Context, period time.Duration) error {
+	if !sleep(ctx, period) {
+		return ctx.Err()
+	}
+
+	for _, t := range r.topics {
+		if err := r.refresh(ctx, t); err != nil {
+			return fmt.Errorf("topic %s: %w", t.GetName(), err)
+		}
+	}
+	return nil
+}
+
+// forEachPartition calls f for the partitions of the promoted topics, until a call fails.
+func (r *rollback) forEachPartition(ctx context.Context, f func(*backPartition, context.Context) error) error {
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(concurrentReturnsMax)
+	for _, t := range r.topics {
+		if !t.GetPromoted() {
+			continue
+		}
+
+		for _, p := range t.partitions {
+			calls.Go(func() error {
+				if err := f(p, ctx); err != nil {
+					return fmt.Errorf("copy %v back: %w", p.topicPartition, err)
+				}
+				return nil
+			})
+		}
+	}
+	return calls.Wait()
+}
+
+func (r *rollback) summarize() {
+	for _, t := range r.topics {
+		total := BackTopic{Topic: t.GetName()}
+		for _, p := range t.partitions {
+			total.Copied += p.copied
+			total.Verified += p.verified
+			if p.start() > p.cut {
+				r.result.addNote(p.String(),
+					fmt.Sprintf("offsets %d to %d were deleted here, and did not go back", p.cut, p.start()-1),
+					"if you need these records, restore them from a backup")
+			}
+			if p.hasLaterRecords {
+				r.result.addNote(p.String(), "the source also has later records from other producers", "")
+			}
+		}
+		r.result.Topics = append(r.result.Topics, total)
+	}
+}

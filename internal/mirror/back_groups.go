@@ -1,0 +1,149 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// backGroup is a consumer group of this cluster with offsets in the selected topics.
+type backGroup struct {
+	hasMembers bool
+	offsets    []*backOffset
+}
+
+type backOffset struct {
+	committedOffset
+	translated int64 // the source's offset of the same position
+}
+
+// readLocalGroups returns the consumer groups by name, and registers their offsets for translation.
+func (r *rollback) readLocalGroups(ctx context.Context) (map[string]*backGroup, error) {
+	partitions := map[topicPartition]*backPartition{}
+	for _, t := range r.topics {
+		for _, p := range t.partitions {
+			partitions[p.topicPartition] = p
+		}
+	}
+
+	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	listed, err := r.local.ListConsumerGroups(listCtx)
+	if err != nil {
+		return nil, err
+	}
+
+	groups := map[string]*backGroup{}
+	for _, summary := range listed {
+		g, err := r.readLocalGroup(ctx, summary.GetGroup(), partitions)
+		if err != nil {
+			return nil, err
+		}
+		if len(g.offsets) > 0 {
+			groups[summary.GetGroup()] = g
+		}
+	}
+
+	for _, p := range partitions {
+		slices.SortFunc(p.positions, func(a, b *backOffset) int { return cmp.Compare(a.offset, b.offset) })
+	}
+	return groups, nil
+}
+
+func (r *rollback) readLocalGroup(
+	ctx context.Context, name string, partitions map[topicPartition]*backPartition,
+) (*backGroup, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	desc, err := r.local.DescribeConsumerGroup(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+
+	g := &backGroup{hasMembers: len(desc.GetMembers()) > 0}
+	for _, at := range desc.GetPositions() {
+		p := partitions[topicPartition{at.GetTopic(), int32(at.GetPartition())}]
+		if p == nil || at.Committed == nil || at.GetTopicId() != p.parent.GetTopicId() {
+			continue
+		}
+
+		o := &backOffset{committedOffset{p.topicPartition, at.GetCommitted(), at.GetMetadata()}, at.GetCommitted()}
+		g.offsets = append(g.offsets, o)
+		if o.offset > p.cut {
+			p.positions = append(p.positions, o)
+		}
+	}
+	return g, nil
+}
+
+func (r *rollback) commitGroups(ctx context.Context, groups map[string]*backGroup) error {
+	listed, err := r.source.consumerGroups(ctx, func(name string) bool { return groups[name] != nil })
+	if err != nil {
+		return err
+	}
+
+	atSource := map[string]sourceGroup{}
+	for _, g := range listed {
+		atSource[g.name] = g
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		if err := r.commitGroup(ctx, name, groups[name], atSource[name]); err != nil {
+			r.result.addError("group "+name, fmt.Errorf("copy the committed offsets: %w", err))
+			continue
+		}
+		r.result.Groups = append(r.result.Groups, name)
+	}
+	return ctx.Err()
+}
+
+// commitGroup never lowers an offset, because the group may have resumed at the source since an
+// earlier call, or may never have left it.
+func (r *rollback) commitGroup(ctx context.Context, name string, g *backGroup, source sourceGroup) error {
+	current := map[topicPartition]int64{}
+	for _, o := range source.offsets {
+		current[o.topicPartition] = o.offset
+	}
+
+	var commits kadm.Offsets
+	isAhead := false
+	for _, o := range g.offsets {
+		at, exists := current[o.topicPartition]
+		isAhead = isAhead || at > o.translated
+		if !exists || at < o.translated {
+			commits.Add(kadm.Offset{
+				Topic:       o.topic,
+				Partition:   o.partition,
+				At:          o.translated,
+				LeaderEpoch: -1,
+				Metadata:    o.metadata,
+			})
+		}
+	}
+
+	if isAhead {
+		r.result.addNote("group "+name, "the source has higher committed offsets, which were kept",
+			"to read records again, use kafka-consumer-groups.sh --reset-offsets")
+	}
+
+	switch {
+	case g.hasMembers:
+		return errors.New("the group has members in this cluster, which must be stopped")
+	case source.err != nil || len(commits) == 0:
+		return source.err
+	case source.hasMembers:
+		return errors.New("the group has members at the source, which must be stopped")
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	return kadm.NewClient(r.source.client).CommitAllOffsets(ctx, name, commits)
+}

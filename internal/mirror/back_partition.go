@@ -1,0 +1,172 @@
+package mirror
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+const backBatchBytesMax = 1 << 20
+
+var (
+	errStillWriting = errors.New("producers are still writing in this cluster; stop them, and run the command again")
+	errForeignBatch = errors.New("another producer has written to the source after the cut, " +
+		"or records were deleted since an earlier run; copy the remaining records by hand")
+)
+
+// backPartition copies one partition back. The n-th committed record after the cut gets the source
+// offset cut+n and the sequence number n.
+//
+// All callers use the same producer ID. The source's sequence check therefore stores a record only
+// once, even if two callers race, or if the request of an interrupted caller arrives late.
+type backPartition struct {
+	*Clusters
+	topicPartition
+	parent    *backTopic
+	cut       int64
+	isNew     bool          // the source lacked the partition at the start
+	positions []*backOffset // the committed offsets above the cut, in ascending order
+
+	copied, verified int64
+	hasLaterRecords  bool
+}
+
+func newBackPartition(c *Clusters, t *backTopic, index int, isNew bool) *backPartition {
+	p := &backPartition{Clusters: c, topicPartition: topicPartition{t.GetName(), int32(index)}, parent: t, isNew: isNew}
+	switch {
+	case !t.GetPromoted():
+		p.cut = math.MaxInt64 // all offsets are the same at the source
+	case index < len(t.GetCut()):
+		p.cut = t.GetCut()[index]
+	}
+	return p
+}
+
+// start and end are the range of local offsets to copy.
+func (p *backPartition) start() int64 {
+	return max(p.cut, p.parent.described.GetPartitions()[p.partition].GetLogStart())
+}
+
+func (p *backPartition) end() int64 {
+	return p.parent.described.GetPartitions()[p.partition].GetHighWatermark()
+}
+
+// producerAt returns the producer fields of the batch at a source offset. The ID is far above the
+// ones that Kafka assigns. It depends on the start, because counting from another start is invalid.
+func (p *backPartition) producerAt(offset int64) recordbatch.Producer {
+	sum := sha256.Sum256(fmt.Append(nil, p.parent.GetTopicId(), p.parent.GetStartMs(), p.partition, p.start()))
+	return recordbatch.Producer{
+		ID:       int64(1<<62 | binary.BigEndian.Uint64(sum[:])>>3),
+		Sequence: int32((offset - p.cut) & math.MaxInt32),
+	}
+}
+
+func (p *backPartition) localRecords(ctx context.Context) iter.Seq2[client.Record, error] {
+	return func(yield func(client.Record, error) bool) {
+		if p.start() >= p.end() {
+			return
+		}
+
+		r, err := p.local.NewReader(ctx, p.topic, client.ReadConfig{
+			Partition:    uint32(p.partition),
+			From:         client.Offset(p.start()),
+			To:           client.Offset(p.end()),
+			RetryTimeout: temporaryErrorPeriod,
+		})
+		if err != nil {
+			yield(client.Record{}, err)
+			return
+		}
+		defer r.Close()
+
+		if r.TopicID() != p.parent.GetTopicId() {
+			yield(client.Record{}, errLocalTopicReplaced)
+			return
+		}
+		r.All(ctx)(yield)
+	}
+}
+
+// verify compares the source's records after the cut with the local ones, and writes nothing.
+func (p *backPartition) verify(ctx context.Context) error {
+	if p.isNew {
+		return nil
+	}
+
+	log, err := p.openSourceLog(ctx)
+	if err != nil || log.next == log.end {
+		return err
+	}
+
+	for record, err := range p.localRecords(ctx) {
+		if err == nil {
+			err = log.expect(ctx, record)
+		}
+		if err != nil || log.next == log.end {
+			return err
+		}
+	}
+
+	// The source has every record, so its producers may have started again.
+	_, err = log.read(ctx)
+	p.hasLaterRecords = errors.Is(err, errForeignBatch) && p.start() == p.cut
+	switch {
+	case p.hasLaterRecords:
+		return nil
+	case err == nil:
+		return fmt.Errorf("an earlier run wrote source offset %d, but this cluster lacks the record", log.next-1)
+	}
+	return err
+}
+
+// copyRecords sends the records that the source lacks, and translates p.positions.
+func (p *backPartition) copyRecords(ctx context.Context) error {
+	log, err := p.openSourceLog(ctx)
+	if err != nil {
+		return err
+	}
+
+	for record, err := range p.localRecords(ctx) {
+		if err != nil {
+			return err
+		}
+
+		p.translateUpTo(record.Offset, log.next)
+		if log.next < log.end {
+			p.verified++
+			err = log.expect(ctx, record)
+		} else {
+			p.copied++
+			err = log.write(ctx, record)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	p.translateUpTo(math.MaxInt64, log.next)
+	return log.flush(ctx)
+}
+
+func (p *backPartition) translateUpTo(localOffset, sourceOffset int64) {
+	for len(p.positions) > 0 && p.positions[0].offset <= localOffset {
+		p.positions[0].translated = sourceOffset
+		p.positions = p.positions[1:]
+	}
+}
+
+func isSameRecord(a, b client.Record) bool {
+	same := func(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
+	sameHeader := func(a, b recordbatch.Header) bool { return a.Key == b.Key && same(a.Value, b.Value) }
+	return a.TimestampMillis == b.TimestampMillis && same(a.Key, b.Key) && same(a.Value, b.Value) &&
+		slices.EqualFunc(a.Headers, b.Headers, sameHeader)
+}
