@@ -21,6 +21,7 @@ contents:
   - {src: "${ROOT}/mrctl", dst: /usr/bin/mrctl, expand: true, file_info: {mode: 0755}}
   - {src: "${ROOT}/mrbench", dst: /usr/bin/mrbench, expand: true, file_info: {mode: 0755}}
   - {src: "${ROOT}/multiraftd.service", dst: /usr/lib/systemd/system/multiraftd.service, expand: true, file_info: {mode: 0644}}
+  - {src: "${ROOT}/multiraftd-mirror.service", dst: /usr/lib/systemd/system/multiraftd-mirror.service, expand: true, file_info: {mode: 0644}}
   - {src: deploy/package/multiraftd.yaml, dst: /etc/multiraftd/multiraftd.yaml, type: config|noreplace, file_info: {mode: 0644}}
   - {src: "${ROOT}/pages/man1/*.gz", dst: /usr/share/man/man1/, expand: true, file_info: {mode: 0644}}
   - {src: "${ROOT}/pages/bash/*", dst: /usr/share/bash-completion/completions/, expand: true, file_info: {mode: 0644}}

@@ -91,6 +91,14 @@ restore:
   # Additional flags for `mrctl restore`, such as --topic=orders.
   extraArgs: []
 
+# Run `mrctl mirror run`, which copies topics from Kafka or another cluster.
+mirror:
+  enabled: false
+  # Secret with the key source.properties. All its keys are mounted as files in /source.
+  existingSecret: ""
+  # Additional flags for `mrctl mirror run`, such as --rate=20MB.
+  extraArgs: []
+
 # Disaster recovery.
 recovery:
   # Numbers of the pods whose volumes survived. Setting it stops all nodes, and mounts each of these

@@ -189,7 +189,7 @@ func TestChartNeedsNoNewValues(t *testing.T) {
 
 	for key := range strings.FieldsSeq(`image.pullPolicy tls.certManager auth.authentication backup.deadlineSeconds
 		restore recovery zones.nodeLabel rollout.check rollout.replaceStuckPods affinity extraEnv extraVolumes
-		extraVolumeMounts serviceAccount jobs`) {
+		extraVolumeMounts serviceAccount jobs mirror`) {
 		flags = append(flags, "--set="+key+"=null")
 	}
 

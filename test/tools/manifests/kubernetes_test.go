@@ -44,6 +44,7 @@ func must(t *testing.T, err error) {
 // manifestObjects holds the Kubernetes objects in the manifests.
 type manifestObjects struct {
 	statefulSets      []*appsv1.StatefulSet
+	deployments       []*appsv1.Deployment
 	services          []*corev1.Service
 	configMaps        []*corev1.ConfigMap
 	disruptionBudgets []*policyv1.PodDisruptionBudget
@@ -72,6 +73,8 @@ func (c *manifestObjects) decodeObject(doc []byte) error {
 	switch kind.APIVersion + " " + kind.Kind {
 	case "apps/v1 StatefulSet":
 		return decodeAndAppend(doc, &c.statefulSets)
+	case "apps/v1 Deployment":
+		return decodeAndAppend(doc, &c.deployments)
 	case "v1 Service":
 		return decodeAndAppend(doc, &c.services)
 	case "v1 ConfigMap":
@@ -245,6 +248,10 @@ func (c *manifestObjects) check(t *testing.T) {
 
 	for _, job := range c.cronJobs {
 		jobPods = append(jobPods, job.Spec.JobTemplate.Spec.Template)
+	}
+
+	for _, d := range c.deployments {
+		jobPods = append(jobPods, d.Spec.Template)
 	}
 
 	for _, pod := range c.pods {

@@ -35,6 +35,11 @@ podFailurePolicy:
 {{ include "multiraftd.jobContainer" . }}
 command: [/mrctl]
 env:
+  {{- include "multiraftd.mrctlConnection" . }}
+{{- end -}}
+
+{{/* The last items of env, and the volume mounts, with which mrctl connects to the nodes. */}}
+{{- define "multiraftd.mrctlConnection" }}
   - {name: MULTIRAFT_ADDR, value: "{{ include "multiraftd.name" . }}:7070"}
   {{- with include "multiraftd.credentials" . | trim }}{{ nindent 2 . }}{{ end }}
 volumeMounts:
