@@ -373,9 +373,10 @@ func (d *recoveryPlanner) planOffsetResets() {
 	for _, p := range all {
 		g := &d.plan.GroupRecoveries[d.recoveryIndexByGroup[p.PartitionRaftGroup]]
 		// A partition with no surviving replica restarts at the highest offset that a consumer
-		// group has committed in it.
+		// group has committed in it. A mirror restarts at its first offset, so that the copier
+		// refills it.
 		g.EndOffsetBeforeLoss = max(g.EndOffsetBeforeLoss, p.Offset)
-		if g.RecreateEmpty {
+		if g.RecreateEmpty && !d.partitionByGroup[p.PartitionRaftGroup].IsFollowing {
 			g.EndOffsetAfterRecovery = max(g.EndOffsetAfterRecovery, p.Offset)
 		}
 	}

@@ -146,6 +146,15 @@ func TestLostPartitionRestartsAtConsumerOffset(t *testing.T) {
 		p.ConsumerOffsetResets[0].NewOffset != 90 {
 		t.Errorf("ConsumerOffsetResets = %+v, want only group b reset to log start 90", p.ConsumerOffsetResets)
 	}
+
+	for i := range one.Metadata.Partitions {
+		one.Metadata.Partitions[i].IsFollowing = true
+	}
+
+	d = groupRecoveryOf(t, mustBuildPlan(t, []raftcore.NodeID{2, 3}, one), 4)
+	if d.EndOffsetAfterRecovery != d.FirstOffset {
+		t.Errorf("recovery of a lost mirror = %+v, want it to restart at its first offset", d)
+	}
 }
 
 func TestPlanResetsOffsetBeyondLogEnd(t *testing.T) {

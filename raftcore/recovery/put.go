@@ -164,6 +164,7 @@ func (p *Plan) offsetResetCommands(g raftcore.GroupID) (payloads [][]byte) {
 				Offset:      int64(back.NewOffset),
 				LeaderEpoch: -1,
 				Metadata:    back.OffsetMetadata,
+				Copied:      back.IsCopied,
 			}},
 		}
 

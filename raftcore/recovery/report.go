@@ -80,6 +80,8 @@ type Partition struct {
 	// that are about to be deleted or replaced.
 	AssignedReplicas []raftcore.ReplicaID `json:"placed"`
 	NextReplicaID    raftcore.ReplicaID   `json:"next_replica"`
+	// IsFollowing is true if the partition belongs to a mirror that has not been promoted.
+	IsFollowing bool `json:"following,omitempty"`
 }
 
 // String returns a human-readable name for the Raft group.
@@ -104,6 +106,9 @@ type CommittedOffset struct {
 	// PendingTxnProducer is nil unless the offset is pending in an open transaction. It then
 	// identifies that transaction's producer.
 	PendingTxnProducer *Producer `json:"pending_for,omitempty"`
+	// IsCopied is true if a mirror copied the offset. A reset must keep the flag, because a copier
+	// never replaces a local commit.
+	IsCopied bool `json:"copied,omitempty"`
 }
 
 // Producer identifies a transactional producer.

@@ -266,6 +266,7 @@ func summarizeMetadata(s *metadata.State) *Metadata {
 			PartitionIndex: g.Partition,
 			FirstOffset:    metadata.PartitionInitialOffset(g.Topic, g.Partition),
 			NextReplicaID:  s.NextReplica(g.ID),
+			IsFollowing:    metadata.IsFollowing(g.Topic),
 		}
 
 		placed := g.Placed()
@@ -301,6 +302,7 @@ func (s *reportBuilder) addConsumerOffsets() {
 			}
 			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, CommittedOffset{
 				s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata(), pendingFor,
+				o.GetCopied(),
 			})
 		}
 

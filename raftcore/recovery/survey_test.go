@@ -161,7 +161,7 @@ func TestReportHasCommitAndLogEndOffsets(t *testing.T) {
 	}
 
 	if len(r.ConsumerOffsets) != 1 ||
-		r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine", nil}) {
+		r.ConsumerOffsets[0] != (CommittedOffset{coordinatorGroup, "ahead", topicGroup, 12, "mine", nil, false}) {
 		t.Errorf("BuildReport() consumer offsets = %+v, want only group \"ahead\" at offset 12 with metadata \"mine\"",
 			r.ConsumerOffsets)
 	}

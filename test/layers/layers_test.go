@@ -359,6 +359,11 @@ var importRules = []importRule{
 		allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... " +
 			"test/compat/v2/...",
 	},
+	{
+		packagePattern: "test/sim/mirrored",
+		allowedImports: "actors internal/mirror/convert proto/... raftcore raftcore/coordinator raftcore/metadata " +
+			"raftcore/partition raftcore/transaction",
+	},
 	{packagePattern: "test/sim/sweep", allowedImports: "test/sim/planted"},
 	{packagePattern: "test/testkit/ports", allowedImports: ""},
 	// Testkit imports no product code, so that every package's tests can import it.

@@ -30,6 +30,14 @@ func TestMirrorSeedsReachEveryEvent(t *testing.T) {
 	}
 }
 
+// TestMirrorOffsetsResumeAfterRecovery runs a seed in which a recovery lowers a copied offset.
+// The copiers must still be able to replace that offset.
+func TestMirrorOffsetsResumeAfterRecovery(t *testing.T) {
+	if r := runMirrorScenario(554, nil); r.Violation != "" {
+		t.Errorf("seed 554 violated an invariant: %s", r.Violation)
+	}
+}
+
 func TestMirrorScenarioIsDeterministic(t *testing.T) {
 	seed := testkit.Seed()
 	first := runMirrorScenario(seed, nil)
