@@ -49,7 +49,7 @@ TEST := go test -vet=off -count=1
 SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/api
 PRODUCT := $(addsuffix /...,./actors ./client ./cmd ./internal ./node ./proto ./raftcore ./router ./transport)
 # These examples start a node, and an example cannot call testkit.Integration.
-NODE_EXAMPLES := ^Example(Start|Consumer|Transactor|Client_CreateUser)$$
+NODE_EXAMPLES := ^Example(Start|Consumer|Transactor|Client_CreateUser|Client_AppendAt)$$
 
 # Rarer garbage collection saves CPU time in the linker and in the tests.
 test test-integration: export GOGC ?= 400

@@ -30,7 +30,8 @@ func (c *Client) AppendOnce(ctx context.Context, topic string, partition int, re
 func (c *Client) AppendAt(
 	ctx context.Context, topic string, partition int, offset int64, records ...Record,
 ) (Receipt, error) {
-	return c.unaryAppender.append(ctx, topic, unaryAppend{partition: partition, expectedOffset: &offset, records: records})
+	u := unaryAppend{partition: partition, expectedOffset: &offset, records: records}
+	return c.unaryAppender.append(ctx, topic, u)
 }
 
 // unaryAppend holds the arguments of one append.
@@ -49,7 +50,8 @@ type unaryAppender struct {
 
 func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend) (Receipt, error) {
 	receipt, cached, err := a.lookupTopicAndAppend(ctx, topic, u)
-	if cached && (errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition) || errors.Is(err, UpgradeIncomplete)) {
+	isMissing := errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)
+	if cached && (isMissing || errors.Is(err, UpgradeIncomplete)) {
 		// The cached metadata may be stale, for example if the topic was re-created. Nothing was
 		// stored, so a retry is safe.
 		receipt, _, err = a.lookupTopicAndAppend(ctx, topic, u)

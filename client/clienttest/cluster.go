@@ -290,7 +290,7 @@ func (c *Cluster) DeleteRecords(name string, partition int, before int64) {
 func (c *Cluster) Append(name string, partition int, batch []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, refused := c.topics[name].partitions[partition].validateAndAppend(uint32(partition), batch, false)
+	_, refused := c.topics[name].partitions[partition].validateAndAppend(uint32(partition), batch, false, nil)
 	if refused != nil {
 		return fmt.Errorf("clienttest: %s", refused.GetMessage())
 	}

@@ -114,7 +114,7 @@ func (s *logService) handleAppendItem(item *multiraftv1.AppendItem) (*multiraftv
 	var receipt *multiraftv1.Receipt
 	if refused == nil {
 		receipt, refused = p.validateAndAppend(item.GetPartition(), batchFromAppendItem(item),
-			item.GetKeepOffsets() && s.cluster.supportsCompaction())
+			item.GetKeepOffsets() && s.cluster.supportsCompaction(), item.ExpectedOffset)
 	}
 
 	switch fault {
@@ -249,6 +249,8 @@ func (s *logService) Describe(
 		TakesCompressed: !s.cluster.emulateOlderRelease,
 		Settings:        t.topicConfigs,
 		Compacting:      t.compactionEnabled,
+
+		TakesExpectedOffset: !s.cluster.emulateOlderRelease,
 	}
 
 	for i, p := range t.partitions {

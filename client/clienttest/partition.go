@@ -57,9 +57,10 @@ func newPartition(leader uint64, clockUnixSeconds *int64) *partition {
 
 // validateAndAppend validates and deduplicates a batch as multiraftd does, and then stores the
 // batch. A compressed batch stays compressed. If keepOffsets is true, the batch keeps the offsets
-// that the producer chose instead of getting the next free ones.
+// that the producer chose instead of getting the next free ones. expectedOffset is nil unless the
+// append is conditional.
 func (p *partition) validateAndAppend(
-	partitionID uint32, batch []byte, keepOffsets bool,
+	partitionID uint32, batch []byte, keepOffsets bool, expectedOffset *int64,
 ) (*multiraftv1.Receipt, *multiraftv1.AppendError) {
 	info, err := validateBatch(batch, keepOffsets)
 	if err != nil {
@@ -90,6 +91,13 @@ func (p *partition) validateAndAppend(
 		}
 	}
 
+	if expectedOffset != nil && *expectedOffset != p.nextOffset {
+		e := newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE", fmt.Sprintf(
+			"the append expects the partition to end at offset %d, but the partition ends at offset %d",
+			*expectedOffset, p.nextOffset), 0)
+		e.Metadata = map[string]string{"high_watermark": fmt.Sprint(p.nextOffset)}
+		return nil, e
+	}
 	if info.BaseOffset < p.nextOffset {
 		return nil, newAppendError(codes.FailedPrecondition, "OFFSET_IN_USE",
 			"the batch starts below the high watermark", 0)

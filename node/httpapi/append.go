@@ -58,11 +58,18 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 		partition = choosePartition(key, len(t.GetPartitions()))
 	}
 
+	expectedOffset, err := expectedOffsetOf(q, t)
+	if err != nil {
+		writeError(w, r, err)
+		return
+	}
+
 	item := &multiraftv1.AppendItem{
-		TopicId:     t.GetTopicId(),
-		Partition:   uint32(partition),
-		Traceparent: r.Header.Get("Traceparent"),
-		Content:     &multiraftv1.AppendItem_Batch{Batch: batch},
+		TopicId:        t.GetTopicId(),
+		Partition:      uint32(partition),
+		Traceparent:    r.Header.Get("Traceparent"),
+		Content:        &multiraftv1.AppendItem_Batch{Batch: batch},
+		ExpectedOffset: expectedOffset,
 	}
 
 	resp, err := h.logClient.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})

@@ -53,7 +53,8 @@ func (h *Handler) routes() []route {
 	return []route{
 		{"GET /v1/openapi.json", nil, serveOpenAPI},
 		{"GET /v1/topics", nil, h.serveTopicList},
-		{"POST /v1/topics/{topic}/records", []string{"key", "partition", "split", recordHeaderParameter},
+		{"POST /v1/topics/{topic}/records",
+			[]string{"key", "partition", "split", recordHeaderParameter, expectedOffsetParameter},
 			limitConcurrency(h.appendSemaphore, h.serveAppend)},
 		{"GET /v1/topics/{topic}/records", []string{"partition", "from", "limit", "follow", "uncommitted"},
 			limitConcurrency(h.readSemaphore, h.serveRead)},
@@ -137,6 +138,14 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		if info, ok := detail.(*errdetails.RetryInfo); ok {
 			seconds := (info.GetRetryDelay().AsDuration() + time.Second - 1) / time.Second
 			w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
+		}
+
+		switch info, _ := detail.(*errdetails.ErrorInfo); info.GetReason() {
+		case "OFFSET_IN_USE":
+			code = http.StatusConflict
+			w.Header().Set(highWatermarkHeader, info.GetMetadata()["high_watermark"])
+		case "TOPIC_READ_ONLY":
+			code = http.StatusServiceUnavailable // the same request succeeds after the promotion
 		}
 	}
 

@@ -29,6 +29,8 @@ const (
 	ackOutputFlushInterval = 10 * time.Millisecond
 )
 
+const terminalPrompt = "Type one record per line. Press Ctrl-D to finish."
+
 type appendOptions struct {
 	*cli.Options
 	topic            string
@@ -44,6 +46,8 @@ type appendOptions struct {
 	tracingEnabled   bool
 	otlpEndpoint     string
 	keyFlagGiven     bool
+	// expectedOffsetText is the value of --at.
+	expectedOffsetText string
 	// emptyValueIsTombstone turns a record with a key and an empty value into a tombstone (null
 	// value).
 	emptyValueIsTombstone bool
@@ -69,7 +73,10 @@ key (murmur2, as in Kafka's Java client; librdkafka needs partitioner=murmur2_ra
 match). Records without a key are sent in batches, round-robin across the partitions.
 
 A compacted topic requires a key in every record. To delete a key from such a topic,
-produce an empty value with --tombstone.`
+produce an empty value with --tombstone.
+
+With --at, all of stdin is one batch, which is stored only if the partition ends at the
+given offset. Otherwise nothing is stored, and the error shows where the partition ends.`
 
 // NewAppendCommand returns the "mrctl append" command.
 func NewAppendCommand(o *cli.Options) *cobra.Command {
@@ -84,12 +91,16 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 			"echo hello | mrctl produce orders",
 			`printf 'user1\thello\n' | mrctl append orders --key-separator '\t'`,
 			"echo | mrctl append prices --key pear --tombstone",
+			"echo shipped | mrctl append orders --partition 0 --at 42",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.topic, a.keyFlagGiven = args[0], cmd.Flags().Changed("key")
 			if err := a.validate(cmd); err != nil {
 				return err
+			}
+			if cmd.Flags().Changed("at") {
+				return a.runConditional(cmd)
 			}
 			return a.run(cmd)
 		},
@@ -98,6 +109,8 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f := cmd.Flags()
 	f.IntVar(&a.partition, "partition", client.AnyPartition,
 		"send all records to this partition instead of choosing one by key")
+	f.StringVar(&a.expectedOffsetText, "at", "",
+		"store all of stdin atomically, and only if the first record gets this `offset`")
 	f.StringVar(&a.key, "key", "", "use this key for every record")
 	f.StringVar(&a.keySeparator, "key-separator", "",
 		"split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. "+
@@ -241,7 +254,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 
 	report := t.printProgress
 	if isTerminal(stdin) {
-		fmt.Fprintln(t.stderr, "Type one record per line. Press Ctrl-D to finish.")
+		fmt.Fprintln(t.stderr, terminalPrompt)
 		report = t.flushAckOutput // print no progress lines while the user is typing
 	}
 
