@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
@@ -54,6 +55,8 @@ type scrapeSnapshot struct {
 	racks                       metadata.RackLayout
 	rackDependentRaftGroupCount int
 	rebalanceStatus             rebalance.Status // zero unless this node leads the metadata Raft group
+
+	mirrorStatus *multiraftv1.ListMirrorsResponse // nil unless this node leads the metadata Raft group
 }
 
 // scrapedReplica is the state of one local replica during a scrape.
@@ -70,6 +73,7 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 	}
 
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
+	s.mirrorStatus = f.grpcServices.MirrorStatus()
 	s.racks = metadata.NewRackLayout(s.routingTable.Meta.Nodes())
 	if status := f.core.RebalanceStatus(); status != nil {
 		s.rebalanceStatus = *status
@@ -224,7 +228,7 @@ func boolToFloat(b bool) float64 {
 var raftGroupLabels = []string{"group", "topic", "partition"}
 
 // gaugeDefinitions defines all of the node's gauges.
-var gaugeDefinitions = []gaugeDefinition{
+var gaugeDefinitions = append([]gaugeDefinition{
 	{"build_info", "Always 1. The labels hold the multiraftd version and the Go version of this build.",
 		[]string{"version", "go"}, func(s *scrapeSnapshot, f emitSeriesFunc) {
 			f(1, s.nodeMetrics.cfg.Version, runtime.Version())
@@ -445,7 +449,7 @@ var gaugeDefinitions = []gaugeDefinition{
 	{"group_mailbox_messages",
 		"Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.",
 		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.mailboxLen) })},
-}
+}, mirrorGauges...)
 
 func inFlightAppends(n *nodeMetrics) int64 {
 	items, _ := n.grpcServices.Admitted()

@@ -29,6 +29,13 @@ var metricsTestedElsewhere = map[string]string{
 	"consumer_lag_with_open_transactions_seconds": "../cmd/mrctl/consumer_transactions_test.go " +
 		"TestLagIncludesOpenTransaction",
 
+	"mirror_lag_records":           "metrics_mirrors_test.go TestMirrorGauges",
+	"mirror_lag_seconds":           "metrics_mirrors_test.go TestMirrorGauges",
+	"mirror_report_age_seconds":    "metrics_mirrors_test.go TestMirrorGauges",
+	"mirror_topics_without_series": "metrics_mirrors_test.go TestMirrorGauges",
+	"mirror_problems":              "metrics_mirrors_test.go TestMirrorGauges",
+	"mirror_consumer_groups":       "metrics_mirrors_test.go TestMirrorGauges",
+
 	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestWriteStallIsCounted",
 	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
 	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestReclaimedRangeIsCounted",

@@ -150,6 +150,22 @@ groups:
           summary: "Consumer group {{ $labels.consumer_group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}, and the lag is growing"
           description: "Run mrctl consumer describe {{ $labels.consumer_group }} for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
+      - alert: MultiraftdMirrorFailing
+        expr: max by (job) (multiraft_mirror_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirroring from another cluster has {{ $value }} problems"
+          description: "Run mrctl mirror status for the cause and the fix. The copier may have stopped, or the copy may differ from its source."
+
+      - alert: MultiraftdMirrorBehind
+        expr: max by (job, topic) (multiraft_mirror_lag_seconds) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirrored topic {{ $labels.topic }} lags its source by {{ $value | humanizeDuration }}"
+          description: "A failover would lose the records that have not been copied. Run mrctl mirror status, and check the rate limit of the copier and its connection to the source. The first copy of a large topic also causes this alert."
+
       - alert: MultiraftdCertificateExpires
         expr: multiraft_tls_certificate_expires_timestamp_seconds > 0 and multiraft_tls_certificate_expires_timestamp_seconds < time() + 14 * 86400
         for: 15m

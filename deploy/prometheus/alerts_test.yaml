@@ -109,3 +109,28 @@ tests:
               summary: "The disk of node1:7090 is nearly full and the node rejects appends"
               description: "Free disk space, enlarge the disk, or store less data (mrctl topic alter --retention-bytes, mrctl topic delete). Appends resume automatically. Never delete files in the data directory."
       - {eval_time: 12m, alertname: MultiraftdDiskFull, exp_alerts: []}
+
+  - name: The mirror alerts keep their timers when the metadata leader changes.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_mirror_problems{job="multiraftd", instance="node1:7090"}', values: "2x3 0x10"}
+      - {series: 'multiraft_mirror_problems{job="multiraftd", instance="node2:7090"}', values: "0x3 2x10"}
+      - {series: 'multiraft_mirror_lag_seconds{job="multiraftd", instance="node1:7090", topic="orders"}', values: "600x3 stale"}
+      - {series: 'multiraft_mirror_lag_seconds{job="multiraftd", instance="node2:7090", topic="orders"}', values: "_x4 600x10"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: MultiraftdMirrorFailing, exp_alerts: []}
+      - eval_time: 6m
+        alertname: MultiraftdMirrorFailing
+        exp_alerts:
+          - exp_labels: {job: multiraftd, severity: warning}
+            exp_annotations:
+              summary: Mirroring from another cluster has 2 problems
+              description: "Run mrctl mirror status for the cause and the fix. The copier may have stopped, or the copy may differ from its source."
+      - {eval_time: 9m, alertname: MultiraftdMirrorBehind, exp_alerts: []}
+      - eval_time: 11m
+        alertname: MultiraftdMirrorBehind
+        exp_alerts:
+          - exp_labels: {job: multiraftd, topic: orders, severity: warning}
+            exp_annotations:
+              summary: Mirrored topic orders lags its source by 10m 0s
+              description: "A failover would lose the records that have not been copied. Run mrctl mirror status, and check the rate limit of the copier and its connection to the source. The first copy of a large topic also causes this alert."

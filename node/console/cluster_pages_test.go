@@ -61,6 +61,7 @@ func TestClusterPagesEnforceACLs(t *testing.T) {
 			r.duringTransaction("payroll", "salaries", func() {
 				check("", 401, "/transactions", "Log in", "payroll")
 				check("ada:pw", 403, "/node?id=1", "", "salaries")
+				check("ada:pw", 403, "/mirrors", "", "Skipped topics")
 				check("ada:pw", 403, "/moves", "", "In progress")
 				check("ada:pw", 200, "/transactions", ">mine<", "payroll")
 				check("ada:pw", 200, "/transaction?id=mine", "Ongoing", "salaries")

@@ -45,6 +45,7 @@ type Console struct {
 	statsCache       resultCache[*clusterStats]
 	consumerLagCache resultCache[*consumerLags]
 	rebalancingCache resultCache[*multiraftv1.DescribeRebalancingResponse]
+	mirrorCache      resultCache[*multiraftv1.ListMirrorsResponse]
 	history          activityHistory
 
 	ctx        context.Context // for background queries; canceled by Close
@@ -73,6 +74,7 @@ func New(cfg Config) *Console {
 	c.statsCache.fetch = c.fetchClusterStats
 	c.consumerLagCache.fetch = c.fetchConsumerLags
 	c.rebalancingCache.fetch = c.fetchRebalancing
+	c.mirrorCache.fetch = c.fetchMirrors
 
 	c.handler = c.routes()
 	c.runInBackground(c.housekeepingLoop)
@@ -120,6 +122,7 @@ func (c *Console) housekeepingLoop() {
 		c.statsCache.expireIfUnused()
 		c.consumerLagCache.expireIfUnused()
 		c.rebalancingCache.expireIfUnused()
+		c.mirrorCache.expireIfUnused()
 	}
 }
 

@@ -31,7 +31,7 @@ func parseTemplates() map[string]*template.Template {
 		"pages/parts.html"))
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
-		"users", "acls", "tail", "node", "moves", "transactions", "transaction",
+		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction",
 	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
@@ -96,6 +96,7 @@ func (c *Console) routes() http.Handler {
 
 		"GET /node":         c.requireDescribeAll(c.serveNode),
 		"GET /moves":        c.requireDescribeAll(c.serveMoves),
+		"GET /mirrors":      c.requireDescribeAll(c.serveMirrors),
 		"GET /transactions": c.serveTransactions,
 		"GET /transaction":  c.serveTransaction,
 	} {

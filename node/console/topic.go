@@ -34,6 +34,7 @@ type topicPage struct {
 	ReplicationFactor uint32
 	Retention         string
 	IsCompacted       bool
+	IsFollowing       bool
 	Settings          []*metav1.TopicSetting
 	PartitionRows     pagedList[partitionStatus]
 	LaggingGroups     []consumerGroupLag  // consumer groups that lag in this topic
@@ -133,6 +134,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		ReplicationFactor: t.GetReplicas(),
 		Retention:         formatCleanupPolicy(t.GetConfig()),
 		IsCompacted:       t.GetConfig().GetCompacting(),
+		IsFollowing:       metadata.IsFollowing(t),
 		Settings:          t.GetConfig().GetSettings(),
 	}
 

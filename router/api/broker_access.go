@@ -48,6 +48,11 @@ func (s *Services) ConsumerLag() (lags []TopicLag, skippedGroups int) {
 	return s.broker.ConsumerGroups.ConsumerLag()
 }
 
+// MirrorStatus returns the status of all mirrors, or nil unless this node is the metadata leader.
+func (s *Services) MirrorStatus() *multiraftv1.ListMirrorsResponse {
+	return s.broker.Mirrors.LocalStatus()
+}
+
 // Replicas returns the status of this node's replicas, ordered by Raft group.
 func (s *Services) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
 	return s.broker.StatusReporter.LocalReplicaStatuses(ctx)
