@@ -262,6 +262,7 @@ var grpcServices = []struct {
 	{"TransactionAdminService", multiraftv1.TransactionAdminService_ServiceDesc, false},
 	{"ConsumerService", multiraftv1.ConsumerService_ServiceDesc, false},
 	{"AccessService", multiraftv1.AccessService_ServiceDesc, false},
+	{"MirrorService", multiraftv1.MirrorService_ServiceDesc, false},
 }
 
 func allRPCNames() (names []string) {

@@ -146,7 +146,8 @@ func (m *topicCommandHandler) validatePromotion(e *metav1.PromoteMirrors_Entry) 
 		return err
 	}
 	if len(e.GetCut()) != len(t.GetPartitions()) || slices.Min(e.GetCut()) < 0 {
-		return invalidFieldErrorf("offsets", "the cut of topic %s needs an offset of 0 or more for each of %d partitions",
+		return invalidFieldErrorf("offsets",
+			"the cut of topic %s needs an offset of 0 or more for each of %d partitions",
 			t.GetName(), len(t.GetPartitions()))
 	}
 	return nil

@@ -39,6 +39,7 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		r.addOffsetGapCases()
 		r.addCorruptPackCases()
 		r.addTransactionCases()
+		r.addMirrorCases()
 		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
 
 		seen := map[string][]string{}
@@ -107,7 +108,8 @@ func (r *rpcErrorFixture) addShutdownCases() {
 
 	for _, d := range serviceDescs {
 		for _, m := range d.Methods {
-			if m.MethodName == "GetTrace" {
+			// MirrorService needs valid requests, which addMirrorCases has.
+			if m.MethodName == "GetTrace" || d == &multiraftv1.MirrorService_ServiceDesc {
 				continue
 			}
 

@@ -161,6 +161,8 @@ func (g *authFixture) permissionCases() []permissionCase {
 				Partitions: 1,
 				Replicas:   9,
 			})},
+		{"AdminService.CreateTopic", []string{"create topic:new", "alter cluster"},
+			bindUnaryCall(g.adminClient.CreateTopic, &multiraftv1.CreateTopicRequest{Name: "new", Mirror: testSource})},
 		{"AdminService.AlterTopic", []string{"alter-configs " + topic},
 			bindUnaryCall(g.adminClient.AlterTopic, &multiraftv1.AlterTopicRequest{Topic: name, RetentionMs: &ms})},
 		{"AdminService.AlterTopic", []string{"alter-configs " + topic, "alter cluster"},
@@ -228,7 +230,19 @@ func (g *authFixture) permissionCases() []permissionCase {
 			bindUnaryCall(consumers.DeleteConsumerGroup, &multiraftv1.DeleteConsumerGroupRequest{Group: "g"})},
 		{"ConsumerService.MeasureLag", []string{"cluster-action cluster"},
 			bindUnaryCall(consumers.MeasureLag, &multiraftv1.MeasureLagRequest{})},
-	}, append(g.transactionPermissionCases(), g.accessServicePermissionCases()...)...)
+	}, slices.Concat(g.transactionPermissionCases(), g.accessServicePermissionCases(), g.mirrorPermissionCases())...)
+}
+
+func (g *authFixture) mirrorPermissionCases() []permissionCase {
+	mirrors := multiraftv1.NewMirrorServiceClient(g.clientConn)
+	return []permissionCase{
+		{"MirrorService.ListMirrors", []string{"describe cluster", "describe topic:*", "describe group:*"},
+			bindUnaryCall(mirrors.ListMirrors, &multiraftv1.ListMirrorsRequest{})},
+		{"MirrorService.AdvanceLogStart", []string{"delete topic:orders"},
+			bindUnaryCall(mirrors.AdvanceLogStart, &multiraftv1.AdvanceLogStartRequest{TopicId: g.topicID})},
+		{"MirrorService.CopyOffsets", []string{"read group:g", "read topic:orders"},
+			bindUnaryCall(mirrors.CopyOffsets, copyOffsetRequest(g.topicID, 0, 0))},
+	}
 }
 
 func (g *authFixture) accessServicePermissionCases() []permissionCase {

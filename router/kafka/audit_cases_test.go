@@ -22,7 +22,7 @@ var nonAdminRequests = map[string]string{
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
 		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
-		FindCorruptPack`,
+		FindCorruptPack ListMirrors CopyOffsets ReportMirrors`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
 		ListConfigResources DescribeCluster DescribeLogDirs DescribeQuorum DescribeTopicPartitions ListPartitionReassignments
@@ -56,6 +56,7 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 
 	_, err := c.goClient.AppendOnce(c.ctx, "t", 0, client.Record{Value: []byte(auditSecret)})
 	must(c.t, err)
+	mirrored := c.addTopic("mirrored", 1)
 	moved := c.addTopic("moved", uint32(len(c.Nodes)))
 	c.awaitTopic("moved")
 
@@ -67,7 +68,7 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 
 	for _, more := range [][]auditCase{
 		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader),
-		kafkaGroupCases(coordinator), kafkaAccessCases(),
+		kafkaGroupCases(coordinator), kafkaAccessCases(), grpcMirrorCases(mirrored),
 		abortTransactionCases(leader), grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
 	} {
 		cases = append(cases, more...)
@@ -115,6 +116,22 @@ func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 			"failed drop-corrupt-pack topic:t/0 first_offset=3 last_offset=7"},
 		{&v1.SetRebalancingRequest{}, "done set-rebalancing cluster enabled=false"},
 		{&v1.SetRebalancingRequest{}, "unchanged set-rebalancing cluster enabled=false"},
+	}
+}
+
+func grpcMirrorCases(id uint64) []auditCase {
+	start := &v1.StartMirrorRequest{TopicId: id, Source: testMirrorSource}
+	promote := &v1.PromoteMirrorsRequest{Cuts: []*v1.MirrorCut{{TopicId: id, Offsets: []int64{0}}}, Forced: true}
+	return []auditCase{
+		{&v1.CreateTopicRequest{Name: "copy", Mirror: testMirrorSource},
+			"failed create-topic topic:copy partitions=0 replicas=0 source_cluster=old"},
+		{start, "done start-mirror topic:mirrored source_cluster=old"},
+		{start, "unchanged start-mirror topic:mirrored source_cluster=old"},
+		{&v1.RecordMirrorFaultRequest{TopicId: id, Fault: &v1.MirrorFault{FromOffset: 1, ToOffset: 2}},
+			"done record-mirror-fault topic:mirrored/0 from=1 to=2"},
+		{&v1.AdvanceLogStartRequest{TopicId: id, Offset: 5}, "failed delete-records topic:mirrored/0 before=5"},
+		{promote, "done promote-mirror topic:mirrored forced=true"},
+		{promote, "unchanged promote-mirror topic:mirrored forced=true"},
 	}
 }
 

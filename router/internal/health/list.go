@@ -33,7 +33,8 @@ func (l *FindingList) add(f *multiraftv1.HealthReason) {
 // addDistinct adds the findings whose summaries are not listed yet.
 func (l *FindingList) addDistinct(findings []*multiraftv1.HealthReason) {
 	for _, f := range findings {
-		if !slices.ContainsFunc(l.findings, func(listed *multiraftv1.HealthReason) bool { return listed.What == f.What }) {
+		isSame := func(listed *multiraftv1.HealthReason) bool { return listed.GetWhat() == f.GetWhat() }
+		if !slices.ContainsFunc(l.findings, isSame) {
 			l.add(f)
 		}
 	}

@@ -63,8 +63,8 @@ func MirrorFindings(
 			onBothSides.Add(fmt.Sprintf("consumer group %s is in use in both clusters", quote.Word(g.GetGroup())),
 				"the group has members at the source, and members or its own offsets here, "+
 					"so records can be processed twice",
-				"stop the consumers at the source. To copy the source's offsets again instead, stop the consumers here "+
-					"and run "+quote.Command("mrctl consumer delete %s", g.GetGroup()))
+				"stop the consumers at the source. To copy the source's offsets again instead, stop the consumers "+
+					"here and run "+quote.Command("mrctl consumer delete %s", g.GetGroup()))
 		}
 	}
 

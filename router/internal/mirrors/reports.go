@@ -1,6 +1,7 @@
 package mirrors
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -45,25 +46,34 @@ type reportTable struct {
 	groups        namedReports[*multiraftv1.MirrorGroupReport]
 }
 
-func validateReport(req *multiraftv1.ReportMirrorsRequest) error {
-	longest := 0
+// sanitizeReport checks the limits of a report. It also removes unknown fields, whose size the limits
+// would not bound.
+func sanitizeReport(req *multiraftv1.ReportMirrorsRequest) error {
+	longestInTopics := 0
 	for _, t := range req.GetTopics() {
 		if len(t.GetProblems()) > problemsPerTopicMax {
 			return reason.InvalidField("problems", "a topic's report may have at most %d problems", problemsPerTopicMax)
 		}
 
-		longest = max(longest, len(t.GetName()))
+		t.ProtoReflect().SetUnknown(nil)
+		longestInTopics = max(longestInTopics, len(t.GetName()))
 		for _, p := range t.GetProblems() {
-			longest = max(longest, len(p.GetWhat()), len(p.GetWhy()), len(p.GetTry()))
+			p.ProtoReflect().SetUnknown(nil)
+			longestInTopics = max(longestInTopics, len(p.GetWhat()), len(p.GetWhy()), len(p.GetTry()))
 		}
 	}
-	for _, g := range req.GetGroups() {
-		longest = max(longest, len(g.GetGroup()), len(g.GetError()))
-	}
 
-	if longest > textBytesMax {
-		return reason.Errorf(reason.InvalidArgument, "the report has a text of %d bytes, but the limit is %d",
-			longest, textBytesMax)
+	longestInGroups := 0
+	for _, g := range req.GetGroups() {
+		g.ProtoReflect().SetUnknown(nil)
+		longestInGroups = max(longestInGroups, len(g.GetGroup()), len(g.GetError()))
+	}
+	return cmp.Or(checkTextSize("topics", longestInTopics), checkTextSize("groups", longestInGroups))
+}
+
+func checkTextSize(field string, bytes int) error {
+	if bytes > textBytesMax {
+		return reason.InvalidField(field, "the report has a text of %d bytes, but the limit is %d", bytes, textBytesMax)
 	}
 	return nil
 }
@@ -91,7 +101,8 @@ func (r *reportTable) add(req *multiraftv1.ReportMirrorsRequest, meta *metadata.
 
 	if !allFit {
 		return reason.Errorf(reason.InvalidArgument,
-			"the cluster keeps reports about at most %d skipped topics and %d consumer groups", skippedTopicsMax, groupsMax)
+			"the cluster keeps reports about at most %d skipped topics and %d consumer groups",
+			skippedTopicsMax, groupsMax)
 	}
 	return nil
 }

@@ -52,7 +52,11 @@ func CheckSupported(b operation.Backend) error {
 
 // NewMirror returns the metadata of a topic that starts to follow source.
 func NewMirror(source *multiraftv1.MirrorSource, nowMillis int64) *metav1.Mirror {
-	return &metav1.Mirror{SourceClusterId: source.GetClusterId(), SourceTopicId: source.GetTopicId(), StartMs: nowMillis}
+	return &metav1.Mirror{
+		SourceClusterId: source.GetClusterId(),
+		SourceTopicId:   source.GetTopicId(),
+		StartMs:         nowMillis,
+	}
 }
 
 // ServeAtLeader registers a call of MirrorService, checks the cluster version, and then works like
@@ -73,12 +77,13 @@ func ServeAtLeader[T any](
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, d.Routes, g, onLoss, req, func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
-		if err := CheckSupported(d.Backend); err != nil {
-			return nil, err
-		}
-		return serve(ctx, h)
-	})
+	return routing.RunAtLeader(ctx, d.Routes, g, onLoss, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+			if err := CheckSupported(d.Backend); err != nil {
+				return nil, err
+			}
+			return serve(ctx, h)
+		})
 }
 
 // proposeAtLeader serves a request that consists of one metadata command and has an empty response.

@@ -47,7 +47,7 @@ func (s *Service) isMetadataLeader() bool {
 func (s *Service) ReportMirrors(
 	ctx context.Context, req *multiraftv1.ReportMirrorsRequest,
 ) (*multiraftv1.ReportMirrorsResponse, error) {
-	if err := validateReport(req); err != nil {
+	if err := sanitizeReport(req); err != nil {
 		return nil, err
 	}
 

@@ -18,7 +18,8 @@ var mirrorService = newService("MirrorService", []*RPC{
 		Purpose:   "Lists the [mirrored topics](mirror.md), with their lag, errors and consumer groups.",
 		HandledBy: "Mirrors",
 		Requires:  []Permission{describeAll},
-		Reasons:   nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.UpgradeIncomplete),
+		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
+			reason.UpgradeIncomplete),
 	},
 	{
 		Name:      "StartMirror",
