@@ -14,7 +14,7 @@ func TestUsageErrorsNameTheProblem(t *testing.T) {
 		"consumer reset":             "needs GROUP, --to and --topic",
 		"topic describe":             "needs NAME",
 		"topic ls":                   "did you mean mrctl topic list?",
-		"status":                     "did you mean mrctl cluster status?",
+		"status":                     "did you mean mrctl cluster status or mrctl mirror status?",
 		"publish t":                  "did you mean mrctl append?",
 		"consume t --from-beginning": "unknown flag: --from-beginning; use --from earliest",
 		"topic create x --partition 3 --replicas 1": "unknown flag: --partition: did you mean --partitions?",
