@@ -139,10 +139,14 @@ func (f *activeFetch) redirectToLeader(r *fetchResult) {
 // fetchRackMinVersion is the first version of Fetch with a rack, and the last that KafkaJS supports.
 const fetchRackMinVersion = 11
 
-// ignoresRedirectWithError reports whether the client may be KafkaJS. That client stays with its
-// follower after an error, and reads the preferred read replica only from a successful response.
-// aiokafka also sends no software name, but handles the error. Its default client ID identifies it.
+// ignoresRedirectWithError reports whether the client is kafka-python or may be KafkaJS. Both stay
+// with their follower after an error, and read the preferred read replica only from a successful
+// response. Like KafkaJS, aiokafka sends no software name, but it handles the error. Its default
+// client ID identifies it.
 func (f *activeFetch) ignoresRedirectWithError() bool {
+	if f.conn.clientLibrary() == kafkaPythonLibrary {
+		return true
+	}
 	return f.req.Version == fetchRackMinVersion && f.conn.clientLibrary() == unnamedLibrary &&
 		!strings.HasPrefix(f.fetcher.Client, "aiokafka-")
 }

@@ -80,13 +80,19 @@ func (f *fetchTestTopic) fetchTwiceInSession(node int32, req *kmsg.FetchRequest)
 
 // fetchBelowLogStartV11 sends a version 11 Fetch that a follower refuses, from a client without a
 // software name. It returns a summary of the response.
-func (f *fetchTestTopic) fetchBelowLogStartV11(node int32, clientID string) string {
+func (f *fetchTestTopic) fetchBelowLogStartV11(node int32, clientID, softwareName string) string {
 	req := f.requestFromRack(node, -1)
 	req.Version = 11
 	req.Topics[0].Topic = f.name
 
 	conn := f.dial(f.Nodes[raftcore.NodeID(node)].KafkaAddrs()[0])
-	conn.send(kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(nil, req, 1))
+	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID))
+	if softwareName != "" {
+		hello := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: softwareName, ClientSoftwareVersion: "1"}
+		conn.send(formatter.AppendRequest(nil, hello, 0))
+		conn.readResponse()
+	}
+	conn.send(formatter.AppendRequest(nil, req, 1))
 
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	must(f.t, resp.ReadFrom(conn.readResponse()[4:])) // skip the response header
@@ -132,10 +138,13 @@ func TestFetchFromFollower(t *testing.T) {
 				return summarizeFetchWithRedirect(f.fetchFrom(r, f.request(partitionAtOffset(0, 0))))
 			}},
 			{"KafkaJS gets the bounds and no error", "error 0, offsets 0 1 1 to LEADER", func(_, r int32) string {
-				return f.fetchBelowLogStartV11(r, "kafkajs")
+				return f.fetchBelowLogStartV11(r, "kafkajs", "")
+			}},
+			{"kafka-python gets no error either", "error 0, offsets 0 1 1 to LEADER", func(_, r int32) string {
+				return f.fetchBelowLogStartV11(r, "app", "kafka-python")
 			}},
 			{"aiokafka gets the error", "error 6, offsets -1 -1 -1 to LEADER", func(_, r int32) string {
-				return f.fetchBelowLogStartV11(r, "aiokafka-0.15.0")
+				return f.fetchBelowLogStartV11(r, "aiokafka-0.15.0", "")
 			}},
 			{"an offset below the log start", records + refused + " to LEADER", func(_, r int32) string {
 				return fetch(r, r, 0) + fetch(r, r, -1)
