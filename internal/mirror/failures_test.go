@@ -3,7 +3,6 @@ package mirror
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -85,7 +84,7 @@ func TestReportsDivergence(t *testing.T) {
 		stop()
 		old.deleteRecords(2)
 		here.follow(old, RunConfig{})
-		time.Sleep(3 * roundInterval)
+		testkit.AdvanceClock(t, 3 * roundInterval)
 		if p := here.describe("orders").GetPartitions()[0]; p.GetLogStart() != 0 || p.GetHighWatermark() != 2 {
 			t.Fatalf("diverged partition = %v, want the offsets 0 to 2", p)
 		}
@@ -110,7 +109,7 @@ func TestReportsRecreatedSourceTopic(t *testing.T) {
 		old.produce("orders", "x", "y", "z")
 		old.deleteRecords(2)
 		here.awaitProblem("orders", "created again")
-		time.Sleep(2 * roundInterval)
+		testkit.AdvanceClock(t, 2 * roundInterval)
 
 		if got, err := here.dump("orders"); got != want {
 			t.Errorf("copy = %s, %v, want it unchanged: %s", got, err, want)
@@ -158,7 +157,7 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 		old.produce("orders", "output")
 		old.commit("billing", 1)
 		here.awaitProblem("orders was written at the source")
-		time.Sleep(2 * roundInterval)
+		testkit.AdvanceClock(t, 2 * roundInterval)
 		here.wantCommitted("billing", 0)
 	})
 }

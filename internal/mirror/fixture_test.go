@@ -33,7 +33,7 @@ type testCluster struct {
 func withTwoClusters(t *testing.T, size int, test func(t *testing.T, old, here *testCluster)) {
 	t.Helper()
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
 		old, here := startTestCluster(t, size), startTestCluster(t, size)
 		old.createTopic("orders", 2)
 		test(t, old, here)
@@ -136,7 +136,7 @@ func (c *testCluster) await(what string, check func() error) {
 	testkit.Eventually(c.t, what, func() error {
 		err := check()
 		if err != nil {
-			time.Sleep(time.Second)
+			testkit.AdvanceClock(c.t, time.Second)
 		}
 		return err
 	}, reportDeadline)

@@ -505,7 +505,8 @@ var determinismRules = []determinismRule{
 	// host.go is exempt because it parses addresses with net/netip, which does no I/O.
 	{
 		appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction " +
-			"raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery",
+			"raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery " +
+			"internal/mirror/convert",
 		exemptFiles:   "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else",
