@@ -19,7 +19,8 @@ const (
 	concurrentReturnsMax = 4
 )
 
-// BackResult describes a call of Back. Its problems are consumer groups that need another call.
+// BackResult describes a call of Back. Its problems are expired tombstones, and consumer groups
+// that need another call.
 type BackResult struct {
 	Topics []BackTopic `json:"topics"`
 	Groups []string    `json:"groups"` // the consumer groups that can resume at the source
@@ -224,6 +225,11 @@ func (r *rollback) summarize() {
 				r.result.addNote(p.String(),
 					fmt.Sprintf("offsets %d to %d were deleted here, and did not go back", p.cut, p.start()-1),
 					"if you need these records, restore them from a backup")
+			}
+			if p.hasExpiredTombstones {
+				r.result.addProblem(p.String(),
+					"tombstones after the cut have expired here, so the source may keep keys that were deleted",
+					"compare the keys of the two topics, and produce a tombstone at the source for each extra key")
 			}
 			if p.hasLaterRecords {
 				r.result.addNote(p.String(), "the source also has later records from other producers", "")

@@ -36,8 +36,9 @@ type backPartition struct {
 	isNew     bool          // the source lacked the partition at the start
 	positions []*backOffset // the committed offsets above the cut, in ascending order
 
-	copied, verified int64
-	hasLaterRecords  bool
+	copied, verified     int64
+	hasLaterRecords      bool
+	hasExpiredTombstones bool // compaction has removed a tombstone after the cut
 }
 
 func newBackPartition(c *Clusters, t *backTopic, index int, isNew bool) *backPartition {
@@ -93,6 +94,7 @@ func (p *backPartition) localRecords(ctx context.Context) iter.Seq2[client.Recor
 			return
 		}
 		r.All(ctx)(yield)
+		p.hasExpiredTombstones = r.Compaction().GetPurgedEnd() > p.cut
 	}
 }
 

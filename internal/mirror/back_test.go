@@ -223,3 +223,23 @@ func TestBackSkipsGroupWithMembers(t *testing.T) {
 		old.wantCommitted("billing", 3)
 	})
 }
+
+func TestBackReportsExpiredTombstones(t *testing.T) {
+	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
+		_, err := here.AlterTopicWith(t.Context(), "orders", client.TopicChange{Settings: map[string]string{
+			"cleanup.policy": "compact", "delete.retention.ms": "1", "max.compaction.lag.ms": "1", "segment.ms": "1",
+		}})
+		testkit.Must(t, err)
+		_, err = here.AppendOnce(t.Context(), "orders", 0, client.Record{Key: []byte("a")})
+		testkit.Must(t, err)
+		here.produce("orders", "c")
+		testkit.Eventually(t, "the tombstone has expired", func() bool {
+			testkit.AdvanceClock(t, roundInterval)
+			return len(here.ordersWithoutOffsets()) == 2
+		}, 10*reportDeadline)
+
+		if result := here.goBack(old, 1, 0); !strings.Contains(fmt.Sprint(result.Problems), "tombstones") {
+			t.Errorf("problems = %v, want one about tombstones", result.Problems)
+		}
+	})
+}

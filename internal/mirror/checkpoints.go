@@ -27,24 +27,30 @@ type checkpoint struct {
 	logStarts map[convert.Partition]int64
 	// isComplete is false if the offsets, or the high watermark of a running partition, could not
 	// be read.
-	isComplete bool
+	isComplete     bool
+	promotedTopics int
 }
 
-// newCheckpoint combines what one round has read. skipped holds the selected topics that are not
-// mirrored.
-func newCheckpoint(r *sourceReading, topics topicSet, skipped map[string]failure) *checkpoint {
+// newCheckpoint combines what one round has read.
+func newCheckpoint(r *sourceReading, round *roundResult) *checkpoint {
+	topics := round.topics
 	c := &checkpoint{logStarts: r.logStarts, isComplete: r.groupsErr == nil}
 	c.HighWatermarks = map[convert.Partition]int64{}
 
 	// No topic has the ID 0, so an offset in a skipped topic is never stored, and its consumer
 	// group does not become ready.
 	topicIDs := map[string]uint64{}
-	for name, f := range skipped {
+	for name, f := range round.skipped {
 		topicIDs[name] = 0
-		c.isComplete = c.isComplete && f.isDue()
+		c.isComplete = c.isComplete && f.needsOperator()
 	}
 
 	for id, t := range topics {
+		if t.GetPromoted() {
+			c.promotedTopics++
+		} else if t.lacksPartitions() && !round.topicFailures[t.GetName()].needsOperator() {
+			c.isComplete = false
+		}
 		if t.GetForced() || t.GetPromoted() && t.source == nil {
 			continue
 		}
@@ -64,8 +70,13 @@ func newCheckpoint(r *sourceReading, topics topicSet, skipped map[string]failure
 	return c
 }
 
-// isBefore reports whether the source's logs have only grown between c and later.
-func (c *checkpoint) isBefore(later *checkpoint) bool {
+// isValidAt reports whether c may still be applied. It may not if the source has lost records
+// since, or if a promotion has stored newer offsets.
+func (c *checkpoint) isValidAt(later *checkpoint) bool {
+	if c.promotedTopics != later.promotedTopics {
+		return false
+	}
+
 	for p, end := range later.HighWatermarks {
 		if c.HighWatermarks[p] > end {
 			return false
@@ -109,7 +120,7 @@ func (c *checkpointer) takeReached(ctx context.Context, latest *checkpoint, topi
 
 	switch {
 	case c.pending == nil:
-	case !c.pending.isBefore(latest):
+	case !c.pending.isValidAt(latest):
 		c.pending = nil
 	case c.pending.IsReached(topics.progressOf):
 		reached = c.pending

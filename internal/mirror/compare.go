@@ -107,6 +107,8 @@ func (l *localPartition) addBatch(batch []byte) error {
 type comparison struct {
 	source  sourcePartition
 	topicID uint64
+	// needsMatch is set if nothing else shows that the records here came from the source topic.
+	needsMatch bool
 }
 
 // compareAll returns an error unless the source continues the log of every partition.
@@ -136,6 +138,9 @@ func (c *Clusters) compare(ctx context.Context, p comparison, batchBytesMax int)
 			_, err = c.convert(ctx, cursor, r.Fetched)
 		}
 
+		if err == nil && cursor.IsVerified() && p.needsMatch && local.tail.HasRecords() && !cursor.HasMatchedRecord() {
+			return errNoCommonRecord
+		}
 		if err != nil || cursor.IsVerified() {
 			return err
 		}

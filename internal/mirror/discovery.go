@@ -220,7 +220,7 @@ func (d *discovery) followWithExisting(
 
 	var all []comparison
 	for i := range int(p.local.GetPartitions()) {
-		all = append(all, comparison{p.source.partition(i), p.local.GetTopicId()})
+		all = append(all, comparison{source: p.source.partition(i), topicID: p.local.GetTopicId(), needsMatch: true})
 	}
 	if err := d.compareAll(ctx, all, cluster.GetBatchBytesMax()); err != nil {
 		return err

@@ -9,7 +9,9 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	"github.com/multiraftd/multiraftd/internal/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 var (
@@ -18,6 +20,7 @@ var (
 	errSourceTopicRecreated = errors.New("the source topic was deleted and created again")
 	errExtraPartitions      = errors.New("the topic has more partitions here than at the source")
 	errTopicExists          = errors.New("this cluster already has a topic of that name")
+	errNoCommonRecord       = errors.New("the source no longer has any of the last records of the partition")
 	errOpenTransaction      = errors.New("the topic has an open transaction in this cluster")
 	errLocalTopicReplaced   = errors.New("the topic was deleted and created again in this cluster")
 	// errThrottled stands for the empty response that a broker sends while a client is over its
@@ -46,9 +49,10 @@ func diagnose(err error) diagnosis {
 	permanent := func(advice string) diagnosis { return diagnosis{advice: advice, needsOperator: true} }
 	// A broker with stale metadata can cause these errors for a moment.
 	ifLasting := func(advice string) diagnosis { return diagnosis{advice, true, temporaryErrorPeriod} }
+	_, isInvalidSetting := errors.AsType[*settings.InvalidSettingError](err)
 
 	switch {
-	case isDiverged(err):
+	case isDiverged(err), is(errNoCommonRecord):
 		return permanent(copyAgainAdvice)
 	case is(convert.ErrSourceBehind, errExtraPartitions):
 		return ifLasting(copyAgainAdvice)
@@ -70,6 +74,10 @@ func diagnose(err error) diagnosis {
 	case is(recordbatch.ErrBatchTooLarge, recordbatch.ErrMalformed, recordbatch.ErrCorrupt, client.InvalidBatch):
 		return permanent(
 			"delete the records up to the end of that batch at the source, or exclude the topic with --topic")
+	case is(source.ErrResponseRejected):
+		return ifLasting("if a batch exceeds 16 MiB, delete it at the source, or exclude the topic with --topic")
+	case isInvalidSetting, is(client.InvalidArgument):
+		return ifLasting("change the topic at the source, or exclude it with --topic")
 	case is(kerr.TopicAuthorizationFailed):
 		return permanent("at the source, allow the copier's user to Read and DescribeConfigs on the topic")
 	case is(client.NotAllowed):
@@ -85,8 +93,9 @@ func isDiverged(err error) bool {
 
 // failure tracks an operation that is retried. The zero value stands for success.
 type failure struct {
-	err   error // the result of the latest attempt
-	since time.Time
+	err           error // the result of the latest attempt
+	since         time.Time
+	sameKindSince time.Time // since when the errors have had the same diagnosis
 }
 
 // after returns the state after an attempt with the result err.
@@ -95,13 +104,22 @@ func (f failure) after(err error) failure {
 	case err == nil:
 		return failure{}
 	case f.err == nil:
-		return failure{err, time.Now()}
+		return failure{err, time.Now(), time.Now()}
+	case diagnose(err) != diagnose(f.err):
+		return failure{err, f.since, time.Now()}
 	}
-	return failure{err, f.since}
+	return failure{err, f.since, f.sameKindSince}
 }
 
 func (f failure) isDue() bool {
 	return f.err != nil && time.Since(f.since) >= diagnose(f.err).reportAfter
 }
 
-func (f failure) needsOperator() bool { return f.isDue() && diagnose(f.err).needsOperator }
+func (f failure) needsOperator() bool {
+	if f.err == nil {
+		return false
+	}
+
+	d := diagnose(f.err)
+	return d.needsOperator && time.Since(f.sameKindSince) >= d.reportAfter
+}

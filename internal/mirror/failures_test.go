@@ -84,7 +84,7 @@ func TestReportsDivergence(t *testing.T) {
 		stop()
 		old.deleteRecords(2)
 		here.follow(old, RunConfig{})
-		testkit.AdvanceClock(t, 3 * roundInterval)
+		testkit.AdvanceClock(t, 3*roundInterval)
 		if p := here.describe("orders").GetPartitions()[0]; p.GetLogStart() != 0 || p.GetHighWatermark() != 2 {
 			t.Fatalf("diverged partition = %v, want the offsets 0 to 2", p)
 		}
@@ -109,7 +109,7 @@ func TestReportsRecreatedSourceTopic(t *testing.T) {
 		old.produce("orders", "x", "y", "z")
 		old.deleteRecords(2)
 		here.awaitProblem("orders", "created again")
-		testkit.AdvanceClock(t, 2 * roundInterval)
+		testkit.AdvanceClock(t, 2*roundInterval)
 
 		if got, err := here.dump("orders"); got != want {
 			t.Errorf("copy = %s, %v, want it unchanged: %s", got, err, want)
@@ -157,7 +157,7 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 		old.produce("orders", "output")
 		old.commit("billing", 1)
 		here.awaitProblem("orders was written at the source")
-		testkit.AdvanceClock(t, 2 * roundInterval)
+		testkit.AdvanceClock(t, 2*roundInterval)
 		here.wantCommitted("billing", 0)
 	})
 }
@@ -190,5 +190,58 @@ func TestReportsExpiringTombstones(t *testing.T) {
 		here.awaitProblem("orders", "delete.retention.ms")
 		end(kgo.TryCommit)
 		here.awaitNoProblem()
+	})
+}
+
+// Following the source would delete records that nothing has shown to be copies.
+func TestExistingNeedsCommonRecord(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.produce("orders", "a", "b", "c")
+		old.deleteRecords(2)
+		here.createTopic("orders", 2)
+		here.produce("orders", "unrelated")
+
+		here.follow(old, RunConfig{Existing: true})
+		here.awaitProblem("orders is not mirrored", "no longer has any of the last records")
+	})
+}
+
+func TestPromoteWarnsAboutOmissions(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
+		stop()
+		old.createTopic("late", 1)
+		testkit.AdvanceClock(t, 5*roundInterval)
+
+		var warnings error
+		_, err := Promote(t.Context(), here.withSource(old), PromoteConfig{
+			StallTimeout: requestTimeout,
+			OnWait:       func(string) {},
+			OnWarning:    func(message string) { warnings = errors.Join(warnings, errors.New(message)) },
+		})
+		testkit.Must(t, err)
+		wantErrorWith(t, warnings, "not mirrored (1): late")
+		wantErrorWith(t, warnings, "has not reported")
+	})
+}
+
+// A checkpoint that waits for another topic must not replace the offsets that Promote has stored.
+func TestPromoteOutdatesCheckpoint(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
+		old.createTopic("slow", 1)
+		endFirst := old.beginTransaction("slow", "first")
+		old.commit("billing", 0)
+		here.awaitGroupState(groupWaiting)
+
+		old.beginTransaction("orders", "more")(kgo.TryCommit)
+		old.commit("billing", 1)
+		old.createTopic("slower", 1)
+		old.beginTransaction("slower", "second")
+		_, err := here.promote(old, "orders")
+		testkit.Must(t, err)
+
+		testkit.AdvanceClock(t, roundInterval)
+		endFirst(kgo.TryCommit)
+		testkit.AdvanceClock(t, 2*roundInterval)
+		here.wantCommitted("billing", 1)
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/multiraftd/multiraftd/internal/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -140,22 +141,36 @@ func (f *fetcher) fetchOnce(broker int32) (bytes int, hasSubscriptions bool) {
 		return 0, hasSubscriptions
 	}
 
+	served := map[*subscription]bool{}
+	bytes = f.fetchAndDeliver(plan, served)
+	f.moveToBack(broker, served)
+	return bytes, true
+}
+
+// fetchAndDeliver adds the subscriptions that received records to served. If the response is too
+// large, it fetches each half of the plan again, so that only the partition with the large batch
+// fails.
+func (f *fetcher) fetchAndDeliver(plan fetchPlan, served map[*subscription]bool) (bytes int) {
 	bytesMax := fetchBytesMax
 	if f.bytesPerSecond > 0 {
 		bytesMax = min(bytesMax, f.bytesPerSecond)
 	}
 
-	served := map[*subscription]bool{}
-	for i, r := range f.source.fetch(f.ctx, plan.wait, bytesMax, plan.positions...) {
+	results := f.source.fetch(f.ctx, plan.wait, bytesMax, plan.positions...)
+	if half := len(results) / 2; half > 0 && errors.Is(results[0].err, source.ErrResponseRejected) {
+		first := fetchPlan{subscriptions: plan.subscriptions[:half], positions: plan.positions[:half]}
+		second := fetchPlan{subscriptions: plan.subscriptions[half:], positions: plan.positions[half:]}
+		return f.fetchAndDeliver(first, served) + f.fetchAndDeliver(second, served)
+	}
+
+	for i, r := range results {
 		f.deliver(plan.subscriptions[i], r)
 		bytes += len(r.Batches)
 		if _, hasWholeBatch := recordbatch.Size(r.Batches); hasWholeBatch {
 			served[plan.subscriptions[i]] = true
 		}
 	}
-
-	f.moveToBack(broker, served)
-	return bytes, true
+	return bytes
 }
 
 type fetchPlan struct {

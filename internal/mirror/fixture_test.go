@@ -222,6 +222,7 @@ func (c *testCluster) promote(other *testCluster, topics ...string) (*multiraftv
 		Quiet:        2 * time.Second,
 		StallTimeout: 10 * time.Second,
 		OnWait:       func(string) {},
+		OnWarning:    func(message string) { c.t.Log(message) },
 	}
 	return Promote(c.t.Context(), c.withSource(other), cfg)
 }

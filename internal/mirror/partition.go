@@ -27,10 +27,17 @@ const (
 // pipeline holds what the copiers of all partitions share.
 type pipeline struct {
 	*Clusters
-	fetcher       *fetcher
-	appendSlots   *semaphore.Weighted
-	startSlots    *semaphore.Weighted
-	batchBytesMax int
+	fetcher *fetcher
+	// slotsAfterTimeout keeps the partitions that are unavailable here from delaying the others.
+	slots, slotsAfterTimeout slots
+	batchBytesMax            int
+}
+
+// slots limits how many partitions start an attempt, and how many append.
+type slots struct{ starts, appends *semaphore.Weighted }
+
+func newSlots(appends int64) slots {
+	return slots{semaphore.NewWeighted(concurrentRequestsMax), semaphore.NewWeighted(appends)}
 }
 
 // partitionCopier copies the records of one partition.
@@ -39,6 +46,13 @@ type partitionCopier struct {
 	topic   *multiraftv1.MirroredTopic
 	index   int
 	tracker partitionTracker
+}
+
+func (p *partitionCopier) currentSlots() slots {
+	if errors.Is(p.tracker.status().failure.err, context.DeadlineExceeded) {
+		return p.slotsAfterTimeout
+	}
+	return p.slots
 }
 
 // run copies records until ctx ends or the partition has diverged.
@@ -105,10 +119,11 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 		return nil, err
 	}
 
-	if err := p.startSlots.Acquire(ctx, 1); err != nil {
+	starts := p.currentSlots().starts
+	if err := starts.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer p.startSlots.Release(1)
+	defer starts.Release(1)
 
 	local, err := p.readLocalPartition(ctx, from.topicPartition, p.topic.GetTopicId())
 	if err != nil {
@@ -144,10 +159,11 @@ func (p *partitionCopier) findSource(ctx context.Context) (none sourcePartition,
 }
 
 func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *fetchResult) error {
-	if err := p.appendSlots.Acquire(ctx, 1); err != nil {
+	appends := p.currentSlots().appends
+	if err := appends.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer p.appendSlots.Release(1)
+	defer appends.Release(1)
 
 	if errors.Is(r.err, kerr.OffsetOutOfRange) {
 		return p.skipDeletedRecords(ctx, a)

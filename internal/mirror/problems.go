@@ -23,7 +23,8 @@ func DescribeFault(topic string, f *multiraftv1.MirrorFault) string {
 	if f.GetDiverged() {
 		return fmt.Sprintf("%v has diverged from the source at offset %d", p, f.GetFromOffset())
 	}
-	return fmt.Sprintf("%v has missed records at offsets %d to %d, which the source deleted before they were copied",
+	return fmt.Sprintf(
+		"%v has missed records within the offsets %d to %d, which the source deleted before they were copied",
 		p, f.GetFromOffset(), f.GetToOffset()-1)
 }
 
@@ -65,6 +66,8 @@ func lateWriteProblems(t *mirroredTopic) []*multiraftv1.HealthReason {
 		why = "the source topic was created again, perhaps by a client that has not moved"
 	case t.offsetsAfterCut == 0:
 		return nil
+	case t.GetForced():
+		why += ", except those that the copier stored during the forced promotion"
 	}
 
 	return []*multiraftv1.HealthReason{{

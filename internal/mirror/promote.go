@@ -22,6 +22,7 @@ type PromoteConfig struct {
 	// StallTimeout limits how long Promote waits after the quiet period while nothing changes.
 	StallTimeout time.Duration
 	OnWait       func(reason string) // called several times per second while Promote waits
+	OnWarning    func(message string)
 }
 
 // Promote makes topics writable once the source has stopped growing and all its records are here.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
@@ -59,7 +60,39 @@ func (p *promotion) findCuts(ctx context.Context) ([]*multiraftv1.MirrorCut, err
 	if !isQuiet {
 		return nil, fmt.Errorf("all records are copied, and the source must stay unchanged for %v", p.cfg.Quiet)
 	}
-	return p.cuts, p.copyFinalOffsets(ctx, topics, mirrors.GetGroups())
+
+	if err := p.copyFinalOffsets(ctx, topics, mirrors.GetGroups()); err != nil {
+		return nil, err
+	}
+	if err := p.readSourceEnds(ctx, partitions); err != nil { // copying many offsets takes time
+		return nil, err
+	}
+
+	p.warnAboutOmissions(meta, mirrors)
+	return p.cuts, nil
+}
+
+// warnAboutOmissions names what the promotion leaves at the source. It cannot be an error, because
+// the copier's filters may exclude it.
+func (p *promotion) warnAboutOmissions(meta *sourceMetadata, mirrors *multiraftv1.ListMirrorsResponse) {
+	if slices.ContainsFunc(following(p.selected), func(t *multiraftv1.MirroredTopic) bool {
+		return !HasCurrentReport(t)
+	}) {
+		p.cfg.OnWarning("the copier has not reported recently, so new consumer groups may have no offsets here; " +
+			"start mrctl mirror run before you move them")
+	}
+
+	omitted := maps.Clone(meta.topics)
+	for _, t := range mirrors.GetTopics() {
+		if t.GetSource().GetClusterId() == meta.clusterID {
+			delete(omitted, t.GetName())
+		}
+	}
+
+	if names := slices.Sorted(maps.Keys(omitted)); len(names) > 0 && len(p.cfg.Topics) == 0 {
+		p.cfg.OnWarning(fmt.Sprintf("source topics that are not mirrored (%d): %s",
+			len(names), reportText(strings.Join(names, ", "))))
+	}
 }
 
 // pairPartitions returns the source of every partition, or an error if a topic cannot match its
@@ -82,7 +115,7 @@ func pairPartitions(meta *sourceMetadata, topics []*multiraftv1.MirroredTopic) (
 		}
 
 		for _, partition := range partitionsOf(source) {
-			all = append(all, comparison{partition, t.GetTopicId()})
+			all = append(all, comparison{source: partition, topicID: t.GetTopicId()})
 		}
 	}
 	return all, nil
@@ -161,7 +194,8 @@ func (p *promotion) verifyCopy(
 }
 
 // copyFinalOffsets lets an application start here as soon as Promote returns. It copies the
-// consumer groups that a copier has selected, which are those that are reported or exist here.
+// consumer groups that a copier has selected, which are the reported ones, or else those that exist
+// here.
 func (p *promotion) copyFinalOffsets(
 	ctx context.Context, topics []*multiraftv1.MirroredTopic, reported []*multiraftv1.MirrorGroupReport,
 ) error {
@@ -175,7 +209,7 @@ func (p *promotion) copyFinalOffsets(
 
 	isSelected := map[string]bool{}
 	for _, g := range existing {
-		isSelected[g.GetGroup()] = true
+		isSelected[g.GetGroup()] = len(reported) == 0
 	}
 	for _, g := range reported {
 		isSelected[g.GetGroup()] = true

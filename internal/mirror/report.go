@@ -189,6 +189,11 @@ func (r *reporter) logProgress(reports []*multiraftv1.MirrorTopicReport, topics 
 	r.loggedState = state
 }
 
+// HasCurrentReport reports whether a copier has reported on t in the last few rounds.
+func HasCurrentReport(t *multiraftv1.MirroredTopic) bool {
+	return t.GetReport() != nil && t.GetReportAgeMs() <= 4*roundInterval.Milliseconds()
+}
+
 // FormatCopiedShare returns the percentage of the source's offsets that have been copied, rounded
 // down.
 func FormatCopiedShare(lag, sourceOffsets int64) string {

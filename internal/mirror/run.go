@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -89,11 +87,11 @@ func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig, batchByte
 			hasFollowed: map[uint64]bool{},
 		},
 		pool: copierPool{pipeline: &pipeline{
-			Clusters:      clusters,
-			fetcher:       newFetcher(ctx, clusters.source, cfg.BytesPerSecond),
-			appendSlots:   semaphore.NewWeighted(concurrentAppendsMax),
-			startSlots:    semaphore.NewWeighted(concurrentRequestsMax),
-			batchBytesMax: batchBytesMax,
+			Clusters:          clusters,
+			fetcher:           newFetcher(ctx, clusters.source, cfg.BytesPerSecond),
+			slots:             newSlots(concurrentAppendsMax),
+			slotsAfterTimeout: newSlots(concurrentRequestsMax),
+			batchBytesMax:     batchBytesMax,
 		}},
 		checkpointer: checkpointer{local: clusters.local, appliedAt: time.Now()},
 		reporter:     newReporter(clusters.local, cfg.Logger),
@@ -149,7 +147,7 @@ func (c *copier) runRound(ctx context.Context) error {
 		t.observeSourceBounds(starts, ends)
 	}
 
-	latest := newCheckpoint(&r, topics, c.last.skipped)
+	latest := newCheckpoint(&r, &c.last)
 	err := c.checkpointer.advance(ctx, latest, topics)
 	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets)
 	return cmp.Or(r.groupsErr, endsErr, startsErr, err)

@@ -1,19 +1,20 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-
-	"github.com/multiraftd/multiraftd/internal/mirror/source"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
-	groupsPerRequest = 100
+	groupReadsTimeout = 8 * requestTimeout
 	// These limits bound the memory for the source's consumer groups.
 	sourceGroupsMax       = 50_000
 	sourceOffsetsBytesMax = 32 << 20
@@ -53,14 +54,29 @@ func (s *sourceCluster) consumerGroups(ctx context.Context, selects func(string)
 			len(selected), sourceGroupsMax)
 	}
 
-	var groups []sourceGroup
-	bytesLeft := sourceOffsetsBytesMax
-	for chunk := range slices.Chunk(selected, groupsPerRequest) {
-		groups = append(groups, s.readGroups(ctx, chunk, &bytesLeft)...)
-		if bytesLeft < 0 {
-			return nil, fmt.Errorf(
-				"the source's committed offsets exceed %d MiB; select fewer consumer groups with --group",
-				sourceOffsetsBytesMax>>20)
+	groups := make([]sourceGroup, len(selected))
+	var bytes atomic.Int64
+
+	// Without an overall limit, an unresponsive coordinator would cost one timeout per group.
+	ctx, cancelReads := context.WithTimeout(ctx, groupReadsTimeout)
+	defer cancelReads()
+
+	errs := forEach(ctx, selected, func(ctx context.Context, i int, g kadm.ListedGroup) (err error) {
+		if bytes.Load() <= sourceOffsetsBytesMax {
+			groups[i], err = s.readGroup(ctx, g)
+			bytes.Add(int64(groups[i].offsetBytes()))
+		}
+		return err
+	})
+	if bytes.Load() > sourceOffsetsBytesMax {
+		return nil, fmt.Errorf(
+			"the source's committed offsets exceed %d MiB; select fewer consumer groups with --group",
+			sourceOffsetsBytesMax>>20)
+	}
+
+	for i, err := range errs {
+		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) { // a group may be deleted after it is listed
+			groups[i].err = fmt.Errorf("read the committed offsets at the source: %w", err)
 		}
 	}
 	return groups, nil
@@ -76,52 +92,61 @@ func (g *sourceGroup) offsetBytes() (bytes int) {
 	return bytes
 }
 
-// readGroups subtracts the size of the offsets from bytesLeft, and stops when that is negative.
-func (s *sourceCluster) readGroups(ctx context.Context, listed []kadm.ListedGroup, bytesLeft *int) []sourceGroup {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
-	admin := kadm.NewClient(s.client)
-	names := make([]string, len(listed))
-	groups := make([]sourceGroup, len(listed))
-	for i, g := range listed {
-		names[i] = g.Group
-		groups[i] = sourceGroup{name: g.Group, hasMembers: g.State != "Empty" && g.State != "Dead"}
-		if g.State == "" { // before Kafka 2.6
-			described, err := admin.DescribeGroups(ctx, g.Group)
-			groups[i].hasMembers = len(described[g.Group].Members) > 0
-			groups[i].err = errors.Join(err, described.Error())
+func (s *sourceCluster) readGroup(ctx context.Context, listed kadm.ListedGroup) (g sourceGroup, err error) {
+	g = sourceGroup{name: listed.Group, hasMembers: listed.State != "Empty" && listed.State != "Dead"}
+	if listed.State == "" { // before Kafka 2.6
+		described, err := kadm.NewClient(s.client).DescribeGroups(ctx, g.name)
+		if err := cmp.Or(err, described.Error()); err != nil {
+			return g, err
 		}
+		g.hasMembers = len(described[g.name].Members) > 0
 	}
 
-	fetched := admin.FetchManyOffsets(ctx, names...)
-	for i := range groups {
-		r := fetched[names[i]]
-		if errors.Is(r.Err, source.ErrResponseRejected) { // too large for one response
-			r = admin.FetchManyOffsets(ctx, names[i])[names[i]]
-		}
-
-		groups[i].setOffsets(r)
-		*bytesLeft -= groups[i].offsetBytes()
-		if *bytesLeft < 0 {
-			break
-		}
-	}
-	return groups
+	g.offsets, err = s.fetchOffsets(ctx, listed)
+	return g, err
 }
 
-func (g *sourceGroup) setOffsets(r kadm.FetchOffsetsResponse) {
-	if errors.Is(r.Err, kerr.GroupIDNotFound) { // deleted since it was listed
-		return
-	}
-	if err := errors.Join(g.err, r.Err, r.Fetched.Error()); err != nil {
-		g.err = fmt.Errorf("read the committed offsets at the source: %w", err)
-		return
+// fetchOffsets addresses the coordinator directly. Otherwise franz-go would add the topics of the
+// response to its cache, which has no size limit.
+func (s *sourceCluster) fetchOffsets(ctx context.Context, g kadm.ListedGroup) (offsets []committedOffset, err error) {
+	// Version 8 moved the fields of both messages into a list of groups.
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Group = g.Group
+	req.Groups = []kmsg.OffsetFetchRequestGroup{kmsg.NewOffsetFetchRequestGroup()}
+	req.Groups[0].Group = g.Group
+
+	resp, err := req.RequestWith(ctx, s.client.Broker(int(g.Coordinator)))
+	if err != nil {
+		return nil, err
 	}
 
-	for _, o := range r.Fetched.Sorted() {
-		if o.At >= 0 {
-			g.offsets = append(g.offsets, committedOffset{topicPartition{o.Topic, o.Partition}, o.At, o.Metadata})
+	errorCode := resp.ErrorCode
+	add := func(at topicPartition, offset int64, metadata *string, code int16) {
+		errorCode = cmp.Or(errorCode, code)
+		if offset >= 0 {
+			offsets = append(offsets, committedOffset{at, offset, *cmp.Or(metadata, new(""))})
 		}
 	}
+
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			add(topicPartition{t.Topic, p.Partition}, p.Offset, p.Metadata, p.ErrorCode)
+		}
+	}
+	for _, group := range resp.Groups {
+		errorCode = cmp.Or(errorCode, group.ErrorCode)
+		for _, t := range group.Topics {
+			for _, p := range t.Partitions {
+				add(topicPartition{t.Topic, p.Partition}, p.Offset, p.Metadata, p.ErrorCode)
+			}
+		}
+	}
+
+	if errorCode != 0 {
+		return nil, kerr.ErrorForCode(errorCode)
+	}
+	slices.SortFunc(offsets, func(a, b committedOffset) int {
+		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
+	})
+	return offsets, nil
 }

@@ -21,6 +21,10 @@ type mirroredTopic struct {
 	offsetsAfterCut int64
 }
 
+func (t *mirroredTopic) lacksPartitions() bool {
+	return t.source != nil && len(t.source.leaders) > int(t.GetPartitions())
+}
+
 // topicSet holds mirrored topics by ID.
 type topicSet map[uint64]*mirroredTopic
 

@@ -59,6 +59,9 @@ func (c *Cursor) End() int64 { return c.end }
 // IsVerified reports whether the comparison with the source has finished.
 func (c *Cursor) IsVerified() bool { return c.fetchOffset >= c.tail.End }
 
+// HasMatchedRecord reports whether the comparison found any record in both logs.
+func (c *Cursor) HasMatchedRecord() bool { return c.tail.hasMatched }
+
 // SawCompaction reports whether the last conversion passed offsets whose records the source had
 // removed.
 func (c *Cursor) SawCompaction() bool { return c.sawCompaction }

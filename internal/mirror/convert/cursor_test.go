@@ -148,6 +148,7 @@ func TestConvertComparesTail(t *testing.T) {
 		{"equal", Tail{}, batchAt(t, 1, 0, 4, 5, 7, 9), "9[9]10"},
 		{"changed", Tail{IsCompacted: true}, encodeBatch(t, 1, recordAt(5), changed, recordAt(9)), "diverged at 7"},
 		{"missing", Tail{}, batchAt(t, 1, 0, 5, 9), "diverged at 7"},
+		{"compacted under an earlier policy", Tail{}, batchAt(t, 1, 0, 7, 9), "9[9]10"},
 		{"compacted at the source", Tail{IsCompacted: true}, batchAt(t, 1, 0, 9), "9[9]10"},
 		{"record in our gap", Tail{IsCompacted: true}, batchAt(t, 1, 0, 5, 7, 8, 9), "diverged at 8"},
 		{"compacted here", Tail{CleanEnd: 7}, batchAt(t, 1, 0, 5, 6, 7, 9), "9[9]10"},

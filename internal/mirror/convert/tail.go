@@ -25,7 +25,11 @@ type Tail struct {
 	// CleanEnd is the offset below which compaction in this cluster may have removed records.
 	CleanEnd int64
 
-	records []recordDigest
+	records    []recordDigest
+	hasMatched bool
+	// missing is a record that the source lacks. A later match excuses it, because the topic may
+	// have been compacted under an earlier cleanup policy.
+	missing *DivergedError
 }
 
 type recordDigest struct {
@@ -97,14 +101,22 @@ func (t *Tail) compareRecord(r *recordbatch.Record) error {
 		return &DivergedError{r.Offset}
 	}
 
+	if isStored {
+		t.hasMatched = true
+		t.missing = nil
+	}
+
 	t.dropBefore(r.Offset + 1)
 	return nil
 }
 
 // checkNoneBefore is called when the source has no more records before the given offset.
 func (t *Tail) checkNoneBefore(offset int64) error {
-	if t.HasRecords() && t.records[0].offset < offset && !t.IsCompacted {
-		return &DivergedError{t.records[0].offset}
+	if t.HasRecords() && t.records[0].offset < offset && !t.IsCompacted && t.missing == nil {
+		t.missing = &DivergedError{t.records[0].offset}
+	}
+	if t.missing != nil && offset >= t.End {
+		return t.missing
 	}
 
 	t.dropBefore(offset)

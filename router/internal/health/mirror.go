@@ -12,8 +12,8 @@ import (
 const (
 	// mirrorReportTimeout is how long a following topic may go without a report from its copier.
 	mirrorReportTimeout = time.Minute
-	// missedRecordsAlertPeriod is how long missed records make the cluster unhealthy. They cannot be
-	// recovered, so the finding then becomes a note.
+	// missedRecordsAlertPeriod is how long missed records make the cluster unhealthy. They cannot
+	// be recovered, so the finding then becomes a note.
 	missedRecordsAlertPeriod = time.Hour
 )
 
@@ -87,7 +87,7 @@ func divergedMirrorFinding(topic string, f *multiraftv1.MirrorFault) *multiraftv
 func missedRecordsFinding(topic string, f *multiraftv1.MirrorFault) *multiraftv1.HealthReason {
 	return &multiraftv1.HealthReason{
 		What: fmt.Sprintf("partition %d of mirrored topic %s has missed records", f.GetPartition(), topic),
-		Why: fmt.Sprintf("the source deleted records at offsets %d to %d before they were copied",
+		Why: fmt.Sprintf("the source deleted records within the offsets %d to %d before they were copied",
 			f.GetFromOffset(), f.GetToOffset()-1),
 		Try: "check whether consumers in this cluster needed those records. Keep the copier running, " +
 			"and raise its --rate or the retention at the source",

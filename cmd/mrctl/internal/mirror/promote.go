@@ -35,7 +35,7 @@ func newPromoteCommand(o *cli.Options) *cobra.Command {
 
 Stop the producers at the source first, and keep "mrctl mirror run" running. The command
 waits until the source has not changed for --quiet and all its records are here. It then
-promotes all selected topics at once, and prints their end offsets (the cut).
+promotes all selected topics atomically, and prints their end offsets (the cut).
 
 If the source is lost, --force promotes the records that have arrived. A transaction may
 then be incomplete.`,
@@ -65,7 +65,13 @@ func (p *promoteCommand) run(cmd *cobra.Command, topics []string) error {
 	}
 
 	return p.source.withClusters(cmd, p.Options, func(c *mirror.Clusters) error {
-		cfg := mirror.PromoteConfig{Topics: topics, Quiet: p.quiet, StallTimeout: p.Timeout, OnWait: p.printWaitReason}
+		cfg := mirror.PromoteConfig{
+			Topics:       topics,
+			Quiet:        p.quiet,
+			StallTimeout: p.Timeout,
+			OnWait:       p.printWaitReason,
+			OnWarning:    p.warn,
+		}
 		result, err := mirror.Promote(cmd.Context(), c, cfg)
 		if err != nil {
 			return err
@@ -106,16 +112,16 @@ func (p *promoteCommand) printWaitReason(reason string) {
 func (p *promoteCommand) printResult(cmd *cobra.Command, result *multiraftv1.ListMirrorsResponse) error {
 	for _, t := range result.GetTopics() {
 		for _, f := range t.GetFaults() {
-			fmt.Fprintf(p.Stderr, "mrctl: warning: %s\n", mirror.DescribeFault(t.GetName(), f))
+			p.warn(mirror.DescribeFault(t.GetName(), f))
 		}
 		for _, problem := range t.GetReport().GetProblems() {
-			p.warn(problem)
+			p.warn(problem.GetWhat() + ": " + problem.GetWhy())
 		}
 	}
 	if p.all {
 		for _, t := range result.GetSkippedTopics() {
 			for _, problem := range t.GetProblems() {
-				p.warn(problem)
+				p.warn(problem.GetWhat() + ": " + problem.GetWhy())
 			}
 		}
 	}
@@ -128,8 +134,8 @@ func (p *promoteCommand) printResult(cmd *cobra.Command, result *multiraftv1.Lis
 	})
 }
 
-func (p *promoteCommand) warn(problem *multiraftv1.HealthReason) {
-	fmt.Fprintf(p.Stderr, "mrctl: warning: %s\n", quote.Printable(problem.GetWhat()+": "+problem.GetWhy()))
+func (p *promoteCommand) warn(message string) {
+	fmt.Fprintf(p.Stderr, "mrctl: warning: %s\n", quote.Printable(message))
 }
 
 func formatLastLag(t *multiraftv1.MirroredTopic) string {

@@ -17,9 +17,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// reportAgeMax is the age above which the table no longer shows a report's lag as current.
-const reportAgeMax = 20 * time.Second
-
 type status struct {
 	Topics        []topicStatus         `json:"topics"`
 	SkippedTopics []string              `json:"skipped_topics"`
@@ -160,7 +157,7 @@ func formatProgress(t *multiraftv1.MirroredTopic) string {
 	switch {
 	case t.GetPromoted():
 		return "-\t-\t-\t-"
-	case r == nil || t.GetReportAgeMs() > reportAgeMax.Milliseconds():
+	case !mirror.HasCurrentReport(t):
 		return "unknown\tunknown\tunknown\t-"
 	}
 
