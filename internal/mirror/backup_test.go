@@ -1,0 +1,82 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// backUpAndRestore restores "orders" in a new cluster, where it must be an equal, writable topic.
+// As with any topic, the restored log ends after its last record, at wantEnd.
+func (c *testCluster) backUpAndRestore(options backup.Options, wantEnd int64) *testCluster {
+	c.t.Helper()
+	ctx := testkit.Context(c.t)
+	_, err := backup.Backup(ctx, c.Client, options)
+	testkit.Must(c.t, err)
+
+	restored := startTestCluster(c.t, 1)
+	_, err = backup.Restore(ctx, restored.Client, backup.RestoreOptions{Dir: options.Dir})
+	testkit.Must(c.t, err)
+
+	want, err := c.dump("orders")
+	testkit.Must(c.t, err)
+	want = strings.Replace(want, fmt.Sprintf(",%d)", c.firstPartition().GetHighWatermark()), fmt.Sprintf(",%d)",
+		wantEnd), 1)
+	if got, err := restored.dump("orders"); got != want {
+		c.t.Fatalf("restored topic = %s, %v, want %s", got, err, want)
+	}
+
+	mirrors, err := restored.Mirrors().List(ctx)
+	if err != nil || len(mirrors.GetTopics()) > 0 {
+		c.t.Fatalf("mirrors after the restore = %v, %v, want none", mirrors, err)
+	}
+
+	_, err = restored.AppendAt(ctx, "orders", 0, wantEnd, client.Record{})
+	testkit.Must(c.t, err)
+	return restored
+}
+
+func TestBackupContinuesAcrossPromotion(t *testing.T) {
+	withGaps(t, 1, func(t *testing.T, old, here *testCluster, _ func()) {
+		old.commit("billing", 6)
+		here.awaitGroupState(groupReady)
+
+		options := backup.Options{Dir: t.TempDir(), Incremental: true}
+		here.backUpAndRestore(options, 4).wantCommitted("billing", 4)
+		here.wantWorkingMirror(old)
+		here.backUpAndRestore(options, 13).wantCommitted("billing", 6)
+	})
+}
+
+// A missed range is like retention: only a backup with restore points can continue after it.
+func TestBackupContinuesAcrossMissedRange(t *testing.T) {
+	withGaps(t, 1, func(t *testing.T, old, here *testCluster, stop func()) {
+		withPoints := backup.Options{Dir: t.TempDir(), Keep: backup.KeepAll}
+		contiguous := backup.Options{Dir: t.TempDir(), Incremental: true}
+		here.backUpAndRestore(withPoints, 4)
+		_, err := backup.Backup(t.Context(), here.Client, contiguous)
+		testkit.Must(t, err)
+
+		stop()
+		old.produce("orders", "missed", "missed too")
+		old.produceWithGaps()
+		old.deleteRecords(8)
+		testkit.AdvanceClock(t, time.Second)
+
+		here.follow(old, RunConfig{})
+		here.awaitProblem("orders", "offsets 6 to 7")
+		here.awaitCopyOf(old, "orders")
+		here.backUpAndRestore(withPoints, 12)
+
+		_, err = backup.Backup(t.Context(), here.Client, contiguous)
+		if !errors.Is(err, backup.ErrRetired) {
+			t.Fatalf("backup without restore points: error = %v, want ErrRetired", err)
+		}
+	})
+}
