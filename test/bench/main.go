@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/grpc"
 	"github.com/multiraftd/multiraftd/test/bench/internal/idle"
 	"github.com/multiraftd/multiraftd/test/bench/internal/kafka"
+	"github.com/multiraftd/multiraftd/test/bench/internal/mirror"
 	"github.com/multiraftd/multiraftd/test/bench/internal/restarts"
 	"github.com/multiraftd/multiraftd/test/bench/internal/soak"
 	"github.com/multiraftd/multiraftd/test/bench/internal/transactions"
@@ -35,6 +36,7 @@ var cases = []struct {
 	{"restarts", restarts.Run, "a rolling restart of a consumer group, compared with Kafka (20 minutes)"},
 	{"compaction", compaction.Run, "log compaction, compared with Kafka"},
 	{"transactions", transactions.Run, "transactions, compared with Kafka or an earlier build (5 minutes)"},
+	{"mirror", mirror.Run, "mrctl mirror from a Kafka broker, compared with MirrorMaker 2 (6 minutes; -short for 2)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
 	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
 }
