@@ -372,8 +372,8 @@ power-cut: build deps bin/kafka/server ## count acknowledged records lost in a p
 
 ##@ Benchmarks
 
-NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions,$(CASE))
-bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
+NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions mirror,$(CASE))
+bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) $(if $(filter mirror,$(CASE)),bin/kafka/mirror4.3) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
 	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
 	@go build -o bin/bench ./test/bench
 	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)
