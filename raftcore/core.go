@@ -154,7 +154,11 @@ func New(cfg Config) (*Core, error) {
 // state into ErrInconsistentState.
 func (c *Core) loadFromStorage() (err error) {
 	defer func() {
-		if p := recover(); p != nil {
+		switch p := recover().(type) {
+		case nil:
+		case error: // the caller must still recognize a corrupt entry, which can be repaired
+			err = fmt.Errorf("%w: %w", ErrInconsistentState, p)
+		default:
 			err = fmt.Errorf("%w: %v", ErrInconsistentState, p)
 		}
 	}()

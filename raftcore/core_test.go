@@ -47,6 +47,30 @@ func TestNewRejectsInconsistentStorage(t *testing.T) {
 	}
 }
 
+// unreadableLog fails to read the term of any entry.
+type unreadableLog struct {
+	*testLog
+	err error
+}
+
+func (l unreadableLog) Term(uint64) (uint64, error) { return 0, l.err }
+
+// etcd/raft panics with a storage error. The caller needs that error to start a repair.
+func TestNewWrapsStorageError(t *testing.T) {
+	log := unreadableLog{newTestLog(1, 2, 3), errors.New("checksum mismatch")}
+	_, err := New(Config{
+		Group:         1,
+		SelfID:        1,
+		Storage:       log,
+		AppliedIndex:  1,
+		ElectionTicks: 10,
+		Members:       map[ReplicaID]NodeID{1: 1},
+	})
+	if !errors.Is(err, log.err) {
+		t.Errorf("New() = %v, want it to wrap the storage error", err)
+	}
+}
+
 func TestProposeRequiresLeader(t *testing.T) {
 	n := newNetworkWithLeader(t, 3, 1)
 	if err := n.core(2).Propose([][]byte{{1}}); !errors.Is(err, ErrNotLeader) {
