@@ -85,7 +85,7 @@ var importRules = []importRule{
 		packagePattern: "internal/mirror",
 		allowedImports: "internal/mirror/... client router/settings raftcore raftcore/compaction raftcore/metadata " +
 			"raftcore/acl proto/...",
-		allowedTestImports: "node raftcore/store test/testkit/nodes",
+		allowedTestImports: "node client/backup raftcore/partition raftcore/recovery raftcore/store test/testkit/nodes",
 	},
 	{packagePattern: "internal/mirror/convert", allowedImports: "proto/..."},
 	{packagePattern: "internal/mirror/source", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
