@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-kubernetes test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-kubernetes test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirror test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -296,6 +296,10 @@ bin/apps/%: test/kafka/apps/%/pom.xml test/kafka/apps/%/Main.java
 test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 and 4.4 with MirrorMaker 2 (2 minutes; ARGS=-artifacts keeps the logs)
 	@test/tools/need java=default-jre-headless
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/kafka/mirrormaker $(ARGS)
+
+MIRROR_APPS := $(addprefix bin/apps/,connect streams streams-counts)
+test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrate from Apache Kafka with mrctl mirror, with kills, real clients and source failures (ARGS='-run Health -artifacts')
+	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -parallel 2 -timeout 30m -v ./test/kafka/mirror $(ARGS)
 
 bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless

@@ -1,17 +1,15 @@
 package apps
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/test/kafka/apps/harness"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -83,7 +81,7 @@ func startWorker(t *testing.T, p *pipeline) string {
 func createConnector(t *testing.T, p *pipeline, workerURL, inputFile string) {
 	t.Helper()
 	p.application.WaitUntil(t, "the worker is healthy", func() error {
-		return callWorker(t, http.MethodGet, workerURL+"/health", nil)
+		return harness.CallWorker(t, http.MethodGet, workerURL+"/health", nil)
 	})
 
 	settings, err := json.Marshal(map[string]string{
@@ -94,26 +92,5 @@ func createConnector(t *testing.T, p *pipeline, workerURL, inputFile string) {
 		"pause.file":           p.pauseFile,
 	})
 	testkit.Must(t, err)
-	testkit.Must(t, callWorker(t, http.MethodPut, workerURL+"/connectors/lines/config", settings))
-}
-
-// callWorker sends a request to the REST API of a Kafka Connect worker, and returns an error unless
-// it succeeds.
-func callWorker(t *testing.T, method, url string, body []byte) error {
-	req, err := http.NewRequestWithContext(testkit.Context(t), method, url, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-
-	text, err := io.ReadAll(resp.Body)
-	if resp.StatusCode >= http.StatusMultipleChoices {
-		err = fmt.Errorf("%s %s: %s: %s", method, url, resp.Status, text)
-	}
-	return errors.Join(err, resp.Body.Close())
+	testkit.Must(t, harness.CallWorker(t, http.MethodPut, workerURL+"/connectors/lines/config", settings))
 }

@@ -1,6 +1,7 @@
 package apachekafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
-const clusterID = "bXVsdGlyYWZ0ZC1jb21wYQ"
+const defaultClusterID = "bXVsdGlyYWZ0ZC1jb21wYQ"
 
 // commonJVMOptions holds the options that Kafka's scripts use for both servers and tools.
 var commonJVMOptions = []string{
@@ -49,6 +50,7 @@ type Servers struct {
 	SASLBrokerAddrs []string // address of each server's second broker listener, SASL_PLAINTEXT
 	Racks           []string // rack of each server
 	JVMOptions      []string // JVM options to use instead of those in Kafka's start scripts
+	ClusterID       string   // 16 bytes in base64, to use instead of a fixed ID
 
 	// TLS changes the broker listeners to SSL and SASL_SSL, and so also encrypts replication.
 	// Settings must then name the key store and the trust store.
@@ -72,6 +74,7 @@ func (s *Servers) formatServer(ctx context.Context, i int) error {
 		return err
 	}
 
+	clusterID := cmp.Or(s.ClusterID, defaultClusterID)
 	format := exec.CommandContext(ctx, "java",
 		s.javaArgs("kafka.tools.StorageTool", "format", "-t", clusterID, "-c", s.propertiesFilePath(i))...)
 	if output, err := format.CombinedOutput(); err != nil {

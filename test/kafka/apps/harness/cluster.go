@@ -19,7 +19,7 @@ func BinDir(t *testing.T) string {
 	t.Helper()
 	bin := os.Getenv("APPS_TEST_BIN")
 	if bin == "" {
-		t.Skip("run make test-apps, which downloads the applications and passes their path")
+		t.Skip("run make test-apps or test-mirror, which downloads the applications and passes their path")
 	}
 	return bin
 }

@@ -125,6 +125,7 @@ public final class Driver {
         Map<String, Object> config = Map.of(
                 "bootstrap.servers", seeds,
                 "group.id", name,
+                "group.protocol", System.getProperty("group.protocol", "classic"),
                 "auto.offset.reset", "earliest",
                 "client.rack", String.join("", rack));
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());

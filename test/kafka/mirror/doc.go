@@ -1,0 +1,6 @@
+// Package mirror tests `mrctl mirror` against Apache Kafka. Each test starts one Kafka broker and
+// three multiraftd processes, and uses only the binaries and the Kafka protocol.
+//
+// The package imports no product code. `make test-mirror` builds what it needs and runs the tests,
+// which are skipped otherwise.
+package mirror
