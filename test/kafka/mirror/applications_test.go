@@ -158,7 +158,12 @@ func (f *fixture) startApplication(
 }
 
 func (f *fixture) startStreams(t *testing.T, name string, cluster *kafkaClient) *harness.JVM {
-	return f.startApplication(t, name, cluster, streamsProperties+"state.dir = "+t.TempDir(), f.path("pause"))
+	properties := streamsProperties + "state.dir = " + t.TempDir()
+	if cluster == f.target {
+		// By default, Streams would hide a missing or invalid offset by reading all input again.
+		properties += "\nauto.offset.reset = latest"
+	}
+	return f.startApplication(t, name, cluster, properties, f.path("pause"))
 }
 
 func createConnector(t *testing.T, f *fixture, workerURL string) {
