@@ -414,6 +414,11 @@ var importRules = []importRule{
 	{packagePattern: "test/kafka/survival", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
 	{packagePattern: "test/kafka/diff", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
 	{
+		packagePattern:     "test/kafka/mirror",
+		allowedImports:     "",
+		allowedTestImports: "test/testkit/apachekafka test/kafka/apps/harness test/testkit/localcluster",
+	},
+	{
 		packagePattern:     "test/kafka/mirrormaker",
 		allowedImports:     "",
 		allowedTestImports: "test/testkit/apachekafka test/kafka/apps/harness test/testkit/localcluster",
