@@ -102,7 +102,9 @@ func (r *Replica) Receive(ctx actor.Context) {
 	case *FollowerLagNotice:
 		r.followerLag.onLagNotice(*m)
 	case *CommitUpdatesWanted:
-		r.replicationFilter.onCommitUpdatesWanted(m)
+		if !r.disk.isStalled() { // an update would reset the follower's election timer
+			r.replicationFilter.onCommitUpdatesWanted(m)
+		}
 	case *NodeSuspectedDown:
 		r.quiescence.onNodeSuspectedDown(m.Node, m.CampaignAfterTicks)
 	case *NodeReachable:
