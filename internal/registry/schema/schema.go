@@ -1,0 +1,61 @@
+package schema
+
+// Type is a schema language, spelled as in the REST API.
+type Type string
+
+// The schema languages.
+const (
+	Avro     Type = "AVRO"
+	Protobuf Type = "PROTOBUF"
+	JSON     Type = "JSON"
+)
+
+// These limits are checked before a schema is parsed.
+const (
+	TextBytesMax  = 1 << 20
+	ReferencesMax = 100 // including transitive ones
+	NestingMax    = 100
+)
+
+// Source is a schema with the schemas that it refers to.
+type Source struct {
+	Type Type
+	Text string // for Protobuf, source text or a FileDescriptorProto in base64
+	// Imports holds the transitive references, each after the ones that it depends on.
+	Imports []Import
+	// IsStored relaxes the checks for a schema that a registry has already accepted.
+	IsStored bool
+}
+
+// Import is a referenced schema, under the name by which it is referenced.
+type Import struct{ Name, Text string }
+
+// Parser parses a schema. It reads no file or URL. Its error is a message for the schema's author.
+type Parser func(Source) (Parsed, error)
+
+// Parsed is a valid schema. It is immutable and safe for concurrent use.
+type Parsed interface {
+	// NormalForm is equal for all spellings of a schema. It does not cover the imports.
+	NormalForm() string
+	// Text returns the schema as source text. Serialized returns a Protobuf schema's descriptor in
+	// base64, and the text of any other schema.
+	Text() (string, error)
+	Serialized() (string, error)
+	// CheckReads returns the reasons why this schema cannot read data of the writer's schema.
+	CheckReads(writer Parsed, options CompareOptions) []Incompatibility
+	// Decode converts the bytes after the schema ID to JSON, in bounded time and memory.
+	Decode(payload []byte) ([]byte, error)
+}
+
+// CompareOptions configures Parsed.CheckReads.
+type CompareOptions struct {
+	// ReaderIsNew is true for a backward check and false for a forward check. The messages then
+	// describe the change, and the fix, in terms of the new schema.
+	ReaderIsNew bool
+	IsLenient   bool // the compatibility policy LENIENT, which applies to JSON Schema
+}
+
+// Incompatibility is one reason to reject a new version.
+type Incompatibility struct{ Path, Reason, Fix string }
+
+func (i Incompatibility) String() string { return i.Path + ": " + i.Reason + "; " + i.Fix }
