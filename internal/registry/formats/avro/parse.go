@@ -1,0 +1,298 @@
+package avro
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+)
+
+// parser builds the type graph. It also rewrites the JSON document to its normal form.
+type parser struct {
+	named    map[name]*node
+	defined  map[name]bool // by the current document
+	defaults []fieldDefault
+	isStored bool
+}
+
+// Parse parses an Avro schema whose size the caller has checked.
+func Parse(source schema.Source) (schema.Parsed, error) {
+	p := parser{named: map[name]*node{}, isStored: true}
+	for _, imported := range source.Imports {
+		_, _, err := p.parseDocument(imported.Text)
+		if err != nil {
+			return nil, fmt.Errorf("reference %q: %w", imported.Name, err)
+		}
+	}
+
+	p.isStored = source.IsStored
+	root, normal, err := p.parseDocument(source.Text)
+	if err != nil {
+		return nil, err
+	}
+
+	err = checkDefaults(p.defaults)
+	if err != nil {
+		return nil, err
+	}
+
+	forms, err := bounded.NewForms(source.Text, normal)
+	return &parsed{Forms: forms, root: root}, err
+}
+
+func (p *parser) parseDocument(text string) (*node, any, error) {
+	document, err := bounded.ParseJSON(text)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	p.defined = map[name]bool{}
+	return p.parseType(document, "")
+}
+
+// parseType returns a type and its normal form.
+func (p *parser) parseType(value any, namespace string) (*node, any, error) {
+	switch value := value.(type) {
+	case string:
+		return p.resolve(value, namespace)
+	case []any:
+		return p.parseUnion(value, namespace)
+	case map[string]any:
+		return p.parseObject(value, namespace)
+	}
+
+	return nil, nil, errors.New("the type is missing, or is not a string, an object or an array")
+}
+
+func (p *parser) resolve(text, namespace string) (*node, any, error) {
+	if isPrimitive(text) {
+		return &node{kind: text}, text, nil
+	}
+
+	for _, scope := range []string{namespace, ""} {
+		if n := p.named[qualify(text, scope)]; n != nil {
+			return n, n.name.relativeTo(namespace), nil
+		}
+	}
+
+	return nil, nil, fmt.Errorf("unknown type %.200q; define it before its first use, or add a reference", text)
+}
+
+func (p *parser) parseUnion(values []any, namespace string) (*node, any, error) {
+	union := &node{kind: "union"}
+	seen := map[string]bool{}
+	for i, value := range values {
+		branch, normal, err := p.parseType(value, namespace)
+		if err != nil {
+			return nil, nil, err
+		}
+		if branch.kind == "union" {
+			return nil, nil, errors.New("a union cannot directly contain a union")
+		}
+		if seen[branch.String()] {
+			return nil, nil, fmt.Errorf("the union contains %s twice", branch)
+		}
+
+		seen[branch.String()] = true
+		values[i] = normal
+		union.branches = append(union.branches, branch)
+	}
+
+	return union, values, nil
+}
+
+func (p *parser) parseObject(object map[string]any, namespace string) (_ *node, _ any, err error) {
+	kind, ok := object["type"].(string)
+	if !ok {
+		return nil, nil, errors.New(`the attribute "type" of a schema object must be a string`)
+	}
+
+	n := &node{kind: kind}
+	n.logicalType, _ = object["logicalType"].(string)
+	n.scale, _ = toInteger(object["scale"], 32)
+
+	switch {
+	case kind == "array":
+		n.element, object["items"], err = p.parseType(object["items"], namespace)
+	case kind == "map":
+		n.element, object["values"], err = p.parseType(object["values"], namespace)
+	case kind == "record" || kind == "error" || kind == "enum" || kind == "fixed":
+		err = p.parseNamed(n, object, namespace)
+	case !isPrimitive(kind):
+		n, object["type"], err = p.resolve(kind, namespace)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+
+	if len(object) == 1 {
+		return n, object["type"], nil
+	}
+
+	return n, object, nil
+}
+
+func (p *parser) parseNamed(n *node, object map[string]any, namespace string) error {
+	err := p.define(n, object, namespace)
+	if err != nil {
+		return fmt.Errorf("%s: %w", n.kind, err)
+	}
+
+	switch n.kind {
+	case "enum":
+		err = p.parseEnum(n, object)
+	case "fixed":
+		size, ok := toInteger(object["size"], 32)
+		if !ok || size < 0 {
+			err = errors.New(`"size" must be a non-negative integer`)
+		}
+		n.size = size
+	default:
+		err = p.parseRecord(n, object)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", n, err)
+	}
+
+	return nil
+}
+
+// define registers the name and aliases of a type. A document may repeat a type of an import,
+// because some clients send a referenced type inline as well.
+func (p *parser) define(n *node, object map[string]any, enclosing string) error {
+	text, _ := object["name"].(string)
+	namespace, ok := object["namespace"].(string)
+	if !ok {
+		namespace = enclosing
+	}
+
+	n.name = qualify(text, namespace)
+	err := p.checkFullName(n.name)
+	if err != nil {
+		return err
+	}
+	if p.defined[n.name] || isPrimitive(n.name.short) && n.name.namespace == "" {
+		return fmt.Errorf("the name %q is already defined", text)
+	}
+
+	p.defined[n.name] = true
+	p.named[n.name] = n
+	object["name"] = n.name.relativeTo(enclosing)
+	delete(object, "namespace")
+
+	aliases, err := toStrings(object, "aliases")
+	if err != nil {
+		return err
+	}
+
+	n.aliases = map[name]bool{}
+	for i, text := range aliases {
+		alias := qualify(text, n.name.namespace)
+		n.aliases[alias] = true
+		if alias.namespace == n.name.namespace {
+			aliases[i] = alias.short
+		}
+	}
+
+	normalizeAliases(object, aliases)
+	return nil
+}
+
+func normalizeAliases(object map[string]any, aliases []string) []string {
+	slices.Sort(aliases)
+	aliases = slices.Compact(aliases)
+
+	delete(object, "aliases")
+	if len(aliases) > 0 {
+		object["aliases"] = aliases
+	}
+
+	return aliases
+}
+
+func (p *parser) parseEnum(n *node, object map[string]any) (err error) {
+	if object["symbols"] == nil {
+		return errors.New(`"symbols" is missing`)
+	}
+
+	n.symbols, err = toStrings(object, "symbols")
+	if err != nil {
+		return err
+	}
+
+	n.symbolSet = map[string]bool{}
+	for _, symbol := range n.symbols {
+		err = p.checkName(symbol)
+		if err != nil {
+			return err
+		}
+		if n.symbolSet[symbol] {
+			return fmt.Errorf("the symbol %q appears twice", symbol)
+		}
+
+		n.symbolSet[symbol] = true
+	}
+
+	symbol, _ := object["default"].(string)
+	n.hasDefaultSymbol = n.symbolSet[symbol]
+	if object["default"] != nil && !n.hasDefaultSymbol && !p.isStored {
+		return errors.New("the default must be one of the symbols")
+	}
+
+	return nil
+}
+
+func (p *parser) parseRecord(n *node, object map[string]any) error {
+	values, ok := object["fields"].([]any)
+	if !ok {
+		return errors.New(`"fields" must be an array`)
+	}
+
+	n.kind = "record"
+	n.fieldsByName = map[string]*field{}
+	for _, value := range values {
+		attributes, _ := value.(map[string]any)
+		f := &field{}
+		f.name, _ = attributes["name"].(string)
+
+		err := p.parseField(n, f, attributes)
+		if err != nil {
+			return fmt.Errorf("field %.200q: %w", f.name, err)
+		}
+
+		n.fields = append(n.fields, f)
+		n.fieldsByName[f.name] = f
+	}
+
+	return nil
+}
+
+func (p *parser) parseField(record *node, f *field, object map[string]any) error {
+	err := p.checkName(f.name)
+	if err != nil {
+		return err
+	}
+	if record.fieldsByName[f.name] != nil {
+		return errors.New("the name appears twice")
+	}
+	if !p.isStored && !slices.Contains([]any{nil, "ascending", "descending", "ignore"}, object["order"]) {
+		return errors.New(`"order" must be ascending, descending or ignore`)
+	}
+
+	aliases, err := toStrings(object, "aliases")
+	if err != nil {
+		return err
+	}
+	f.aliases = normalizeAliases(object, aliases)
+
+	value, hasDefault := object["default"]
+	f.hasDefault = hasDefault
+	if hasDefault {
+		p.defaults = append(p.defaults, fieldDefault{record, f, value, p.isStored})
+	}
+
+	f.node, object["type"], err = p.parseType(object["type"], record.name.namespace)
+	return err
+}

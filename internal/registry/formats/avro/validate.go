@@ -1,0 +1,147 @@
+package avro
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
+)
+
+// defaultStepsMax is needed because matching a default against nested unions backtracks.
+const defaultStepsMax = 2_000_000
+
+func (p *parser) checkFullName(n name) error {
+	err := bounded.CheckName(n.relativeTo(""))
+	if err != nil {
+		return err
+	}
+
+	if n.namespace != "" && !p.isStored {
+		for part := range strings.SplitSeq(n.namespace, ".") {
+			err = p.checkName(part)
+			if err != nil {
+				return fmt.Errorf("namespace %q: %w", n.namespace, err)
+			}
+		}
+	}
+
+	return p.checkName(n.short)
+}
+
+// checkName accepts letters outside ASCII, as the Java library does.
+func (p *parser) checkName(text string) error {
+	if text == "" {
+		return errors.New("a name is missing or empty")
+	}
+
+	for i, r := range text {
+		isValid := r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r)
+		if !isValid && !p.isStored {
+			return fmt.Errorf("invalid name %.200q; use letters, underscores and non-leading digits", text)
+		}
+	}
+
+	return bounded.CheckName(text)
+}
+
+func toStrings(object map[string]any, key string) ([]string, error) {
+	values, ok := object[key].([]any)
+	texts := make([]string, len(values))
+	for i := 0; ok && i < len(values); i++ {
+		texts[i], ok = values[i].(string)
+	}
+	if !ok && object[key] != nil {
+		return nil, fmt.Errorf("%q must be an array of strings", key)
+	}
+
+	return texts, nil
+}
+
+func toInteger(value any, bits int) (int64, bool) {
+	number, _ := value.(json.Number)
+	integer, err := strconv.ParseInt(string(number), 10, bits)
+	return integer, err == nil
+}
+
+type fieldDefault struct {
+	record   *node
+	field    *field
+	value    any
+	isStored bool
+}
+
+// checkDefaults rejects an invalid default in a new schema, and drops it from a stored schema.
+func checkDefaults(defaults []fieldDefault) error {
+	var m defaultMatcher
+	for _, d := range defaults {
+		d.field.hasDefault = m.matches(d.field.node, d.value)
+		if m.steps > defaultStepsMax {
+			return fmt.Errorf("checking the defaults exceeds the limit of %d steps", defaultStepsMax)
+		}
+		if !d.field.hasDefault && !d.isStored {
+			return fmt.Errorf("%s: field %q: the default is not a valid %s", d.record, d.field.name, d.field.node)
+		}
+	}
+
+	return nil
+}
+
+type defaultMatcher struct{ steps int }
+
+// matches recurses only as deep as the value, because it never expands an omitted field's default.
+func (m *defaultMatcher) matches(n *node, value any) bool {
+	text, isText := value.(string)
+	object, isObject := value.(map[string]any)
+	m.steps += 1 + len(text)/64 + len(object) + len(n.fields) + len(n.branches)
+	if m.steps > defaultStepsMax {
+		return false
+	}
+
+	switch n.kind {
+	case "null":
+		return value == nil
+	case "boolean":
+		return value == true || value == false
+	case "int":
+		_, ok := toInteger(value, 32)
+		return ok
+	case "long":
+		_, ok := toInteger(value, 64)
+		return ok
+	case "float", "double":
+		_, ok := value.(json.Number)
+		return ok || text == "NaN" || text == "Infinity" || text == "-Infinity"
+	case "enum":
+		return n.symbolSet[text]
+	case "union":
+		return slices.ContainsFunc(n.branches, func(branch *node) bool { return m.matches(branch, value) })
+	case "array":
+		items, ok := value.([]any)
+		return ok && m.matchesAll(n.element, items)
+	case "map":
+		return isObject && m.matchesAll(n.element, slices.Collect(maps.Values(object)))
+	case "record":
+		return isObject && !slices.ContainsFunc(n.fields, func(f *field) bool {
+			member, ok := object[f.name]
+			return ok && !m.matches(f.node, member) || !ok && !f.hasDefault
+		})
+	}
+
+	return isText
+}
+
+// matchesAll does not stop at a mismatch, so that the step count is independent of map order.
+func (m *defaultMatcher) matchesAll(n *node, values []any) bool {
+	ok := true
+	for _, value := range values {
+		ok = m.matches(n, value) && ok
+	}
+
+	return ok
+}
