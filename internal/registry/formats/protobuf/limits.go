@@ -17,12 +17,13 @@ import (
 // The linker searches fields, options and imports linearly, and follows every chain of public
 // imports. These limits keep its time and memory small.
 const (
-	tokensMax       = 250_000 // punctuation and comments in text, or fields in a descriptor
+	tokensMax       = 250_000 // punctuation in text, or fields in a descriptor
 	declarationsMax = 20_000
 	listItemsMax    = 2000 // of one kind in one scope, except enum values
 	visibleFilesMax = 200
 	linkStepsMax    = 2_000_000
 
+	lineBytesMax       = 2000                  // a longer line is broken, which shifts the positions in errors
 	descriptorDepthMax = schema.NestingMax + 4 // the innermost message has fields with options
 )
 
@@ -37,7 +38,49 @@ type budget struct {
 	lookups      int
 }
 
-// scanText limits the nesting and the size of the syntax tree, before the text is parsed.
+// simplifyText replaces comments with spaces and breaks long lines. The compiler scans a line from
+// its start for each comment, reserved name and warning, which takes quadratic time in a long line.
+func simplifyText(text string) (string, error) {
+	simple := make([]byte, 0, len(text))
+	lineStart := 0
+	for text != "" {
+		rest := text[1:]
+		isComment, isClosed := false, true
+		switch {
+		case strings.HasPrefix(text, "//"):
+			isComment = true
+			_, rest, _ = strings.Cut(text, "\n")
+		case strings.HasPrefix(text, "/*"):
+			isComment = true
+			_, rest, isClosed = strings.Cut(text[2:], "*/")
+		case text[0] == '"' || text[0] == '\'':
+			rest = skipString(rest, text[0])
+		}
+		if !isClosed {
+			return "", fmt.Errorf("the comment that starts with %.40q is not closed", text)
+		}
+
+		piece := text[:len(text)-len(rest)]
+		if len(simple)-lineStart > lineBytesMax && strings.IndexByte(";,{} \t\r\f\v/", text[0]) >= 0 {
+			piece += "\n"
+		}
+
+		for _, c := range []byte(piece) {
+			if c == '\n' {
+				lineStart = len(simple)
+			} else if isComment {
+				c = ' '
+			}
+
+			simple = append(simple, c)
+		}
+		text = rest
+	}
+
+	return string(simple), nil
+}
+
+// scanText limits the nesting and the size of the syntax tree. The text must have no comments.
 func (b *budget) scanText(text string) error {
 	depth := 0
 	for text != "" {
@@ -45,10 +88,6 @@ func (b *budget) scanText(text string) error {
 		text = text[1:]
 
 		switch {
-		case c == '/' && strings.HasPrefix(text, "/"):
-			_, text, _ = strings.Cut(text, "\n")
-		case c == '/' && strings.HasPrefix(text, "*"):
-			_, text, _ = strings.Cut(text[1:], "*/")
 		case c == '"' || c == '\'':
 			text = skipString(text, c)
 		case strings.IndexByte("{[(<", c) >= 0:

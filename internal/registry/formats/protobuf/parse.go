@@ -180,7 +180,12 @@ func (c *compiler) read(path, text string) (parser.Result, error) {
 		return c.readDescriptor(path, data)
 	}
 
-	err := c.budget.scanText(text)
+	text, err := simplifyText(text)
+	if err != nil {
+		return nil, err
+	}
+
+	err = c.budget.scanText(text)
 	if err != nil {
 		return nil, err
 	}
