@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-kubernetes test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirror test-mirrormaker test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-kubernetes test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirror test-mirrormaker test-registry test-registry-avro test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -302,6 +302,15 @@ test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrat
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -parallel 2 -timeout 30m -v ./test/kafka/mirror $(ARGS)
 
 bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
+	@test/tools/need mvn=maven java=default-jre-headless
+	@rm -rf $@
+	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
+
+test-registry-avro: deps bin/avro ## compare the registry's Avro compatibility check with Apache Avro's on 10,000 schema pairs (ARGS=-pair-seed=N)
+	@test/tools/need javac=default-jdk-headless
+	AVRO_TEST_JARS=$(CURDIR)/bin/avro go test -count=1 -v ./test/registry/avrodiff $(ARGS)
+
+bin/avro: test/tools/avro/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless
 	@rm -rf $@
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
