@@ -55,6 +55,8 @@ var changes = map[schema.Type][]change{
 		{`{}`, closed(``), "additionalProperties: false", ""},
 		{`{}`, `{"required":["a"]}`, "a: the property became required", ""},
 		{`{}`, `{"required":["a"],"properties":{"a":{"default":1}}}`, "", ""},
+		{`{"allOf":[{"properties":{"a":{}}}],"unevaluatedProperties":false}`, `{"unevaluatedProperties":false}`,
+			"unevaluatedProperties", "unevaluatedProperties"},
 		{`{"const":1}`, `{"enum":[1.0,2]}`, "", "2 was added"},
 		{`{"minimum":1}`, `{"exclusiveMinimum":1}`, "stricter", ""},
 		{`{"maximum":1,"exclusiveMaximum":true}`, `{"exclusiveMaximum":1}`, "", ""},
@@ -105,6 +107,11 @@ func TestCheckReadsLenient(t *testing.T) {
 	lenient := schema.CompareOptions{ReaderIsNew: true, IsLenient: true}
 	checkReads(t, parse(`"a":{"type":"null"}`), parse(``), lenient, "")
 	checkReads(t, parse(`"a":{"type":"null"}`), parse(`"a":{"type":"string"}`), lenient, "a: the type changed")
+
+	split := mustParse(t, schema.JSON, `{"allOf":[{"properties":{"a":{"type":"string"}}},{"properties":{"b":{}}}]}`)
+	checkReads(t, mustParse(t, schema.JSON, `{"properties":{"a":{"type":"string"},"b":{}}}`), split, lenient, "")
+	changed := mustParse(t, schema.JSON, `{"properties":{"a":{"type":"null"},"b":{}}}`)
+	checkReads(t, changed, split, lenient, "a: the type")
 }
 
 func TestCheckReadsFollowsImports(t *testing.T) {

@@ -96,6 +96,8 @@ func TestParseRejectsInvalidSchemas(t *testing.T) {
 		{schema.Avro, `{"type":"fixed","name":"a-b.F","size":1}`, `invalid name "a-b"`, true},
 		{schema.JSON, `{"properties":{"a":{"type":"text"}}}`, `"a": type: the value must be`, true},
 		{schema.JSON, `{"required":true}`, "required", true},
+		{schema.JSON, `{"$ref":"#"}`, "leads back to itself", true},
+		{schema.JSON, `{"anyOf":[{"type":"null"},{"$ref":"#"}]}`, "leads back to itself", true},
 		{schema.JSON, `{"$ref":"#/a"}`, "does not exist", false},
 		{schema.Protobuf, `edition = "2024";`, "2024", false},
 		{schema.Protobuf, `import "default";`, "cycle", false},

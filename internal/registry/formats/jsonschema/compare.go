@@ -38,7 +38,9 @@ func (c comparison) compare(label string, reader, writer *node) {
 		case writer.branches != nil:
 			c.compareWriterBranches(reader, writer)
 		case reader.unevaluated != "":
-			if !slices.ContainsFunc(c.flatten(writer), func(part *node) bool { return c.equal(reader, part) }) {
+			// Only a whole schema counts, because its other parts decide what is unevaluated.
+			isSame := func(part *node) bool { return part.unevaluated != "" && c.equal(reader, part) }
+			if !slices.ContainsFunc(c.flatten(writer), isSame) {
 				c.Report("", unevaluatedChanged, reader.unevaluated, reader.unevaluated)
 			}
 		case reader.all != nil:
@@ -118,6 +120,30 @@ func (c comparison) compareWriterParts(reader, writer *node) {
 
 	if len(parts) > 0 && !slices.ContainsFunc(parts, func(part *node) bool { return c.reads(reader, part) }) {
 		c.compare("", reader, parts[0])
+	} else if c.IsLenient && len(parts) > 1 {
+		c.compareDeclaredProperties(reader, parts)
+	}
+}
+
+// compareDeclaredProperties checks each of the reader's properties against the parts that declare
+// it. Under the lenient policy, a part satisfies the reader without declaring all of them.
+func (c comparison) compareDeclaredProperties(reader *node, parts []*node) {
+	properties := keyword[members](reader, "properties")
+	for _, name := range properties.names {
+		var declared []*node
+		for _, part := range parts {
+			if !c.SpendOn(name) {
+				return
+			}
+			if n := keyword[members](part, "properties").nodes[name]; n != nil {
+				declared = append(declared, n)
+			}
+		}
+
+		isRead := func(n *node) bool { return c.reads(properties.nodes[name], n) }
+		if len(declared) > 0 && !slices.ContainsFunc(declared, isRead) {
+			c.compare(name, properties.nodes[name], declared[0])
+		}
 	}
 }
 

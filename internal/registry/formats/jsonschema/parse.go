@@ -87,6 +87,9 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 		}
 	}
 
+	if !source.IsStored && hasEndlessReference(slices.Collect(maps.Values(p.nodes))) {
+		return nil, errors.New("a $ref leads back to itself for the same value; move it into a property or item")
+	}
 	return &parsed{Forms: forms, root: root}, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/bufbuild/protocompile"
 	"github.com/bufbuild/protocompile/linker"
@@ -30,6 +31,7 @@ type parsed struct {
 	normal       string
 	file         protoreflect.FileDescriptor
 	imports      *protoregistry.Files
+	printOnce    func() (string, error)
 }
 
 func (p *parsed) NormalForm() string { return p.normal }
@@ -76,7 +78,9 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 	}
 
 	_, isDescriptor := decodeBase64(source.Text)
-	return &parsed{source: source.Text, isDescriptor: isDescriptor, normal: normal, file: file, imports: c.files}, nil
+	p := &parsed{source: source.Text, isDescriptor: isDescriptor, normal: normal, file: file, imports: c.files}
+	p.printOnce = sync.OnceValues(p.print)
+	return p, nil
 }
 
 func (c *compiler) load(path string) (linker.File, error) {

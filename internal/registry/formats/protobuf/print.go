@@ -16,7 +16,10 @@ const (
 	nestedMessagesNumber = 3
 )
 
-func (p *parsed) Text() (string, error) {
+// Text prints a descriptor only once, because every consumer of a topic requests it.
+func (p *parsed) Text() (string, error) { return p.printOnce() }
+
+func (p *parsed) print() (string, error) {
 	if !p.isDescriptor {
 		return p.source, nil
 	}
