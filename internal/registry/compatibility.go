@@ -1,0 +1,94 @@
+package registry
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+)
+
+const (
+	defaultLevel = "BACKWARD"
+	reasonsMax   = 50
+)
+
+var levels = []string{
+	"NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE",
+}
+
+// CheckCompatibility returns the reasons why a schema is incompatible with one version of a
+// subject. With the number 0, it makes the same comparisons as Register.
+func (s *State) CheckCompatibility(subject string, number int, r Request, parse schema.Parser) ([]string, error) {
+	c, err := s.newCandidate(subject, r, parse)
+	if err != nil {
+		return nil, err
+	}
+
+	if number == 0 {
+		existing, err := c.findInSubject(false)
+		if existing != nil || err != nil {
+			return nil, err
+		}
+		return c.compareWith(s.versionsToCompare(subject))
+	}
+
+	v, err := s.Version(subject, number, false)
+	if err != nil {
+		return nil, err
+	}
+	return c.compareWith([]*Version{v})
+}
+
+// versionsToCompare returns the versions that the subject's level covers, newest first.
+func (s *State) versionsToCompare(subject string) []*Version {
+	if strings.HasSuffix(s.Level(subject), "_TRANSITIVE") {
+		return slices.Collect(s.scanSubject(listOf(false), subject))
+	}
+	if v := s.latest(subject, false); v != nil {
+		return []*Version{v}
+	}
+	return nil
+}
+
+// compareWith validates the candidate, and returns the reasons for the first incompatible version.
+func (c *candidate) compareWith(versions []*Version) (reasons []string, err error) {
+	if err := c.parse(); err != nil {
+		return nil, err
+	}
+
+	config := c.state.effectiveConfig(c.Subject)
+	level := config.Text(levelField)
+	isLenient := config.Text(policyField) == "LENIENT"
+	if c.strictErr != nil || level == "NONE" {
+		return nil, c.strictErr
+	}
+
+	for _, v := range versions {
+		if v.Type != c.Type {
+			return []string{fmt.Sprintf("version %d: schemaType: changed from %s to %s; use another subject, "+
+				"or the level NONE", v.Number, v.Type, c.Type)}, nil
+		}
+
+		old, err := c.state.Parse(v, c.parser)
+		if err != nil {
+			return nil, err
+		}
+
+		var found []schema.Incompatibility
+		if !strings.HasPrefix(level, "FORWARD") {
+			found = c.parsed.CheckReads(old, schema.CompareOptions{ReaderIsNew: true, IsLenient: isLenient})
+		}
+		if !strings.HasPrefix(level, "BACKWARD") {
+			found = append(found, old.CheckReads(c.parsed, schema.CompareOptions{IsLenient: isLenient})...)
+		}
+
+		for _, reason := range found[:min(len(found), reasonsMax)] {
+			reasons = append(reasons, fmt.Sprintf("version %d: %.2000s", v.Number, reason))
+		}
+		if len(reasons) > 0 {
+			break
+		}
+	}
+	return reasons, nil
+}

@@ -1,0 +1,124 @@
+package registry
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+)
+
+func TestRegisterAppliesEachLevel(t *testing.T) {
+	for level, accepted := range map[string]string{
+		"NONE":                "z b c cb bcd abc",
+		"BACKWARD":            "cb bcd abc",
+		"BACKWARD_TRANSITIVE": "abc",
+		"FORWARD":             "b c cb",
+		"FORWARD_TRANSITIVE":  "b",
+		"FULL":                "cb",
+		"FULL_TRANSITIVE":     "",
+	} {
+		const key = `{"keytype":"CONFIG","subject":null,"magic":0}`
+		f := newFixture(t)
+		f.storeRecord(key, `{"compatibilityLevel":"NONE"}`)
+		f.register(level, "ab")
+		f.register(level, "bc")
+		f.register(level, "deleted")
+		f.commit(f.DeleteVersion(level, Latest, false))
+		f.storeRecord(key, `{"compatibilityLevel":"`+level+`"}`)
+
+		for text := range strings.FieldsSeq("z b c cb bcd abc") {
+			want := Incompatible
+			if strings.Contains(" "+accepted+" ", " "+text+" ") {
+				want = 0
+			}
+			f.wantCode(level, Request{Text: text}, want)
+		}
+	}
+}
+
+func TestRegisterParsesNoOtherSubject(t *testing.T) {
+	f := newFixture(t)
+	for i := range 100 {
+		f.register(fmt.Sprint("s", i), fmt.Sprint("a", i))
+	}
+
+	if v := f.register("other", "A6"); v.ID != 7 || v.Text != "a6" || f.parses != 101 {
+		t.Errorf("Register(A6) = %+v after %d parses, want ID 7 with text a6 after 101", v, f.parses)
+	}
+}
+
+func TestRegisterEnforcesLimits(t *testing.T) {
+	f := newFixture(t)
+	f.wantCode("s", Request{Text: strings.Repeat("a", schema.TextBytesMax+1)}, SchemaTooLarge)
+
+	var chain []Reference
+	for i := range schema.ReferencesMax + 1 {
+		v := f.register(fmt.Sprint("s", i), "a", chain...)
+		chain = []Reference{{v.Subject, v.Subject, Latest}}
+	}
+	f.wantCode("s", Request{Text: "a", References: chain}, InvalidSchema)
+
+	f.bytes = stateBytesMax
+	f.wantCode("s", Request{Text: "a"}, NotPermitted)
+	f.commit(f.DeleteSubject(chain[0].Subject, false))
+	f.commit(f.DeleteVersion(chain[0].Subject, 1, true))
+	f.wantCode("s", Request{Text: "a"}, 0)
+}
+
+func TestIDSurvivesCompaction(t *testing.T) {
+	f := newFixture(t)
+	f.register("s", "a")
+	f.commit(f.DeleteSubject("s", false))
+	f.commit(f.DeleteSubject("s", true))
+	f.compact()
+
+	if v := f.register("s", "b"); v.ID != 2 || v.Number != 1 {
+		t.Errorf("Register after compaction = %+v, want ID 2 and version 1", v)
+	}
+}
+
+// TestIDsSkipAfterRepeatedLoss returns to the same state three times, so each loss also removes
+// the previous skip.
+func TestIDsSkipAfterRepeatedLoss(t *testing.T) {
+	const minute = 60_000
+	for name, lose := range map[string]func(*Writer){
+		"recovery": func(w *Writer) {
+			w.Origin.Recovery++
+			w.RecoveryCount++
+		},
+		"restore": func(w *Writer) {
+			w.Origin.ClusterID += "x"
+			w.MayHavePredecessor = true
+			w.NowMillis += minute
+		},
+		"promotion": func(w *Writer) {
+			w.Origin.MirrorStartMillis++
+			w.NowMillis += minute
+		},
+	} {
+		for survivors := range 2 {
+			f := newFixture(t)
+			f.writer.NowMillis += 60 * minute
+			for range survivors {
+				f.register("survivor", "a")
+			}
+
+			surviving := f.State
+			last := f.register("lost", "b").ID + skippedIDs - 1
+			for range 3 {
+				f.State = surviving
+				lose(&f.writer)
+				f.commit(f.SetMode("", Fields{modeField: encodeJSON(modeReadWrite)}, false))
+
+				id := f.register("c", "c").ID
+				next := f.register("d", "d").ID
+				if id <= last || next != id+1 {
+					t.Errorf("IDs after a %s with %d survivors = %d, %d, want consecutive IDs above %d",
+						name, survivors, id, next, last)
+				}
+				last = next
+			}
+		}
+	}
+}
