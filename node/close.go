@@ -83,6 +83,9 @@ func (n *Node) closeServers() (err error) {
 	if c := n.console.Load(); c != nil {
 		c.Close()
 	}
+	if n.schemaRegistry != nil {
+		n.schemaRegistry.Close()
+	}
 	if n.grpcServer != nil {
 		n.grpcServer.Close()
 	}

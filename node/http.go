@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/pprof"
 	"strings"
@@ -46,9 +45,10 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 	}
 
 	mux.HandleFunc("GET /metrics", serveMetrics)
-	mux.Handle("/v1/", p.authenticateAPI(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle("/v1/", p.authenticateAPI(httpapi.Reject, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.httpAPIHandler().ServeHTTP(w, r)
 	})))
+	p.registerSchemaRegistry(mux)
 	p.registerRaftGroupEndpoints(mux)
 	mux.HandleFunc("/", p.serveConsole)
 
@@ -74,7 +74,8 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 		mux.ServeHTTP(w, r)
 	})
 
-	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
+	_, openFilesMax := memoryAndOpenFileLimits()
+	conns := newHTTPConnLimiter(openFilesMax)
 	return &http.Server{
 		Handler:           handler,
 		ReadHeaderTimeout: httpHeaderTimeout,

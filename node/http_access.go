@@ -174,17 +174,20 @@ func requestCredentials(r *http.Request) api.Shown {
 	return s
 }
 
+// rejectFunc writes an error response in the format of one API.
+type rejectFunc func(w http.ResponseWriter, r *http.Request, message string, status int)
+
 // authenticateAPI authenticates requests to the HTTP API and stores the caller in the request
 // context. It always rejects cross-origin browser requests with a method that can change data, such
 // as POST.
 //
 // While authorization is disabled, it admits only clients on the node's own host, because the HTTP
 // address is often more exposed than the gRPC address. Config.HTTPOpen lifts that restriction.
-func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
+func (p *httpHandlers) authenticateAPI(reject rejectFunc, page http.Handler) http.HandlerFunc {
 	crossOrigin := http.NewCrossOriginProtection()
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !p.actorsStarted.Load() {
-			httpapi.Reject(w, r, errStoreOpening.Error(), http.StatusServiceUnavailable)
+			reject(w, r, errStoreOpening.Error(), http.StatusServiceUnavailable)
 			return
 		}
 
@@ -195,14 +198,14 @@ func (p *httpHandlers) authenticateAPI(page http.Handler) http.HandlerFunc {
 			err = p.checkClientOnSameHost(r, caller)
 		}
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusForbidden)
+			reject(w, r, err.Error(), http.StatusForbidden)
 			return
 		}
 		if authEnabled {
 			caller, err = p.grpcServices.Caller(requestCredentials(r))
 		}
 		if err != nil {
-			writeAuthError(w, caller, err)
+			reject.writeAuthError(w, r, caller, err)
 			return
 		}
 		page.ServeHTTP(w, r.WithContext(access.ContextWithCaller(r.Context(), caller)))
@@ -231,7 +234,7 @@ func (p *httpHandlers) requirePermission(
 			err = checkPermission(ctx)
 		}
 		if err != nil {
-			writeAuthError(w, caller, err)
+			rejectFunc(httpapi.Reject).writeAuthError(w, r, caller, err)
 			return
 		}
 		page(w, r.WithContext(ctx))
@@ -240,13 +243,13 @@ func (p *httpHandlers) requirePermission(
 
 // writeAuthError responds with 403, or with 401 if the caller has not logged in, which makes
 // browsers show a login prompt.
-func writeAuthError(w http.ResponseWriter, caller access.Caller, err error) {
+func (reject rejectFunc) writeAuthError(w http.ResponseWriter, r *http.Request, caller access.Caller, err error) {
 	code := http.StatusForbidden
 	if caller.User == "" {
 		w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
 		code = http.StatusUnauthorized
 	}
-	http.Error(w, err.Error(), code)
+	reject(w, r, err.Error(), code)
 }
 
 // checkMayListAllResources is the permission check for endpoints that list all topics and

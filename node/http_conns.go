@@ -10,21 +10,33 @@ import (
 // Limits of the HTTP listener. They keep HTTP connections from using up the file descriptors that
 // clients, peers and the store need.
 const (
-	httpHeaderTimeout  = 5 * time.Second  // time limit for receiving the request header
-	httpIdleTimeout    = 30 * time.Second // maximum idle time between two requests
-	httpWriteTimeout   = 20 * time.Second // time limit for one write to the client
-	httpConnectionsMax = 128
+	httpHeaderTimeout = 5 * time.Second  // time limit for receiving the request header
+	httpIdleTimeout   = 30 * time.Second // maximum idle time between two requests
+	httpWriteTimeout  = 20 * time.Second // time limit for one write to the client
+
+	// The connection limit is a fraction of the open file limit, within these bounds. Applications
+	// often start together, and each connects to the schema registry.
+	httpConnectionsMin        = 128
+	httpConnectionsMax        = 1024
+	fileLimitToHTTPLimitRatio = 8
 )
 
 // httpConnLimiter limits the number of open HTTP connections. Above the limit it closes the
 // connection that has been idle longest, so that idle connections cannot lock out health probes.
 type httpConnLimiter struct {
+	limit int
+
 	mu sync.Mutex
 	// idleSequenceByConn holds a sequence number for each open connection, or 0 while the
 	// connection is active. Numbers are assigned in increasing order as connections become idle.
 	// The connection with the lowest nonzero number has therefore been idle longest.
 	idleSequenceByConn map[net.Conn]uint64
 	lastIdleSequence   uint64
+}
+
+func newHTTPConnLimiter(openFilesMax uint64) *httpConnLimiter {
+	limit := min(max(openFilesMax/fileLimitToHTTPLimitRatio, httpConnectionsMin), httpConnectionsMax)
+	return &httpConnLimiter{limit: int(limit), idleSequenceByConn: map[net.Conn]uint64{}}
 }
 
 // onStateChange tracks a connection's state and enforces the connection limit. It is the
@@ -43,7 +55,7 @@ func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 		delete(h.idleSequenceByConn, c)
 	}
 
-	if len(h.idleSequenceByConn) <= httpConnectionsMax {
+	if len(h.idleSequenceByConn) <= h.limit {
 		return
 	}
 

@@ -9,7 +9,8 @@ import (
 )
 
 func TestHTTPEvictsIdleConnections(t *testing.T) {
-	conns := &httpConnLimiter{idleSequenceByConn: map[net.Conn]uint64{}}
+	const limit = 150
+	conns := newHTTPConnLimiter(limit * fileLimitToHTTPLimitRatio)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		writeHealthProbeResult(perWriteDeadlineWriter{w}, nil)
 	}))
@@ -18,7 +19,7 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 	defer s.Close()
 
 	var all []net.Conn
-	for range httpConnectionsMax + 50 {
+	for range limit + 50 {
 		c, err := net.Dial("tcp", s.Listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -42,7 +43,7 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 		}
 	}
 
-	if held != httpConnectionsMax {
-		t.Errorf("%d HTTP connections stayed open, want the limit of %d", held, httpConnectionsMax)
+	if held != limit {
+		t.Errorf("%d HTTP connections stayed open, want the limit of %d", held, limit)
 	}
 }

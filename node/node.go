@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/httpapi"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
+	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/node/internal/workers"
 	"github.com/multiraftd/multiraftd/node/tracing"
@@ -100,6 +101,7 @@ type sharedNodeState struct {
 	auditLog           *auditLog // nil if the audit log is disabled
 	quotas             *access.Quotas
 	grpcServices       *api.Services
+	schemaRegistry     *registryapi.Service
 	httpAPIOnce        sync.Once
 	httpAPI            *httpapi.Handler
 	catchUpTracker     rollout.CatchUpTracker
@@ -447,6 +449,7 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 	n.core = Assemble(n.self, n.actorDependencies())
 	n.security.initAccessControl()
 	n.grpcServices = api.NewServices(n.grpcServicesConfig())
+	n.schemaRegistry = registryapi.New(n.schemaRegistryConfig())
 	n.backgroundLoopCtx, n.stopBackgroundLoops = context.WithCancel(context.Background())
 	n.peerFrameLimiter = newInboundFrameLimiter(n.backgroundLoopCtx, n.core, func(id uint64) bool {
 		_, named := n.lookupRegisteredPeer(id)

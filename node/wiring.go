@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -135,6 +136,8 @@ func (n *Node) grpcServicesConfig() api.ServicesConfig {
 		TLS:               n.certs.client,
 		KafkaAddrs:        n.cfg.AdvertiseKafka,
 		KafkaOpen:         n.isKafkaReady,
+		RegistryNotes:     func() []*multiraftv1.HealthReason { return n.schemaRegistry.HealthNotes() },
+		RegistryOwnsTopic: func(id uint64) bool { return n.schemaRegistry.OwnsTopic(id) },
 		LagInterval:       n.cfg.LagInterval,
 		Gate:              n.authorizer,
 		Passwords:         n.passwordVerifier,

@@ -61,6 +61,11 @@ type ServicesConfig struct {
 	// KafkaOpen reports whether the Kafka listener is accepting clients. It matters only once the
 	// cluster version supports the Kafka protocol. A nil function counts as true.
 	KafkaOpen func() bool
+	// RegistryNotes returns the health notes of the schema registry. It may be nil.
+	RegistryNotes func() []*multiraftv1.HealthReason
+	// RegistryOwnsTopic reports whether the schema registry keeps its data in a topic. Such a topic
+	// cannot get more partitions, or the cleanup policy "delete". The function may be nil.
+	RegistryOwnsTopic func(topicID uint64) bool
 	// Gate checks ACLs, and Passwords verifies logins. If nil, they default to using the cluster
 	// metadata.
 	Gate      *access.Gate
@@ -161,6 +166,8 @@ func NewServices(cfg ServicesConfig) *Services {
 		HasNodeCert:               cfg.Proven,
 		KafkaAddrs:                cfg.KafkaAddrs,
 		KafkaListenerOpen:         cfg.KafkaOpen,
+		RegistryNotes:             cfg.RegistryNotes,
+		RegistryOwnsTopic:         cfg.RegistryOwnsTopic,
 		RecordBytesMax:            cfg.RecordBytesMax,
 		BatchBytesMax:             cfg.BatchBytesMax,
 		NodeInFlightBytesMax:      cfg.AdmittedBytesMax,

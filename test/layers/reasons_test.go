@@ -32,7 +32,9 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 
 	for _, f := range tree.files {
 		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
-		if f.isTest || !lists && f.dir != "router/internal/inspect" && f.dir != "internal/controller" {
+		hasLiterals := f.dir == "router/internal/inspect" || f.dir == "internal/controller" ||
+			f.dir == "node/internal/registryapi"
+		if f.isTest || !lists && !hasLiterals {
 			continue
 		}
 

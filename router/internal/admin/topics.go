@@ -318,6 +318,10 @@ func (s *TopicAdmin) addPartitionsAsLeader(
 	}
 
 	current, _ := s.deps.Backend.Table().Meta.Topic(id) // the state machine rejects an unknown topic
+	if err := s.checkRegistryPartitions(current, req.GetPartitions()); err != nil {
+		return nil, err
+	}
+
 	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
 			TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas()),

@@ -202,6 +202,9 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkRegistryPolicy(topic, next); err != nil {
+		return nil, err
+	}
 
 	c.Settings = normalized
 	if c.RetentionMs == nil && next.GetRetentionMs() != before.GetRetentionMs() {

@@ -159,6 +159,10 @@ func (s *StatusReporter) ClusterHealth(
 
 	resp = s.statusCollector.collectClusterView(ctx).HealthReport(s.deps.Config.AccessGate.On())
 	problems, notes := s.mirrors.Findings()
+	if registryNotes := s.deps.Config.RegistryNotes; registryNotes != nil {
+		notes = append(notes, registryNotes()...)
+	}
+
 	resp.Reasons = append(resp.Reasons, problems...)
 	resp.Problems = append(resp.Problems, problems...)
 	resp.Notes = append(resp.Notes, notes...)

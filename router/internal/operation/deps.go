@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -60,6 +61,9 @@ type Config struct {
 	HasNodeCert       func() bool
 	KafkaAddrs        []string
 	KafkaListenerOpen func() bool
+
+	RegistryNotes     func() []*multiraftv1.HealthReason
+	RegistryOwnsTopic func(topicID uint64) bool
 
 	RecordBytesMax, BatchBytesMax                   int
 	NodeInFlightBytesMax, PartitionInFlightBytesMax int64

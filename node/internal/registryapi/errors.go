@@ -1,0 +1,65 @@
+package registryapi
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	backoffMin = 2 * time.Millisecond
+	backoffMax = 100 * time.Millisecond
+)
+
+var errStaleMetadata = errors.New("this node's metadata for topic " + registry.Topic + " is out of date")
+
+// retry repeats attempt until it returns nil or a permanent error, or ctx ends. Its error is always
+// a *registry.Error.
+func retry(ctx context.Context, attempt func() error) error {
+	for backoff := backoffMin; ; backoff = min(2*backoff, backoffMax) {
+		err := classifyError(attempt())
+		if err == nil || registry.CodeOf(err) != 0 {
+			return err
+		}
+
+		select {
+		case <-ctx.Done():
+			return unavailable(err)
+		case <-time.After(backoff/2 + rand.N(backoff/2)):
+		}
+	}
+}
+
+// classifyError converts the cluster's errors that a prompt retry cannot fix to a *registry.Error.
+func classifyError(err error) error {
+	switch r := reasonOf(err); {
+	case r == reason.DiskFull || r == reason.Stopping || r == reason.NotEnoughNodes:
+		return unavailable(err)
+	case r == reason.RecordTooLarge || r == reason.BatchTooLarge:
+		return registry.Errorf(registry.SchemaTooLarge, "cannot write to topic %s: %v", registry.Topic, err)
+	case status.Code(err) == codes.InvalidArgument || status.Code(err) == codes.DataLoss:
+		return registry.Errorf(registry.Internal, "cannot use topic %s: %v", registry.Topic, err)
+	}
+	return err
+}
+
+func unavailable(cause error) error {
+	return registry.Errorf(registry.Unavailable, "the schema registry is unavailable: %v", cause)
+}
+
+func reasonOf(err error) reason.Reason {
+	for _, detail := range status.Convert(err).Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok {
+			return reason.FromName(info.GetReason())
+		}
+	}
+	return reason.Unspecified
+}

@@ -1,0 +1,189 @@
+package registryapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+)
+
+// PathPrefix starts the path of every request.
+const PathPrefix = "/registry"
+
+const (
+	contentType = "application/vnd.schemaregistry.v1+json"
+	// bodyBytesMax leaves space for the JSON escapes in a schema of the maximum size.
+	bodyBytesMax      = 4 << 20
+	totalBodyBytesMax = 64 << 20
+	// A body counts against totalBodyBytesMax in steps of this size, as it arrives.
+	bodyChunkBytes = 16 << 10
+	uploadTimeout  = 10 * time.Second
+)
+
+// request is one call of the REST API.
+type request struct {
+	*Service
+	ctx               context.Context
+	response          http.ResponseWriter
+	body              io.ReadCloser
+	reservedBodyBytes int64
+	query             url.Values
+
+	// The parameters from the path. They are zero if the path does not have them.
+	subject     string
+	version, id int
+}
+
+// schemaText is a response that is sent without JSON encoding.
+type schemaText string
+
+// objectList is a response that is encoded one element at a time, because it can be large.
+type objectList []*registry.Version
+
+// ServeHTTP implements http.Handler.
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	timeout := writeTimeout
+	if r.Method == http.MethodGet {
+		timeout = readTimeout
+	}
+
+	ctx, cancel := s.beginRequest(r.Context(), timeout)
+	defer cancel()
+
+	req := &request{Service: s, ctx: ctx, response: w, body: r.Body, query: r.URL.Query()}
+	defer func() { s.bodyBytes.Release(req.reservedBodyBytes) }()
+
+	response, err := req.route(r.Method, strings.TrimPrefix(r.URL.EscapedPath(), PathPrefix))
+	if err != nil {
+		writeError(w, cmp.Or(registry.CodeOf(err), registry.Internal), err.Error())
+		return
+	}
+
+	setContentType(w)
+	if err := writeResponse(w, response); err != nil {
+		s.topic.Logger.Debug("cannot send a schema registry response", "err", err)
+	}
+}
+
+func setContentType(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", contentType)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+}
+
+func writeResponse(w io.Writer, response any) error {
+	switch response := response.(type) {
+	case schemaText:
+		_, err := io.WriteString(w, string(response))
+		return err
+	case objectList:
+		return response.writeTo(w)
+	default:
+		return json.NewEncoder(w).Encode(response)
+	}
+}
+
+func (l objectList) writeTo(w io.Writer) error {
+	pending := bytes.NewBufferString("[")
+	for i, v := range l {
+		if i > 0 {
+			pending.WriteByte(',')
+		}
+		if err := json.NewEncoder(pending).Encode(v.Object()); err != nil {
+			return err
+		}
+		if _, err := pending.WriteTo(w); err != nil {
+			return err
+		}
+	}
+
+	_, err := fmt.Fprintf(w, "%s]\n", pending)
+	return err
+}
+
+// Reject writes an error in the registry's format, for a request that does not reach the Service.
+func Reject(w http.ResponseWriter, _ *http.Request, message string, status int) {
+	code := registry.Code(status)
+	switch status {
+	case http.StatusForbidden:
+		code = registry.Forbidden
+	case http.StatusServiceUnavailable:
+		code = registry.Unavailable
+	}
+	writeError(w, code, message)
+}
+
+func writeError(w http.ResponseWriter, code registry.Code, message string) {
+	switch code {
+	case registry.Unavailable:
+		w.Header().Set("Retry-After", "1")
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
+	}
+
+	setContentType(w)
+	w.WriteHeader(code.HTTPStatus())
+	_ = writeResponse(w, registry.Error{Code: code, Message: message}) // fails only if the client is gone
+}
+
+// decodeBody reads the JSON body. Handlers call it after they have checked the permissions.
+func (r *request) decodeBody(into any) error {
+	body, err := r.readBody()
+	if err == nil {
+		err = json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), into)
+	}
+
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return registry.Errorf(http.StatusRequestEntityTooLarge, "the request body exceeds the limit of %d MiB",
+			bodyBytesMax>>20)
+	}
+	if err != nil && registry.CodeOf(err) == 0 {
+		return registry.Errorf(http.StatusBadRequest, "cannot read the request body as JSON: %.300v", err)
+	}
+	return err
+}
+
+func (r *request) readBody() ([]byte, error) {
+	if err := r.setReadDeadline(time.Now().Add(uploadTimeout)); err != nil {
+		return nil, err
+	}
+
+	var body bytes.Buffer
+	from := http.MaxBytesReader(r.response, r.body, bodyBytesMax)
+	for {
+		isReserved := r.bodyBytes.TryAcquire(bodyChunkBytes)
+		if !isReserved {
+			return nil, unavailable(fmt.Errorf("request bodies have reached the limit of %d MiB",
+				totalBodyBytesMax>>20))
+		}
+		r.reservedBodyBytes += bodyChunkBytes
+
+		_, err := io.CopyN(&body, from, bodyChunkBytes)
+		if errors.Is(err, io.EOF) {
+			// Clear the deadline, because net/http cancels the request when it expires.
+			return body.Bytes(), r.setReadDeadline(time.Time{})
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (r *request) setReadDeadline(deadline time.Time) error {
+	err := http.NewResponseController(r.response).SetReadDeadline(deadline)
+	if errors.Is(err, http.ErrNotSupported) {
+		return nil
+	}
+	return err
+}
+
+// flag returns a boolean query parameter. The Python client sends "True".
+func (r *request) flag(name string) bool { return strings.EqualFold(r.query.Get(name), "true") }

@@ -1,0 +1,120 @@
+package registryapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/router/access"
+)
+
+// resourceOf returns the resource whose ACLs apply to a subject. The empty subject stands for the
+// global settings.
+func resourceOf(subject string) acl.Resource {
+	if subject == "" {
+		return acl.ClusterResource
+	}
+
+	topic, isKey := strings.CutSuffix(subject, "-key")
+	if !isKey {
+		topic = strings.TrimSuffix(subject, "-value")
+	}
+	return acl.Resource{Kind: acl.Topic, Name: cmp.Or(topic, subject)}
+}
+
+func (s *Service) authorize(ctx context.Context, op acl.Operation, subject string) error {
+	return convertDenial(ctx, s.gate.May(ctx, op, resourceOf(subject)))
+}
+
+func (s *Service) authorizeRead(ctx context.Context, subject string) error {
+	if subject == "" && !s.gate.Allows(ctx, acl.AlterConfigs, acl.ClusterResource) {
+		return convertDenial(ctx, s.gate.MaySome(ctx, acl.Describe, acl.Topic))
+	}
+	if subject == "" {
+		return nil
+	}
+	return s.authorize(ctx, acl.Describe, subject)
+}
+
+func convertDenial(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if denial, ok := errors.AsType[*access.DeniedError](err); ok && denial.ACLsMayBeStale {
+		return unavailable(err)
+	}
+	if caller, _ := access.CallerFromContext(ctx); caller.IsAnonymous() {
+		return registry.Errorf(http.StatusUnauthorized, "%v", err)
+	}
+	return registry.Errorf(registry.Forbidden, "%v", err)
+}
+
+// checkACLsCurrent must follow any use of Gate.Sees, which hides everything while ACLs are stale.
+func (s *Service) checkACLsCurrent(ctx context.Context) error {
+	return convertDenial(ctx, s.gate.CheckCurrent(ctx, acl.Resource{Kind: acl.Topic, Name: acl.AnyName}))
+}
+
+func (s *Service) filterReadable(
+	ctx context.Context, versions iter.Seq[*registry.Version],
+) (readable []*registry.Version, err error) {
+	for v := range versions {
+		if s.gate.Sees(ctx, resourceOf(v.Subject)) {
+			readable = append(readable, v)
+		}
+	}
+	return readable, s.checkACLsCurrent(ctx)
+}
+
+func (s *Service) mayReadAny(ctx context.Context, state snapshot, versions iter.Seq[*registry.Version]) bool {
+	return state.IsReadable(versions, func(subject string) bool { return s.gate.Sees(ctx, resourceOf(subject)) })
+}
+
+// readableVersion returns a version of a readable subject, or one that such a subject references.
+func (s *Service) readableVersion(
+	ctx context.Context, state snapshot, subject string, number int, withDeleted bool,
+) (*registry.Version, error) {
+	v, err := state.Version(subject, number, withDeleted)
+	if err == nil && s.mayReadAny(ctx, state, slices.Values([]*registry.Version{v})) {
+		return v, nil
+	}
+	if denial := s.authorizeRead(ctx, subject); denial != nil {
+		return nil, denial
+	}
+	return v, err
+}
+
+// readableSchema looks up an ID in a current state. A denial does not reveal the ID's subjects.
+func (s *Service) readableSchema(ctx context.Context, state snapshot, id int) (*registry.Version, error) {
+	v, err := state.Schema(id, true)
+	if err != nil || s.mayReadAny(ctx, state, state.WithID(id)) {
+		return v, err
+	}
+	if err := s.checkACLsCurrent(ctx); err != nil {
+		return nil, err
+	}
+
+	caller, _ := access.CallerFromContext(ctx)
+	err = fmt.Errorf("%s is not authorized to read schema %d: that requires the describe permission on a topic "+
+		"that uses the schema", caller.Principal(), id)
+	s.gate.Note(access.Event{Who: caller, Act: fmt.Sprint("describe schema:", id), Decision: access.Refused, Why: err})
+	return nil, convertDenial(ctx, err)
+}
+
+// authorizeReferences keeps a client from gaining access to a version by referencing it. Package
+// registry reports the references that do not exist.
+func (s *Service) authorizeReferences(ctx context.Context, state snapshot, body registry.Request) error {
+	for _, ref := range body.References {
+		_, err := s.readableVersion(ctx, state, ref.Subject, ref.Version, ref.Version != registry.Latest)
+		if err != nil && !registry.IsNotFound(err) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,151 @@
+package registryapi
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
+)
+
+const (
+	readTimeout  = 5 * time.Second
+	writeTimeout = 25 * time.Second
+	// attemptTimeout limits one call to the cluster, so that a lost leader does not use up the
+	// request's time.
+	attemptTimeout = 2 * time.Second
+)
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	Node      raftcore.NodeID
+	ClusterID string
+	Recovery  uint64                   // the number of the latest disaster recovery, or 0
+	Conn      grpc.ClientConnInterface // the in-process connection to the node's services
+	Meta      func() *metadata.State   // the node's metadata, which may be stale
+	Version   func() raftcore.Version  // the cluster version
+	Gate      *access.Gate
+	Parse     schema.Parser
+	Logger    *slog.Logger
+}
+
+// Service is the schema registry of one node. It is safe for concurrent use.
+type Service struct {
+	gate      *access.Gate
+	topic     *topicClient
+	reader    *reader
+	writer    *writer
+	parsers   *parserPool
+	bodyBytes *semaphore.Weighted
+
+	lifetime     context.Context
+	stop         context.CancelFunc
+	followerOnce sync.Once
+	follower     sync.WaitGroup
+}
+
+// New returns a Service, which starts no goroutine before its first request.
+func New(cfg Config) *Service {
+	s := &Service{
+		gate:      cfg.Gate,
+		topic:     &topicClient{cfg},
+		parsers:   newParserPool(cfg.Parse),
+		bodyBytes: semaphore.NewWeighted(totalBodyBytesMax),
+	}
+
+	s.reader = newReader(s.topic)
+	s.writer = newWriter(s.reader)
+	s.lifetime, s.stop = context.WithCancel(context.Background())
+	return s
+}
+
+// Close stops the goroutine that follows the topic.
+func (s *Service) Close() {
+	s.stop()
+	s.followerOnce.Do(func() {}) // keeps a late request from starting the goroutine
+	s.follower.Wait()
+}
+
+// beginRequest returns the context for the work of one request.
+func (s *Service) beginRequest(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	s.followerOnce.Do(func() {
+		s.follower.Go(func() { s.reader.followLoop(s.lifetime) })
+	})
+	return context.WithTimeout(ctx, timeout)
+}
+
+// Subjects returns the sorted names of the subjects that the caller in ctx may read. Like the other
+// queries, it omits soft-deleted versions, and its errors have a code for registry.CodeOf.
+func (s *Service) Subjects(ctx context.Context) ([]string, error) {
+	ctx, cancel := s.beginRequest(ctx, readTimeout)
+	defer cancel()
+
+	return read(ctx, s.reader, func(state snapshot) ([]string, error) {
+		versions, err := s.filterReadable(ctx, state.All(false))
+		return subjectsOf(versions), err
+	})
+}
+
+// Versions returns the version numbers of a subject in ascending order.
+func (s *Service) Versions(ctx context.Context, subject string) ([]int, error) {
+	ctx, cancel := s.beginRequest(ctx, readTimeout)
+	defer cancel()
+
+	if err := s.authorizeRead(ctx, subject); err != nil {
+		return nil, err
+	}
+	return read(ctx, s.reader, func(state snapshot) ([]int, error) { return state.VersionNumbers(subject, false) })
+}
+
+// Version returns a version whose Text is source text. number may be registry.Latest.
+func (s *Service) Version(ctx context.Context, subject string, number int) (*registry.Version, error) {
+	ctx, cancel := s.beginRequest(ctx, readTimeout)
+	defer cancel()
+
+	return read(ctx, s.reader, func(state snapshot) (*registry.Version, error) {
+		v, err := s.readableVersion(ctx, state, subject, number, false)
+		if err != nil {
+			return nil, err
+		}
+		return s.parsers.render(ctx, state, v, "")
+	})
+}
+
+// Parsed returns the schema with an ID, even if it is soft-deleted. An unknown ID costs a call to
+// the metadata leader, so a caller that decodes many records should remember its misses.
+func (s *Service) Parsed(ctx context.Context, id int) (schema.Parsed, error) {
+	ctx, cancel := s.beginRequest(ctx, readTimeout)
+	defer cancel()
+
+	state, v, err := s.findID(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+
+	parse, release := s.parsers.open(ctx)
+	defer release()
+	return state.Parse(v, parse)
+}
+
+// findID serves a known and readable ID from memory.
+func (s *Service) findID(ctx context.Context, id int) (state snapshot, v *registry.Version, err error) {
+	state = s.reader.cached()
+	v, err = state.Schema(id, false)
+	if err == nil && s.mayReadAny(ctx, state, state.WithID(id)) || registry.CodeOf(err) != 0 {
+		return state, v, err
+	}
+
+	v, err = read(ctx, s.reader, func(current snapshot) (*registry.Version, error) {
+		state = current
+		return s.readableSchema(ctx, current, id)
+	})
+	return state, v, err
+}

@@ -1,0 +1,191 @@
+package registryapi
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/recovery"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	// externalGroup is the consumer group in which other registries elect their primary.
+	externalGroup = "schema-registry"
+	// requestIDPrefix starts the idempotency key with which the registry creates its topic. The
+	// metadata keeps that key, which distinguishes the topic from a restored or external one.
+	requestIDPrefix = "registry"
+)
+
+// topicClient makes the registry's calls to the cluster, with the node's permissions.
+type topicClient struct{ Config }
+
+func (c *topicClient) asNode(ctx context.Context) context.Context {
+	return access.ContextWithCaller(ctx, access.Caller{Node: uint64(c.Node)})
+}
+
+func (c *topicClient) beginAttempt(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(c.asNode(ctx), attemptTimeout)
+}
+
+// local returns the topic from this node's metadata, or nil.
+func (c *topicClient) local() *metav1.Topic {
+	t, _ := c.Meta().TopicByName(registry.Topic)
+	return t
+}
+
+func isCreatedByRegistry(t *metav1.Topic) bool {
+	return bytes.HasPrefix(t.GetRequestId(), []byte(requestIDPrefix))
+}
+
+// confirm checks with the metadata leader that t is the current topic. A nil t stands for none.
+func (c *topicClient) confirm(ctx context.Context, t *metav1.Topic) error {
+	ctx, cancel := c.beginAttempt(ctx)
+	defer cancel()
+
+	req := &multiraftv1.ListTopicsRequest{RequireLeader: true}
+	resp, err := multiraftv1.NewAdminServiceClient(c.Conn).ListTopics(ctx, req)
+	if err == nil && findTopic(resp.GetTopics()).GetTopicId() != t.GetTopicId() {
+		return errStaleMetadata
+	}
+	return err
+}
+
+func findTopic[T interface{ GetName() string }](topics []T) (none T) {
+	for _, t := range topics {
+		if t.GetName() == registry.Topic {
+			return t
+		}
+	}
+	return none
+}
+
+func (c *topicClient) create(ctx context.Context) error {
+	ctx, cancel := c.beginAttempt(ctx)
+	defer cancel()
+
+	requestID := uuid.New()
+	copy(requestID[:], requestIDPrefix)
+
+	policy := &multiraftv1.TopicSetting{Name: metadata.SettingCleanupPolicy, Value: new(metadata.CompactPolicy)}
+	_, err := multiraftv1.NewAdminServiceClient(c.Conn).CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
+		Name:       registry.Topic,
+		Partitions: 1,
+		Replicas:   uint32(min(topicdefaults.ReplicationFactor, len(c.Meta().Nodes()))),
+		RequestId:  requestID[:],
+		Settings:   []*multiraftv1.TopicSetting{policy},
+	})
+	if reasonOf(err) == reason.TopicExists {
+		return nil
+	}
+	return err
+}
+
+// openRead reads the records after a snapshot. Without follow, it stops at the linearizable end.
+func (c *topicClient) openRead(
+	ctx context.Context, after snapshot, follow bool,
+) (grpc.ServerStreamingClient[multiraftv1.ReadResponse], error) {
+	req := &multiraftv1.ReadRequest{
+		TopicId:   after.topic.GetTopicId(),
+		From:      &multiraftv1.ReadRequest_Offset{Offset: after.NextOffset},
+		Follow:    follow,
+		TakesGaps: true,
+	}
+	if after.NextOffset == 0 {
+		req.From = &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}
+	}
+	return multiraftv1.NewLogServiceClient(c.Conn).Read(c.asNode(ctx), req)
+}
+
+func (c *topicClient) append(ctx context.Context, t *metav1.Topic, a registry.Append) error {
+	ctx, cancel := c.beginAttempt(ctx)
+	defer cancel()
+
+	item := &multiraftv1.AppendItem{
+		TopicId:        t.GetTopicId(),
+		Content:        &multiraftv1.AppendItem_Batch{Batch: a.Batch},
+		ExpectedOffset: a.ExpectedOffset,
+	}
+	_, err := multiraftv1.NewLogServiceClient(c.Conn).AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item})
+	return err
+}
+
+// describeWriter returns the facts from which the next schema ID follows.
+func (c *topicClient) describeWriter(state snapshot) registry.Writer {
+	t := state.topic
+	w := registry.Writer{
+		Origin: registry.Origin{
+			ClusterID:         c.ClusterID,
+			TopicID:           t.GetTopicId(),
+			Recovery:          c.Recovery,
+			MirrorStartMillis: t.GetMirror().GetStartMs(),
+			UndeletedMillis:   t.GetUndeletedMs(),
+		},
+		RecoveryCount: int(recovery.RecoveryNumber(c.Recovery).RecoveryCount()),
+		NowMillis:     time.Now().UnixMilli(),
+	}
+
+	if state.NextOffset == 0 {
+		// An empty topic of another creator may be a restore in progress. Mirrored topics may carry
+		// the IDs of a _schemas topic that never arrived.
+		meta := c.Meta()
+		w.MayHavePredecessor = state.hasPredecessor || !isCreatedByRegistry(t) ||
+			len(meta.DeletedNamed(registry.Topic)) > 0 ||
+			slices.ContainsFunc(meta.Topics(), func(other *metav1.Topic) bool { return other.GetMirror() != nil })
+	}
+	return w
+}
+
+// checkWritable returns an error unless the built-in registry may write to t, which may be nil.
+func (c *topicClient) checkWritable(ctx context.Context, t *metav1.Topic) error {
+	if v := c.Version(); !v.Has(raftcore.FeatureConditionalAppend) {
+		return registry.Errorf(registry.NotPermitted, "changing schemas requires cluster version %d, and the cluster "+
+			"is at version %d; upgrade all nodes, then run mrctl cluster finalize",
+			raftcore.FeatureConditionalAppend.Version(), v)
+	}
+
+	ctx, cancel := c.beginAttempt(ctx)
+	defer cancel()
+
+	// Ask the metadata leader, because a node that has missed a promotion would not skip IDs.
+	mirrors, err := multiraftv1.NewMirrorServiceClient(c.Conn).ListMirrors(ctx, &multiraftv1.ListMirrorsRequest{})
+	switch mirror := findTopic(mirrors.GetTopics()); {
+	case err != nil:
+		return err
+	case mirror != nil && !mirror.GetPromoted():
+		return registry.Errorf(registry.NotPermitted, "topic %s is a read-only mirror of another cluster; "+
+			"make the change there, or run mrctl mirror promote", registry.Topic)
+	case mirror.GetStartMs() != t.GetMirror().GetStartMs():
+		return errStaleMetadata
+	}
+
+	finding, err := c.findWriteObstacle(ctx, t)
+	if finding != nil {
+		return registry.Errorf(registry.NotPermitted, "%s: %s; %s", finding.What, finding.Why, finding.Try)
+	}
+	return err
+}
+
+func (c *topicClient) hasExternalRegistry(ctx context.Context) (bool, error) {
+	if c.Meta().Coordinators() == nil {
+		return false, nil
+	}
+
+	req := &multiraftv1.DescribeConsumerGroupRequest{Group: externalGroup}
+	group, err := multiraftv1.NewConsumerServiceClient(c.Conn).DescribeConsumerGroup(c.asNode(ctx), req)
+	if reasonOf(err) == reason.UnknownConsumerGroup {
+		return false, nil
+	}
+	return len(group.GetMembers()) > 0, err
+}

@@ -1,0 +1,182 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/node/internal/registryapi"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestRegistryWritersSurviveFailover(t *testing.T) {
+	withRegistry(t, 3, func(t *testing.T, f *registryFixture) {
+		const writers, schemasPerWriter = 9, 10
+		var nameByID sync.Map
+		var registered atomic.Int64
+		var wg sync.WaitGroup
+		defer wg.Wait()
+
+		for w := range raftcore.NodeID(writers) {
+			c := f.through(w%3+1, (w+1)%3+1, (w+2)%3+1).franz()
+			wg.Go(func() {
+				for i := range schemasPerWriter {
+					name := fmt.Sprintf("s%d_%d", w, i)
+					id, err := c.RegisterSchema(t.Context(), name, namedSchema(name), -1, -1)
+					other, isTaken := nameByID.LoadOrStore(id, name)
+					if err != nil || isTaken {
+						t.Errorf("RegisterSchema(%s) = ID %d of %s, %v, want a new ID", name, id, other, err)
+					}
+
+					registered.Add(1)
+					testkit.AdvanceClock(t, 500*time.Millisecond)
+				}
+			})
+		}
+
+		awaitProgress := func() {
+			want := min(registered.Load()+writers+1, writers*schemasPerWriter)
+			testkit.Eventually(t, "more schemas are registered", func() bool { return registered.Load() >= want })
+		}
+
+		for range 2 {
+			awaitProgress()
+			leader := f.awaitLeader()
+			if !isOnRealTime(t) && registered.Load() == writers*schemasPerWriter {
+				t.Error("the writers finished before the leader stopped")
+			}
+
+			f.Stop(leader)
+			awaitProgress()
+			f.Start(leader)
+		}
+
+		wg.Wait()
+		for id, name := range nameByID.Range {
+			line := fmt.Sprintf(`GET /schemas/ids/%d => 200 %s`, id, name)
+			f.through(1, 2, 3).run(line, line, line)
+		}
+	})
+}
+
+func (f *registryFixture) awaitLeader() (leader raftcore.NodeID) {
+	testkit.Eventually(f.t, "the registry's topic has a leader", func() bool {
+		topic, _ := f.Nodes[1].core.Table().Meta.TopicByName(registry.Topic)
+		group := raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
+		leader = raftcore.NodeID(f.Nodes[1].grpcServices.Replica(f.t.Context(), group).GetLeader())
+		return leader != 0
+	})
+	return leader
+}
+
+func TestRegistryWithNodesDown(t *testing.T) {
+	withRegistry(t, 3, func(t *testing.T, f *registryFixture) {
+		f.Stop(3)
+		testkit.AdvanceClock(t, 10*time.Second)
+		f.through(1, 2).run(
+			`POST /subjects/a/versions {$int} => 200 {"id":1}`,
+			`GET /schemas/ids/1 => 200 {$int}`)
+
+		f.Stop(1)
+		f.through(2).run(
+			`GET /schemas/ids/1 => 200 {$int}`,
+			`POST /subjects/a/versions {$int} => 200 {"id":1}`,
+			`POST /subjects/a {$int} => 200 "version":1`,
+			`GET /schemas/ids/2 => 503 50001`,
+			`POST /subjects/a {$long} => 503 50001`,
+			`POST /subjects/a/versions {$long} => 503 50001`)
+
+		// Node 3 has missed the creation of the topic.
+		f.Stop(2)
+		f.StartWithoutWaiting(3)
+		f.through(3).run(`GET /schemas/ids/1 => 503 50001`)
+		f.Start(1, 2)
+		f.through(3).run(`GET /schemas/ids/1 => 200 {$int}`)
+	})
+}
+
+func TestRegistryWithStaleMetadata(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		freeze := func(cfg *registryapi.Config) {
+			meta := cfg.Meta()
+			cfg.Meta = func() *metadata.State { return meta }
+		}
+
+		beforeCreation := f.withFaults(freeze)
+		f.through(1).registerAbove("a", 0)
+		beforeCreation.run(`GET /schemas/ids/1 => 503 out of date`)
+
+		beforeDeletion := f.withFaults(freeze)
+		beforeDeletion.run(`GET /schemas/ids/1 => 200 record`)
+		_, err := f.admin.DeleteTopic(t.Context(), registry.Topic)
+		must(t, err)
+
+		f.through(1).run(`GET /subjects => 200 []`)
+		id := f.through(1).registerAbove("b", 1000)
+		f.through(1).run(`GET /schemas/ids/1 => 404 40403`)
+		beforeDeletion.run(fmt.Sprintf(`GET /schemas/ids/%d => 503 50001`, id))
+	})
+}
+
+// lostAppendConn stores every append, but loses its response.
+type lostAppendConn struct {
+	grpc.ClientConnInterface
+	lost int
+}
+
+func (c *lostAppendConn) Invoke(ctx context.Context, method string, req, resp any, _ ...grpc.CallOption) error {
+	err := c.ClientConnInterface.Invoke(ctx, method, req, resp)
+	if err == nil && strings.HasSuffix(method, "/AppendOnce") {
+		c.lost++
+		return context.DeadlineExceeded
+	}
+	return err
+}
+
+func TestRegistryRetriesHaveOneEffect(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		conn := &lostAppendConn{ClientConnInterface: f.Nodes[1].grpcServices.Inside()}
+		f.withFaults(func(cfg *registryapi.Config) { cfg.Conn = conn }).run(
+			`POST /subjects/a/versions {$int} => 200 {"id":1}`,
+			`POST /subjects/a/versions {$long} => 200 {"id":2}`,
+			`PUT /config {"compatibility":"NONE"} => 200 NONE`,
+			`DELETE /subjects/a/versions/latest => 200 2`,
+			`DELETE /subjects/a => 200 [1]`)
+
+		if conn.lost != 5 {
+			t.Errorf("%d responses were lost, want 5", conn.lost)
+		}
+	})
+}
+
+func TestRegistryWithFullDisk(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		f.through(1).registerAbove("a", 0)
+		if level := f.Nodes[1].diskSpace.Update(200*mib, 100<<30); level != actors.DiskSpaceLow {
+			t.Fatalf("disk space level = %v, want low", level)
+		}
+
+		f.through(1).run(`POST /subjects/b/versions {$int} => 503 disk`, `GET /subjects => 200 ["a"]`)
+		f.Nodes[1].diskSpace.Update(50<<30, 100<<30)
+		f.through(1).run(`POST /subjects/b/versions {$int} => 200 {"id":2}`)
+	})
+}
+
+func TestRegistryWritesNeedVersion9(t *testing.T) {
+	withRegistry(t, 1, func(_ *testing.T, f *registryFixture) {
+		f.through(1).registerAbove("a", 0)
+		f.withFaults(func(cfg *registryapi.Config) { cfg.Version = func() raftcore.Version { return 8 } }).run(
+			`GET /subjects => 200 ["a"]`,
+			`POST /subjects/b/versions {$int} => 422 mrctl cluster finalize`)
+	})
+}

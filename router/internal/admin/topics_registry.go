@@ -1,0 +1,32 @@
+package admin
+
+import (
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// These checks protect the topic of the built-in schema registry. They do not apply to the topic of
+// an external registry, although it has the same name.
+
+func (s *TopicAdmin) isRegistryTopic(t *metav1.Topic) bool {
+	owns := s.deps.Config.RegistryOwnsTopic
+	return owns != nil && owns(t.GetTopicId())
+}
+
+func (s *TopicAdmin) checkRegistryPolicy(t *metav1.Topic, next *metav1.TopicConfig) error {
+	addsDelete := metadata.CleanupPolicyOf(next).Delete && !metadata.CleanupPolicyOf(t.GetConfig()).Delete
+	if addsDelete && s.isRegistryTopic(t) {
+		return reason.InvalidField("settings", "topic %s belongs to the schema registry, and retention would "+
+			"delete schemas; keep cleanup.policy=compact", t.GetName())
+	}
+	return nil
+}
+
+func (s *TopicAdmin) checkRegistryPartitions(t *metav1.Topic, partitions uint32) error {
+	if int(partitions) > len(t.GetPartitions()) && s.isRegistryTopic(t) {
+		return reason.InvalidField("partitions",
+			"topic %s belongs to the schema registry, which needs exactly one partition", t.GetName())
+	}
+	return nil
+}
