@@ -5,6 +5,7 @@
 //	make sim SEED=17 V=1                replay one seed with an event log
 //	make sim SEED=1 ARGS="-crowd 2000"  run the overload scenario with 2,000 partitions
 //	make sim SEEDS=5000 ARGS=-mirror    run only the short mirror scenario
+//	make sim SEEDS=5000 ARGS=-registry  run only the short schema registry scenario
 //	make sim-selftest                   check that every mutation is detected
 //
 // A sweep prints one digest of the traces of all its seeds. A change that only moves or renames
@@ -86,6 +87,8 @@
 //	rebalancing/         balance the cluster and stop; a balanced cluster survives a rack's loss
 //	mirror.go            a mirror has the source's committed records or reports the difference, is
 //	mirrored/            read-only until promoted, and copies offsets only after their records
+//	registry.go          a schema ID has one meaning, a registered schema is found, and compaction
+//	schemas/             does not change the registry
 //	maintenance.go       every Raft group can commit after an action that can-stop, remove or
 //	                     drain has approved
 //	disk_space_check.go  background work never fills a disk, and dead data is freed; small_disks.go

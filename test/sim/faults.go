@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/sim/mirrored"
 	"github.com/multiraftd/multiraftd/test/sim/rebalancing"
+	"github.com/multiraftd/multiraftd/test/sim/schemas"
 	"github.com/multiraftd/multiraftd/test/sim/transactional"
 	"github.com/multiraftd/multiraftd/transport"
 )
@@ -100,7 +101,8 @@ const (
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
 	firstMirrorEvent      = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
-	numFaultKinds         = firstMirrorEvent + faultKind(mirrored.EventKindCount)
+	firstRegistryEvent    = firstMirrorEvent + faultKind(mirrored.EventKindCount)
+	numFaultKinds         = firstRegistryEvent + faultKind(schemas.EventKindCount)
 )
 
 var faultNames = [numFaultKinds]string{
@@ -151,6 +153,9 @@ var faultNames = [numFaultKinds]string{
 	"promotions at a random time", "promotions after the source stopped", "appends rejected before a promotion",
 	"appends checked against a stale mirror state", "offset checkpoints held back", "copied offsets fetched",
 	"copied commits that lost to a local one", "transactional offsets held open in a mirror",
+	"schemas registered", "conflicts between registries", "responses to a registry lost",
+	"races lost to an incompatible schema", "lookups in a stale registry", "compacted registries replayed",
+	"registries reloaded after missed tombstones", "lookups of a schema that a recovery lost",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

@@ -31,8 +31,17 @@ func seedRunsMirrorScenario(seed uint64) bool { return seed%2 == 1 }
 
 func runMirrorScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := newMirrorScenario(seed, logLine)
+	r := sc.runPhases("mirror", seed, sc.createTopic, sc.injectFaults, sc.healOrRecover, sc.finishMigration)
+	if r.Violation == "" {
+		r.AckedRecords = sc.workload.CheckedRecords
+	}
+	return r
+}
+
+// runPhases stops at the first violation, and reports it under the scenario's name.
+func (sc *mirrorScenario) runPhases(name string, seed uint64, phases ...func()) sweep.Result {
 	sim := sc.sim
-	for _, phase := range []func(){sc.createTopic, sc.injectFaults, sc.healOrRecover, sc.finishMigration} {
+	for _, phase := range phases {
 		if sim.violation == nil {
 			phase()
 		}
@@ -47,9 +56,7 @@ func runMirrorScenario(seed uint64, logLine func(string)) sweep.Result {
 	}
 
 	if sim.violation != nil {
-		r.Violation = "mirror: " + sim.violation.String()
-	} else {
-		r.AckedRecords = sc.workload.CheckedRecords
+		r.Violation = name + ": " + sim.violation.String()
 	}
 	return r
 }
@@ -94,6 +101,11 @@ func (sc *mirrorScenario) createTopic() {
 		command.FirstOffsets = append(command.FirstOffsets, sc.rnd.Int64N(2)*1000)
 	}
 
+	sc.createAndAwait(topic)
+}
+
+func (sc *mirrorScenario) createAndAwait(topic *trackedTopic) {
+	sim := sc.sim
 	topic.sendCreate()
 	sc.await(bootstrapTimeout, func() string {
 		return cmp.Or(sim.livenessChecker.describePendingWork(), sim.livenessChecker.describeUnconvergedReplica())
@@ -110,8 +122,19 @@ func (sc *mirrorScenario) injectFaults() {
 	sim.eventLoop.runUntil(sim.eventLoop.now + duration)
 }
 
-// healOrRecover ends the faults. In a quarter of the simulations, only one disk survives them.
 func (sc *mirrorScenario) healOrRecover() {
+	sc.endFaults(func() {
+		survivingEnds := map[raftcore.GroupID]raftcore.Offset{}
+		for _, d := range sc.recovered.recoveryPlan.GroupRecoveries {
+			survivingEnds[d.Group] = d.SurvivingEndOffset
+		}
+
+		sc.workload.OnDisasterRecovery(survivingEnds)
+	})
+}
+
+// endFaults ends the faults. In a quarter of the simulations, only one disk survives them.
+func (sc *mirrorScenario) endFaults(onRecovery func()) {
 	sim := sc.sim
 	var survivors []*node
 	if sc.rnd.IntN(4) == 0 {
@@ -124,12 +147,7 @@ func (sc *mirrorScenario) healOrRecover() {
 		return
 	}
 
-	survivingEnds := map[raftcore.GroupID]raftcore.Offset{}
-	for _, d := range sc.recovered.recoveryPlan.GroupRecoveries {
-		survivingEnds[d.Group] = d.SurvivingEndOffset
-	}
-
-	sc.workload.OnDisasterRecovery(survivingEnds)
+	onRecovery()
 	sc.recovered.start(survivors)
 }
 

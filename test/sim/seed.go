@@ -4,7 +4,7 @@ import "github.com/multiraftd/multiraftd/test/sim/sweep"
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
 // disaster recovery, maintenance, transactions, rack failures, small disks, node replacement,
-// latency and mirroring.
+// latency, mirroring and the schema registry.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -28,12 +28,18 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	if r.Violation == "" && seedRunsLatencyScenario(seed) {
 		mergeResult(&r, runLatencyScenario(seed, logLine))
 	}
+
+	// The remaining traces are not part of the seed's hash. A run with -mirror or -registry prints
+	// its own.
+	traceHash := r.TraceHash
 	if r.Violation == "" && seedRunsMirrorScenario(seed) {
-		// The mirror's trace is not part of the seed's hash. A run with -mirror prints its own.
-		traceHash := r.TraceHash
 		mergeResult(&r, runMirrorScenario(seed, logLine))
-		r.TraceHash = traceHash
 	}
+	if r.Violation == "" && seedRunsRegistryScenario(seed) {
+		mergeResult(&r, runRegistryScenario(seed, logLine))
+	}
+
+	r.TraceHash = traceHash
 	return r
 }
 

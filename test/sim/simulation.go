@@ -34,8 +34,8 @@ type simulation struct {
 	// useJournal is true if the nodes store Raft entries in the journal (append-only files shared
 	// by all of a node's replicas).
 	useJournal bool
-	// schedulesJournalGC is true if journal garbage is collected on the production schedule, instead
-	// of after random commits.
+	// schedulesJournalGC is true if journal garbage is collected on the production schedule,
+	// instead of after random commits.
 	schedulesJournalGC bool
 	// sizeNewDisk, if not nil, sets the size of a joining node's disk.
 	sizeNewDisk func(*volume)
@@ -53,7 +53,8 @@ type simulation struct {
 	// the other nodes make progress. It may be nil.
 	unavailableNode *node
 	faultPhaseOver  bool
-	// ticksSuspended makes all nodes skip their ticks, so that work which waits for a tick is stuck.
+	// ticksSuspended makes all nodes skip their ticks, so that work which waits for a tick is
+	// stuck.
 	ticksSuspended bool
 
 	// Clients and operators.
@@ -71,7 +72,7 @@ type simulation struct {
 	consumerGroup        *consumerGroup       // nil if there is no consumer group
 	aclChecker           *aclChecker          // nil if there are no users or ACLs
 	transactions         *transactionScenario // nil in other scenarios
-	mirror               *mirrorScenario      // nil in other scenarios
+	mirror               *mirrorScenario      // nil except in the mirror and registry scenarios
 
 	// Fault injectors.
 	faultInjector          faultInjector

@@ -104,7 +104,9 @@ func verifyUnmutatedSeedsPass(
 	if err := t.Err(); err != nil {
 		return fmt.Errorf("without any bug: %w", err)
 	}
-	if missing := t.faultsNeverInjected(); len(missing) > 0 && clean.SeedCount >= 100 && !o.MirrorOnly {
+
+	runsAllScenarios := !o.MirrorOnly && !o.RegistryOnly
+	if missing := t.faultsNeverInjected(); len(missing) > 0 && clean.SeedCount >= 100 && runsAllScenarios {
 		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.SeedCount, strings.Join(missing, ","))
 	}
 	if len(seedsToDetect) < bugCount {

@@ -18,6 +18,7 @@ type Options struct {
 	SeedTimeout          time.Duration // 0 means SeedTimeoutDefault
 	FaultNames           []string      // names of the fault kinds, indexed like Result.FaultCounts
 	MirrorOnly           bool          // run only the mirror scenario
+	RegistryOnly         bool          // run only the schema registry scenario
 }
 
 // Run runs the simulations for a range of seeds and reports progress periodically. It stops early

@@ -32,6 +32,7 @@ type Result struct {
 type ResultTotals struct {
 	seedCount          uint64
 	firstSeed          uint64
+	registryOnly       bool
 	mirrorOnly         bool
 	simulatedTime      time.Duration
 	ackedRecords       uint64
@@ -50,10 +51,11 @@ type ResultTotals struct {
 // NewResultTotals returns an empty ResultTotals for the seeds and fault kinds of o.
 func NewResultTotals(o Options) *ResultTotals {
 	return &ResultTotals{
-		firstSeed:   o.FirstSeed,
-		mirrorOnly:  o.MirrorOnly,
-		faultNames:  o.FaultNames,
-		faultCounts: make([]uint64, len(o.FaultNames)),
+		firstSeed:    o.FirstSeed,
+		mirrorOnly:   o.MirrorOnly,
+		registryOnly: o.RegistryOnly,
+		faultNames:   o.FaultNames,
+		faultCounts:  make([]uint64, len(o.FaultNames)),
 	}
 }
 
@@ -108,6 +110,9 @@ func (t *ResultTotals) Err() error {
 	}
 
 	args := ""
+	if t.registryOnly {
+		args = " ARGS=-registry"
+	}
 	if t.mirrorOnly {
 		args = " ARGS=-mirror"
 	}
