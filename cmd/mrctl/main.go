@@ -22,6 +22,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/kubernetes"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/mirror"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/schema"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/trace"
@@ -72,7 +73,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, out, stderr io.Wri
 		fmt.Fprintln(o.Stderr, "mrctl: check whether the command took effect before you repeat it; "+
 			"\"mrctl cluster health\" shows whether the cluster is available")
 	}
-	if code == cli.ExitUnreachable {
+	if code == cli.ExitUnreachable && errors.Is(err, client.ErrUnreachable) {
 		fmt.Fprintf(o.Stderr, "mrctl: %s\n", o.ClusterUnreachableHint(cmd))
 	}
 	if code == cli.ExitUsage {
@@ -126,6 +127,7 @@ stderr.`,
 		records.NewReadCommand(o),
 		consumer.NewCommand(o),
 		txn.NewCommand(o),
+		schema.NewCommand(o),
 		cluster.NewCommand(o),
 		cluster.NewNodeCommand(o),
 		cluster.NewPartitionCommand(o),

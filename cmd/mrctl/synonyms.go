@@ -34,5 +34,9 @@ var commandSynonyms = map[string][]string{
 	"mrctl acl allow":                 {"create", "add", "grant"},
 	"mrctl acl remove":                {"rm", "delete", "del", "revoke"},
 	"mrctl acl explain":               {"check", "test", "why", "can"},
+	"mrctl schema":                    {"schemas", "registry", "subject", "subjects"},
+	"mrctl schema list":               {"ls"},
+	"mrctl schema show":               {"get", "describe"},
+	"mrctl schema register":           {"create", "add"},
 	"mrctl backup":                    {"snapshot", "dump"},
 }

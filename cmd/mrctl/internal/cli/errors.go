@@ -34,14 +34,27 @@ func UsageError(err error) error {
 	return usageError{err}
 }
 
+type exitCodeError struct {
+	error
+	code int
+}
+
+func (e exitCodeError) Unwrap() error { return e.error }
+
+// WithExitCode sets the exit code of an error that does not come from package client.
+func WithExitCode(err error, code int) error { return exitCodeError{err, code} }
+
 // ExitCode returns the exit code for a command's error.
 func ExitCode(err error) int {
 	var u usageError
+	var explicit exitCodeError
 	switch {
 	case err == nil:
 		return ExitOK
 	case errors.As(err, &u):
 		return ExitUsage
+	case errors.As(err, &explicit):
+		return explicit.code
 	case errors.Is(err, ErrCheckFailed):
 		return ExitCheckFailed
 	case errors.Is(err, client.OutcomeUnknown):

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -56,8 +57,8 @@ type Options struct {
 	PromptPassword func(ctx context.Context, question string) (string, error)
 	// Interactive is true if stdin, stdout and stderr are all terminals.
 	Interactive bool
-	// DialOptions are added to the gRPC dial options for the nodes. Tests use them to connect over an
-	// in-memory network.
+	// DialOptions are added to the gRPC dial options for the nodes. Tests use them to connect over
+	// an in-memory network.
 	DialOptions []grpc.DialOption
 
 	Version string // mrctl version set by the linker, or empty
@@ -127,13 +128,9 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 		addrs = append(addrs, strings.TrimSpace(a))
 	}
 
-	if err := cliutil.ExpandHomeInPaths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
-		return nil, UsageError(err)
-	}
-
-	tlsConfig, problems := tlsfiles.ForClient(o.tls, o.tlsServerName)
-	if len(problems) > 0 {
-		return nil, UsageError(errors.New(strings.Join(problems, "; ")))
+	tlsConfig, err := o.TLSConfig()
+	if err != nil {
+		return nil, err
 	}
 
 	password, err := o.resolvePassword(ctx)
@@ -157,6 +154,19 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 		return nil, UsageError(err)
 	}
 	return c, nil
+}
+
+// TLSConfig returns the configuration that the TLS flags select, or nil for plaintext.
+func (o *Options) TLSConfig() (*tls.Config, error) {
+	if err := cliutil.ExpandHomeInPaths(&o.tls.CA, &o.tls.Cert, &o.tls.Key); err != nil {
+		return nil, UsageError(err)
+	}
+
+	tlsConfig, problems := tlsfiles.ForClient(o.tls, o.tlsServerName)
+	if len(problems) > 0 {
+		return nil, UsageError(errors.New(strings.Join(problems, "; ")))
+	}
+	return tlsConfig, nil
 }
 
 // LoginPassword returns the password for --user, or "" if there is no user. It caches the password,

@@ -14,6 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 )
 
 const (
@@ -38,6 +40,8 @@ type readOptions struct {
 	printFormat              string
 	consumerGroup            string
 	preferredRack            string
+	shouldDecode             bool
+	registryURL              string
 
 	readConfig  client.ReadConfig
 	writeRecord recordPrintFunc
@@ -68,7 +72,10 @@ commits the offsets of the records that it prints. In a consumer group, --from a
 only to partitions without a committed offset.
 
 With --rack, mrctl reads each partition from an up-to-date replica in that rack, and from
-the leader while there is no such replica. It prints the same records either way.`
+the leader while there is no such replica. It prints the same records either way.
+
+With --decode, mrctl prints keys and values that start with a schema ID as JSON. If
+decoding fails, mrctl warns and prints the bytes.`
 
 // NewReadCommand returns the "mrctl read" command.
 func NewReadCommand(o *cli.Options) *cobra.Command {
@@ -84,6 +91,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 			"mrctl read orders --partition 2 --from 1200 --max 10",
 			"mrctl read orders --group billing --print offset,key,value",
 			"mrctl read orders --rack eu-1a --follow",
+			"mrctl read orders --decode",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -112,6 +120,8 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 		"prefer replicas in this `rack` or availability zone, like Kafka's client.rack")
 	f.StringVar(&r.printFormat, "print", "value",
 		"record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
+	f.BoolVar(&r.shouldDecode, "decode", false, "print keys and values as JSON, using the schema registry")
+	registryclient.BindFlag(f, &r.registryURL)
 	return cmd
 }
 
@@ -126,6 +136,9 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	}
 	if r.follow && f.Changed("to") {
 		return cli.UsageError(errors.New("--follow and --to cannot be used together"))
+	}
+	if f.Changed("registry") && !r.shouldDecode {
+		return cli.UsageError(errors.New("--registry requires --decode"))
 	}
 	if r.maxRecords < 0 {
 		return cli.UsageError(errors.New("--max must not be negative"))
@@ -162,6 +175,24 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 }
 
 func (r *readOptions) run(cmd *cobra.Command) error {
+	if r.shouldDecode {
+		schemas, err := registryclient.Open(cmd.Context(), r.Options, r.registryURL)
+		if err != nil {
+			return err
+		}
+		defer schemas.Close()
+
+		printer := &decodingPrinter{
+			decoder:    decoding.New(schemas.Parsed, cachedSchemasMax),
+			format:     r.printFormat,
+			printPlain: r.writeRecord,
+			stderr:     r.Stderr,
+		}
+		r.writeRecord = func(out *bufio.Writer, partition uint32, record *client.Record) error {
+			return printer.print(cmd.Context(), out, partition, record)
+		}
+	}
+
 	r.Rack = r.preferredRack
 	c, err := r.OpenClient(cmd.Context())
 	if err != nil {

@@ -1,0 +1,76 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/registry/decoding"
+	"github.com/multiraftd/multiraftd/proto/recordjson"
+)
+
+const (
+	cachedSchemasMax  = 256
+	decodeWarningsMax = 10
+)
+
+// decodingPrinter prints records for "mrctl read --decode".
+type decodingPrinter struct {
+	decoder    *decoding.Decoder
+	format     string // the value of --print
+	printPlain recordPrintFunc
+	stderr     io.Writer
+	failures   int
+}
+
+func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partition uint32, r *client.Record) error {
+	shown := *r
+	var jsonFields []byte
+	for _, field := range []struct {
+		name string
+		data *[]byte
+	}{{"key", &shown.Key}, {"value", &shown.Value}} {
+		if p.format != "json" && !strings.Contains(p.format, field.name) {
+			continue
+		}
+
+		decoded, err := p.decoder.Decode(ctx, *field.data)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil:
+			p.warn(fmt.Errorf("partition %d, offset %d: the %s is printed as bytes: %w",
+				partition, r.Offset, field.name, err))
+		case decoded != nil && p.format == "json":
+			jsonFields = fmt.Appendf(jsonFields, `,"%s_decoded":%s`, field.name, decoded)
+		case decoded != nil:
+			*field.data = decoded
+		}
+	}
+
+	if jsonFields == nil {
+		return p.printPlain(out, partition, &shown)
+	}
+
+	var line bytes.Buffer
+	if err := recordjson.Write(&line, partition, r); err != nil {
+		return err
+	}
+
+	_, err := fmt.Fprintf(out, "%s%s}\n", bytes.TrimSuffix(line.Bytes(), []byte("}\n")), jsonFields)
+	return err
+}
+
+func (p *decodingPrinter) warn(err error) {
+	p.failures++
+	if p.failures <= decodeWarningsMax {
+		fmt.Fprintf(p.stderr, "mrctl: %v\n", err)
+	}
+	if p.failures == decodeWarningsMax {
+		fmt.Fprintln(p.stderr, "mrctl: further decoding errors are not reported")
+	}
+}

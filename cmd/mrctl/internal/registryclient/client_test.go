@@ -1,0 +1,74 @@
+package registryclient
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// TestNewProtectsPasswords makes no connection.
+func TestNewProtectsPasswords(t *testing.T) {
+	for url, isAllowed := range map[string]bool{
+		"http://localhost:1":              true,
+		"http://[::1]:1":                  true,
+		"https://node.invalid":            true,
+		"http://node.invalid":             false,
+		"https://ada:secret@node.invalid": false,
+		"https://ada:secret":              false,
+	} {
+		_, err := New(Config{URL: url, User: "ada", Password: "secret"})
+		if (err == nil) != isAllowed || err != nil && strings.Contains(err.Error(), "secret") {
+			t.Errorf("New(%s) = %v, want allowed = %t and no password in the error", url, err, isAllowed)
+		}
+	}
+}
+
+func TestDefaultURLFollowsAddr(t *testing.T) {
+	for _, tt := range []struct{ got, want string }{
+		{defaultURL("127.0.0.1:7071,127.0.0.1:7072", false), "http://127.0.0.1:7091/registry"},
+		{defaultURL("[::1]:7073", true), "https://[::1]:7093/registry"},
+		{defaultURL("127.0.0.1:17071", false), ""},
+	} {
+		if tt.got != tt.want {
+			t.Errorf("defaultURL = %q, want %q", tt.got, tt.want)
+		}
+	}
+}
+
+func TestClientMapsFailuresToExitCodes(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/denied":
+			w.WriteHeader(http.StatusForbidden)
+		case "/busy":
+			w.WriteHeader(http.StatusServiceUnavailable)
+		case "/moved":
+			http.Redirect(w, r, "/denied", http.StatusTemporaryRedirect)
+		case "/large":
+			_, _ = io.WriteString(w, "{}"+strings.Repeat(" ", responseBytesMax)) // the client may disconnect
+		default:
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	defer server.Close()
+
+	c, err := New(Config{URL: server.URL, Timeout: time.Minute})
+	testkit.Must(t, err)
+	defer c.Close()
+
+	for path, want := range map[string][2]int{
+		"/denied": {5, 5}, "/busy": {1, 3}, "/moved": {1, 1}, "/large": {1, 3}, "/lost": {1, 3},
+	} {
+		read := cli.ExitCode(c.Get(t.Context(), path, nil))
+		change := cli.ExitCode(c.Change(t.Context(), http.MethodPut, path, nil, nil))
+		if got := [2]int{read, change}; got != want {
+			t.Errorf("exit codes of Get and Change for %s = %v, want %v", path, got, want)
+		}
+	}
+}

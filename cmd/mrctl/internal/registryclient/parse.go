@@ -1,0 +1,54 @@
+package registryclient
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/formats"
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+)
+
+// Parsed fetches and parses a schema with its transitive references.
+func (c *Client) Parsed(ctx context.Context, id int) (schema.Parsed, error) {
+	source := schema.Source{IsStored: true}
+	root, err := c.fetchWithImports(ctx, fmt.Sprint("/schemas/ids/", id), &source, map[string]bool{})
+	if err != nil {
+		return nil, err
+	}
+
+	source.Type = cmp.Or(root.Type, schema.Avro)
+	source.Text = root.Text
+	return formats.Parse(source)
+}
+
+// fetchWithImports returns one schema, and adds its references to source in dependency order.
+func (c *Client) fetchWithImports(
+	ctx context.Context, path string, source *schema.Source, seen map[string]bool,
+) (fetched registry.Request, err error) {
+	if err := c.Get(ctx, path+"?deleted=true", &fetched); err != nil {
+		return fetched, err
+	}
+	if err := fetched.Validate(); err != nil {
+		return fetched, err
+	}
+
+	for _, ref := range fetched.References {
+		if seen[ref.Name] {
+			continue
+		}
+		if len(seen) == schema.ReferencesMax {
+			return fetched, fmt.Errorf("the schema exceeds the limit of %d references", schema.ReferencesMax)
+		}
+
+		seen[ref.Name] = true
+		imported, err := c.fetchWithImports(ctx, VersionPath(ref.Subject, ref.Version), source, seen)
+		if err != nil {
+			return fetched, err
+		}
+
+		source.Imports = append(source.Imports, schema.Import{Name: ref.Name, Text: imported.Text})
+	}
+	return fetched, nil
+}

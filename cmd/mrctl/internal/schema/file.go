@@ -1,0 +1,103 @@
+package schema
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+)
+
+// fileBytesMax is enough for the largest schema in UTF-16 with CR LF.
+const fileBytesMax = 4 * schema.TextBytesMax
+
+var lineEndings = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+func loadSchemaFile(path, typeName string) (request registry.Request, err error) {
+	if err := cliutil.ExpandHomeInPaths(&path); err != nil {
+		return request, cli.UsageError(err)
+	}
+
+	file, err := os.Open(path)
+	if err != nil {
+		return request, err
+	}
+	defer file.Close()
+
+	request.Text, err = readText(file)
+	if err != nil {
+		return request, fmt.Errorf("cannot read %s: %w", path, err)
+	}
+
+	request.Type = cmp.Or(schema.Type(strings.ToUpper(typeName)), inferType(path, request.Text))
+	if request.Type == "" && strings.EqualFold(filepath.Ext(path), ".json") {
+		if err := json.Unmarshal([]byte(request.Text), new(json.RawMessage)); err != nil {
+			return request, fmt.Errorf("%s is not valid JSON: %w", path, err)
+		}
+	}
+
+	if !slices.Contains([]schema.Type{schema.Avro, schema.Protobuf, schema.JSON}, request.Type) {
+		return request, cli.UsageError(fmt.Errorf("unknown schema type for %s; use --type avro, protobuf or json",
+			path))
+	}
+	return request, request.Validate()
+}
+
+// readText returns UTF-8 with LF line endings and without a byte order mark.
+func readText(r io.Reader) (string, error) {
+	raw, err := io.ReadAll(io.LimitReader(r, fileBytesMax+1))
+	if err != nil {
+		return "", err
+	}
+	if len(raw) > fileBytesMax {
+		return "", fmt.Errorf("the schema exceeds the limit of %d MiB", schema.TextBytesMax>>20)
+	}
+
+	// The decoder replaces invalid input with U+FFFD.
+	text, _, err := transform.Bytes(unicode.BOMOverride(unicode.UTF8.NewDecoder()), raw)
+	if err != nil || bytes.ContainsRune(text, 0) || !utf8.Valid(raw) && bytes.ContainsRune(text, utf8.RuneError) {
+		return "", errors.New("the file is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8")
+	}
+	if len(bytes.TrimSpace(text)) == 0 {
+		return "", errors.New("the file is empty")
+	}
+	return lineEndings.Replace(string(text)), nil
+}
+
+// inferType returns "" if the type is ambiguous. For example, {"type":"string"} is valid in both
+// Avro and JSON Schema, and files of both types can end in .json.
+func inferType(path, text string) schema.Type {
+	switch strings.ToLower(filepath.Ext(path)) {
+	case ".avsc":
+		return schema.Avro
+	case ".proto":
+		return schema.Protobuf
+	}
+
+	var object registry.Fields
+	isObject := json.Unmarshal([]byte(text), &object) == nil
+
+	switch {
+	case slices.Contains([]string{"record", "enum", "fixed", "map"}, object.Text("type")):
+		return schema.Avro
+	case object["$schema"] != nil || object["properties"] != nil || object.Text("type") == "object":
+		return schema.JSON
+	case !isObject && strings.HasPrefix(strings.TrimSpace(text), "syntax"):
+		return schema.Protobuf
+	}
+	return ""
+}

@@ -1,0 +1,108 @@
+package schema
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/registry"
+)
+
+var referencePattern = regexp.MustCompile(`^([^=]+)=(.+):([1-9]\d{0,8})$`)
+
+func newRegisterCommand(o *options) *cobra.Command {
+	var typeName string
+	var references []string
+	var isDryRun bool
+	cmd := &cobra.Command{
+		Use:   "register SUBJECT FILE",
+		Short: "Register an Avro, Protobuf or JSON schema as the next version of a subject",
+		Example: cli.FormatExamples(
+			"mrctl schema register orders-value order.avsc --dry-run",
+			"mrctl schema register orders-value order.proto --reference money.proto=money:1",
+		),
+		Args: cobra.ExactArgs(2),
+		RunE: o.withClient(func(ctx context.Context, args []string) error {
+			request, err := loadSchemaFile(args[1], typeName)
+			if err != nil {
+				return err
+			}
+
+			request.References, err = parseReferences(references)
+			if err != nil {
+				return cli.UsageError(err)
+			}
+			if isDryRun {
+				return o.checkCompatibility(ctx, args[0], request)
+			}
+			return o.register(ctx, args[0], request)
+		}),
+	}
+
+	f := cmd.Flags()
+	f.StringVar(&typeName, "type", "", "schema `type`: avro, protobuf or json; by default, inferred from the file")
+	f.StringArrayVar(&references, "reference", nil,
+		"`NAME=SUBJECT:VERSION` of a schema that FILE refers to as NAME; can be repeated")
+	f.BoolVar(&isDryRun, "dry-run", false, "register nothing, and exit with 1 if the schema is invalid or incompatible")
+	return cmd
+}
+
+func parseReferences(values []string) (references []registry.Reference, _ error) {
+	for _, value := range values {
+		parts := referencePattern.FindStringSubmatch(value)
+		if parts == nil {
+			return nil, fmt.Errorf("invalid --reference %q; use NAME=SUBJECT:VERSION, as in money.proto=money:1", value)
+		}
+
+		number, _ := strconv.Atoi(parts[3]) // cannot fail for nine digits
+		references = append(references, registry.Reference{Name: parts[1], Subject: parts[2], Version: number})
+	}
+	return references, nil
+}
+
+func (o *options) register(ctx context.Context, subject string, request registry.Request) error {
+	var stored registry.Request
+	path := registryclient.SubjectPath(subject)
+	if err := o.client.Change(ctx, http.MethodPost, path+"/versions", request, &stored); err != nil {
+		return err
+	}
+	if err := o.client.Query(ctx, path, request, &stored); err != nil {
+		return fmt.Errorf("the schema is registered with ID %d, but looking up its version failed: %w", stored.ID, err)
+	}
+
+	return o.printResult(map[string]any{"subject": subject, "version": stored.Version, "id": stored.ID},
+		"the schema is version %d of subject %q, with ID %d", stored.Version, subject, stored.ID)
+}
+
+func (o *options) checkCompatibility(ctx context.Context, subject string, request registry.Request) error {
+	var response struct {
+		IsCompatible bool     `json:"is_compatible"`
+		Reasons      []string `json:"messages"`
+	}
+	path := "/compatibility" + registryclient.SubjectPath(subject) + "/versions?verbose=true"
+	if err := o.client.Query(ctx, path, request, &response); err != nil {
+		return err
+	}
+
+	if response.IsCompatible || o.OutputFormat == "json" {
+		err := o.printResult(map[string]any{
+			"subject":    subject,
+			"compatible": response.IsCompatible,
+			"reasons":    output.EmptyIfNil(response.Reasons),
+		}, "the schema is compatible with subject %q; nothing was registered", subject)
+		if err != nil || response.IsCompatible {
+			return err
+		}
+	}
+
+	return fmt.Errorf("the schema is incompatible with subject %q:\n  %s",
+		subject, strings.Join(response.Reasons, "\n  "))
+}

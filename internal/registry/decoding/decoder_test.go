@@ -1,0 +1,63 @@
+package decoding
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/internal/registry/formats"
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func lookUpOddIDs(_ context.Context, id int) (schema.Parsed, error) {
+	if id%2 == 0 {
+		return nil, errors.New("not found")
+	}
+	return formats.Parse(schema.Source{Type: schema.Avro, Text: `"int"`})
+}
+
+func TestDecoderCachesWithinLimits(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		lookups := 0
+		d := New(func(ctx context.Context, id int) (schema.Parsed, error) {
+			lookups++
+			return lookUpOddIDs(ctx, id)
+		}, 4)
+
+		decode := func(id, wantLookups int) {
+			got, err := d.Decode(t.Context(), append(binary.BigEndian.AppendUint32([]byte{0}, uint32(id)), 14))
+			if (string(got) == "7") != (id%2 == 1) || (err != nil) != (id%2 == 0) || lookups != wantLookups {
+				t.Fatalf("Decode(ID %d) = %s, %v after %d lookups, want %d lookups", id, got, err, lookups, wantLookups)
+			}
+		}
+
+		const last = 4 * failuresMax
+		for id := 1; id <= last; id++ {
+			decode(id, id)
+			decode(id, id)
+		}
+		if len(d.schemas) != 4 || len(d.failures) != failuresMax {
+			t.Errorf("cached %d schemas and %d failures, want the limits", len(d.schemas), len(d.failures))
+		}
+
+		testkit.AdvanceClock(t, failureLifetime)
+		decode(last-1, last)
+		decode(last, last+1)
+	})
+}
+
+func FuzzDecoder(f *testing.F) {
+	for _, seed := range []string{"", "plain", "\x00\x00\x00\x00\x01\x02", "\x00\xff\xff\xff\xff"} {
+		f.Add([]byte(seed))
+	}
+
+	f.Fuzz(func(t *testing.T, data []byte) {
+		got, err := New(lookUpOddIDs, 1).Decode(t.Context(), data)
+		if json.Valid(got) != (err == nil && SchemaID(data) > 0) {
+			t.Errorf("Decode(%q) = %q, %v", data, got, err)
+		}
+	})
+}
