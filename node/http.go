@@ -106,6 +106,7 @@ func (p *httpHandlers) newConsole() *console.Console {
 		Cluster:  p.self.Cluster,
 		Version:  p.cfg.Version,
 		Services: p.grpcServices,
+		Schemas:  p.schemaRegistry,
 		Gate:     p.authorizer,
 		Near:     p.checkAndAuditConsoleRequest,
 		Meta:     func() *metadata.State { return p.core.Table().Meta },

@@ -32,7 +32,7 @@ func (v *visitor) canSeeConsumerGroup(name string) bool {
 // errRemoteBrowserDenied is returned to a visitor from another host while authorization is
 // disabled. Such a visitor may only view the cluster's status.
 var errRemoteBrowserDenied = errors.New("while authorization is disabled, only a browser on the node's own host can " +
-	"view records, users and ACLs or make changes in the web console")
+	"view records, schemas, users and ACLs or make changes in the web console")
 
 var errLoginRequired = errors.New("authentication required: log in with the name and password of a cluster user")
 

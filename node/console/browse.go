@@ -25,6 +25,7 @@ var errNoReplicaStatus = errors.New("no replica of the partition has reported it
 type topicReader struct {
 	console *Console
 	topic   *metav1.Topic
+	decoder *recordDecoder
 }
 
 // refreshRemoteOffsets asks the leaders for the offsets of the partitions that have no replica on
@@ -107,6 +108,7 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 		req.ToOffset = &to
 		req.MaxBytes = uint32(min(2*int64(limit)*averageBytes, readResponseBytesMax))
 		_, err = t.console.scanRecords(ctx, req, func(r *storedRecord) bool {
+			t.decoder.decode(ctx, r)
 			records = append(records, formatRecord(p.PartitionNumber, r))
 			return len(records) < limit
 		})
@@ -291,7 +293,8 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	}
 	defer done()
 
-	topicReader{c, t}.fillLiveTailPage(v.ctx, partitions, after, r.FormValue("after") != "", &p)
+	reader := topicReader{c, t, c.newRecordDecoder()}
+	reader.fillLiveTailPage(v.ctx, partitions, after, r.FormValue("after") != "", &p)
 	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
 }
 

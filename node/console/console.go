@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -13,7 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// Config holds the console's dependencies. All fields except Version are required.
+// Config holds the console's dependencies. All fields except Version and Schemas are required.
 type Config struct {
 	Node             raftcore.NodeID
 	Cluster, Version string
@@ -28,6 +29,8 @@ type Config struct {
 	// Near returns an error unless the request comes from the node's own host. It is called only
 	// while authorization is disabled. Only local callers may then read records and make changes.
 	Near func(*http.Request, access.Caller) error
+	// Schemas is the node's schema registry, for the schema pages and for decoding records.
+	Schemas *registryapi.Service
 }
 
 // Console is the HTTP handler of the web console. Its methods are safe for concurrent use.

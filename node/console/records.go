@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/registry"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -108,7 +109,7 @@ func (c *Console) browseOrSearchRecords(
 	}
 	defer done()
 
-	reader := topicReader{c, t}
+	reader := topicReader{c, t, c.newRecordDecoder()}
 	partitions = reader.clampToLastStableOffset(v.ctx, partitions)
 	if f.Query != "" {
 		c.searchRecords(v, t, partitions, place, r.FormValue("on"), f)
@@ -205,7 +206,7 @@ func (c *Console) scanRecords(
 					continue
 				}
 
-				r := &storedRecord{records[i], records[i].TimestampMillis}
+				r := &storedRecord{Record: records[i], storedAtMs: records[i].TimestampMillis}
 				if seconds := uint32(header.LeaderEpoch); seconds > leaderEpochMax {
 					r.storedAtMs = int64(seconds) * 1000
 				}
@@ -239,6 +240,7 @@ func (c *Console) searchRecords(
 		visitor:        v,
 		topic:          t,
 		results:        f,
+		decoder:        c.newRecordDecoder(),
 		lowercaseQuery: []byte(strings.ToLower(f.Query)),
 		deadline:       time.Now().Add(searchTimeMax),
 	}
@@ -270,13 +272,15 @@ func (c *Console) searchRecords(
 
 // recordSearch is the state of a running search.
 type recordSearch struct {
-	console        *Console
-	visitor        *visitor
-	topic          *metav1.Topic
-	results        *recordQueryResults
-	lowercaseQuery []byte
-	deadline       time.Time
-	recordsScanned int64
+	console          *Console
+	visitor          *visitor
+	topic            *metav1.Topic
+	results          *recordQueryResults
+	lowercaseQuery   []byte
+	deadline         time.Time
+	recordsScanned   int64
+	decoder          *recordDecoder
+	hasDecodeProblem bool
 }
 
 // searchPartition searches one partition, and reports whether it reached the end. If it did not,
@@ -294,7 +298,7 @@ func (s *recordSearch) searchPartition(p *partitionStatus, at offsetSpec) (next 
 
 	next, err := s.console.scanRecords(ctx, p.newReadRequest(s.topic, at), func(r *storedRecord) bool {
 		s.recordsScanned++
-		if recordContains(&r.Record, s.lowercaseQuery) {
+		if s.matches(ctx, r) {
 			s.results.Records = append(s.results.Records, formatRecord(p.PartitionNumber, r))
 		}
 		return len(s.results.Records) < recordsPerPageMax && time.Now().Before(s.deadline)
@@ -305,6 +309,21 @@ func (s *recordSearch) searchPartition(p *partitionStatus, at offsetSpec) (next 
 		return p.End, true
 	}
 	return next, next >= p.End
+}
+
+// matches searches both the stored and the decoded record. It reports the first decoding error,
+// except for an unknown schema ID, because any binary data can start with a zero byte.
+func (s *recordSearch) matches(ctx context.Context, r *storedRecord) bool {
+	s.decoder.decode(ctx, r)
+
+	err := cmp.Or(r.decodedValue.err, r.decodedKey.err)
+	if err != nil && !registry.IsNotFound(err) && !s.hasDecodeProblem {
+		s.hasDecodeProblem = true
+		s.results.Problems = append(s.results.Problems, "some records were searched only as bytes: "+err.Error())
+	}
+
+	return recordContains(&r.Record, s.lowercaseQuery) ||
+		containsFold(r.decodedValue.json, s.lowercaseQuery) || containsFold(r.decodedKey.json, s.lowercaseQuery)
 }
 
 // serveRecordDownload serves a record's whole value as an attachment, so that a browser never

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -31,7 +32,7 @@ func parseTemplates() map[string]*template.Template {
 		"pages/parts.html"))
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
-		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction",
+		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction", "schemas", "subject",
 	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
@@ -136,6 +137,11 @@ func (c *Console) routes() http.Handler {
 		mux.HandleFunc(strings.Replace(pattern, "POST", "GET", 1),
 			c.pageHandler(requireDataAndAdminAccess(a.serveForm)))
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(a.serveSubmission)))
+	}
+
+	if c.cfg.Schemas != nil {
+		mux.HandleFunc("GET /schemas", c.pageHandler(requireDataAndAdminAccess(c.serveSubjects)))
+		mux.HandleFunc("GET /subject", c.pageHandler(requireDataAndAdminAccess(c.serveSubject)))
 	}
 
 	return withCrossOriginProtection(mux)
@@ -336,6 +342,8 @@ func httpStatusOf(err error) int {
 		return http.StatusTooManyRequests
 	case errors.As(err, &usage):
 		return http.StatusBadRequest
+	case registry.CodeOf(err) != 0:
+		return registry.CodeOf(err).HTTPStatus()
 	case code != 0:
 		return code
 	}

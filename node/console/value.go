@@ -24,6 +24,9 @@ type displayValue struct {
 	Expanded  string // longer form; empty if Preview shows the whole value
 	Truncated bool   // true if Expanded is truncated
 	Bytes     int
+
+	SchemaID    int // 0 unless the value was decoded
+	DecodeError error
 }
 
 // formatValue detects the kind of b and formats it. A nil b is null, as in a tombstone.
@@ -94,6 +97,8 @@ func indentJSON(b []byte) string {
 type storedRecord struct {
 	recordbatch.Record
 	storedAtMs int64 // Unix milliseconds, truncated to the second
+
+	decodedKey, decodedValue decodedValue // set by recordDecoder
 }
 
 // displayRecord is a record formatted for display. Its size is bounded, however large the record.
@@ -120,8 +125,8 @@ func formatRecord(partition uint32, r *storedRecord) displayRecord {
 		Offset:         r.Offset,
 		StoredMs:       r.storedAtMs,
 		TimeMs:         r.TimestampMillis,
-		Key:            formatValue(r.Key),
-		Value:          formatValue(r.Value),
+		Key:            r.decodedKey.format(r.Key),
+		Value:          r.decodedValue.format(r.Value),
 		OmittedHeaders: max(0, len(r.Headers)-headersShownMax),
 		sizeBytes:      r.Bytes(),
 	}
