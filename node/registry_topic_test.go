@@ -97,6 +97,7 @@ func TestRegistryOnMirroredTopic(t *testing.T) {
 		for _, end := range []int64{10, 12} {
 			f.through(1).run(
 				`GET /schemas/ids/7 => 200 {$int}`,
+				`GET /schemas/ids/8 => 503 50001`,
 				`POST /subjects/old/versions {$int} => 200 {"id":7}`,
 				`POST /subjects/old/versions {$long} => 422 42205`)
 

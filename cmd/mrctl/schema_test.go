@@ -52,7 +52,7 @@ func (f *schemaFixture) call(method, path, body string) string {
 
 	data, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
-		f.Fatalf("%s %s = %s, %v", method, path, data, err)
+		f.Fatalf("%s %s = %s, %v, want status 200", method, path, data, err)
 	}
 	return string(data)
 }
@@ -160,18 +160,18 @@ func TestSchemaImportResumes(t *testing.T) {
 	if code == 0 || ctx.Err() == nil {
 		t.Fatalf("import exited with %d, want an interruption", code)
 	}
-	wantEqual("/mode")
+	target.want("schema register early "+target.writeFile("early.avsc", `"double"`), 1, "IMPORT")
 
-	target.call("PUT", "/mode?force=true", `{"mode":"IMPORT"}`) // as after a kill
 	for range 2 {
 		target.want("schema import "+source.url, 0, "subjects: 3, versions: 4")
 		wantEqual("/schemas?deleted=true", "/config", "/config/n", "/mode")
 	}
 
-	source.want("schema register x "+source.writeFile("x.avsc", `"bytes"`), 0, "ID 5")
-	target.want("schema register y "+target.writeFile("y.avsc", `"float"`), 0, "ID 5")
+	// Each import skips 1,000 IDs.
+	target.want("schema register y "+target.writeFile("y.avsc", `"float"`), 0, "ID 2005")
+	source.call("PUT", "/mode/x", `{"mode":"IMPORT"}`)
+	source.call("POST", "/subjects/x/versions", `{"schema":"\"bytes\"","id":2005}`)
 	target.want("schema import "+source.url, 1, "belongs to a different schema")
-	wantEqual("/mode")
 
 	target.call("PUT", "/mode", `{"mode":"READONLY"}`)
 	target.want("schema import "+source.url, 1, "READONLY mode")
@@ -254,7 +254,7 @@ func (f *schemaFixture) runPageCommand(line string) string {
 	script = `curl() { command curl -sS --fail-with-body --noproxy '*' "$@"; }; ` + strings.TrimSuffix(script, "| ")
 	output, err := exec.CommandContext(f.Context(), "sh", "-c", script).CombinedOutput()
 	if err != nil {
-		f.Fatalf("%s: %v: %s", line, err, output)
+		f.Fatalf("%s failed: %v: %s", line, err, output)
 	}
 	if !hasMrctl {
 		return string(output)
@@ -262,7 +262,7 @@ func (f *schemaFixture) runPageCommand(line string) string {
 
 	r := f.runAs("", "", string(output), splitShellWords(args)...)
 	if r.exitCode != 0 {
-		f.Fatalf("%s = %+v", line, r)
+		f.Fatalf("%s = %+v, want exit code 0", line, r)
 	}
 	return r.stdout
 }

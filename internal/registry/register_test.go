@@ -122,3 +122,20 @@ func TestIDsSkipAfterRepeatedLoss(t *testing.T) {
 		}
 	}
 }
+
+func TestRegisterRejectsAmbiguousReference(t *testing.T) {
+	f := newFixture(t)
+	f.register("common", "c")
+	f.register("other", "d")
+	f.register("middle", "m", Reference{Name: "common", Subject: "common", Version: 1})
+
+	references := []Reference{{
+		Name:    "middle",
+		Subject: "middle",
+		Version: 1,
+	}, {Name: "common", Subject: "other", Version: 1}}
+	f.wantCode("top", Request{Text: "t", References: references}, InvalidSchema)
+
+	references[1].Subject = "common"
+	f.register("top", "t", references...)
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 )
@@ -179,6 +180,10 @@ func (s *State) SetMode(subject string, body Fields, isForced bool) (update Fiel
 	}
 
 	c, err = s.updateSettings(modeKey, subject, update)
+	if subject == "" && s.effectiveMode("") == modeImport && update.Text(modeField) != modeImport {
+		// The other registry may have assigned higher IDs, to schemas that are deleted or newer.
+		c.usedID = min(s.highestID+skippedIDs, math.MaxInt32)
+	}
 	return update, c, err
 }
 

@@ -1,13 +1,8 @@
 package registry
 
 import (
-	"slices"
-
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
-
-// importBytesMax limits the total size of a schema's transitive references.
-const importBytesMax = 8 << 20
 
 // Parse parses a stored version with its references.
 func (s *State) Parse(v *Version, parse schema.Parser) (schema.Parsed, error) {
@@ -20,7 +15,7 @@ func (s *State) Parse(v *Version, parse schema.Parser) (schema.Parsed, error) {
 
 // parseVersion returns an *Error of the parser unchanged, so that the parser can report overload.
 func (s *State) parseVersion(v *Version, isStored bool, parse schema.Parser) (schema.Parsed, error) {
-	resolver := importResolver{state: s}
+	resolver := importResolver{state: s, isStored: isStored, byName: map[string]*Version{}}
 	if err := resolver.addReferencesOf(v); err != nil {
 		return nil, err
 	}
@@ -33,28 +28,35 @@ func (s *State) parseVersion(v *Version, isStored bool, parse schema.Parser) (sc
 }
 
 // importResolver collects transitive references, each after the ones that it depends on. If a name
-// occurs more than once, its first reference counts.
+// has two meanings in a stored schema, its first reference counts. A new schema is rejected,
+// because the compatibility check would see only one of them.
 type importResolver struct {
-	state   *State
-	names   []string
-	imports []schema.Import
-	bytes   int
+	state    *State
+	isStored bool
+	byName   map[string]*Version
+	imports  []schema.Import
+	bytes    int
 }
 
 func (r *importResolver) addReferencesOf(v *Version) error {
 	for _, ref := range v.References {
-		if slices.Contains(r.names, ref.Name) {
+		target := r.state.get(ref.Subject, ref.Version)
+		if first := r.byName[ref.Name]; first != nil {
+			if !r.isStored && target != nil && target.ID != first.ID {
+				return Errorf(InvalidSchema,
+					"invalid reference %.200q: the name stands for both schema %d and schema %d; "+
+						"use one version of it in all referenced schemas", ref.Name, first.ID, target.ID)
+			}
 			continue
 		}
 
-		target := r.state.get(ref.Subject, ref.Version)
 		if target == nil || target.Type != v.Type {
 			return missingReference(ref, v.Type)
 		}
 
-		r.names = append(r.names, ref.Name)
+		r.byName[ref.Name] = target
 		r.bytes += len(target.Text)
-		if len(r.names) > schema.ReferencesMax || r.bytes > importBytesMax {
+		if len(r.byName) > schema.ReferencesMax || r.bytes > schema.TotalBytesMax {
 			return tooManyReferences()
 		}
 		if err := r.addReferencesOf(target); err != nil {
@@ -73,5 +75,5 @@ func missingReference(ref Reference, t schema.Type) error {
 
 func tooManyReferences() error {
 	return Errorf(InvalidSchema, "the schema's transitive references exceed the limit of %d schemas or %d MiB",
-		schema.ReferencesMax, importBytesMax>>20)
+		schema.ReferencesMax, schema.TotalBytesMax>>20)
 }

@@ -44,6 +44,8 @@ var importRules = []importRule{
 	{packagePattern: "internal/insync", allowedImports: "proto/... raftcore"},
 	{packagePattern: "internal/namecheck", allowedImports: ""},
 	{packagePattern: "internal/quote", allowedImports: ""},
+	{packagePattern: "internal/registry", allowedImports: "internal/registry/schema proto/recordbatch"},
+	{packagePattern: "internal/registry/...", allowedImports: "internal/registry/schema internal/registry/formats/..."},
 	{packagePattern: "internal/remedy", allowedImports: ""},
 	{packagePattern: "internal/recordshift", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
@@ -264,15 +266,21 @@ var importRules = []importRule{
 	{
 		packagePattern: "node/console",
 		allowedImports: "internal/recordshift internal/topicdefaults proto/... " +
+			"internal/registry/... node/internal/registryapi " +
 			"raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings",
 		allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes",
 	},
 	{
 		packagePattern: "node",
-		allowedImports: "proto/... raftcore/... actors router/... " +
+		allowedImports: "proto/... raftcore/... actors router/... internal/registry/... node/internal/registryapi " +
 			"transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console " +
 			"node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery",
 		allowedTestImports: "test/testkit/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue",
+	},
+	{
+		packagePattern: "node/internal/registryapi",
+		allowedImports: "internal/registry internal/registry/schema internal/topicdefaults proto/... raftcore " +
+			"raftcore/acl raftcore/metadata raftcore/recovery router/access router/reason",
 	},
 	{packagePattern: "node/internal/workers", allowedImports: ""},
 	{
@@ -333,7 +341,8 @@ var importRules = []importRule{
 		packagePattern: "cmd/mrctl/internal/kubernetes",
 		allowedImports: "cmd/mrctl/internal/apply cmd/mrctl/internal/cli cmd/internal/cliutil client proto/...",
 	},
-	// The other mrctl subcommand packages share cli, flagvalue and output, and never import each other.
+	// The other mrctl subcommand packages share cli, flagvalue and output, and never import each
+	// other.
 	{
 		packagePattern: "cmd/mrctl/internal/mirror",
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
@@ -342,6 +351,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "cmd/mrctl/internal/...",
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
+			"cmd/mrctl/internal/registryclient internal/registry/... " +
 			"internal/recordshift internal/topicdefaults cmd/internal/cliutil proto/... " +
 			"client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue",
 		allowedTestImports: "client/clienttest",
@@ -357,13 +367,22 @@ var importRules = []importRule{
 	{
 		packagePattern: "test/sim",
 		allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... " +
-			"test/compat/v2/...",
+			"internal/registry test/compat/v2/...",
 	},
 	{
 		packagePattern: "test/sim/mirrored",
 		allowedImports: "actors internal/mirror/convert proto/... raftcore raftcore/coordinator raftcore/metadata " +
 			"raftcore/partition raftcore/transaction",
 	},
+	{
+		packagePattern: "test/sim/schemas",
+		allowedImports: "actors internal/registry internal/registry/schema raftcore raftcore/partition",
+	},
+	{
+		packagePattern:     "test/registry/clients",
+		allowedTestImports: "test/testkit/apachekafka test/kafka/apps/harness test/testkit/localcluster",
+	},
+	{packagePattern: "test/registry/avrodiff", allowedImports: "internal/registry/formats internal/registry/schema"},
 	{packagePattern: "test/sim/sweep", allowedImports: "test/sim/planted"},
 	{packagePattern: "test/testkit/ports", allowedImports: ""},
 	// Testkit imports no product code, so that every package's tests can import it.
@@ -387,8 +406,8 @@ var importRules = []importRule{
 	// The simulator's checks of replica rebalancing must not share code with the product's planner
 	// (raftcore/rebalance), so that they cannot have the same bug.
 	{packagePattern: "test/sim/rebalancing", allowedImports: "proto/... raftcore raftcore/metadata"},
-	// The packages under test/compat/v2 hold the state machines of an older build, which the simulator
-	// runs to test rolling upgrades.
+	// The packages under test/compat/v2 hold the state machines of an older build, which the
+	// simulator runs to test rolling upgrades.
 	{packagePattern: "test/compat/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/compat/v2/metadata", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "test/layers", allowedImports: "", allowedTestImports: "proto/..."},
@@ -511,7 +530,7 @@ var determinismRules = []determinismRule{
 	{
 		appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction " +
 			"raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery " +
-			"internal/mirror/convert",
+			"internal/mirror/convert internal/registry",
 		exemptFiles:   "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else",

@@ -14,8 +14,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
-const totalBytesMax = 4 << 20 // a schema with all its imports
-
 // Parse is the schema.Parser for all three languages.
 func Parse(source schema.Source) (_ schema.Parsed, err error) {
 	defer finishCall("parse the schema", &err)
@@ -69,8 +67,9 @@ func cleanSource(source schema.Source) (_ schema.Source, err error) {
 		}
 
 		total += len(imported.Text)
-		if total > totalBytesMax {
-			return source, fmt.Errorf("the schema and its references exceed the limit of %d bytes", totalBytesMax)
+		if total > schema.TotalBytesMax {
+			return source, fmt.Errorf("the schema and its references exceed the limit of %d bytes",
+				schema.TotalBytesMax)
 		}
 	}
 

@@ -13,7 +13,8 @@ const (
 // These limits are checked before a schema is parsed.
 const (
 	TextBytesMax  = 1 << 20
-	ReferencesMax = 100 // including transitive ones
+	TotalBytesMax = 4 << 20 // a schema with all its imports
+	ReferencesMax = 100     // including transitive ones
 	NestingMax    = 100
 )
 

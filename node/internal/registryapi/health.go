@@ -28,7 +28,9 @@ func (s *Service) HealthNotes() (notes []*multiraftv1.HealthReason) {
 	if obstacle != nil {
 		return append(notes, obstacle)
 	}
-	if err == nil {
+
+	// Do not load the topic of an external registry that has another group name.
+	if err == nil && (s.reader.cached().topic != nil || isCreatedByRegistry(t) || t.GetMirror() != nil) {
 		_, err = s.reader.readToEnd(ctx)
 	}
 	if err != nil { // other findings report unavailable partitions

@@ -2,6 +2,7 @@ package registryapi
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -147,5 +148,10 @@ func (s *Service) findID(ctx context.Context, id int) (state snapshot, v *regist
 		state = current
 		return s.readableSchema(ctx, current, id)
 	})
+	if registry.IsNotFound(err) && (metadata.IsFollowing(state.topic) || len(state.topic.GetPartitions()) > 1) {
+		// A consumer stops after a 404, but a mirror can copy a record before its schema.
+		err = unavailable(fmt.Errorf(
+			"schema %d is not here, but topic _schemas is a mirror or has several partitions", id))
+	}
 	return state, v, err
 }

@@ -21,7 +21,7 @@ import (
 const importHelp = `Copy all schemas of another registry with their IDs and version numbers, including
 soft-deleted versions and compatibility levels.
 
-This cluster's registry is in IMPORT mode meanwhile, and in READWRITE mode afterwards.
+This cluster's registry is in IMPORT mode until an import has succeeded.
 The import stops at an ID or version that has a different schema here. Repeat the command
 to finish an interrupted import, or to copy newer versions.
 
@@ -108,17 +108,17 @@ func (o *importOptions) inImportMode(ctx context.Context, write func() error) er
 		return fmt.Errorf("cannot import: the registry is in %s mode; set READWRITE with PUT /mode", mode)
 	}
 
-	err := o.setMode(ctx, "IMPORT")
-	if err == nil {
-		err = write()
-	} else if cli.ExitCode(err) != cli.ExitOutcomeUnknown {
+	if err := o.setMode(ctx, "IMPORT"); err != nil {
 		return err
 	}
-
-	if restoreErr := o.setMode(ctx, "READWRITE"); restoreErr != nil {
-		return errors.Join(err, fmt.Errorf("cannot leave IMPORT mode: %w; repeat the import", restoreErr))
+	if err := write(); err != nil {
+		return fmt.Errorf("%w; the registry stays in IMPORT mode, so that no producer takes a remaining ID. "+
+			"Repeat the import, or give it up by setting READWRITE with PUT /mode", err)
 	}
-	return err
+	if err := o.setMode(ctx, "READWRITE"); err != nil {
+		return fmt.Errorf("cannot leave IMPORT mode: %w; repeat the import", err)
+	}
+	return nil
 }
 
 // setMode ignores an interrupt, so that both changes of the mode complete, in order.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/internal/registry"
@@ -153,6 +154,10 @@ func (s *sourceSnapshot) readConfig(ctx context.Context, subject string) error {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		update, err := registry.ParseConfig(registry.Fields{name: settings[name]})
 		if value := string(settings[name]); err != nil && value != "null" && value != "false" {
+			if strings.HasSuffix(name, "RuleSet") { // without an encryption rule, producers would send plain text
+				return fmt.Errorf("the setting %.80q of %s is not supported; remove it at the source, or mirror "+
+					"the topic _schemas instead", name, describeScope(subject))
+			}
 			fmt.Fprintf(s.warnings, "mrctl: the setting %.80q of %s is not supported, and is not imported\n",
 				name, describeScope(subject))
 		}
