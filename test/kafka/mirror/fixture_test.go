@@ -133,10 +133,11 @@ func (f *fixture) checkIdentical(t *testing.T, topic string) {
 
 func waitUntil(t *testing.T, what string, check func() error) {
 	t.Helper()
+	polls := time.Tick(pollInterval) // each check starts a process
 	testkit.Eventually(t, what, func() error {
 		err := check()
 		if err != nil {
-			time.Sleep(pollInterval)
+			<-polls
 		}
 		return err
 	}, testkit.WaitTimeout(waitTimeout))

@@ -144,8 +144,9 @@ func (h *healthWatcher) changeSourceTopics(t *testing.T) {
 
 // wait returns the last health report, once each expected problem has appeared or is overdue.
 func (h *healthWatcher) wait(t *testing.T) (report string) {
+	polls := time.Tick(pollInterval)
 	for len(h.pending) > 0 {
-		time.Sleep(pollInterval)
+		<-polls
 		var err error
 		report, err = h.tryMrctl(t, "cluster", "health")
 

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // driverPartitions is the number of partitions over which a driver spreads its values.
@@ -36,8 +38,12 @@ func TestEarlyProducersWait(t *testing.T) {
 		d.waitForEvents(t, client, "ok", 1)
 		d.send(t, client, "send", values...)
 
-		time.Sleep(5 * time.Second) // Nothing may happen, so there is no event to wait for.
-		checkEqual(t, "early acknowledgments for "+client, d.events(t, client, "record"), nil)
+		sentAt := time.Now()
+		testkit.Eventually(t, "the producer has waited for 5 s", func() bool {
+			checkEqual(t, "early acknowledgments for "+client, d.events(t, client, "record"), nil)
+			return time.Since(sentAt) >= 5*time.Second
+		})
+
 		f.source.produce(t, client, keyed("from a producer that has not moved")...)
 
 		f.promote(t, client)
