@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/mirror/convert"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -243,5 +244,34 @@ func TestPromoteOutdatesCheckpoint(t *testing.T) {
 		endFirst(kgo.TryCommit)
 		testkit.AdvanceClock(t, 2*roundInterval)
 		here.wantCommitted("billing", 1)
+	})
+}
+
+// A late append takes the offset of the first item. The items after it must not bury that record.
+func TestItemsDependOnEachOther(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
+		stop()
+		here.addLostRecord(1)
+
+		var items []convert.Item
+		for _, offset := range []int64{1, 2} {
+			batch, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, []client.Record{{Offset: offset}})
+			testkit.Must(t, err)
+			items = append(items, convert.Item{Expected: offset, End: offset + 1, Batch: batch})
+		}
+
+		p := &partitionCopier{
+			pipeline: &pipeline{Clusters: here.withSource(old)},
+			topic:    &multiraftv1.MirroredTopic{TopicId: here.describe("orders").GetTopicId()},
+		}
+		for _, second := range []convert.Item{items[1], {Expected: 2, End: 3}} {
+			err := p.store(t.Context(), &copyAttempt{
+				sequencer: convert.NewSequencer(1),
+			}, []convert.Item{items[0], second})
+			end := here.describe("orders").GetPartitions()[0].GetHighWatermark()
+			if !errors.Is(err, client.OffsetInUse) || end != 2 {
+				t.Fatalf("store = %v and the log ends at %d, want OffsetInUse and 2", err, end)
+			}
+		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -91,6 +92,7 @@ type copyAttempt struct {
 	from         sourcePartition
 	localLeader  uint64
 	cursor       *convert.Cursor
+	sequencer    *convert.Sequencer
 	subscription *subscription
 }
 
@@ -135,6 +137,7 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 		from:        from,
 		localLeader: local.info.GetLeader(),
 		cursor:      convert.NewCursor(local.tail, p.batchBytesMax),
+		sequencer:   convert.NewSequencer(rand.Uint64()),
 	}
 	a.subscription = p.fetcher.subscribe(fetchPosition{from, a.cursor.FetchOffset()})
 	return a, nil
@@ -225,6 +228,17 @@ func (p *partitionCopier) skipDeletedRecords(ctx context.Context, a *copyAttempt
 }
 
 func (p *partitionCopier) store(ctx context.Context, a *copyAttempt, items []convert.Item) error {
+	for len(items) > 0 {
+		together, rest := a.sequencer.Take(items)
+		if err := p.send(ctx, a, together); err != nil {
+			return err
+		}
+		items = rest
+	}
+	return nil
+}
+
+func (p *partitionCopier) send(ctx context.Context, a *copyAttempt, items []convert.Item) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 

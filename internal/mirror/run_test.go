@@ -102,7 +102,7 @@ func TestRunFollowsTopicChanges(t *testing.T) {
 		change := client.TopicChange{Settings: map[string]string{"retention.ms": "7200000"}}
 		_, err = old.AlterTopicWith(t.Context(), "orders", change)
 		testkit.Must(t, err)
-		testkit.AdvanceClock(t, settingsInterval + roundInterval)
+		testkit.AdvanceClock(t, settingsInterval+roundInterval)
 
 		if got := here.describe("orders").GetRetentionMs(); got != 7200000 {
 			t.Errorf("retention = %d ms, want 7200000", got)
@@ -126,7 +126,7 @@ func TestRunHoldsOffsetsForOutput(t *testing.T) {
 		end := old.beginTransaction("invoices", "blocks the mirror")
 		old.produce("invoices", "output")
 		old.commit("billing", 2)
-		testkit.AdvanceClock(t, 3 * roundInterval)
+		testkit.AdvanceClock(t, 3*roundInterval)
 		here.awaitGroupState(groupWaiting)
 		here.wantCommitted("billing", 1)
 
@@ -214,7 +214,7 @@ func TestExistingSwitchesOverAndBack(t *testing.T) {
 			testkit.Must(t, err)
 			standby.wantCommitted("billing", round+1)
 
-			testkit.AdvanceClock(t, settingsInterval + roundInterval)
+			testkit.AdvanceClock(t, settingsInterval+roundInterval)
 			if standby.describe("orders").GetFollowing() {
 				t.Fatal("the running copier has undone the promotion")
 			}

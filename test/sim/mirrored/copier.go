@@ -37,7 +37,8 @@ type partitionCopier struct {
 	partition *mirroredPartition
 	progress  convert.Progress
 
-	cursor *convert.Cursor
+	cursor    *convert.Cursor
+	sequencer *convert.Sequencer
 	// The cursor is valid only while these two values are current.
 	sourceEpoch, recoveriesAtStart int
 }
@@ -70,6 +71,8 @@ func (c *partitionCopier) restart() {
 		tail := p.tailOf(records, end)
 		c.Logf("a copier compares offsets %d to %d of group %d", tail.From, tail.End, p.group)
 		c.cursor = convert.NewCursor(tail, c.batchBytesMax)
+		p.cursorCount++
+		c.sequencer = convert.NewSequencer(p.cursorCount << 8)
 		c.sourceEpoch = p.source.leaderEpoch
 		c.fetchNext()
 	})
@@ -110,7 +113,8 @@ func (c *partitionCopier) fetchNext() {
 	c.recordFault(missed, RecordsMissed, func() { c.store(items, err) })
 }
 
-// store sends all items without waiting between them, and then handles the conversion's error.
+// store sends the items, as many at a time as the sequencer allows, and then handles the
+// conversion's error.
 func (c *partitionCopier) store(items []convert.Item, convertErr error) {
 	if len(items) == 0 {
 		c.finishFetch(convertErr)
@@ -120,6 +124,7 @@ func (c *partitionCopier) store(items []convert.Item, convertErr error) {
 	c.progress.End = items[0].Expected // holds even if the other copier stores the items first
 
 	p := c.partition
+	items, rest := c.sequencer.Take(items)
 	left := len(items)
 	hasFailed := false
 	for _, item := range items {
@@ -140,7 +145,7 @@ func (c *partitionCopier) store(items []convert.Item, convertErr error) {
 			case hasFailed:
 				c.afterPause(c.restart)
 			default:
-				c.finishFetch(convertErr)
+				c.store(rest, convertErr)
 			}
 		})
 	}

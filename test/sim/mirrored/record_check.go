@@ -26,6 +26,8 @@ type mirroredPartition struct {
 
 	highestEnd      int64 // the highest end of the copy in any response
 	hasEverDiverged bool
+
+	cursorCount uint64 // gives each cursor its own producer ID
 }
 
 func (p *mirroredPartition) resetChecks() {
