@@ -198,6 +198,8 @@ bin/survival/java/Driver.class: $(DRIVERS)/java/Driver.java bin/kafka/server
 	javac -Xlint:all -Werror -proc:none -cp 'bin/kafka/server/*' -d $(@D) $<
 
 bin/survival/python/checked: $(wildcard $(DRIVERS)/python/*)
+bin/registry/python/checked: $(wildcard test/tools/registry/python/*)
+bin/survival/python/checked bin/registry/python/checked:
 	@python3 -c 'import ensurepip' 2>/dev/null || test/tools/need /usr/share/doc/python3-venv=python3-venv
 	python3 -m venv $(@D)
 	$(@D)/bin/pip install -q --disable-pip-version-check -r $(<D)/requirements.txt
@@ -206,6 +208,8 @@ bin/survival/python/checked: $(wildcard $(DRIVERS)/python/*)
 	@touch $@
 
 bin/survival/node/checked: $(wildcard $(DRIVERS)/node/*)
+bin/registry/node/checked: $(wildcard test/tools/registry/node/*)
+bin/survival/node/checked bin/registry/node/checked:
 	@test/tools/need node=nodejs npm=npm
 	@mkdir -p $(@D)
 	cp $^ $(@D)
@@ -305,6 +309,26 @@ bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless
 	@rm -rf $@
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
+
+REGISTRY_DRIVERS := $(addprefix bin/registry/,go java/Driver.class python/checked node/checked schemas/descriptors.binpb)
+
+test-registry: build $(REGISTRY_DRIVERS) bin/kafka/server ## run five schema registry clients, leader kills, a restore and a migration from Kafka (2 minutes)
+	REGISTRY_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/registry/clients ./internal/registry/formats/protobuf $(ARGS)
+
+bin/registry/go: $(wildcard test/tools/registry/go/*) | cc
+	CGO_ENABLED=1 go -C $(<D) vet .
+	CGO_ENABLED=1 go -C $(<D) build -o $(CURDIR)/$@ .
+
+bin/registry/java/Driver.class: test/tools/registry/java/Driver.java test/tools/registry/java/pom.xml
+	@test/tools/need mvn=maven javac=default-jdk-headless
+	@rm -rf $(@D)
+	mvn -q -B -f $(<D)/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	javac -Xlint:all,-classfile -Werror -proc:none -cp '$(@D)/*' -d $(@D) $<
+
+bin/registry/schemas/descriptors.binpb: $(wildcard test/tools/registry/schemas/*.proto) bin/registry/python/checked
+	@mkdir -p $(@D)
+	bin/registry/python/bin/python bin/registry/python/dump_builtins.py > $(@D)/builtins.binpb
+	bin/registry/python/bin/python -m grpc_tools.protoc -I$(<D) --python_out=$(@D) --include_imports -o$@ $(filter %.proto,$^)
 
 test-registry-avro: deps bin/avro ## compare the registry's Avro compatibility check with Apache Avro's on 10,000 schema pairs (ARGS=-pair-seed=N)
 	@test/tools/need javac=default-jdk-headless
