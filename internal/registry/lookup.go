@@ -214,43 +214,7 @@ func (s *State) Lookup(subject string, r Request, withDeleted bool, parse schema
 
 	v, err := c.findInSubject(withDeleted)
 	if v == nil && err == nil {
-		v, err = c.findOriginal(withDeleted)
-	}
-	if v == nil && err == nil {
 		return nil, Errorf(SchemaNotFound, "schema not found in subject %q", subject)
 	}
 	return v, err
-}
-
-// findOriginal returns the version of the subject that the parsed candidate is a reprint of, or
-// nil.
-func (c *candidate) findOriginal(withDeleted bool) (*Version, error) {
-	reprint, ok := c.parsed.(schema.Reprint)
-	if !ok || c.Type != schema.Protobuf {
-		return nil, nil
-	}
-
-	typeAndReferences := c.hashWith("")
-	for v := range c.state.scanSubject(listOf(withDeleted), c.Subject) {
-		if v.hashWith("") != typeAndReferences || !c.hasContractOf(v, true) {
-			continue
-		}
-
-		original, err := c.state.Parse(v, c.parser)
-		if CodeOf(err) == InvalidSchema {
-			continue // the candidate is valid, so its original is too
-		}
-		if err != nil {
-			return nil, err
-		}
-
-		isReprint, err := reprint.IsReprintOf(original)
-		if err != nil {
-			return nil, err
-		}
-		if isReprint {
-			return v, nil
-		}
-	}
-	return nil, nil
 }

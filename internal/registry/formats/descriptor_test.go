@@ -107,17 +107,3 @@ func TestDescriptorNestingLimit(t *testing.T) {
 		checkError(t, text, err, want)
 	}
 }
-
-func TestReprintOnlyMovesMapsFirst(t *testing.T) {
-	const a, b, field = "message A {}", "message B {}", "map<string, A> m = 1;"
-	parse := func(body string) schema.Parsed {
-		return mustParse(t, schema.Protobuf, proto3+"message Outer { message M {"+body+"} }")
-	}
-
-	for body, want := range map[string]bool{field + a + b: true, field + b + a: false, a + b + field: false} {
-		got, err := parse(body).(schema.Reprint).IsReprintOf(parse(a + field + b))
-		if got != want || err != nil {
-			t.Errorf("IsReprintOf for %s = %v, %v, want %v", body, got, err, want)
-		}
-	}
-}

@@ -46,17 +46,6 @@ func (g guarded) Decode(payload []byte) (_ []byte, err error) {
 	return g.Parsed.Decode(payload)
 }
 
-func (g guarded) IsReprintOf(original schema.Parsed) (_ bool, err error) {
-	defer finishCall("compare the schemas", &err)
-
-	reprint, ok := g.Parsed.(schema.Reprint)
-	if !ok {
-		return false, nil
-	}
-
-	return reprint.IsReprintOf(original)
-}
-
 func (g guarded) CheckReads(writer schema.Parsed, options schema.CompareOptions) []schema.Incompatibility {
 	found, err := g.compare(writer.(guarded), options)
 	if err != nil {

@@ -48,14 +48,6 @@ type Parsed interface {
 	Decode(payload []byte) ([]byte, error)
 }
 
-// Reprint is an optional interface of a Parsed. Confluent's Go serializer prints its Protobuf
-// descriptor with the map fields ahead of the nested messages. That text has other message indexes,
-// and so another normal form, but the serializer's records use the indexes of the original.
-type Reprint interface {
-	// IsReprintOf reports whether this schema is such a text. Both schemas must have the same type.
-	IsReprintOf(original Parsed) (bool, error)
-}
-
 // CompareOptions configures Parsed.CheckReads.
 type CompareOptions struct {
 	// ReaderIsNew is true for a backward check and false for a forward check. The messages then

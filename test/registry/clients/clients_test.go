@@ -121,7 +121,9 @@ func TestProtobufSpellingsShareID(t *testing.T) {
 				t.Run(fmt.Sprint(writer.name, "/auto=", r.AutoRegister, "/", r.Message), func(t *testing.T) {
 					defer c.deleteSubjects(t, r.Topic+"-value")
 
-					r.Data = c.write(t, writer, c.url(1), r)
+					write := r
+					write.UseLatest = writer.name == "go"
+					r.Data = c.write(t, writer, c.url(1), write)
 					for _, reader := range drivers {
 						if canIndex(reader, r.Message) {
 							reader.checkValue(t, "deserialize", c.url(2), r)

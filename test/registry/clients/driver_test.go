@@ -28,7 +28,8 @@ type request struct {
 	Value        any    `json:"value"`
 	Data         []byte `json:"data"`
 	Broker       string `json:"broker"`
-	Count        int    `json:"count"` // number of records to consume
+	Count        int    `json:"count"`               // number of records to consume
+	UseLatest    bool   `json:"useLatest,omitempty"` // only for Go and Protobuf
 }
 
 // response is one line of a driver's output. One of its fields is set.

@@ -10,7 +10,7 @@ import (
 
 type request struct {
 	Action, URL, User, Password, Topic, Message string
-	AutoRegister                                bool
+	AutoRegister, UseLatest                     bool
 	Schema                                      schemaregistry.SchemaInfo
 	Value                                       json.RawMessage
 	Data                                        []byte

@@ -52,6 +52,7 @@ func serializeProtobuf(client schemaregistry.Client, r request) ([]byte, error) 
 
 	config := protobuf.NewSerializerConfig()
 	config.AutoRegisterSchemas = r.AutoRegister
+	config.UseLatestVersion = r.UseLatest
 	s, err := protobuf.NewSerializer(client, serde.ValueSerde, config)
 	if err != nil {
 		return nil, err
