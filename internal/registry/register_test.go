@@ -139,3 +139,13 @@ func TestRegisterRejectsAmbiguousReference(t *testing.T) {
 	references[1].Subject = "common"
 	f.register("top", "t", references...)
 }
+
+func TestDeleteModeEndsImport(t *testing.T) {
+	f := newFixture(t)
+	f.commit(f.SetMode("", Fields{modeField: encodeJSON(modeImport)}, false))
+	f.commit(f.DeleteMode(""))
+
+	if v := f.register("s", "a"); v.ID != skippedIDs+1 {
+		t.Errorf("first ID after an import = %d, want %d", v.ID, skippedIDs+1)
+	}
+}

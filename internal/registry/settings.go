@@ -180,11 +180,18 @@ func (s *State) SetMode(subject string, body Fields, isForced bool) (update Fiel
 	}
 
 	c, err = s.updateSettings(modeKey, subject, update)
-	if subject == "" && s.effectiveMode("") == modeImport && update.Text(modeField) != modeImport {
-		// The other registry may have assigned higher IDs, to schemas that are deleted or newer.
-		c.usedID = min(s.highestID+skippedIDs, math.MaxInt32)
+	if update.Text(modeField) != modeImport {
+		s.skipIDsAfterImport(subject, &c)
 	}
 	return update, c, err
+}
+
+// skipIDsAfterImport is called for a change that may end the global IMPORT mode. The other registry
+// may have assigned higher IDs, to schemas that are deleted or newer.
+func (s *State) skipIDsAfterImport(subject string, c *Change) {
+	if subject == "" && s.effectiveMode("") == modeImport {
+		c.usedID = min(s.highestID+skippedIDs, math.MaxInt32)
+	}
 }
 
 // DeleteMode removes the mode of a subject, and returns it.
@@ -195,5 +202,6 @@ func (s *State) DeleteMode(subject string) (old Fields, c Change, err error) {
 	}
 
 	c.put(s, recordKey{Type: modeKey, Subject: subject}, nil)
+	s.skipIDsAfterImport(subject, &c)
 	return old, c, nil
 }
