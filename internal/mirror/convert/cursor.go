@@ -154,6 +154,11 @@ func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 			return err
 		}
 	}
+	if isAborted := !isCommitted && !b.hasFlag(controlFlag); isAborted && b.recordCount() > 0 {
+		if err := c.tail.checkNoneWithin(b.baseOffset, b.endOffset); err != nil {
+			return err
+		}
+	}
 	if err := c.tail.checkNoneBefore(b.endOffset); err != nil {
 		return err
 	}

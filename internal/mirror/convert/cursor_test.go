@@ -149,6 +149,7 @@ func TestConvertComparesTail(t *testing.T) {
 		{"changed", Tail{IsCompacted: true}, encodeBatch(t, 1, recordAt(5), changed, recordAt(9)), "diverged at 7"},
 		{"missing", Tail{}, batchAt(t, 1, 0, 5, 9), "diverged at 7"},
 		{"compacted under an earlier policy", Tail{}, batchAt(t, 1, 0, 7, 9), "9[9]10"},
+		{"aborted", Tail{}, append(batchAt(t, 7, transactionalFlag, 5), batchAt(t, 1, 0, 7, 9)...), "diverged at 5"},
 		{"compacted at the source", Tail{IsCompacted: true}, batchAt(t, 1, 0, 9), "9[9]10"},
 		{"record in our gap", Tail{IsCompacted: true}, batchAt(t, 1, 0, 5, 7, 8, 9), "diverged at 8"},
 		{"compacted here", Tail{CleanEnd: 7}, batchAt(t, 1, 0, 5, 6, 7, 9), "9[9]10"},
@@ -158,7 +159,8 @@ func TestConvertComparesTail(t *testing.T) {
 			tc.tail.Add(new(recordAt(5)))
 			tc.tail.Add(new(recordAt(7)))
 
-			items, err := NewCursor(tc.tail, testBatchBytesMax).Convert(Fetched{Batches: tc.source, HighWatermark: 10})
+			fetched := Fetched{tc.source, []AbortedTransaction{{7, 5}}, 10}
+			items, err := NewCursor(tc.tail, testBatchBytesMax).Convert(fetched)
 			got := summarize(t, items)
 			if diverged, ok := errors.AsType[*DivergedError](err); ok {
 				got += fmt.Sprint("diverged at ", diverged.Offset)

@@ -123,6 +123,16 @@ func (t *Tail) checkNoneBefore(offset int64) error {
 	return nil
 }
 
+// checkNoneWithin is called for an aborted batch, whose offsets compaction cannot explain.
+func (t *Tail) checkNoneWithin(from, to int64) error {
+	for _, r := range t.records {
+		if r.offset >= from && r.offset < to {
+			return &DivergedError{r.offset}
+		}
+	}
+	return nil
+}
+
 func (t *Tail) dropBefore(offset int64) {
 	for t.HasRecords() && t.records[0].offset < offset {
 		t.records = t.records[1:]
