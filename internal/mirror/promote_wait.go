@@ -207,9 +207,10 @@ func (p *promotion) copyFinalOffsets(
 		return err
 	}
 
+	lacksReport := slices.ContainsFunc(topics, func(t *multiraftv1.MirroredTopic) bool { return !HasCurrentReport(t) })
 	isSelected := map[string]bool{}
 	for _, g := range existing {
-		isSelected[g.GetGroup()] = len(reported) == 0
+		isSelected[g.GetGroup()] = lacksReport || len(reported) == 0
 	}
 	for _, g := range reported {
 		isSelected[g.GetGroup()] = true
