@@ -145,7 +145,7 @@ func TestConvertComparesTail(t *testing.T) {
 		source []byte
 		want   string
 	}{
-		{"equal", Tail{}, batchAt(t, 1, 0, 4, 5, 7, 9), "9[9]10"},
+		{"equal", Tail{From: 5}, batchAt(t, 1, 0, 4, 5, 7, 9), "9[9]10"},
 		{"changed", Tail{IsCompacted: true}, encodeBatch(t, 1, recordAt(5), changed, recordAt(9)), "diverged at 7"},
 		{"missing", Tail{}, batchAt(t, 1, 0, 5, 9), "diverged at 7"},
 		{"compacted under an earlier policy", Tail{}, batchAt(t, 1, 0, 7, 9), "9[9]10"},
@@ -246,4 +246,14 @@ func FuzzConvert(f *testing.F) {
 			end = it.End
 		}
 	})
+}
+
+func TestConvertComparesGapBeforeFirstTailRecord(t *testing.T) {
+	tail := Tail{From: 2, End: 9, IsCompacted: true}
+	tail.Add(new(recordAt(7)))
+
+	_, err := NewCursor(tail, testBatchBytesMax).Convert(Fetched{Batches: batchAt(t, 1, 0, 4, 9), HighWatermark: 10})
+	if diverged, ok := errors.AsType[*DivergedError](err); !ok || diverged.Offset != 4 {
+		t.Errorf("got error %v, want a divergence at offset 4", err)
+	}
 }

@@ -37,15 +37,18 @@ type recordDigest struct {
 	hash   uint64
 }
 
-// Add adds the next record. It narrows the range to the last TailRecordsMax records.
+// Add adds the next record. It narrows the range to the last TailRecordsMax records. With fewer
+// records, the gap before them stays in the range: a source record there is a divergence too.
 func (t *Tail) Add(r *recordbatch.Record) {
 	if r.Offset < t.From || r.Offset >= t.End {
 		return
 	}
 
 	t.records = append(t.records, recordDigest{r.Offset, hashRecord(r)})
-	t.records = t.records[max(0, len(t.records)-TailRecordsMax):]
-	t.From = t.records[0].offset
+	if len(t.records) > TailRecordsMax {
+		t.records = t.records[1:]
+		t.From = t.records[0].offset
+	}
 }
 
 // HasRecords reports whether the range holds any record.
