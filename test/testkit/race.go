@@ -2,4 +2,5 @@
 
 package testkit
 
-const raceDetectorEnabled = true
+// RaceDetectorEnabled reports whether the test binary was built with -race.
+const RaceDetectorEnabled = true

@@ -31,7 +31,7 @@ func Must(t testing.TB, err error) {
 // detector, that keeps half a CPU busy for three idle nodes. On a loaded machine, round trips then
 // take longer than the timeout, and the repeated elections starve all tests in the process.
 func ShortElectionTimeout() time.Duration {
-	if raceDetectorEnabled {
+	if RaceDetectorEnabled {
 		return time.Second
 	}
 	return 250 * time.Millisecond

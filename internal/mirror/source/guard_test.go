@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func must(t testing.TB, err error) {
@@ -84,6 +86,10 @@ func TestLayoutsMatchKmsg(t *testing.T) {
 
 // FuzzScanResponse compares the estimate with the memory that kmsg allocates.
 func FuzzScanResponse(f *testing.F) {
+	if testkit.RaceDetectorEnabled {
+		f.Skip("with the race detector, kmsg's append(s, make(...)...) allocates every array twice")
+	}
+
 	eachSample(func(req request, data []byte) { f.Add(uint8(req.key), uint8(req.version), data) })
 	f.Add(uint8(kmsg.Metadata), uint8(13), encode(metadata(1, 5000), 13))
 
