@@ -58,8 +58,9 @@ func (v *Version) hashWith(form string) string {
 		return cmp.Compare(a.Name, b.Name)
 	})
 
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q%s%s", v.Type, encodeJSON(references), form))
-	return hex.EncodeToString(sum[:])
+	hash := sha256.New()
+	fmt.Fprintf(hash, "%q%s%s", v.Type, encodeJSON(references), form)
+	return hex.EncodeToString(hash.Sum(nil))
 }
 
 // candidate is the schema of a request. It is parsed only if its exact text is not registered.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"maps"
 	"math"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
@@ -28,7 +29,7 @@ const (
 // normalHashHeader is the record header that holds the hash of a schema's normal form, so that
 // replay can index the schema without parsing it. A change to a normal form needs a new header
 // name.
-const normalHashHeader = "multiraftd.normal.1"
+const normalHashHeader = "multiraftd.normal.2"
 
 var errInvalidRecord = errors.New("invalid registry record")
 
@@ -80,15 +81,16 @@ func unquoteSimple(value []byte) (text string, ok bool) {
 		return "", false
 	}
 
-	unquoted := make([]byte, 0, len(value))
+	var unquoted strings.Builder
+	unquoted.Grow(len(value) - len(`""`) - bytes.Count(value, []byte(`\`)))
 	for i := 1; i < len(value)-1; i++ {
 		if value[i] != '\\' {
-			unquoted = append(unquoted, value[i])
+			unquoted.WriteByte(value[i])
 		} else if value[i+1] != '"' {
 			return "", false
 		}
 	}
-	return string(unquoted), true
+	return unquoted.String(), true
 }
 
 // take decodes and removes a field, if it is present.

@@ -65,3 +65,12 @@ func TestDecodeRejectsBadRecords(t *testing.T) {
 		}
 	}
 }
+
+func TestDecodeIgnoresInvalidDecimal(t *testing.T) {
+	for _, text := range []string{decimalOf("4", "2.0"), decimalOf("4.0", "2")} {
+		got, err := mustParse(t, schema.Avro, text).Decode([]byte{1})
+		if string(got) != `"AQ=="` {
+			t.Errorf("Decode with %s = %s, %v, want the bytes", text, got, err)
+		}
+	}
+}

@@ -37,6 +37,14 @@ func checkError(t *testing.T, input string, err error, want string) {
 func record(fields string) string { return `{"type":"record","name":"R","fields":[` + fields + `]}` }
 func message(body string) string  { return proto3 + "message M {" + body + "}" }
 
+func withDefault(fieldType, value string) string {
+	return record(`{"name":"f","type":` + fieldType + `,"default":` + value + `}`)
+}
+
+func decimalOf(precision, scale string) string {
+	return `{"type":"bytes","logicalType":"decimal","precision":` + precision + `,"scale":` + scale + `}`
+}
+
 func TestNormalFormIdentifiesSchema(t *testing.T) {
 	// Each inner list holds the spellings of one schema.
 	for language, schemas := range map[schema.Type][][]string{
@@ -50,6 +58,10 @@ func TestNormalFormIdentifiesSchema(t *testing.T) {
 			{`{"type":"fixed","name":"a.F","size":1}`}, {`{"type":"fixed","name":"F","namespace":"b","size":1}`},
 			{record(`{"name":"f","type":"long","default":9007199254740992}`)},
 			{record(`{"name":"f","type":"long","default":9007199254740993}`)},
+			{decimalOf("16", "2")}, {decimalOf("16.0", "2"), decimalOf("1.6E1", "2")}, {decimalOf("16", "2.0")},
+			{withDefault(`"double"`, "16"), withDefault(`"double"`, "16.0")},
+			{withDefault(`["int","double"]`, "16")}, {withDefault(`["int","double"]`, "16.0")},
+			{`{"type":"int","custom":16}`, `{"type":"int","custom":16.0}`},
 		},
 		schema.JSON: {
 			{`{"minimum":1.50,"required":["a","b"]}`, `{"required":["b","\u0061"],"minimum":15e-1}`},
@@ -94,6 +106,9 @@ func TestParseRejectsInvalidSchemas(t *testing.T) {
 		{schema.Avro, record(`{"name":"f","type":"X"}`), `field "f": unknown type "X"`, false},
 		{schema.Avro, record(`{"name":"f","type":"string","default":null}`), `"f": the default`, true},
 		{schema.Avro, `{"type":"fixed","name":"a-b.F","size":1}`, `invalid name "a-b"`, true},
+		{schema.Avro, `{"type":"fixed","name":"F","size":16.0}`, "without a point", false},
+		{schema.Avro, withDefault(`"int"`, "16.0"), "not a valid int", true},
+		{schema.Avro, withDefault(`{"type":"array","items":"long"}`, "[1e1]"), `"f": the default`, true},
 		{schema.JSON, `{"properties":{"a":{"type":"text"}}}`, `"a": type: the value must be`, true},
 		{schema.JSON, `{"required":true}`, "required", true},
 		{schema.JSON, `{"$ref":"#"}`, "leads back to itself", true},

@@ -43,7 +43,7 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 }
 
 func (p *parser) parseDocument(text string) (*node, any, error) {
-	document, err := bounded.ParseJSON(text)
+	document, err := bounded.ParseJSONWith(text, convertNumber)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -110,8 +110,7 @@ func (p *parser) parseObject(object map[string]any, namespace string) (_ *node, 
 	}
 
 	n := &node{kind: kind}
-	n.logicalType, _ = object["logicalType"].(string)
-	n.scale, _ = toInteger(object["scale"], 32)
+	n.logicalType, n.scale = parseLogicalType(object)
 
 	switch {
 	case kind == "array":
@@ -134,6 +133,22 @@ func (p *parser) parseObject(object map[string]any, namespace string) (_ *node, 
 	return n, object, nil
 }
 
+// parseLogicalType ignores a decimal type whose scale or precision is not an integer.
+func parseLogicalType(object map[string]any) (logicalType string, scale int64) {
+	logicalType, _ = object["logicalType"].(string)
+	if logicalType != "decimal" {
+		return logicalType, 0
+	}
+
+	scale, hasScale := expectInteger(object["scale"], 32)
+	_, hasPrecision := expectInteger(object["precision"], 32)
+	if !hasScale && object["scale"] != nil || !hasPrecision && object["precision"] != nil {
+		return "", 0
+	}
+
+	return logicalType, scale
+}
+
 func (p *parser) parseNamed(n *node, object map[string]any, namespace string) error {
 	err := p.define(n, object, namespace)
 	if err != nil {
@@ -144,9 +159,9 @@ func (p *parser) parseNamed(n *node, object map[string]any, namespace string) er
 	case "enum":
 		err = p.parseEnum(n, object)
 	case "fixed":
-		size, ok := toInteger(object["size"], 32)
+		size, ok := expectInteger(object["size"], 32)
 		if !ok || size < 0 {
-			err = errors.New(`"size" must be a non-negative integer`)
+			err = errors.New(`"size" must be a non-negative integer, without a point or an exponent`)
 		}
 		n.size = size
 	default:

@@ -1,12 +1,10 @@
 package avro
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
 
@@ -63,12 +61,6 @@ func toStrings(object map[string]any, key string) ([]string, error) {
 	return texts, nil
 }
 
-func toInteger(value any, bits int) (int64, bool) {
-	number, _ := value.(json.Number)
-	integer, err := strconv.ParseInt(string(number), 10, bits)
-	return integer, err == nil
-}
-
 type fieldDefault struct {
 	record   *node
 	field    *field
@@ -109,14 +101,13 @@ func (m *defaultMatcher) matches(n *node, value any) bool {
 	case "boolean":
 		return value == true || value == false
 	case "int":
-		_, ok := toInteger(value, 32)
+		_, ok := expectInteger(value, 32)
 		return ok
 	case "long":
-		_, ok := toInteger(value, 64)
+		_, ok := expectInteger(value, 64)
 		return ok
 	case "float", "double":
-		_, ok := value.(json.Number)
-		return ok || text == "NaN" || text == "Infinity" || text == "-Infinity"
+		return isNumber(value) || text == "NaN" || text == "Infinity" || text == "-Infinity"
 	case "enum":
 		return n.symbolSet[text]
 	case "union":

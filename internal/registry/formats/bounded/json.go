@@ -44,6 +44,14 @@ func CheckJSONNesting(text string) error {
 
 // ParseJSON parses a schema document. Numbers are of type json.Number, with one spelling per value.
 func ParseJSON(text string) (any, error) {
+	return ParseJSONWith(text, func(_, normal json.Number) any { return normal })
+}
+
+// NumberFunc returns the value for a number, given its spelling in the text and its normal form.
+type NumberFunc func(spelling, normal json.Number) any
+
+// ParseJSONWith is like ParseJSON, but replaces each number with the result of convert.
+func ParseJSONWith(text string, convert NumberFunc) (any, error) {
 	err := CheckJSONNesting(text)
 	if err != nil {
 		return nil, err
@@ -65,23 +73,24 @@ func ParseJSON(text string) (any, error) {
 		return nil, errors.New("invalid JSON: text follows the end of the schema")
 	}
 
-	return normalizeNumbers(document)
+	return normalizeNumbers(document, convert)
 }
 
-func normalizeNumbers(value any) (_ any, err error) {
+func normalizeNumbers(value any, convert NumberFunc) (_ any, err error) {
 	switch value := value.(type) {
 	case json.Number:
-		return normalizeNumber(string(value))
+		normal, err := normalizeNumber(string(value))
+		return convert(value, normal), err
 	case []any:
 		for i, item := range value {
-			value[i], err = normalizeNumbers(item)
+			value[i], err = normalizeNumbers(item, convert)
 			if err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for key, item := range value {
-			value[key], err = normalizeNumbers(item)
+			value[key], err = normalizeNumbers(item, convert)
 			if err != nil {
 				return nil, err
 			}
