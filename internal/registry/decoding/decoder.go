@@ -3,6 +3,7 @@ package decoding
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,6 +19,12 @@ const (
 // Lookup returns the schema with an ID.
 type Lookup func(ctx context.Context, id int) (schema.Parsed, error)
 
+// TemporaryError marks a failed lookup that may succeed if it is repeated soon.
+type TemporaryError struct{ Err error }
+
+func (e TemporaryError) Error() string { return e.Err.Error() }
+func (e TemporaryError) Unwrap() error { return e.Err }
+
 // Decoder caches schemas and failed lookups. It is not safe for concurrent use, and must not be
 // shared between users, because a cache hit skips the permission check.
 type Decoder struct {
@@ -29,7 +36,24 @@ type Decoder struct {
 
 type failure struct {
 	err     error
+	since   time.Time // the first failure for this ID
 	expires time.Time
+}
+
+// after returns the cache entry that follows f when a lookup fails. A temporary error is cached
+// only for as long as it has lasted. A single one therefore affects one record, and a long outage
+// does not make every record wait for a timeout.
+func (f failure) after(err error) failure {
+	now := time.Now()
+	if f.err == nil {
+		f.since = now
+	}
+
+	lifetime := failureLifetime
+	if _, ok := errors.AsType[TemporaryError](err); ok {
+		lifetime = min(lifetime, now.Sub(f.since))
+	}
+	return failure{err, f.since, now.Add(lifetime)}
 }
 
 // New returns a Decoder that caches up to schemasMax schemas.
@@ -66,13 +90,16 @@ func (d *Decoder) find(ctx context.Context, id int) (schema.Parsed, error) {
 	if parsed, ok := d.schemas[id]; ok {
 		return parsed, nil
 	}
-	if failed := d.failures[id]; time.Now().Before(failed.expires) {
+
+	failed := d.failures[id]
+	if time.Now().Before(failed.expires) {
 		return nil, failed.err
 	}
 
+	delete(d.failures, id)
 	parsed, err := d.lookup(ctx, id)
 	if err != nil {
-		putBounded(d.failures, id, failure{err, time.Now().Add(failureLifetime)}, failuresMax)
+		putBounded(d.failures, id, failed.after(err), failuresMax)
 		return nil, err
 	}
 

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/internal/registry/formats"
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
@@ -20,7 +22,7 @@ func lookUpOddIDs(_ context.Context, id int) (schema.Parsed, error) {
 }
 
 func TestDecoderCachesWithinLimits(t *testing.T) {
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		lookups := 0
 		d := New(func(ctx context.Context, id int) (schema.Parsed, error) {
 			lookups++
@@ -46,6 +48,28 @@ func TestDecoderCachesWithinLimits(t *testing.T) {
 		testkit.AdvanceClock(t, failureLifetime)
 		decode(last-1, last)
 		decode(last, last+1)
+	})
+}
+
+func TestDecoderBacksOffDuringOutage(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
+		start := time.Now()
+		var lookupSeconds []float64
+		d := New(func(context.Context, int) (schema.Parsed, error) {
+			lookupSeconds = append(lookupSeconds, time.Since(start).Seconds())
+			return nil, TemporaryError{errors.New("unavailable")}
+		}, 1)
+
+		for range 65 {
+			if _, err := d.Decode(t.Context(), []byte{0, 0, 0, 0, 1}); err == nil {
+				t.Fatal("Decode succeeded without a schema")
+			}
+			testkit.AdvanceClock(t, time.Second)
+		}
+
+		if want := []float64{0, 1, 2, 4, 8, 16, 32, 62}; !slices.Equal(lookupSeconds, want) {
+			t.Errorf("lookups after %v seconds, want %v", lookupSeconds, want)
+		}
 	})
 }
 

@@ -1,14 +1,17 @@
 package registryclient
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -69,6 +72,40 @@ func TestClientMapsFailuresToExitCodes(t *testing.T) {
 		change := cli.ExitCode(c.Change(t.Context(), http.MethodPut, path, nil, nil))
 		if got := [2]int{read, change}; got != want {
 			t.Errorf("exit codes of Get and Change for %s = %v, want %v", path, got, want)
+		}
+	}
+}
+
+func TestDecodeRepeatsTemporaryFailure(t *testing.T) {
+	for _, tt := range []struct {
+		status     int
+		body, want string
+	}{
+		{http.StatusServiceUnavailable, `{"error_code":50001}`, "7"},
+		{http.StatusBadGateway, "from a proxy", "7"},
+		{http.StatusNotFound, `{"error_code":40403}`, ""},
+	} {
+		var requests atomic.Int32
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			number := requests.Add(1)
+			if number == 1 {
+				http.Error(w, tt.body, tt.status)
+			} else {
+				fmt.Fprint(w, `{"schema":"\"int\""}`)
+			}
+		}))
+		t.Cleanup(server.Close)
+
+		c, err := New(Config{URL: server.URL, Timeout: time.Minute})
+		testkit.Must(t, err)
+		t.Cleanup(c.Close)
+
+		decoder := decoding.New(c.Parsed, 1)
+		for i, want := range []string{"", tt.want} {
+			got, err := decoder.Decode(t.Context(), []byte{0, 0, 0, 0, 1, 14})
+			if string(got) != want {
+				t.Errorf("Decode(record %d) after status %d = %q, %v, want %q", i, tt.status, got, err, want)
+			}
 		}
 	}
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	"github.com/multiraftd/multiraftd/internal/registry/formats"
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
@@ -28,7 +30,7 @@ func (c *Client) fetchWithImports(
 	ctx context.Context, path string, source *schema.Source, seen map[string]bool,
 ) (fetched registry.Request, err error) {
 	if err := c.Get(ctx, path+"?deleted=true", &fetched); err != nil {
-		return fetched, err
+		return fetched, markTemporary(err)
 	}
 	if err := fetched.Validate(); err != nil {
 		return fetched, err
@@ -51,4 +53,12 @@ func (c *Client) fetchWithImports(
 		source.Imports = append(source.Imports, schema.Import{Name: ref.Name, Text: imported.Text})
 	}
 	return fetched, nil
+}
+
+// markTemporary marks a server error, and a request that got no response from a registry.
+func markTemporary(err error) error {
+	if code := registry.CodeOf(err); code == 0 || code.HTTPStatus() >= http.StatusInternalServerError {
+		return decoding.TemporaryError{Err: err}
+	}
+	return err
 }
