@@ -68,6 +68,9 @@ var changes = map[schema.Type][]change{
 		{`{"type":["null","string"]}`, `{"oneOf":[{"type":"string"},{"type":"null"}]}`, "", ""},
 		{`{"anyOf":[{"const":1},{"const":2}]}`, `{"anyOf":[{"const":2},{"const":1},{"const":3}]}`, "", "branch"},
 		{`{"anyOf":[{"minimum":1},{"maximum":2}]}`, `{"oneOf":[{"minimum":1},{"maximum":2}]}`, "to oneOf", ""},
+		// An added branch is accepted although it overlaps, as docs/registry.md describes.
+		{`{"oneOf":[{"required":["a"]},{"required":["b"]}]}`,
+			`{"oneOf":[{"required":["a"]},{"required":["b"]},{"required":["c"]}]}`, "", "branch"},
 		{`{"allOf":[{"minimum":1},{"maximum":2}]}`, `{"allOf":[{"maximum":2}]}`, "", "minimum"},
 		{`{"pattern":"(?=a)"}`, `{"pattern":"b"}`, "pattern", "pattern"},
 		{`{"not":{"$ref":"#/x"},"x":{"const":1}}`, `{"not":{"$ref":"#/x"},"x":{"const":2}}`, "word not", "word not"},
