@@ -26,6 +26,9 @@ const (
 	// requestIDPrefix starts the idempotency key with which the registry creates its topic. The
 	// metadata keeps that key, which distinguishes the topic from a restored or external one.
 	requestIDPrefix = "registry"
+	// readResponseBytesMax is below the default, because replay is slower than reading. Larger
+	// responses would only wait in memory, in several copies.
+	readResponseBytesMax = 128 << 10
 )
 
 // topicClient makes the registry's calls to the cluster, with the node's permissions.
@@ -101,6 +104,7 @@ func (c *topicClient) openRead(
 		From:      &multiraftv1.ReadRequest_Offset{Offset: after.NextOffset},
 		Follow:    follow,
 		TakesGaps: true,
+		MaxBytes:  readResponseBytesMax,
 	}
 	if after.NextOffset == 0 {
 		req.From = &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START}
