@@ -38,6 +38,13 @@
 //	for record, err := range records.All(ctx) { ... }
 //	err = records.Close()
 //
+// # Queues
+//
+// A queue delivers each record to one of many workers, and retries failed records individually.
+// [Client.Work] runs a worker, and [Client.Queues] has the other calls.
+//
+//	err := c.Work(ctx, "mailer", func(ctx context.Context, job client.Job) error { ... })
+//
 // # Reading from the nearest replica
 //
 // Readers and Consumers normally read from the partition leader. If the Client comes from

@@ -23,7 +23,8 @@ var (
 	// ErrClosed means that the Client, Producer, Transactor, Reader or Consumer has been closed.
 	ErrClosed = errors.New("client closed")
 	// ErrUnreachable means that no node responded. An append that may have reached a node fails
-	// with [OutcomeUnknown] instead, and any other change that may have reached a node matches both.
+	// with [OutcomeUnknown] instead, and any other change that may have reached a node matches
+	// both.
 	ErrUnreachable = errors.New("no node is reachable")
 	// ErrTimedOut means that ProducerConfig.DeliveryTimeout expired and the batch was not stored.
 	ErrTimedOut = errors.New("delivery timeout expired before the batch was stored")
@@ -40,6 +41,15 @@ var (
 	// NewTopic.FirstOffsets. Either an old node that ignores the field created the topic, or an
 	// earlier request with the same request ID specified other offsets.
 	ErrFirstOffsets = errors.New("the topic exists, but its log start offsets differ from those in the create request")
+)
+
+// Errors that a [JobHandler] can return or wrap.
+var (
+	// ErrRejectJob makes the record dead without further attempts.
+	ErrRejectJob = errors.New("the job was rejected")
+	// ErrStopWork means that the worker is at fault, not the record. The record goes back to the
+	// queue without losing an attempt, and [Client.Work] returns the handler's error.
+	ErrStopWork = errors.New("the worker stopped")
 )
 
 // Reason is the machine-readable cause of an error from a node. Test for a reason with errors.Is,
@@ -103,8 +113,8 @@ const (
 	// TopicReadOnly means that the topic is a mirror that has not been promoted. The Client retries
 	// the append.
 	TopicReadOnly Reason = "TOPIC_READ_ONLY"
-	// UnknownTransactionalID means that the transactional ID does not exist, has expired, or belongs
-	// to another producer ID.
+	// UnknownTransactionalID means that the transactional ID does not exist, has expired, or
+	// belongs to another producer ID.
 	UnknownTransactionalID Reason = "UNKNOWN_TRANSACTIONAL_ID"
 	// InvalidTransactionState means that the request contradicts the state of the transaction.
 	InvalidTransactionState Reason = "INVALID_TRANSACTION_STATE"
@@ -165,6 +175,17 @@ const (
 	ConsumerGroupInUse Reason = "CONSUMER_GROUP_IN_USE"
 	// ConsumerReplaced means that the calling member has been removed from the consumer group.
 	ConsumerReplaced Reason = "CONSUMER_REPLACED"
+)
+
+// Reasons for rejected queue requests.
+const (
+	// UnknownQueue means that the queue does not exist.
+	UnknownQueue Reason = "UNKNOWN_QUEUE"
+	// QueueExists means that a different queue or a consumer group already has the name.
+	QueueExists Reason = "QUEUE_EXISTS"
+	// InvalidReceipt means that the receipt of a queue's record is malformed, stale or already
+	// used.
+	InvalidReceipt Reason = "INVALID_RECEIPT"
 )
 
 // Reasons related to authentication, authorization and users.

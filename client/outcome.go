@@ -80,7 +80,8 @@ func reachedNoHandler(method string, e *Error, hadConnection bool) bool {
 	case e.Code == codes.Unimplemented:
 		return true
 	case e.isUnreachable():
-		// A TLS listener rejects a plaintext call without a Reason. Every release keeps these words.
+		// A TLS listener rejects a plaintext call without a Reason. Every release keeps these
+		// words.
 		return !hadConnection || strings.Contains(e.Message, "the client speaks plaintext")
 	case method == multiraftv1.LogService_AppendOnce_FullMethodName,
 		method == multiraftv1.TransactionService_EndTransaction_FullMethodName:
@@ -99,6 +100,10 @@ func needsOutcome(method string, req any) bool {
 	switch req := req.(type) {
 	case *multiraftv1.InitProducerRequest, *multiraftv1.ConsumerHeartbeatRequest:
 		return false // an unused producer ID is harmless, and an abandoned member times out
+	case *multiraftv1.ReceiveRequest:
+		return false // an abandoned lock expires
+	case *multiraftv1.AcknowledgeRequest:
+		return req.GetAction() != multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RENEW
 	case *multiraftv1.MovePartitionRequest:
 		return req.GetTargetId() == 0 // otherwise the request only polls a move
 	case *multiraftv1.DropCorruptPackRequest:

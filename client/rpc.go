@@ -92,7 +92,9 @@ type unaryRequest struct {
 	// changesState marks a request that modifies the cluster. The Client learns the cluster ID
 	// before it sends such a request, so that retries cannot reach a second cluster.
 	changesState bool
-	call         func(context.Context, *grpc.ClientConn) error
+	// waitsForCluster exempts the request from Config.UnreachableTimeout.
+	waitsForCluster bool
+	call            func(context.Context, *grpc.ClientConn) error
 }
 
 // callWithRetries tries request r on each node in turn and backs off between rounds. It returns
@@ -121,7 +123,7 @@ func (c *rpcClient) retryUntilFinal(ctx context.Context, r unaryRequest) error {
 					"because", res.err)
 				logged = true
 			}
-		} else if t := c.cfg.UnreachableTimeout; t > 0 && time.Since(unreachableSince) >= t {
+		} else if t := c.cfg.UnreachableTimeout; t > 0 && !r.waitsForCluster && time.Since(unreachableSince) >= t {
 			return res.err
 		}
 
@@ -183,7 +185,8 @@ func (c *rpcClient) tryAllNodes(ctx context.Context, r unaryRequest) tryAllNodes
 		}
 
 		switch {
-		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition || e.isAccessDenied():
+		case e.Reason == UnknownTopic || e.Reason == UnknownGroup || e.Reason == UnknownPartition,
+			e.Reason == UnknownQueue || e.isAccessDenied():
 			missingErr = err
 		case !e.retriable():
 			return tryAllNodesResult{err: err, isFinal: true}

@@ -1,0 +1,146 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// Queues holds the calls for queues, which Kafka calls share groups. The methods correspond to the
+// RPCs of QueueService. Before cluster version 9, they fail with [UpgradeIncomplete]. To process a
+// queue's records, use [Client.Work].
+type Queues struct {
+	rpc             *rpcClient
+	waitsForCluster bool // see unaryRequest
+}
+
+// Queues returns the calls for queues.
+func (c *Client) Queues() Queues { return Queues{rpc: &c.rpcClient} }
+
+// Create creates a queue that reads existing topics. It also succeeds if the queue exists with the
+// same topics and settings.
+//
+// docs/queues.md lists the settings. Omitted settings have Kafka's defaults, so the queue skips the
+// existing records unless share.auto.offset.reset is earliest.
+func (q Queues) Create(
+	ctx context.Context, queue string, topics []string, settings map[string]string,
+) (*multiraftv1.CreateQueueResponse, error) {
+	return callQueueService(ctx, q, "create queue "+queue, multiraftv1.QueueServiceClient.CreateQueue,
+		&multiraftv1.CreateQueueRequest{Group: queue, Topics: topics, Settings: settings})
+}
+
+// Alter changes the settings or topics of a queue atomically, and returns the changed queue.
+func (q Queues) Alter(ctx context.Context, req *multiraftv1.AlterQueueRequest) (*multiraftv1.Queue, error) {
+	resp, err := callQueueService(ctx, q, "alter queue "+req.GetGroup(), multiraftv1.QueueServiceClient.AlterQueue, req)
+	return resp.GetQueue(), err
+}
+
+// Reset discards a queue's delivery state in one topic, and starts again at the given position.
+func (q Queues) Reset(ctx context.Context, req *multiraftv1.ResetQueueRequest) error {
+	_, err := callQueueService(ctx, q, "reset queue "+req.GetGroup(), multiraftv1.QueueServiceClient.ResetQueue, req)
+	return err
+}
+
+// Delete deletes a queue and its delivery state. The topics keep their records.
+func (q Queues) Delete(ctx context.Context, queue string) error {
+	_, err := callQueueService(ctx, q, "delete queue "+queue, multiraftv1.QueueServiceClient.DeleteQueue,
+		&multiraftv1.DeleteQueueRequest{Group: queue})
+	if isRetryRejected(err, UnknownQueue) {
+		return nil // an earlier attempt deleted the queue
+	}
+	return err
+}
+
+// List returns the queues that the caller may describe, sorted by name.
+func (q Queues) List(ctx context.Context) ([]*multiraftv1.Queue, error) {
+	resp, err := callQueueService(ctx, q, "list queues", multiraftv1.QueueServiceClient.ListQueues,
+		&multiraftv1.ListQueuesRequest{})
+	return resp.GetQueues(), err
+}
+
+// Describe returns a queue with the counts of its partitions. An unavailable partition does not
+// fail the call, but has its Error field set.
+func (q Queues) Describe(ctx context.Context, queue string) (*multiraftv1.DescribeQueueResponse, error) {
+	return callQueueService(ctx, q, "describe queue "+queue, multiraftv1.QueueServiceClient.DescribeQueue,
+		&multiraftv1.DescribeQueueRequest{Group: queue})
+}
+
+// DescribePartition returns the counts of one partition, and its unfinished and dead ranges.
+func (q Queues) DescribePartition(
+	ctx context.Context, queue string, topicID uint64, partition uint32,
+) (*multiraftv1.DescribeQueuePartitionResponse, error) {
+	op := fmt.Sprintf("describe partition %d of queue %s", partition, queue)
+	req := &multiraftv1.DescribeQueuePartitionRequest{
+		Group:      queue,
+		TopicId:    topicID,
+		Partition:  partition,
+		WithRanges: true,
+	}
+	return callQueueService(ctx, q, op, multiraftv1.QueueServiceClient.DescribeQueuePartition, req)
+}
+
+// RestorePartition applies state from DescribePartition. Reset the queue to the log start first.
+func (q Queues) RestorePartition(ctx context.Context, req *multiraftv1.RestoreQueuePartitionRequest) error {
+	op := fmt.Sprintf("restore partition %d of queue %s", req.GetPartition(), req.GetGroup())
+	_, err := callQueueService(ctx, q, op, multiraftv1.QueueServiceClient.RestoreQueuePartition, req)
+	return err
+}
+
+// RetryDead makes dead records of one partition available again, and returns their number. The
+// number is too low if a response was lost and the Client repeated the request.
+func (q Queues) RetryDead(ctx context.Context, req *multiraftv1.RetryDeadRecordsRequest) (int64, error) {
+	op := fmt.Sprintf("retry dead records in partition %d of queue %s", req.GetPartition(), req.GetGroup())
+	resp, err := callQueueService(ctx, q, op, multiraftv1.QueueServiceClient.RetryDeadRecords, req)
+	return resp.GetRecords(), err
+}
+
+// Receive locks and returns available records. It returns none if req.WaitMs passes first. If a
+// response is lost or ctx ends, records can stay locked until their locks expire.
+func (q Queues) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) (*multiraftv1.ReceiveResponse, error) {
+	return callQueueService(ctx, q, "receive from queue "+req.GetGroup(), multiraftv1.QueueServiceClient.Receive, req)
+}
+
+// Acknowledge ends or renews the lock of a record from Receive. For a renewal, it returns the
+// lock's new duration.
+//
+// The error is [InvalidReceipt] if the receipt is stale or used. It is [OutcomeUnknown] instead if
+// an earlier attempt of the same call may have used the receipt.
+func (q Queues) Acknowledge(
+	ctx context.Context, queue, receipt string, action multiraftv1.AcknowledgeAction,
+) (lock time.Duration, err error) {
+	req := &multiraftv1.AcknowledgeRequest{Group: queue, Receipt: receipt, Action: action}
+	resp, err := callQueueService(ctx, q, "acknowledge a record of queue "+queue,
+		multiraftv1.QueueServiceClient.Acknowledge, req)
+	return time.Duration(resp.GetLockMs()) * time.Millisecond, err
+}
+
+func callQueueService[Req, Resp any](
+	ctx context.Context, q Queues, op string,
+	method func(multiraftv1.QueueServiceClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
+) (resp Resp, err error) {
+	timeout := rpcAttemptTimeout
+	if receive, ok := any(req).(*multiraftv1.ReceiveRequest); ok {
+		timeout += time.Duration(receive.GetWaitMs()) * time.Millisecond
+	}
+
+	err = q.rpc.callWithRetries(ctx, unaryRequest{
+		operationName:   op,
+		attemptTimeout:  timeout,
+		changesState:    true,
+		waitsForCluster: q.waitsForCluster,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = method(multiraftv1.NewQueueServiceClient(conn), ctx, req)
+			if status.Code(err) == codes.Unimplemented {
+				return olderReleaseError(op, "the request failed", "queues")
+			}
+			return err
+		},
+	})
+	return resp, err
+}
