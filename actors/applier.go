@@ -31,8 +31,12 @@ type applier struct {
 // Raft receives MsgStorageApplyResp only after the LogWriter has stored the batch. Raft's limit on
 // unapplied bytes therefore also limits the LogWriter's queue.
 func (a *applier) apply(m *raftpb.Message) {
-	a.cfg.Board.watches.beginWrite()
 	w, done := a.newTrackedWrite()
+	if a.kind.affectsReaders(m.GetEntries()) {
+		done.watches = &a.cfg.Board.watches
+		done.watches.beginWrite()
+	}
+
 	began := a.cfg.Counters.nowNanos()
 	for _, e := range m.GetEntries() {
 		a.applyEntry(e, w.Batch, began)
@@ -50,7 +54,6 @@ func (a *applier) apply(m *raftpb.Message) {
 	done.logStart = b.LogStart
 	done.lastStable = b.LastStable
 	done.appliedIndex = a.appliedState.AppliedIndex
-	done.watches = &a.cfg.Board.watches
 	done.tail = a.tailForReaders(m.GetEntries())
 	w.CompletionMessage = done
 

@@ -106,6 +106,9 @@ type ReplicaConfig struct {
 	// message. It then receives a RetentionSettingsConfirmed message with the same ID. If
 	// AskSettings is nil, the policies are assumed to be up to date.
 	AskSettings func(requestID uint64)
+	// HasShareSubscription reports whether this node's metadata has a share group's subscription.
+	// If it is nil, delivery state is never deleted.
+	HasShareSubscription func(id uint64) bool
 	// Coordinator limits the state of a consumer group coordinator.
 	//
 	// TopicDeleted reports whether a topic was deleted, so that its committed offsets can be

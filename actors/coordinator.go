@@ -1,6 +1,8 @@
 package actors
 
 import (
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
@@ -102,3 +104,5 @@ func (c *coordinatorKind) updateLogLimits() {
 func (*coordinatorKind) prepareProposal(*Propose) {}
 func (*coordinatorKind) releaseHeldReads()        {}
 func (*coordinatorKind) failHeldReads()           {}
+
+func (*coordinatorKind) affectsReaders([]*raftpb.Entry) bool { return true }

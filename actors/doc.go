@@ -42,6 +42,7 @@
 //	retentionSettingsChecker  confirms that the topic's retention settings are current
 //	producerExpiry            proposes the expiry of idle producers' state
 //	transactionLeader         admits transactional writes
+//	shareLeader               locks and acknowledges the records of share groups
 //
 // A coordinator has these (coordinator.go):
 //

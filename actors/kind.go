@@ -1,6 +1,8 @@
 package actors
 
 import (
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
@@ -20,6 +22,9 @@ type replicaKind interface {
 	activateIfLeader()
 	// onLeadershipChanged runs after the proposals and reads of the previous term have failed.
 	onLeadershipChanged()
+	// affectsReaders returns false if applying the entries changes nothing that a consumer can
+	// read.
+	affectsReaders([]*raftpb.Entry) bool
 	// onAppliedStateStored runs once the state machine's writes up to the index are in the store.
 	onAppliedStateStored(raftcore.Index)
 
@@ -79,8 +84,8 @@ func (r *Replica) dropKind() {
 	r.coordinator = nil
 }
 
-// fillKindStatus sets the fields of s that only one kind has. It is not part of replicaKind, because
-// a call through an interface would allocate s on the heap in every loop iteration.
+// fillKindStatus sets the fields of s that only one kind has. It is not part of replicaKind,
+// because a call through an interface would allocate s on the heap in every loop iteration.
 func (r *Replica) fillKindStatus(s *Status) {
 	switch {
 	case r.partition != nil:
@@ -101,6 +106,7 @@ func (metadataKind) advanceExpiryTimers(int)             {}
 func (metadataKind) mustWake() bool                      { return false }
 func (metadataKind) activateIfLeader()                   {}
 func (metadataKind) onLeadershipChanged()                {}
+func (metadataKind) affectsReaders([]*raftpb.Entry) bool { return true }
 func (metadataKind) onAppliedStateStored(raftcore.Index) {}
 func (metadataKind) prepareProposal(*Propose)            {}
 func (metadataKind) releaseHeldReads()                   {}

@@ -3,6 +3,7 @@ package actors
 import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
 // partitionStateMachine lists the methods that a partition's components need.
@@ -11,6 +12,7 @@ type partitionStateMachine interface {
 	ProducerStateMachine
 	TransactionalStateMachine
 	LogTimeMillis() int64
+	ShareGroups() *share.State
 }
 
 var _ partitionStateMachine = (*partition.StateMachine)(nil)
@@ -33,6 +35,7 @@ type partitionKind struct {
 	compaction      compactionScheduler
 	producerExpiry  producerExpiry
 	transactions    transactionLeader
+	shareGroups     shareLeader
 }
 
 func newPartitionKind(deps *kindDeps) *partitionKind {
@@ -48,6 +51,7 @@ func newPartitionKind(deps *kindDeps) *partitionKind {
 	p.compaction = compactionScheduler{partitionHost: shared, settingsChecker: &p.settingsChecker}
 	p.producerExpiry = producerExpiry{partitionHost: shared}
 	p.transactions = transactionLeader{kindDeps: deps, owner: p}
+	p.shareGroups = shareLeader{partitionHost: shared, settingsChecker: &p.settingsChecker}
 
 	// Spread the retention checks of the node's Raft groups over different ticks.
 	p.retention.ticksUntilRetentionCheck = int(uint64(deps.cfg.Group) % uint64(deps.cfg.RetentionTicks))
@@ -56,8 +60,8 @@ func newPartitionKind(deps *kindDeps) *partitionKind {
 
 // periodicJobs returns the components that propose commands on a timer. On a leader, they receive
 // ticks even while the Raft group is quiesced.
-func (p *partitionKind) periodicJobs() [3]replicaComponent {
-	return [...]replicaComponent{&p.retention, &p.compaction, &p.producerExpiry}
+func (p *partitionKind) periodicJobs() [4]replicaComponent {
+	return [...]replicaComponent{&p.retention, &p.compaction, &p.producerExpiry, &p.shareGroups}
 }
 
 func (p *partitionKind) advanceTicks(ticks int) {
@@ -93,14 +97,20 @@ func (p *partitionKind) shutdown() {
 	p.transactions.deactivate(ErrStopped)
 }
 
-func (p *partitionKind) mustWake() bool { return p.transactions.hasPendingWork() }
+func (p *partitionKind) mustWake() bool {
+	return p.transactions.hasPendingWork() || p.shareGroups.hasPendingWork()
+}
 
-func (p *partitionKind) activateIfLeader() { p.transactions.serveWaitingIfLeader() }
+func (p *partitionKind) activateIfLeader() {
+	p.transactions.serveWaitingIfLeader()
+	p.shareGroups.flush()
+}
 
 func (p *partitionKind) onLeadershipChanged() {
 	p.settingsChecker.invalidate()
 	p.compaction.cancelJob()
 	p.transactions.deactivate(p.notLeaderError())
+	p.shareGroups.deactivate(p.notLeaderError())
 }
 
 func (p *partitionKind) onAppliedStateStored(i raftcore.Index) { p.compaction.onAppliedStateStored(i) }

@@ -126,10 +126,11 @@ type Board struct {
 	latestStatus atomic.Pointer[Status]
 	mailbox      atomic.Pointer[batchingMailbox]
 	watches      watchList
+	shareWatches watchList // only its list of watches is used
 }
 
-// Waiting returns the number of messages in the replica's mailbox. Deferred write completions do not
-// count while the replica has nothing else to do.
+// Waiting returns the number of messages in the replica's mailbox. Deferred write completions do
+// not count while the replica has nothing else to do.
 func (b *Board) Waiting() int {
 	if m := b.mailbox.Load(); m != nil && (m.running.Load() || !m.defersCompletions.Load()) {
 		return m.UserMessageCount()

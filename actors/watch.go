@@ -102,11 +102,20 @@ func (l *watchList) add(w *Watch) {
 }
 
 // Unwatch ends w, unless it has ended already. Its Watcher is not called after Unwatch returns.
-func (b *Board) Unwatch(w *Watch) {
-	b.watches.mu.Lock()
-	defer b.watches.mu.Unlock()
+func (b *Board) Unwatch(w *Watch) { b.watches.cancel(w) }
+
+// WatchShareGroups registers w for the next change of locks or delivery state that may make a
+// record available. Ordinary watches are not notified of such changes.
+func (b *Board) WatchShareGroups(w *Watch) { b.shareWatches.add(w) }
+
+// UnwatchShareGroups is like Unwatch, for WatchShareGroups.
+func (b *Board) UnwatchShareGroups(w *Watch) { b.shareWatches.cancel(w) }
+
+func (l *watchList) cancel(w *Watch) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if w.active {
-		b.watches.remove(w)
+		l.remove(w)
 	}
 }
 
@@ -220,6 +229,10 @@ func (l *watchList) notifyIfLeadershipChanged(before, after *Status) {
 		before.AppliedTerm == after.AppliedTerm && before.Failure == after.Failure && before.InSync == after.InSync {
 		return
 	}
+	l.notify()
+}
+
+func (l *watchList) notify() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.notifyAndRemoveAll()

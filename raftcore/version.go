@@ -153,6 +153,8 @@ const (
 	// FeatureMirror adds read-only topics that follow another cluster, the command that skips offsets,
 	// and copied offset commits.
 	FeatureMirror = Feature(Version9)
+	// FeatureShareGroups adds share groups to the metadata, and their delivery state to partitions.
+	FeatureShareGroups = Feature(Version9)
 )
 
 // Version returns the cluster version that introduced f.

@@ -19,12 +19,14 @@ const (
 	KindReplacement       Kind = 5
 	KindTransaction       Kind = 6
 	KindSkip              Kind = 7
+	KindShare             Kind = 8
 )
 
-// Command is one payload of a partition's Raft entry, independent of the form in which it is stored.
+// Command is one payload of a partition's Raft entry, independent of the form in which it is
+// stored.
 //
-// A proposer does not encode its Command. The leader encodes it directly into the Raft entry, in the
-// form that the entry's cluster version requires, so the envelope costs no copy of a batch.
+// A proposer does not encode its Command. The leader encodes it directly into the Raft entry, in
+// the form that the entry's cluster version requires, so the envelope costs no copy of a batch.
 type Command struct {
 	Kind    Kind
 	Options AppendOptions // only for KindAppend
@@ -85,6 +87,11 @@ func (m *StateMachine) applyCommand(c *Command, entry entryContext, b *store.Bat
 	case KindSkip:
 		if s, ok := decodeSkip(c.Body); ok && version.Has(raftcore.FeatureMirror) {
 			return m.applySkip(s)
+		}
+
+	case KindShare:
+		if version.Has(raftcore.FeatureShareGroups) {
+			return m.applyShareCommand(c.Body, entry.index, b)
 		}
 	}
 

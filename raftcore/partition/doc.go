@@ -25,6 +25,7 @@
 //	prefix|5               History of compaction passes, from which tombstones expire.
 //	prefix|6|producer ID   The producer's latest transaction (package transaction).
 //	prefix|7|end|producer  Aborted transaction: its first offset, and the last stable offset after it.
+//	prefix|8|...           Delivery state of share groups (package share).
 //
 // The records themselves stay in the Raft log. Read fetches the entry that a row points to, skips
 // the batches that were not accepted, and sets the base offset and leader epoch in the rest. There
@@ -41,9 +42,10 @@
 //
 // Each payload of an entry is a Command: either the append of a record batch, with its
 // AppendOptions, or a control command. From raftcore.Version9 a command is stored in an envelope,
-// which puts the Kind and the options before the body. A client supplies only the body of an append,
-// so its batch can never be mistaken for a control command. Earlier versions use the legacy form
-// (legacy_form.go), and one log can hold both. All readers of payloads must call DecodeCommand.
+// which puts the Kind and the options before the body. A client supplies only the body of an
+// append, so its batch can never be mistaken for a control command. Earlier versions use the legacy
+// form (legacy_form.go), and one log can hold both. All readers of payloads must call
+// DecodeCommand.
 //
 // The body is the same in both forms:
 //
@@ -55,6 +57,7 @@
 //	KindReplacement        byte 1, the fields of Replacement, then a pack if any (from raftcore.Version8)
 //	KindTransaction        a ParticipantCommand in protobuf (from raftcore.Version8)
 //	KindSkip               uvarints From, To (from raftcore.Version9, so only in an envelope)
+//	KindShare              a command of package share (from raftcore.Version9)
 //
 // # Retention and truncation
 //
@@ -79,8 +82,9 @@
 //
 // The leader compacts a partition (package compaction) and replicates the result, so all replicas
 // hold the same records. Each Replacement carries the surviving batches of an offset range. Its
-// Raft entry is called a pack, and stays in the store after the Raft log is truncated past it. So do
-// the entries with uncompacted records, which lets a replica truncate past a replaced pack at once.
+// Raft entry is called a pack, and stays in the store after the Raft log is truncated past it. So
+// do the entries with uncompacted records, which lets a replica truncate past a replaced pack at
+// once.
 //
 // Offsets in [log start, PackedEnd) are read from packs, and later offsets through the offset
 // index. Compaction never moves the log start, so an offset in a gap is not out of range. It also

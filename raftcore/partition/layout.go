@@ -22,6 +22,7 @@ const (
 	compactionHistoryKeySpace  = 5
 	transactionKeySpace        = 6
 	abortedTransactionKeySpace = 7
+	shareKeySpace              = 8
 )
 
 // The first byte of each stored value is its format version. Older builds reject unknown formats,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
@@ -30,6 +31,7 @@ type StateMachine struct {
 	packs             packDirectory
 	compactionHistory CompactionHistory
 	transactions      *transaction.ParticipantState
+	shareGroups       *share.State
 	lastIndexRow      offsetIndexRow // the latest row written since the state machine was opened
 
 	// The following fields are temporary state for the Raft entry being applied.
@@ -84,6 +86,9 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 		m.state.totalBytesWritten += uint64(c.Size())
 	}
 
+	if m.state.logStart != before.logStart {
+		m.shareGroups.Trim(m.state.logStart, b)
+	}
 	if m.state != before {
 		m.writeEntryStateChanges(at, before, b)
 	}

@@ -32,6 +32,9 @@ func Open(v store.View, prefix []byte, l Limits) (*StateMachine, error) {
 	if err := m.loadTransactions(v); err != nil {
 		return nil, err
 	}
+	if err := m.loadShareGroups(v); err != nil {
+		return nil, err
+	}
 	return m, m.producerSessions.load(v, prefix, &m.state)
 }
 

@@ -1,0 +1,191 @@
+package actors
+
+import (
+	"errors"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+var errShareCommandInvalid = errors.New("the partition rejected a change of a queue's delivery state")
+
+// ShareRequest is a request of a share group to a partition's leader. It wakes a quiesced replica
+// only if it leads to a command.
+type ShareRequest struct {
+	Subscription share.Subscription
+	Request      share.Request
+}
+
+var _ Request = (*ShareRequest)(nil)
+
+// Fail implements Request.
+func (m *ShareRequest) Fail(err error) { m.Request.Fail(err) }
+
+func (*ShareRequest) wakeMode() wakeMode { return staysQuiesced }
+
+func (m *ShareRequest) deliver(r *Replica) {
+	if r.partition == nil {
+		m.Fail(r.notLeaderError())
+		return
+	}
+
+	s := &r.partition.shareGroups
+	if err := s.activate(); err != nil {
+		m.Fail(err)
+		return
+	}
+
+	s.leader.Serve(m.Subscription, m.Request)
+	if r.quiescence.quiesced && s.hasPendingWork() {
+		r.quiescence.wake()
+	}
+}
+
+// shareLeader runs a share.Leader while the replica leads its partition.
+type shareLeader struct {
+	*partitionHost
+	settingsChecker *retentionSettingsChecker
+
+	leader              *share.Leader // nil until it is needed in this term
+	ticksUntilDropCheck int
+}
+
+func (s *shareLeader) activate() error {
+	switch {
+	case s.hasFailed():
+		return ErrStopped
+	case s.machine == nil || !isCaughtUpLeader(s):
+		return s.notLeaderError()
+	case !s.cfg.Gate.Version().Has(raftcore.FeatureShareGroups):
+		return share.ErrUnsupported
+	case s.leader == nil:
+		host := shareHost{s.partitionHost, WithMonotonicClock(s.cfg.Clock), s.termAsLeader()}
+		s.leader = share.NewLeader(host, host.term, s.machine.ShareGroups())
+	}
+	return nil
+}
+
+func (s *shareLeader) deactivate(err error) {
+	if s.leader != nil {
+		s.leader.Close(err)
+		s.leader = nil
+	}
+}
+
+func (s *shareLeader) flush() {
+	if s.leader != nil {
+		s.leader.Flush()
+	}
+}
+
+func (s *shareLeader) advanceTicks(ticks int) {
+	if ticks == 0 || !s.hasSubscriptions() || s.termAsLeader() == 0 || s.activate() != nil {
+		return
+	}
+
+	s.leader.ExpireLocks()
+	s.ticksUntilDropCheck -= ticks
+	if s.ticksUntilDropCheck <= 0 && s.cfg.HasShareSubscription != nil {
+		s.ticksUntilDropCheck = s.cfg.RetentionTicks
+		s.dropUnknownSubscriptions()
+	}
+}
+
+// dropUnknownSubscriptions deletes the state of deleted queues. One confirmation of the metadata
+// per term is enough: it covers the subscriptions that earlier leaders started, and this node's
+// metadata has contained all later ones.
+func (s *shareLeader) dropUnknownSubscriptions() {
+	for _, id := range s.machine.ShareGroups().SubscriptionIDs() {
+		if !s.cfg.HasShareSubscription(id) && s.settingsChecker.checkOrRequestConfirmation() {
+			s.leader.Drop(id)
+		}
+	}
+}
+
+func (s *shareLeader) hasPendingWork() bool { return s.leader != nil && s.leader.HasPendingWork() }
+
+func (s *shareLeader) shutdown() { s.deactivate(ErrStopped) }
+
+func (p *partitionHost) hasSubscriptions() bool {
+	return p.machine != nil && !p.machine.ShareGroups().IsEmpty()
+}
+
+func (p *partitionKind) affectsReaders(entries []*raftpb.Entry) bool {
+	return !p.hasSubscriptions() || slices.ContainsFunc(entries, func(e *raftpb.Entry) bool {
+		return e.GetType() != raftpb.EntryNormal || !partition.HasOnlyShareCommands(e.GetData())
+	})
+}
+
+// shareHost implements share.Host for one term.
+type shareHost struct {
+	*partitionHost
+	SteadyClock
+	term uint64
+}
+
+func (h shareHost) Propose(command []byte, done func(error)) {
+	h.propose(&Propose{
+		Command: partition.Command{Kind: partition.KindShare, Body: command},
+		Term:    h.term,
+		Reply:   shareCommandReply{h.host, done},
+	})
+}
+
+func (h shareHost) NotifyAvailable() { h.cfg.Board.shareWatches.notify() }
+
+func (h shareHost) AppliedIndex() raftcore.Index { return h.lastApplied().Index }
+
+func (h shareHost) Log() (log share.Span) {
+	log.First, log.End = h.machine.Bounds()
+	return log
+}
+
+func (h shareHost) ReadableEnd(committedOnly bool) raftcore.Offset {
+	bounds := h.cfg.Board.StoredBounds()
+	if committedOnly {
+		return bounds.LastStable
+	}
+	return bounds.HighWatermark
+}
+
+func (h shareHost) OffsetAtTime(millis int64) (raftcore.Offset, error) {
+	// The store can lack the latest applied records.
+	if millis > h.machine.LogTimeMillis() {
+		return h.Log().End, nil
+	}
+
+	v, err := h.cfg.Log.View()
+	if err != nil {
+		return 0, err
+	}
+
+	prefix := store.StateMachineKeyPrefix(h.cfg.Group, h.keyGeneration())
+	entries := partition.NewRaftEntrySource(v, h.cfg.Group, h.keyGeneration())
+	offset, err := partition.OffsetAtAppendTime(v, prefix, entries, millis)
+	return offset, errors.Join(err, v.Close())
+}
+
+func (h shareHost) WallMillis() int64 {
+	if t := h.timeFromVoterClocks(); t.Known {
+		return t.Millis
+	}
+	return h.NowMillis()
+}
+
+type shareCommandReply struct {
+	host host
+	done func(error)
+}
+
+// OnProposalResult implements ProposeReply.
+func (r shareCommandReply) OnProposalResult(res ProposeResult) {
+	if res.Err == nil && res.Outcome.Verdict != raftcore.Accepted {
+		res.Err = errShareCommandInvalid
+	}
+	r.host.queueCallback(r.done, res.Err)
+}

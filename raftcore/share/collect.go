@@ -1,0 +1,144 @@
+package share
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// readBytesPerOffset sizes a read, so that a fetch of a few records loads little more than their
+// batch.
+const readBytesPerOffset = 256
+
+// Source reads a partition for Collect.
+type Source struct {
+	// Read returns stored batches without transaction markers, and the offset up to which they are
+	// complete, as partition.Read does. It returns from itself if that offset cannot be read now.
+	// The batches must stay valid until the next call.
+	Read func(from raftcore.Offset, bytesMax int) (batches [][]byte, next raftcore.Offset, err error)
+	// Inflate decompresses a batch. Collect does not modify the result.
+	Inflate func(batch []byte) ([]byte, error)
+	// AlwaysInflate also decompresses the batches that need no cutting.
+	AlwaysInflate bool
+}
+
+// Collected is the result of Collect.
+type Collected struct {
+	Batches [][]byte // exactly the records of Sent
+	Bytes   int
+	Sent    []Delivery
+	Empty   []Span // offsets without a record, which can extend beyond the wanted ones
+}
+
+// Collect reads the records at the wanted offsets, which must ascend. It stops before a batch that
+// would exceed bytesMax, unless that is the first one.
+func Collect(src Source, wanted []Delivery, bytesMax int) (Collected, error) {
+	c := collector{src: src, wanted: slices.Clone(wanted), bytesMax: bytesMax}
+	for len(c.wanted) > 0 {
+		from := c.wanted[0].First
+		readBytes := min(int64(max(1, bytesMax-c.Bytes)), c.wanted[0].Len()*readBytesPerOffset)
+		batches, next, err := src.Read(from, int(readBytes))
+		if err != nil {
+			return Collected{}, err
+		}
+		if next <= from {
+			break
+		}
+
+		for i := 0; i < len(batches) && len(c.wanted) > 0; i++ {
+			if err := c.addBatch(batches[i]); err != nil {
+				return Collected{}, err
+			}
+		}
+		c.skipTo(next)
+	}
+
+	return c.Collected, nil
+}
+
+type collector struct {
+	Collected
+	src      Source
+	wanted   []Delivery // the offsets that are not examined yet
+	bytesMax int
+}
+
+// skipTo records that there is no record from the first wanted offset up to end.
+func (c *collector) skipTo(end raftcore.Offset) {
+	if len(c.wanted) > 0 && c.wanted[0].First < end {
+		c.Empty = append(c.Empty, Span{c.wanted[0].First, end})
+		c.advanceTo(end)
+	}
+}
+
+func (c *collector) advanceTo(o raftcore.Offset) {
+	for len(c.wanted) > 0 && c.wanted[0].End <= o {
+		c.wanted = c.wanted[1:]
+	}
+	if len(c.wanted) > 0 {
+		c.wanted[0].First = max(c.wanted[0].First, o)
+	}
+}
+
+// take reports whether the next records are wanted, and if so appends them to sent.
+func (c *collector) take(records Span, sent *[]Delivery) bool {
+	c.skipTo(records.First)
+	if len(c.wanted) == 0 || c.wanted[0].intersect(records) != records {
+		return false
+	}
+
+	*sent = appendDelivery(*sent, Delivery{records, c.wanted[0].Attempt})
+	c.advanceTo(records.End)
+	return true
+}
+
+func appendDelivery(all []Delivery, d Delivery) []Delivery {
+	if n := len(all); n > 0 && all[n-1].End == d.First && all[n-1].Attempt == d.Attempt {
+		all[n-1].End = d.End
+		return all
+	}
+	return append(all, d)
+}
+
+func (c *collector) addBatch(batch []byte) error {
+	batch, sent, err := c.cut(batch)
+	if err != nil || len(sent) == 0 {
+		return err
+	}
+	if len(c.Batches) > 0 && c.Bytes+len(batch) > c.bytesMax {
+		c.wanted = nil
+		return nil
+	}
+
+	// The copy does not keep the rest of a large batch in memory.
+	c.Batches = append(c.Batches, bytes.Clone(batch))
+	c.Bytes += len(batch)
+	for _, d := range sent {
+		c.Sent = appendDelivery(c.Sent, d)
+	}
+	return nil
+}
+
+// cut returns the batch with only its wanted records.
+func (c *collector) cut(batch []byte) (_ []byte, sent []Delivery, err error) {
+	info, err := recordbatch.ParseStoredHeader(batch)
+	span := Span{raftcore.Offset(info.BaseOffset), raftcore.Offset(info.EndOffset())}
+	if err != nil || span.End <= c.wanted[0].First {
+		return nil, nil, err
+	}
+
+	isWhole := !info.HasGaps() && c.take(span, &sent)
+	if info.Compression != 0 && (!isWhole || c.src.AlwaysInflate) {
+		batch, err = c.src.Inflate(batch)
+	}
+	if err != nil || isWhole {
+		return batch, sent, err
+	}
+
+	batch, err = recordbatch.Filter(batch, func(r recordbatch.KeyedRecord) bool {
+		return c.take(SpanOf(raftcore.Offset(r.Offset)), &sent)
+	})
+	return batch, sent, err
+}

@@ -1,0 +1,34 @@
+// Package share implements the delivery state of share groups (queues) within one partition. It has
+// no clock, goroutine or I/O.
+//
+// # Replicated state
+//
+// State is part of the partition's state machine. For each subscription it stores an end offset,
+// and the ranges below that offset that are unfinished or dead. All other offsets below the end are
+// finished, and all offsets from the end on are unfinished. The limit is on the number of ranges
+// and not on their distance, so a slow record blocks nothing.
+//
+// A command names only the offsets that it changes. When it raises the end, Apply records the
+// offsets in between as unfinished, so a lost command loses no record. The keys are:
+//
+//	prefix|0                             IDs of the latest dropped subscriptions
+//	prefix|subscription ID               epoch, end offset and Totals
+//	prefix|subscription ID|first offset  one Range
+//
+// # Locks
+//
+// Leader serves requests during one Raft term, and keeps locks in memory. Acquiring and renewing
+// write nothing, so after a leader change the locked records are delivered again, with the same
+// attempt number. Acknowledged offsets stay held until their command is applied. A Leader has one
+// command in flight, and merges the changes that arrive meanwhile into the next one.
+//
+// A fetch has three steps, so that the replica never waits for a read: Reserve sets offsets aside,
+// Collect reads them on the request's goroutine, and Settle locks the records that were found.
+//
+// # Receipts
+//
+// A Kafka share session owns its locks. Other clients have no session, and get a signed Receipt for
+// each record. A receipt can accept its record even after the lock has expired or the leader has
+// changed, because the work is done. To reject a used receipt, each range stores the Raft index of
+// its latest acknowledgement, and each receipt the applied index at its delivery.
+package share

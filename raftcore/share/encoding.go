@@ -1,0 +1,56 @@
+package share
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+func appendUvarints(dst []byte, values ...uint64) []byte {
+	for _, v := range values {
+		dst = binary.AppendUvarint(dst, v)
+	}
+	return dst
+}
+
+// decoder reads uvarints. After the first error it returns zeros.
+type decoder struct {
+	rest        []byte
+	isMalformed bool
+}
+
+func (d *decoder) atMost(limit uint64) uint64 {
+	v, n := binary.Uvarint(d.rest)
+	if n <= 0 || v > limit {
+		d.isMalformed = true
+		d.rest = nil
+		return 0
+	}
+
+	d.rest = d.rest[n:]
+	return v
+}
+
+func (d *decoder) uint64() uint64 { return d.atMost(math.MaxUint64) }
+
+func (d *decoder) int64() int64 { return int64(d.atMost(math.MaxInt64)) }
+
+func (d *decoder) offset() raftcore.Offset { return raftcore.Offset(d.int64()) }
+
+// spanFrom reads the length of a span.
+func (d *decoder) spanFrom(first raftcore.Offset) Span {
+	return Span{first, first + raftcore.Offset(d.atMost(uint64(math.MaxInt64-first)))}
+}
+
+func (d *decoder) isDone() bool { return !d.isMalformed && len(d.rest) == 0 }
+
+func appendRangeState(dst []byte, r *Range) []byte {
+	return appendUvarints(dst, uint64(r.Attempts), uint64(r.RetryMillis), uint64(r.Cause))
+}
+
+func (d *decoder) rangeState(r *Range) {
+	r.Attempts = int(d.atMost(attemptsStoredMax))
+	r.RetryMillis = d.int64()
+	r.Cause = Cause(d.atMost(uint64(Exhausted)))
+}

@@ -1,0 +1,181 @@
+package share
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// Host is the replica that runs a Leader.
+type Host interface {
+	// Propose replicates a command in the Leader's term. It calls done exactly once, after Propose
+	// has returned. A nil error means that the command has been applied.
+	Propose(command []byte, done func(error))
+	// NotifyAvailable wakes the fetches that wait for the partition.
+	NotifyAvailable()
+
+	AppliedIndex() raftcore.Index
+	// Log returns the applied offsets, and ReadableEnd the end of those that a fetch can read.
+	Log() Span
+	ReadableEnd(committedOnly bool) raftcore.Offset
+	// OffsetAtTime returns an offset at or before the first record appended since the given time.
+	OffsetAtTime(millis int64) (raftcore.Offset, error)
+
+	// WallMillis returns the Unix time, for retries. SteadyMillis returns monotonic time, for
+	// locks.
+	WallMillis() int64
+	SteadyMillis() int64
+}
+
+// Leader serves a partition's share groups during one Raft term. Its replica must have applied all
+// entries of earlier terms.
+type Leader struct {
+	host   Host
+	term   uint64
+	state  *State
+	writer writer
+
+	groups       map[uint64]*groupLeader // by subscription ID
+	lastSequence uint64
+}
+
+// NewLeader returns a Leader without locks.
+func NewLeader(host Host, term uint64, state *State) *Leader {
+	return &Leader{host: host, term: term, state: state, writer: writer{host: host}, groups: map[uint64]*groupLeader{}}
+}
+
+// Serve serves or queues a request. It first starts the subscription's epoch, if necessary.
+func (l *Leader) Serve(s Subscription, r Request) {
+	switch {
+	case l.writer.closeErr != nil:
+		r.Fail(l.writer.closeErr)
+		return
+	case l.state.isDropped(s.ID):
+		r.Fail(ErrDropped)
+		return
+	}
+
+	g := l.groups[s.ID]
+	if g == nil {
+		g = &groupLeader{leader: l, host: l.host}
+		l.groups[s.ID] = g
+	}
+
+	g.subscription = s
+	g.state = l.state.groups[s.ID]
+	if g.isStarting || g.state == nil || g.state.epoch < s.Epoch {
+		g.serveAfterStart(r)
+		return
+	}
+
+	g.expireLocks()
+	r.serve(g)
+}
+
+// Flush proposes the queued changes.
+func (l *Leader) Flush() { l.writer.flush() }
+
+// HasPendingWork reports whether changes are queued or in flight. Locks and delays are not pending
+// work, because every request first processes their deadlines.
+func (l *Leader) HasPendingWork() bool { return l.writer.isInFlight || len(l.writer.queue) > 0 }
+
+// ExpireLocks counts a failed attempt for each lock whose time is up.
+func (l *Leader) ExpireLocks() {
+	for _, id := range slices.Sorted(maps.Keys(l.groups)) {
+		l.groups[id].expireLocks()
+	}
+}
+
+// Drop deletes the state of a subscription. If that fails, the subscription stays in the State.
+func (l *Leader) Drop(id uint64) {
+	l.writer.add(id, []change{{op: opDrop}}, func(err error) {
+		if err == nil {
+			delete(l.groups, id)
+		}
+	})
+}
+
+// Close fails the queued requests. The Host must still complete the command in flight.
+func (l *Leader) Close(err error) { l.writer.close(err) }
+
+func (l *Leader) nextSequence() uint64 {
+	l.lastSequence++
+	return l.lastSequence
+}
+
+// groupLeader is the part of a Leader for one subscription.
+type groupLeader struct {
+	leader       *Leader
+	host         Host
+	subscription Subscription // from the latest request
+	state        *groupState
+	holds        holdList
+
+	// While isStarting is set, there are no holds and no request is served. No change of an old
+	// epoch can therefore follow the command that starts a new one.
+	isStarting bool
+	// startErr is the error of the last start, which the next request reports.
+	startErr        error
+	isCappingDelays bool
+	wasAtRangeLimit bool // UnfinishedRangesMax withheld new records from the last fetch
+}
+
+func (g *groupLeader) settings() *Settings { return &g.subscription.Settings }
+
+func (g *groupLeader) write(changes []change, done func(error)) {
+	g.leader.writer.add(g.subscription.ID, changes, done)
+}
+
+// serveAfterWrites serves r again once the changes queued so far are applied.
+func (g *groupLeader) serveAfterWrites(r Request) {
+	g.write(nil, func(err error) {
+		if err != nil {
+			r.Fail(err)
+			return
+		}
+		g.leader.Serve(g.subscription, r)
+	})
+}
+
+func (g *groupLeader) serveAfterStart(r Request) {
+	reserve, isReserve := r.(*Reserve)
+	err := g.startErr
+	g.startErr = nil
+	if err == nil && !g.isStarting {
+		err = g.start()
+	}
+
+	switch {
+	case err != nil:
+		r.Fail(err)
+	case isReserve:
+		reserve.Reply(Reservation{IsStarting: true}, nil)
+	default:
+		g.serveAfterWrites(r)
+	}
+}
+
+func (g *groupLeader) start() (err error) {
+	c := change{op: opStart, epoch: g.subscription.Epoch}
+	c.First = g.subscription.StartOffset
+	if c.First < 0 {
+		c.First, err = g.host.OffsetAtTime(g.subscription.StartMillis)
+		if err != nil {
+			return err
+		}
+	}
+
+	g.isStarting = true
+	g.holds = nil
+	g.write([]change{c}, func(err error) {
+		g.isStarting = false
+		g.startErr = err
+		g.host.NotifyAvailable()
+	})
+	return nil
+}
+
+func (g *groupLeader) newTicket() Ticket {
+	return Ticket{g.state.epoch, g.leader.term, g.leader.nextSequence(), g.host.AppliedIndex()}
+}

@@ -1,0 +1,179 @@
+package share
+
+import "github.com/multiraftd/multiraftd/raftcore"
+
+// Request is a request to a Leader. Its Reply is called exactly once, and must not block.
+type Request interface {
+	// Fail completes the request with err, instead of serving it.
+	Fail(err error)
+	serve(*groupLeader)
+}
+
+// Owner identifies the holder of locks within one Raft term: a share session, or one Receive call.
+type Owner uint64
+
+// Delivery is a span of offsets that have the same attempt number, which starts at 1.
+type Delivery struct {
+	Span
+	Attempt int
+}
+
+// Reserve sets available offsets aside, so that the caller can read them. It never waits. If it
+// returns any offsets, the caller must send Settle.
+type Reserve struct {
+	Owner Owner
+	// RecordsMax limits the number of offsets. If it is 0, only Reservation.HasAvailable is
+	// computed.
+	RecordsMax int64
+	// HasOtherRecords excludes last attempts, because the response has records of another
+	// partition.
+	HasOtherRecords bool
+	Reply           func(Reservation, error)
+}
+
+// Reservation is the result of Reserve.
+type Reservation struct {
+	Ticket     Ticket
+	Deliveries []Delivery // in ascending order
+	// IsLastAttempt means that the one reserved record must be alone in the response.
+	IsLastAttempt bool
+	// HasAvailable reports whether any offset was available. If not, that holds for IdleMillis, or
+	// until records are appended or the Leader calls Host.NotifyAvailable.
+	HasAvailable bool
+	IdleMillis   int64
+	// IsStarting means that the first command of the subscription's epoch is not committed yet.
+	IsStarting bool
+}
+
+// Ticket identifies a reservation, and the locks that result from it.
+type Ticket struct {
+	Epoch, Term, Sequence uint64
+	Index                 raftcore.Index // the applied index at the time of the reservation
+}
+
+// Settle ends a reservation. It locks Sent, finishes Empty, and makes the other offsets available
+// again. The caller may deliver the records only if Settle succeeds. See Collect.
+type Settle struct {
+	Ticket Ticket
+	Sent   []Delivery
+	Empty  []Span
+	Reply  func(error)
+}
+
+// Action is the result of a delivery. The first four have the values of Kafka's acknowledge types.
+type Action uint8
+
+// The actions.
+const (
+	Accept  Action = 1
+	Release Action = 2
+	Reject  Action = 3
+	Renew   Action = 4
+	Return  Action = 5 // like Release, but without a backoff, and the attempt does not count
+)
+
+// Acknowledgement applies an action to a span of offsets.
+type Acknowledgement struct {
+	Span
+	Action Action
+}
+
+// Acknowledge applies acknowledgements, which must ascend without overlap. It changes nothing
+// unless Owner has locked all their offsets. Reply is called after the commit.
+type Acknowledge struct {
+	Owner            Owner
+	Acknowledgements []Acknowledgement
+	Reply            func(error)
+}
+
+// AcknowledgeReceipt is like Acknowledge, for the record of a verified Receipt. Accept also
+// succeeds after the lock was lost, unless the record has since been finished, released, rejected
+// or retried.
+type AcknowledgeReceipt struct {
+	Receipt Receipt
+	Action  Action
+	Reply   func(error)
+}
+
+// ReleaseAll ends all locks of an owner. It has no reply, because locks also expire.
+type ReleaseAll struct {
+	Owner           Owner
+	CountsAsAttempt bool // the connection broke
+}
+
+// Describe returns the committed delivery state.
+type Describe struct {
+	WithRanges bool
+	Reply      func(Description, error)
+}
+
+// Description is the result of Describe.
+type Description struct {
+	Totals
+	Epoch uint64
+	// Start is the first offset that is neither finished nor dead. The offsets below End are
+	// finished unless they are in a range.
+	Start, End, FirstDead          raftcore.Offset
+	LogStart, HighWatermark        raftcore.Offset
+	Waiting, Locked, Delayed, Dead int64
+	UnfinishedRanges, DeadRanges   int
+	Ranges                         []Range // unfinished and dead, in ascending order
+}
+
+// RetryDead makes the dead records in Span available again. Reply receives their number.
+type RetryDead struct {
+	Span  Span
+	Reply func(int64, error)
+}
+
+// Restore applies the End and Ranges of a Description to the records that are still unfinished.
+type Restore struct {
+	End    raftcore.Offset
+	Ranges []Range
+	Reply  func(error)
+}
+
+// ListDead returns the first dead records, for writing to the dead-letter topic. They stay dead
+// until FinishDead.
+type ListDead struct {
+	From       raftcore.Offset
+	RecordsMax int64
+	Reply      func(Ticket, []Range, error)
+}
+
+// FinishDead finishes dead records that the dead-letter topic has stored, or that no longer exist.
+type FinishDead struct {
+	Ticket         Ticket
+	Written, Empty []Span
+	Reply          func(error)
+}
+
+// Fail implements Request.
+func (r *Reserve) Fail(err error) { r.Reply(Reservation{}, err) }
+
+// Fail implements Request.
+func (r *Settle) Fail(err error) { r.Reply(err) }
+
+// Fail implements Request.
+func (r *Acknowledge) Fail(err error) { r.Reply(err) }
+
+// Fail implements Request.
+func (r *AcknowledgeReceipt) Fail(err error) { r.Reply(err) }
+
+// Fail implements Request.
+func (*ReleaseAll) Fail(error) {}
+
+// Fail implements Request.
+func (r *Describe) Fail(err error) { r.Reply(Description{}, err) }
+
+// Fail implements Request.
+func (r *RetryDead) Fail(err error) { r.Reply(0, err) }
+
+// Fail implements Request.
+func (r *Restore) Fail(err error) { r.Reply(err) }
+
+// Fail implements Request.
+func (r *ListDead) Fail(err error) { r.Reply(Ticket{}, nil, err) }
+
+// Fail implements Request.
+func (r *FinishDead) Fail(err error) { r.Reply(err) }

@@ -1,0 +1,224 @@
+package share
+
+import (
+	"encoding/binary"
+	"iter"
+	"math"
+
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// Totals counts the offsets that were finished without being accepted, since the start of the
+// epoch.
+type Totals struct {
+	DeadLettered int64
+	DeadDropped  int64 // dead, and removed by DeadRangesMax, retention or compaction
+	// Deleted counts unfinished offsets that a truncation removed, and records that compaction
+	// removed after a failed attempt.
+	Deleted int64
+}
+
+// groupState is the replicated state of one subscription.
+//
+// Invariant: all ranges lie between the log start offset and end, and none overlap.
+type groupState struct {
+	key    []byte
+	epoch  uint64
+	end    raftcore.Offset
+	totals Totals
+
+	unfinished, dead rangeSet
+	byRetryTime      *btreemap.BTreeMap[retryKey, Range] // the unfinished ranges
+}
+
+func newGroupState(key []byte) *groupState {
+	return &groupState{
+		key:         key,
+		unfinished:  newRangeSet(),
+		dead:        newRangeSet(),
+		byRetryTime: btreemap.New[retryKey, Range](treeDegree, compareRetryKeys),
+	}
+}
+
+func (g *groupState) apply(c *change, at raftcore.Index, b *store.Batch) {
+	switch c.op {
+	case opAccept:
+		g.takeUnfinished(c.Span, b)
+		g.take(&g.dead, c.Span, b)
+
+	case opSkip:
+		for _, r := range g.takeUnfinished(c.Span, b) {
+			if r.Attempts > 0 {
+				g.totals.Deleted += r.Len()
+			}
+		}
+
+	case opFail, opExpire:
+		for _, r := range g.takeUnfinished(c.Span, b) {
+			if c.op == opFail {
+				r.fence = at
+			}
+			g.put(Range{r.Span, c.Attempts, c.RetryMillis, c.Cause, r.fence}, b)
+		}
+
+	case opRevive:
+		for _, r := range g.take(&g.dead, c.Span, b) {
+			g.put(Range{Span: r.Span, fence: at}, b)
+		}
+
+	case opMoveDead:
+		g.totals.DeadLettered += countOffsets(g.take(&g.dead, c.Span, b))
+
+	case opSkipDead:
+		g.totals.DeadDropped += countOffsets(g.take(&g.dead, c.Span, b))
+
+	case opLimitDead:
+		for g.dead.len() > DeadRangesMax {
+			r, _ := g.dead.first()
+			g.remove(r, b)
+			g.totals.DeadDropped += r.Len()
+		}
+
+	case opCapDelays:
+		for key, r, ok := g.byRetryTime.Max(); ok && key.millis > c.RetryMillis; key, r, ok = g.byRetryTime.Max() {
+			g.remove(r, b)
+			r.RetryMillis = c.RetryMillis
+			g.put(r, b)
+		}
+	}
+}
+
+func (g *groupState) trim(logStart raftcore.Offset, b *store.Batch) {
+	before := g.totals
+	g.totals.Deleted += countOffsets(g.takeUnfinished(Span{0, logStart}, b))
+	g.totals.DeadDropped += countOffsets(g.take(&g.dead, Span{0, logStart}, b))
+	if g.totals != before {
+		g.putHeader(b)
+	}
+}
+
+func countOffsets(ranges []Range) (n int64) {
+	for _, r := range ranges {
+		n += r.Len()
+	}
+	return n
+}
+
+// takeUnfinished finishes the unfinished offsets in span, and returns their former state.
+func (g *groupState) takeUnfinished(span Span, b *store.Batch) []Range {
+	taken := g.take(&g.unfinished, span, b)
+	if span.Len() == 0 || span.End <= g.end {
+		return taken
+	}
+
+	skipped := Span{g.end, span.First}
+	g.put(Range{Span: skipped}, b)
+
+	taken = append(taken, Range{Span: Span{max(g.end, span.First), span.End}})
+	g.end = span.End
+	return taken
+}
+
+// take removes span from a set, and returns the removed parts.
+func (g *groupState) take(set *rangeSet, span Span, b *store.Batch) []Range {
+	taken := set.overlapping(span)
+	for i, r := range taken {
+		before, after := r, r
+		before.End = span.First
+		after.First = span.End
+
+		g.remove(r, b)
+		g.put(before, b)
+		g.put(after, b)
+		taken[i].Span = r.intersect(span)
+	}
+	return taken
+}
+
+// find returns the range that contains o, or false if o is finished.
+func (g *groupState) find(o raftcore.Offset) (Range, bool) {
+	if found := g.ranges(SpanOf(o)); len(found) > 0 {
+		return found[0], true
+	}
+	return Range{Span: SpanOf(o)}, o >= g.end
+}
+
+// ranges returns the unfinished and then the dead ranges that overlap span.
+func (g *groupState) ranges(span Span) []Range {
+	return append(g.unfinished.overlapping(span), g.dead.overlapping(span)...)
+}
+
+func (g *groupState) dueAt(millis int64) iter.Seq2[retryKey, Range] {
+	return g.byRetryTime.Ascend(btreemap.Min[retryKey](), btreemap.LE(retryKey{millis, math.MaxInt64}))
+}
+
+func (g *groupState) delayedAt(millis int64) iter.Seq2[retryKey, Range] {
+	return g.byRetryTime.Ascend(btreemap.GT(retryKey{millis, math.MaxInt64}), btreemap.Max[retryKey]())
+}
+
+func (g *groupState) setOf(r Range) *rangeSet {
+	if r.Cause == NotDead {
+		return &g.unfinished
+	}
+	return &g.dead
+}
+
+func (g *groupState) insert(r Range) {
+	set := g.setOf(r)
+	set.byOffset.ReplaceOrInsert(r.First, r)
+	set.offsets += r.Len()
+	if r.Cause == NotDead {
+		g.byRetryTime.ReplaceOrInsert(retryKey{r.RetryMillis, r.First}, r)
+	}
+}
+
+// put adds and stores r, unless it is empty.
+func (g *groupState) put(r Range, b *store.Batch) {
+	if r.Len() == 0 {
+		return
+	}
+
+	g.insert(r)
+	b.Set(g.rangeKey(r.First), appendRangeState(appendUvarints(nil, uint64(r.Len()), uint64(r.fence)), &r))
+}
+
+func (g *groupState) remove(r Range, b *store.Batch) {
+	set := g.setOf(r)
+	set.byOffset.Delete(r.First)
+	set.offsets -= r.Len()
+	g.byRetryTime.Delete(retryKey{r.RetryMillis, r.First})
+	b.Delete(g.rangeKey(r.First))
+}
+
+func (g *groupState) rangeKey(first raftcore.Offset) []byte {
+	return binary.BigEndian.AppendUint64(g.key, uint64(first))
+}
+
+func (g *groupState) deleteKeys(b *store.Batch) { b.DeleteRange(g.key, g.rangeKey(math.MaxInt64)) }
+
+func (g *groupState) putHeader(b *store.Batch) {
+	t := &g.totals
+	b.Set(g.key, appendUvarints(nil, g.epoch, uint64(g.end), uint64(t.DeadLettered), uint64(t.DeadDropped),
+		uint64(t.Deleted)))
+}
+
+func (g *groupState) loadHeader(d *decoder, log Span) bool {
+	g.epoch = d.uint64()
+	g.end = d.offset()
+	g.totals = Totals{d.int64(), d.int64(), d.int64()}
+	return d.isDone() && g.end >= log.First && g.end <= log.End
+}
+
+func (g *groupState) loadRange(first raftcore.Offset, d *decoder) bool {
+	r := Range{Span: d.spanFrom(first), fence: raftcore.Index(d.uint64())}
+	d.rangeState(&r)
+	if !d.isDone() || r.Len() == 0 || r.End > g.end || len(g.ranges(r.Span)) > 0 {
+		return false
+	}
+
+	g.insert(r)
+	return true
+}
