@@ -64,7 +64,7 @@ func (s *shareLeader) activate() error {
 	case !s.cfg.Gate.Version().Has(raftcore.FeatureShareGroups):
 		return share.ErrUnsupported
 	case s.leader == nil:
-		host := shareHost{s.partitionHost, WithMonotonicClock(s.cfg.Clock), s.termAsLeader()}
+		host := shareHost{s, WithMonotonicClock(s.cfg.Clock), s.termAsLeader()}
 		s.leader = share.NewLeader(host, host.term, s.machine.ShareGroups())
 	}
 	return nil
@@ -123,7 +123,7 @@ func (p *partitionKind) affectsReaders(entries []*raftpb.Entry) bool {
 
 // shareHost implements share.Host for one term.
 type shareHost struct {
-	*partitionHost
+	*shareLeader
 	SteadyClock
 	term uint64
 }
@@ -137,6 +137,11 @@ func (h shareHost) Propose(command []byte, done func(error)) {
 }
 
 func (h shareHost) NotifyAvailable() { h.cfg.Board.shareWatches.notify() }
+
+func (h shareHost) ConfirmSubscription(id uint64) bool {
+	has := h.cfg.HasShareSubscription
+	return has != nil && h.settingsChecker.checkOrRequestConfirmation() && has(id)
+}
 
 func (h shareHost) AppliedIndex() raftcore.Index { return h.lastApplied().Index }
 

@@ -145,6 +145,7 @@ func (b *Board) publish(s *Status) {
 	before := b.latestStatus.Swap(s)
 	b.Changes.recordIfSummaryChanged(before, s)
 	b.watches.notifyIfLeadershipChanged(before, s)
+	b.shareWatches.notifyIfLeadershipChanged(before, s)
 }
 
 // Fail publishes that the replica has stopped, with the reason. The rest of its last status stays

@@ -104,8 +104,8 @@ func (l *watchList) add(w *Watch) {
 // Unwatch ends w, unless it has ended already. Its Watcher is not called after Unwatch returns.
 func (b *Board) Unwatch(w *Watch) { b.watches.cancel(w) }
 
-// WatchShareGroups registers w for the next change of locks or delivery state that may make a
-// record available. Ordinary watches are not notified of such changes.
+// WatchShareGroups registers w for the next change of leadership, or the next change of locks or
+// delivery state that may make a record available. Ordinary watches are not notified of the latter.
 func (b *Board) WatchShareGroups(w *Watch) { b.shareWatches.add(w) }
 
 // UnwatchShareGroups is like Unwatch, for WatchShareGroups.

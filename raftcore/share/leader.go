@@ -14,6 +14,9 @@ type Host interface {
 	Propose(command []byte, done func(error))
 	// NotifyAvailable wakes the fetches that wait for the partition.
 	NotifyAvailable()
+	// ConfirmSubscription reports whether the metadata is known to be current, and has the
+	// subscription.
+	ConfirmSubscription(id uint64) bool
 
 	AppliedIndex() raftcore.Index
 	// Log returns the applied offsets, and ReadableEnd the end of those that a fetch can read.
@@ -51,7 +54,9 @@ func (l *Leader) Serve(s Subscription, r Request) {
 	case l.writer.closeErr != nil:
 		r.Fail(l.writer.closeErr)
 		return
-	case l.state.isDropped(s.ID):
+	case l.state.isDropped(s.ID) && !l.host.ConfirmSubscription(s.ID):
+		// Stale metadata must not deliver a deleted queue's records again. Current metadata has a
+		// dropped subscription only if a disaster recovery has undone the deletion.
 		r.Fail(ErrDropped)
 		return
 	}
@@ -129,12 +134,13 @@ func (g *groupLeader) write(changes []change, done func(error)) {
 
 // serveAfterWrites serves r again once the changes queued so far are applied.
 func (g *groupLeader) serveAfterWrites(r Request) {
+	subscription := g.subscription
 	g.write(nil, func(err error) {
 		if err != nil {
 			r.Fail(err)
 			return
 		}
-		g.leader.Serve(g.subscription, r)
+		g.leader.Serve(subscription, r)
 	})
 }
 

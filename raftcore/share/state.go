@@ -112,7 +112,7 @@ func (s *State) Apply(command []byte, at raftcore.Index, log Span, b *store.Batc
 
 func (s *State) start(c *change, log Span, b *store.Batch) {
 	old := s.groups[c.subscription]
-	if s.isDropped(c.subscription) || old != nil && old.epoch >= c.epoch {
+	if old != nil && old.epoch >= c.epoch {
 		return
 	}
 	if old != nil {
@@ -124,7 +124,9 @@ func (s *State) start(c *change, log Span, b *store.Batch) {
 	g.end = min(max(c.First, log.First), log.End)
 }
 
-func (s *State) isDropped(id uint64) bool { return slices.Contains(s.droppedIDs, id) }
+func (s *State) isDropped(id uint64) bool {
+	return s.groups[id] == nil && slices.Contains(s.droppedIDs, id)
+}
 
 func (s *State) drop(id uint64, b *store.Batch) {
 	s.groups[id].deleteKeys(b)

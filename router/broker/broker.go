@@ -11,6 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/queueadmin"
+	"github.com/multiraftd/multiraftd/router/internal/queues"
 	"github.com/multiraftd/multiraftd/router/internal/routing"
 	"github.com/multiraftd/multiraftd/router/internal/transactions"
 	"github.com/multiraftd/multiraftd/transport/guard"
@@ -31,6 +33,8 @@ type Broker struct {
 	TransactionAdmin    *TransactionAdmin
 	AccessAdmin         *AccessAdmin
 	Mirrors             *mirrors.Service
+	Queues              *Queues
+	QueueAdmin          *queueadmin.Service
 	LocalTransactions   *LocalTransactions
 
 	TransactionalProducers *TransactionalProducers
@@ -46,12 +50,15 @@ type Broker struct {
 	backgroundLoops sync.WaitGroup
 }
 
-// New returns a broker and starts three goroutines that run until Close. They fail proposals that
-// have timed out, measure consumer lag, and expire the reports about mirrors.
+// New returns a broker and starts four goroutines that run until Close. They fail proposals that
+// have timed out, measure consumer lag, expire the reports about mirrors, and monitor queues.
 func New(cfg Config) *Broker {
 	d := operation.NewDeps(cfg)
 	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
 	reader := &Reader{deps: d, packLayouts: new(packLayoutCache)}
+
+	appender := &Appender{deps: d, validator: validator}
+	queueService := queues.New(d, queueLogs{appender, reader})
 
 	lagTracker := lag.NewTracker(cfg.LagMeasurementInterval)
 	groups, monitor := consumergroups.New(d, lagTracker)
@@ -64,7 +71,7 @@ func New(cfg Config) *Broker {
 	localTransactions := transactions.NewLocal(d, producerIDs)
 
 	b := &Broker{
-		Appender:               &Appender{deps: d, validator: validator},
+		Appender:               appender,
 		Reader:                 reader,
 		ProducerIDAllocator:    producerIDs,
 		TopicAdmin:             admins.Topics,
@@ -73,6 +80,8 @@ func New(cfg Config) *Broker {
 		NodeAdmin:              admins.Nodes,
 		StatusReporter:         inspect.NewStatusReporter(d, collector, mirrorService),
 		Mirrors:                mirrorService,
+		Queues:                 queueService,
+		QueueAdmin:             queueadmin.New(d, queueService, groups),
 		ConsumerGroups:         groups,
 		TransactionAdmin:       transactions.NewAdmin(d),
 		AccessAdmin:            admins.Access,
@@ -90,6 +99,7 @@ func New(cfg Config) *Broker {
 	b.backgroundLoops.Go(func() { d.Admission.FailStuckProposalsLoop(d.CallTracker.DrainEndedCtx) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.CallTracker.DrainStartedCtx) })
 	b.backgroundLoops.Go(func() { mirrorService.Run(d.CallTracker.DrainStartedCtx) })
+	b.backgroundLoops.Go(func() { queueService.Run(d.CallTracker.DrainStartedCtx) })
 	return b
 }
 

@@ -14,6 +14,7 @@
 //	ConsumerGroups       consumer groups, their offsets and their lag
 //	TransactionAdmin     list, describe and abort transactions
 //	Mirrors              topics that follow another cluster
+//	Queues, QueueAdmin   the deliveries and the definitions of share groups
 //	AccessAdmin          users, ACLs and quotas
 //	LocalTransactions    the transaction coordinators that this node leads
 //

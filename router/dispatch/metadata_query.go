@@ -13,8 +13,9 @@ import (
 // responses can be lost, so the query is repeated at every tick.
 //
 // Partition leaders request this check to be sure that they have the latest topic settings
-// (actors.RetentionSettingsConfirmed). One query serves all waiting replicas. The node also runs the check
-// periodically, because it trusts its ACLs only while they are known to be current (Core.Informed).
+// (actors.RetentionSettingsConfirmed). One query serves all waiting replicas. The node also runs
+// the check periodically, because it trusts its ACLs only while they are known to be current
+// (Core.Informed).
 
 // topicSettingsCheckRequest is a request from a replica to the Router. It asks the Router to check
 // with the metadata leader that the replica has the latest topic settings.
@@ -179,6 +180,11 @@ func (q *metadataFreshnessChecker) handleResponse(c *raftv1.Control) {
 func (q *metadataFreshnessChecker) completeQuery(ctx actor.Context, queryID uint64) {
 	if queryID != q.currentQueryID || !q.queryInFlight {
 		return
+	}
+
+	// Replicas look up the subscriptions of share groups in the published table.
+	if q.tablePublishScheduled && len(q.meta.ShareGroups()) > 0 {
+		q.publishRoutingTable()
 	}
 
 	q.queryInFlight = false

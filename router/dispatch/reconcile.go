@@ -390,6 +390,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.TransactionCluster = transactionMessageRouter{&b.cfg, root}
 	cfg.Compact = func(job *actors.CompactionJob) { root.Send(self, job) }
 	cfg.TopicDeleted = b.isTopicPermanentlyDeleted
+	cfg.HasShareSubscription = func(id uint64) bool { return b.cfg.Tables.Load().Meta.HasShareSubscription(id) }
 	cfg.TopicMissedTo = b.topicUnreadableUntil
 	if cfg.Topics == nil {
 		cfg.Topics = b.subscribableTopics

@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -50,11 +51,17 @@ func kindOf(msg any) requestKind {
 		return kindOf(m.Request)
 	case *actors.ConsumerGroupRequest:
 		return kindOf(m.Request)
+	case *actors.ShareRequest:
+		return kindOf(m.Request)
 	case *actors.TransferLeadership:
 		return leaderTransfer
 
 	case *actors.Propose, *actors.TransactionalOffsetCommit, *transaction.AddRequest, *transaction.AbortRequest,
 		*coordinator.OffsetCommitRequest, *coordinator.CopyOffsetsRequest, *coordinator.DeleteGroupRequest:
+		return singleProposal
+	case *share.Acknowledge, *share.AcknowledgeReceipt, *share.RetryDead, *share.Restore, *share.FinishDead:
+		// If one of these takes several proposals, a later one fails with an error that proves
+		// nothing.
 		return singleProposal
 	case *transaction.EndRequest:
 		if !m.AwaitParticipants {
@@ -62,7 +69,8 @@ func kindOf(msg any) requestKind {
 		}
 
 	case *transaction.DescribeRequest, *transaction.ListRequest, *coordinator.OffsetFetchRequest,
-		*coordinator.DescribeGroupRequest, *coordinator.ListGroupsRequest, *coordinator.GroupOffsetsRequest:
+		*coordinator.DescribeGroupRequest, *coordinator.ListGroupsRequest, *coordinator.GroupOffsetsRequest,
+		*share.Reserve, *share.Settle, *share.Describe, *share.ListDead:
 		return readOnly
 	}
 	return multiStep
@@ -74,7 +82,8 @@ func provesNoEffect(kind requestKind, err error) bool {
 	}
 
 	switch {
-	case kind == readOnly, is(dispatch.ErrNotHosted), hasType[coordinator.Rejection](err):
+	case kind == readOnly, is(dispatch.ErrNotHosted), hasType[coordinator.Rejection](err),
+		hasType[share.Rejection](err):
 		return true
 	case hasType[*reason.Error](err):
 		// Replicas never create this type. The sender's own callback has classified the error, as

@@ -16,23 +16,33 @@ import (
 func CallReplica[T any](
 	ctx context.Context, d *Deps, g raftcore.GroupID, build func(reply func(T, error)) actors.Request,
 ) (T, error) {
+	wait := StartReplicaCall(d, g, build)
+	return wait(ctx)
+}
+
+// StartReplicaCall is like CallReplica, but returns as soon as the message is sent.
+func StartReplicaCall[T any](
+	d *Deps, g raftcore.GroupID, build func(reply func(T, error)) actors.Request,
+) (wait func(context.Context) (T, error)) {
 	type result struct {
 		value T
 		err   error
 	}
 
-	ctx, cancel := WithDefaultTimeout(ctx)
-	defer cancel()
-
 	results := make(chan result, 1)
 	msg := build(func(v T, err error) { results <- result{v, err} })
 	d.Backend.Dispatch(dispatch.Routed{Group: g, Msg: msg})
 
-	r, err := awaitReply(ctx, d.CallTracker, msg, results, func(r result) error { return r.err })
-	if err == nil && !outcome.IsReadOnly(msg) {
-		routing.RecordEffect(ctx)
+	return func(ctx context.Context) (T, error) {
+		ctx, cancel := WithDefaultTimeout(ctx)
+		defer cancel()
+
+		r, err := awaitReply(ctx, d.CallTracker, msg, results, func(r result) error { return r.err })
+		if err == nil && !outcome.IsReadOnly(msg) {
+			routing.RecordEffect(ctx)
+		}
+		return r.value, err
 	}
-	return r.value, err
 }
 
 // awaitReply waits for the reply to msg, which has been dispatched. If msg may have taken effect,

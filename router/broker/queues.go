@@ -1,0 +1,59 @@
+package broker
+
+import (
+	"context"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/queueadmin"
+	"github.com/multiraftd/multiraftd/router/internal/queues"
+)
+
+type (
+	// Queues delivers the records of queues (share groups).
+	Queues = queues.Service
+	// SharePartition identifies a partition in a call of Queues.
+	SharePartition = queues.Partition
+	// ShareFetchRequest is the request of Queues.Fetch.
+	ShareFetchRequest = queues.FetchRequest
+	// ShareFetched is the result of Queues.Fetch for one partition.
+	ShareFetched = queues.Fetched
+)
+
+// Queues returns the delivery path of share groups.
+func (d *Direct) Queues() *Queues { return d.broker.Queues }
+
+// QueueAdmin returns the operations that manage share groups.
+func (d *Direct) QueueAdmin() *queueadmin.Service { return d.broker.QueueAdmin }
+
+// queueLogs implements [queues.Logs].
+type queueLogs struct {
+	*Appender
+	reader *Reader
+}
+
+func (l queueLogs) Read(
+	ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, bytesMax int, committedOnly bool,
+) (partition.Chunk, func(), error) {
+	leader := &Led{reader: l.reader, replica: h, Uncommitted: !committedOnly}
+	records, err := leader.readLocal(ctx, from, bytesMax)
+	return records.Chunk, records.Release, err
+}
+
+func (queueLogs) Inflate(batch []byte) ([]byte, error) {
+	decompressSemaphore <- struct{}{}
+	defer func() { <-decompressSemaphore }()
+	return recordbatch.Inflate(batch)
+}
+
+func (l queueLogs) AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error) {
+	r := &readCursor{reader: l.reader, replica: h}
+	err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+		millis, _, err = partition.AppendTimeAtOffset(v, prefix, src, from)
+		return err
+	})
+	return millis, err
+}

@@ -1,0 +1,204 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	deadLetterRecordsMax = 1000
+	deadLetterBytesMax   = 512 << 10
+	// deadLetterRunMax is the time after which a partition lets others write their dead letters.
+	deadLetterRunMax       = 5 * time.Second
+	oversizedRetryInterval = time.Minute
+)
+
+// oversizedRecords are dead records that the dead-letter topic has refused for their size. They
+// stay dead, and do not hold up the others.
+type oversizedRecords struct {
+	offsets map[raftcore.Offset]bool
+	err     error
+	since   time.Time
+}
+
+// deadLetterWriter moves the dead records of one partition to the dead-letter topic.
+type deadLetterWriter struct {
+	service   *Service
+	target    *target
+	replica   *dispatch.Hosted
+	oversized oversizedRecords
+
+	topic   *metav1.Topic
+	written []share.Span
+}
+
+func (w *deadLetterWriter) run(ctx context.Context) (err error) {
+	calls := w.service.deps.CallTracker
+	if err := calls.BeginCall(); err != nil {
+		return err
+	}
+	defer calls.EndCall()
+
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	w.topic, err = w.service.deps.Backend.Table().Meta.DeadLetterTopic(w.target.group)
+	if err != nil {
+		return err
+	}
+	if time.Since(w.oversized.since) > oversizedRetryInterval {
+		w.oversized = oversizedRecords{offsets: map[raftcore.Offset]bool{}, since: time.Now()}
+	}
+
+	from := raftcore.Offset(0)
+	for began := time.Now(); time.Since(began) < deadLetterRunMax; {
+		next, err := w.writeNext(ctx, from)
+		if err != nil {
+			return err
+		}
+		if next == from {
+			break
+		}
+		from = next
+	}
+	return w.oversized.err
+}
+
+// writeNext writes the first dead records from an offset on, and returns the offset after them.
+func (w *deadLetterWriter) writeNext(ctx context.Context, from raftcore.Offset) (raftcore.Offset, error) {
+	type listing struct {
+		ticket share.Ticket
+		ranges []share.Range
+	}
+
+	dead, err := query(ctx, w.service, w.target, func(reply func(listing, error)) share.Request {
+		return &share.ListDead{
+			From:       from,
+			RecordsMax: deadLetterRecordsMax,
+			Reply:      func(t share.Ticket, ranges []share.Range, err error) { reply(listing{t, ranges}, err) },
+		}
+	})
+	if err != nil || len(dead.ranges) == 0 {
+		return from, err
+	}
+
+	wanted := w.withoutOversized(dead.ranges)
+	if len(wanted) == 0 {
+		return dead.ranges[len(dead.ranges)-1].End, nil
+	}
+
+	c, err := w.service.collect(ctx, w.replica, w.target, wanted, deadLetterBytesMax, true)
+	if err != nil {
+		return from, err
+	}
+
+	records, err := decodeAll(c.Batches)
+	if err != nil {
+		return from, err
+	}
+
+	for i := range records {
+		for raftcore.Offset(records[i].Offset) >= dead.ranges[0].End {
+			dead.ranges = dead.ranges[1:]
+		}
+		records[i] = w.newDeadLetter(records[i], dead.ranges[0])
+		from = raftcore.Offset(records[i].Offset + 1)
+	}
+
+	w.written = nil
+	appendErr := w.append(ctx, records)
+	err = w.service.run(ctx, w.target, func(reply func(error)) share.Request {
+		return &share.FinishDead{Ticket: dead.ticket, Written: w.written, Empty: c.Empty, Reply: reply}
+	})
+	return from, cmp.Or(appendErr, err)
+}
+
+func (w *deadLetterWriter) withoutOversized(ranges []share.Range) (wanted []share.Delivery) {
+	for _, r := range ranges {
+		for o := r.First; o < r.End; o++ {
+			if !w.oversized.offsets[o] {
+				wanted = append(wanted, share.Delivery{Span: share.SpanOf(o)})
+			}
+		}
+	}
+	return wanted
+}
+
+// newDeadLetter returns the record to store, with the headers of KIP-1191.
+func (w *deadLetterWriter) newDeadLetter(r recordbatch.Record, state share.Range) recordbatch.Record {
+	if !w.target.subscription.Settings.DeadLetterHasContents {
+		r = recordbatch.Record{Offset: r.Offset}
+	}
+
+	// Applications match these two values, so they are the same as Kafka's.
+	message := "Offset delivery count exceeded the threshold."
+	if state.Cause == share.Rejected {
+		message = "Offset rejected by client."
+	}
+
+	header := func(name string, value any) recordbatch.Header {
+		return recordbatch.Header{Key: "__dlq.errors." + name, Value: fmt.Append(nil, value)}
+	}
+
+	r.TimestampMillis = time.Now().UnixMilli()
+	r.Headers = append(slices.Clip(r.Headers),
+		header("topic", w.target.topic.GetName()),
+		header("partition", w.target.Number),
+		header("offset", r.Offset),
+		header("group", w.target.group.GetName()),
+		header("delivery.count", state.Attempts),
+		header("message", message))
+	return r
+}
+
+// append stores dead letters, and adds their offsets to w.written. It splits a batch that is too
+// large.
+func (w *deadLetterWriter) append(ctx context.Context, letters []recordbatch.Record) error {
+	if len(letters) == 0 {
+		return nil
+	}
+
+	batch, err := recordbatch.Encode(nil, recordbatch.None, letters)
+	if err != nil {
+		return err
+	}
+
+	_, err = w.service.logs.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
+		TopicId:   w.topic.GetTopicId(),
+		Partition: uint32(int(w.target.Number) % len(w.topic.GetPartitions())),
+		Content:   &multiraftv1.AppendItem_Batch{Batch: batch},
+	}})
+
+	switch r := reason.FromError(err); {
+	case err == nil:
+		for i := range letters {
+			w.written = append(w.written, share.SpanOf(raftcore.Offset(letters[i].Offset)))
+		}
+		return nil
+
+	case r != reason.BatchTooLarge && r != reason.RecordTooLarge:
+		return fmt.Errorf("append to topic %s: %w", w.topic.GetName(), err)
+
+	case len(letters) == 1:
+		w.oversized.offsets[raftcore.Offset(letters[0].Offset)] = true
+		w.oversized.err = fmt.Errorf("append offset %d to topic %s: %w", letters[0].Offset, w.topic.GetName(), err)
+		return nil
+	}
+
+	if err := w.append(ctx, letters[:len(letters)/2]); err != nil {
+		return err
+	}
+	return w.append(ctx, letters[len(letters)/2:])
+}

@@ -1,0 +1,9 @@
+// Package queues delivers the records of queues (share groups), for all protocols. The partition's
+// leader decides what to deliver (package share). This package reads the records, waits for new
+// ones, finds the leaders for clients that do not, and writes dead letters.
+//
+// Waiting fetches share one watch per queue and partition. It remembers that the partition was
+// idle, so an empty fetch sends no message to the replica.
+//
+// Package queueadmin manages the definitions of queues.
+package queues

@@ -1,0 +1,190 @@
+package queues
+
+import (
+	"context"
+	"math"
+
+	"google.golang.org/protobuf/proto"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// restoredRangesMax is above the number of ranges that a partition can reach in practice.
+const restoredRangesMax = 4 * share.UnfinishedRangesMax
+
+type queueRequest interface {
+	proto.Message
+	GetGroup() string
+}
+
+type partitionRequest interface {
+	queueRequest
+	GetTopicId() uint64
+	GetPartition() uint32
+}
+
+// runAtLeader calls serve if this node leads p, and otherwise forwards req.
+func runAtLeader[T any](
+	ctx context.Context, s *Service, req queueRequest, p Partition, onLoss reason.Reason,
+	serve func(context.Context, *dispatch.Hosted, *target) (*T, error),
+) (*T, error) {
+	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	t, err := awaitMetadata(ctx, s, func(table *dispatch.Table) (target, error) {
+		return findTarget(table, req.GetGroup(), p)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return routing.RunAtLeader(ctx, s.deps.Routes, t.raftGroup, onLoss, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*T, error) { return serve(ctx, h, &t) })
+}
+
+// servePartitionRequest registers an RPC, and runs it at the leader of the partition that it names.
+func servePartitionRequest[T any](
+	ctx context.Context, s *Service, req partitionRequest, onLoss reason.Reason,
+	serve func(context.Context, *dispatch.Hosted, *target) (*T, error),
+) (*T, error) {
+	if err := s.beginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	return runAtLeader(ctx, s, req, Partition{req.GetTopicId(), int32(req.GetPartition())}, onLoss, serve)
+}
+
+// DescribeQueuePartition returns a queue's delivery state in one partition.
+func (s *Service) DescribeQueuePartition(
+	ctx context.Context, req *multiraftv1.DescribeQueuePartitionRequest,
+) (*multiraftv1.DescribeQueuePartitionResponse, error) {
+	return servePartitionRequest(ctx, s, req, routing.ConnLostSafeToRetry,
+		func(ctx context.Context, h *dispatch.Hosted, t *target) (*multiraftv1.DescribeQueuePartitionResponse, error) {
+			return s.describe(ctx, h, t, req.GetWithRanges())
+		})
+}
+
+func (s *Service) describe(
+	ctx context.Context, h *dispatch.Hosted, t *target, withRanges bool,
+) (*multiraftv1.DescribeQueuePartitionResponse, error) {
+	d, err := query(ctx, s, t, func(reply func(share.Description, error)) share.Request {
+		return &share.Describe{WithRanges: withRanges, Reply: reply}
+	})
+	if reason.FromError(clienterr.From(s.deps.Backend, err)) == reason.OutcomeUnknown {
+		return nil, reason.Errorf(reason.NoLeader, "the partition's leader changed while the queue was starting")
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	p := &multiraftv1.QueuePartition{
+		Topic:            t.topic.GetName(),
+		TopicId:          t.TopicID,
+		Partition:        uint32(t.Number),
+		StartOffset:      int64(d.Start),
+		EndOffset:        int64(d.End),
+		LogStart:         int64(d.LogStart),
+		HighWatermark:    int64(d.HighWatermark),
+		Waiting:          d.Waiting,
+		Locked:           d.Locked,
+		Delayed:          d.Delayed,
+		Dead:             d.Dead,
+		DeadLettered:     d.DeadLettered,
+		DeadDropped:      d.DeadDropped,
+		Deleted:          d.Deleted,
+		UnfinishedRanges: int64(d.UnfinishedRanges),
+		DeadRanges:       int64(d.DeadRanges),
+		FirstDeadOffset:  int64(d.FirstDead),
+		Term:             h.Board.Load().Term,
+	}
+
+	if d.Start < d.HighWatermark {
+		p.OldestMs, err = s.logs.AppendTime(h, d.Start)
+	}
+	if d.Dead > 0 && err == nil {
+		p.OldestDeadMs, err = s.logs.AppendTime(h, d.FirstDead)
+	}
+	if d.Dead > 0 && t.subscription.Settings.DeadLetterTopic != "" {
+		p.DeadLetterError = s.localQueue(t.group.GetName()).partition(h).loadReport().deadLetterError
+	}
+
+	resp := &multiraftv1.DescribeQueuePartitionResponse{Partition: p}
+	for _, r := range d.Ranges {
+		resp.Ranges = append(resp.Ranges, &multiraftv1.QueueRange{
+			FirstOffset: int64(r.First),
+			EndOffset:   int64(r.End),
+			Attempts:    uint32(r.Attempts),
+			RetryMs:     r.RetryMillis,
+			Cause:       multiraftv1.DeadCause(r.Cause),
+		})
+	}
+	return resp, err
+}
+
+// RestoreQueuePartition applies saved delivery state to one partition.
+func (s *Service) RestoreQueuePartition(
+	ctx context.Context, req *multiraftv1.RestoreQueuePartitionRequest,
+) (*multiraftv1.RestoreQueuePartitionResponse, error) {
+	return servePartitionRequest(ctx, s, req, routing.ConnLostOutcomeUnknown,
+		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RestoreQueuePartitionResponse, error) {
+			ranges, err := rangesFromProto(req.GetRanges())
+			if err != nil {
+				return nil, err
+			}
+
+			return new(multiraftv1.RestoreQueuePartitionResponse), s.run(ctx, t, func(reply func(error)) share.Request {
+				return &share.Restore{End: raftcore.Offset(req.GetEndOffset()), Ranges: ranges, Reply: reply}
+			})
+		})
+}
+
+func rangesFromProto(saved []*multiraftv1.QueueRange) (ranges []share.Range, err error) {
+	if len(saved) > restoredRangesMax {
+		return nil, reason.InvalidField("ranges", "there are %d ranges, but the limit is %d",
+			len(saved), restoredRangesMax)
+	}
+
+	for _, r := range saved {
+		if uint32(r.GetCause()) > uint32(share.Exhausted) {
+			return nil, reason.InvalidField("ranges", "unknown cause %d", r.GetCause())
+		}
+
+		ranges = append(ranges, share.Range{
+			Span:        share.Span{First: raftcore.Offset(r.GetFirstOffset()), End: raftcore.Offset(r.GetEndOffset())},
+			Attempts:    int(r.GetAttempts()),
+			RetryMillis: r.GetRetryMs(),
+			Cause:       share.Cause(r.GetCause()),
+		})
+	}
+	return ranges, nil
+}
+
+// RetryDeadRecords makes dead records of one partition available again.
+func (s *Service) RetryDeadRecords(
+	ctx context.Context, req *multiraftv1.RetryDeadRecordsRequest,
+) (*multiraftv1.RetryDeadRecordsResponse, error) {
+	return servePartitionRequest(ctx, s, req, routing.ConnLostOutcomeUnknown,
+		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RetryDeadRecordsResponse, error) {
+			if req.GetOffset() < 0 {
+				return nil, reason.InvalidField("offset", "must not be negative")
+			}
+
+			span := share.Span{End: math.MaxInt64}
+			if req.Offset != nil {
+				span = share.SpanOf(raftcore.Offset(req.GetOffset()))
+			}
+
+			n, err := query(ctx, s, t, func(reply func(int64, error)) share.Request {
+				return &share.RetryDead{Span: span, Reply: reply}
+			})
+			return &multiraftv1.RetryDeadRecordsResponse{Records: n}, err
+		})
+}

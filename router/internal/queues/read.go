@@ -1,0 +1,98 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+)
+
+// collect reads the wanted records from a local replica.
+func (s *Service) collect(
+	ctx context.Context, h *dispatch.Hosted, t *target, wanted []share.Delivery, bytesMax int, alwaysInflate bool,
+) (share.Collected, error) {
+	release := func() {}
+	defer func() { release() }()
+
+	read := func(from raftcore.Offset, bytesMax int) (_ [][]byte, _ raftcore.Offset, err error) {
+		release()
+
+		var c partition.Chunk
+		c, release, err = s.logs.Read(ctx, h, from, bytesMax, t.subscription.Settings.ReadCommitted)
+		if _, isDeleted := errors.AsType[*partition.OutOfRangeError](err); isDeleted {
+			return nil, from, nil // the truncation has removed and counted the offset
+		}
+		return c.Batches, c.Next, err
+	}
+
+	inflate := func(batch []byte) ([]byte, error) { return s.inflated.get(h.Group, batch, s.logs.Inflate) }
+	return share.Collect(share.Source{Read: read, Inflate: inflate, AlwaysInflate: alwaysInflate}, wanted, bytesMax)
+}
+
+// decodeAll returns the records of uncompressed batches.
+func decodeAll(batches [][]byte) (all []recordbatch.Record, err error) {
+	for _, batch := range batches {
+		records, err := recordbatch.Decode(batch)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, records...)
+	}
+	return all, nil
+}
+
+const inflatedCacheBytesMax = 32 << 20
+
+// inflatedCache keeps the last decompressed batch of each partition, because workers that take one
+// record at a time need the same batch many times. The monitor clears it.
+type inflatedCache struct {
+	mu      sync.Mutex
+	batches map[raftcore.GroupID]inflatedBatch
+	bytes   int
+}
+
+type inflatedBatch struct {
+	header [recordbatch.HeaderBytes]byte // of the compressed batch, with its offset and checksum
+	data   []byte
+}
+
+func (c *inflatedCache) get(g raftcore.GroupID, batch []byte, inflate func([]byte) ([]byte, error)) ([]byte, error) {
+	c.mu.Lock()
+	cached := c.batches[g]
+	c.mu.Unlock()
+
+	header := [recordbatch.HeaderBytes]byte(batch)
+	if cached.header == header {
+		return cached.data, nil
+	}
+
+	data, err := inflate(batch)
+	if err != nil {
+		return nil, err
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.batches == nil {
+		c.batches = map[raftcore.GroupID]inflatedBatch{}
+	}
+	if total := c.bytes - cap(c.batches[g].data) + cap(data); total <= inflatedCacheBytesMax {
+		c.bytes = total
+		c.batches[g] = inflatedBatch{header, data}
+	}
+	return data, nil
+}
+
+func (c *inflatedCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.batches = nil
+	c.bytes = 0
+}

@@ -1,0 +1,205 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	receiveRecordsMax = 1000
+	receiveBytesMax   = 1 << 20 // the first batch may exceed it
+	receiveWaitMax    = 5 * time.Minute
+	// peekWaitMax is the interval at which a waiting Receive checks its ACLs again, and looks for
+	// new partitions and nodes.
+	peekWaitMax = 2 * time.Second
+	// nodeTimeout limits a call to another node, in addition to the call's wait time.
+	nodeTimeout      = 5 * time.Second
+	readQuotaWaitMax = 3 * time.Second
+)
+
+// Receive locks and returns records from one of the nodes that lead a queue's partitions.
+//
+// It asks one node at a time, so that it never locks more records than it returns. If none has a
+// record, it waits on all of them with peek requests, which lock nothing.
+func (s *Service) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) (*multiraftv1.ReceiveResponse, error) {
+	if err := s.beginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	wait := time.Duration(req.GetWaitMs()) * time.Millisecond
+	switch {
+	case req.GetMaxRecords() > receiveRecordsMax:
+		return nil, reason.InvalidField("max_records", "must be at most %d", receiveRecordsMax)
+	case wait > receiveWaitMax:
+		return nil, reason.InvalidField("wait_ms", "must be at most %d", receiveWaitMax.Milliseconds())
+	case req.GetPeek() && !req.GetLocalOnly():
+		return nil, reason.InvalidField("peek", "requires local_only")
+	}
+
+	deadline := time.Now().Add(wait)
+	for {
+		resp, err := s.receiveRound(ctx, req, max(0, min(time.Until(deadline), peekWaitMax)))
+		switch {
+		case err != nil:
+			return nil, clienterr.From(s.deps.Backend, err)
+		case len(resp.GetRecords()) > 0 || resp.GetAvailable() || time.Until(deadline) < time.Millisecond:
+			return resp, nil
+		case ctx.Err() != nil:
+			return nil, clienterr.From(s.deps.Backend, ctx.Err())
+		case s.deps.CallTracker.DrainStartedCtx.Err() != nil:
+			return nil, reason.Errorf(reason.Stopping, "the node is stopping")
+		}
+	}
+}
+
+func (s *Service) receiveRound(
+	ctx context.Context, req *multiraftv1.ReceiveRequest, wait time.Duration,
+) (*multiraftv1.ReceiveResponse, error) {
+	group, err := s.awaitQueue(ctx, req.GetGroup())
+	if err != nil {
+		return nil, err
+	}
+	if err := s.authorizeReceive(ctx, group); err != nil {
+		return nil, err
+	}
+	if req.GetLocalOnly() || !routing.OriginFromContext(ctx).MayForward() {
+		return s.receiveLocally(ctx, group, req, wait)
+	}
+
+	// The first node rotates, so that a backlog on one node does not starve the others.
+	nodes := s.nodesOf(group)
+	next := &s.localQueue(req.GetGroup()).nextNode
+	first := int(next.Add(1) % uint32(len(nodes)))
+	take := &multiraftv1.ReceiveRequest{Group: req.GetGroup(), MaxRecords: req.GetMaxRecords(), LocalOnly: true}
+
+	var failure error
+	for _, n := range slices.Concat(nodes[first:], nodes[:first]) {
+		resp, err := s.receiveFrom(ctx, n, group, take)
+		if len(resp.GetRecords()) > 0 {
+			return resp, nil
+		}
+		failure = cmp.Or(failure, err)
+	}
+	if failure != nil || wait < time.Millisecond {
+		return new(multiraftv1.ReceiveResponse), failure
+	}
+
+	n, ok := s.awaitAvailable(ctx, nodes, group, wait)
+	if !ok {
+		return new(multiraftv1.ReceiveResponse), nil
+	}
+	return s.receiveFrom(ctx, n, group, take)
+}
+
+func (s *Service) authorizeReceive(ctx context.Context, group *metadata.ShareGroup) error {
+	gate := s.deps.Config.AccessGate
+	if err := gate.CheckAuthenticated(ctx); err != nil {
+		return err
+	}
+	if err := gate.May(ctx, acl.Read, acl.Resource{Kind: acl.Group, Name: group.GetName()}); err != nil {
+		return err
+	}
+
+	topics := topicsOf(s.deps.Backend.Table(), group)
+	for _, topic := range topics {
+		if err := gate.May(ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: topic.GetName()}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nodesOf returns this node, and the responsive nodes that have a replica of a queue's partitions.
+func (s *Service) nodesOf(group *metadata.ShareGroup) []raftcore.NodeID {
+	self := s.deps.Backend.Node()
+	table := s.deps.Backend.Table()
+	nodes := []raftcore.NodeID{self}
+	for _, topic := range topicsOf(table, group) {
+		for _, p := range topic.GetPartitions() {
+			if len(nodes) == len(table.Meta.Nodes()) {
+				break
+			}
+
+			for _, m := range metadata.RaftGroupOfPartition(p).Placed() {
+				if !slices.Contains(nodes, m.Node) {
+					nodes = append(nodes, m.Node)
+				}
+			}
+		}
+	}
+
+	return slices.DeleteFunc(nodes, func(n raftcore.NodeID) bool {
+		return n != self && s.deps.Backend.Liveness().MayBeDown(n)
+	})
+}
+
+// receiveFrom sends a local_only request to a node. A node that is unavailable or lags has no
+// records: its partitions get other leaders, and any locks in a lost response expire.
+func (s *Service) receiveFrom(
+	ctx context.Context, n raftcore.NodeID, group *metadata.ShareGroup, req *multiraftv1.ReceiveRequest,
+) (*multiraftv1.ReceiveResponse, error) {
+	wait := time.Duration(req.GetWaitMs()) * time.Millisecond
+	if n == s.deps.Backend.Node() {
+		return s.receiveLocally(ctx, group, req, wait)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, wait+nodeTimeout)
+	defer cancel()
+
+	resp, err := routing.ForwardToNode[multiraftv1.ReceiveResponse](ctx, s.deps.Routes,
+		routing.OriginFromContext(ctx), n, routing.ConnLostSafeToRetry, req)
+	r := reason.FromError(err)
+	isUnavailable := r == reason.NoLeader || r == reason.UnknownQueue || r == reason.UpgradeIncomplete
+	if isUnavailable || err != nil && ctx.Err() != nil {
+		return new(multiraftv1.ReceiveResponse), nil
+	}
+	return resp, err
+}
+
+// awaitAvailable returns the first node that reports an available record within the wait time.
+func (s *Service) awaitAvailable(
+	ctx context.Context, nodes []raftcore.NodeID, group *metadata.ShareGroup, wait time.Duration,
+) (raftcore.NodeID, bool) {
+	var peeks sync.WaitGroup
+	defer peeks.Wait()
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	peek := &multiraftv1.ReceiveRequest{
+		Group:     group.GetName(),
+		WaitMs:    uint32(wait.Milliseconds()),
+		LocalOnly: true,
+		Peek:      true,
+	}
+	found := make(chan raftcore.NodeID, len(nodes))
+	for _, n := range nodes {
+		peeks.Go(func() {
+			// The next round reports an error that persists.
+			if resp, err := s.receiveFrom(ctx, n, group, peek); err == nil && resp.GetAvailable() {
+				found <- n
+			}
+		})
+	}
+
+	select {
+	case n := <-found:
+		return n, true
+	case <-time.After(wait):
+	case <-ctx.Done():
+	case <-s.deps.CallTracker.DrainStartedCtx.Done():
+	}
+	return 0, false
+}
