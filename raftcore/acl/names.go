@@ -5,8 +5,8 @@ import "strings"
 // Operation is an ACL operation, numbered as in the Kafka protocol.
 type Operation uint8
 
-// Supported operations. Delegation tokens and two-phase commit (KIP-939) are not supported, so their
-// operations are omitted.
+// Supported operations. Delegation tokens and two-phase commit (KIP-939) are not supported, so
+// their operations are omitted.
 const (
 	All             Operation = 2
 	Read            Operation = 3
@@ -97,7 +97,7 @@ func normalizeName(name string) string {
 // operation would never be checked.
 var operationsByResourceType = map[Kind][]Operation{
 	Topic:   {All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs},
-	Group:   {All, Read, Delete, Describe},
+	Group:   {All, Read, Delete, Describe, DescribeConfigs, AlterConfigs},
 	Cluster: {All, Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite},
 
 	TransactionalID: {All, Write, Describe},

@@ -54,6 +54,12 @@ func checkRuleSupported(r acl.Rule, v raftcore.Version) error {
 		return invalidFieldErrorf("kind", "cluster version %d does not support ACLs on transactional IDs; "+
 			"upgrade all nodes, then run mrctl cluster finalize", v)
 	}
+
+	isOnGroupConfigs := r.Kind == acl.Group && (r.Operation == acl.DescribeConfigs || r.Operation == acl.AlterConfigs)
+	if isOnGroupConfigs && !v.Has(raftcore.FeatureShareGroups) {
+		return invalidFieldErrorf("operation", "cluster version %d does not support the ACL operation %s on groups; "+
+			"upgrade all nodes, then run mrctl cluster finalize", v, r.Operation)
+	}
 	return CheckPrincipalSupported(r.Principal, v)
 }
 

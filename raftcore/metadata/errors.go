@@ -67,6 +67,10 @@ var (
 	ErrUnknownUser = errors.New("metadata: unknown user")
 	// ErrUsersOrACLsChanged means that users or ACLs have changed since the command was built.
 	ErrUsersOrACLsChanged = errors.New("metadata: users or ACLs were modified concurrently")
+	// ErrUnknownShareGroup means that no share group has this name.
+	ErrUnknownShareGroup = errors.New("metadata: unknown queue")
+	// ErrShareGroupExists means that a different share group has this name.
+	ErrShareGroupExists = errors.New("metadata: queue already exists with other topics or settings")
 	// ErrBuildTooOld means that the node's build does not support the cluster version.
 	ErrBuildTooOld = errors.New("metadata: a later build is needed")
 )

@@ -36,6 +36,14 @@ const (
 	AutoCreateBlocksMax           = 10_000
 	AutoCreateBlocksPerCommandMax = 1000
 	AutoCreateBlockReasonBytesMax = 256
+
+	ShareGroupsMax         = 10_000
+	ShareGroupNameBytesMax = 1024 // same as for consumer groups
+	ShareGroupTopicsMax    = 1000
+	ShareSubscriptionsMax  = 100_000 // topics of all share groups together
+	ShareStartOffsetsMax   = 200_000 // partitions of all share groups whose latest reset named an offset
+	ReceiptKeyBytes        = 16
+	sharePurgedTopicsMax   = 8 // names in ShareGroup.purged_topics
 )
 
 // ValidateTopic checks a topic's name, partition count and replication factor, without regard to

@@ -40,6 +40,7 @@ const (
 	// autoCreateBlockKeySpace holds the topic names that must not be auto-created. It exists since
 	// Version8.
 	autoCreateBlockKeySpace = 14
+	shareGroupKeySpace      = 15 // since Version9
 
 	formatVersion = 1
 )
@@ -215,6 +216,8 @@ func (m *StateMachine) applyCommandSinceVersion8(
 		return m.setRebalancing(c.SetRebalancing.GetEnabled(), b)
 	case *metav1.Command_UnpinPartitions:
 		return m.unpinPartitions(c.UnpinPartitions, b)
+	case *metav1.Command_AlterShareGroup, *metav1.Command_ResetShareGroup, *metav1.Command_DeleteShareGroup:
+		return m.applyShareCommand(c, entryVersion, b)
 	default:
 		return m.applyMirrorCommand(c, entryVersion, b)
 	}

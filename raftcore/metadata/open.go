@@ -16,7 +16,8 @@ import (
 // Open loads the metadata StateMachine from the keys under prefix in the node's database.
 func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	m := newMachine(prefix)
-	if err := errors.Join(m.loadClusterVersion(v), m.loadIDAllocators(v), m.loadAutoCreateBlocks(v)); err != nil {
+	err := errors.Join(m.loadClusterVersion(v), m.loadIDAllocators(v), m.loadAutoCreateBlocks(v), m.loadShareGroups(v))
+	if err != nil {
 		return nil, err
 	}
 

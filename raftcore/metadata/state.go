@@ -46,6 +46,7 @@ type State struct {
 	deletedTopics          []*metav1.DeletedTopic  // topics that can be undeleted, sorted by ID
 	clusterSettings        *metav1.ClusterSettings // nil if never set
 	autoCreateBlocks       AutoCreateBlocks
+	shareGroups            shareGroupTable
 }
 
 // EmptyState returns the state before the first command.

@@ -208,6 +208,22 @@ func withAutoCreateBlocks(s *State, a AutoCreateBlocks) *State {
 	return &next
 }
 
+func withShareGroups(s *State, groups []*ShareGroup) *State {
+	next := *s
+	next.shareGroups = newShareGroupTable(groups)
+	return &next
+}
+
+// withoutShareGroup returns a state without the named group. Its shareGroupTable is not shared with
+// s.
+func withoutShareGroup(s *State, name string) *State {
+	next := *s
+	next.shareGroups.byName = slices.Clone(s.shareGroups.byName)
+	next.shareGroups.subscriptionIDs = slices.Clone(s.shareGroups.subscriptionIDs)
+	next.shareGroups.remove(name)
+	return &next
+}
+
 // withPartition returns a state in which p replaces the partition with the same Raft group ID. It
 // also adds that ID to movedRaftGroups, even if the partition was only pinned.
 func withPartition(s *State, p *metav1.Partition) *State {

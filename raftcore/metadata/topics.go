@@ -227,6 +227,8 @@ func (m *topicCommandHandler) deleteTopic(
 	b.Delete(m.storeKeyForIDs(topicKeySpace, id))
 	if retain {
 		m.retainForUndelete(t, c, b)
+	} else {
+		m.dropShareSubscriptions(t, b)
 	}
 	return raftcore.Outcome{Value: t}
 }

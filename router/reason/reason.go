@@ -60,6 +60,9 @@ const (
 	InvalidTransactionState // the request contradicts the state of the transaction
 	PackNotLost             // a replica may still have the records of a pack to drop
 	TopicReadOnly           // the topic follows a source cluster
+	UnknownQueue            // no queue has this name
+	QueueExists             // a different queue or a consumer group has this name
+	InvalidReceipt          // the acknowledged delivery is forged, stale or already acknowledged
 	Count                   // the number of reasons
 )
 
@@ -118,6 +121,10 @@ var reasonNames = [Count]string{
 
 	UnknownTransactionalID:  "UNKNOWN_TRANSACTIONAL_ID",
 	InvalidTransactionState: "INVALID_TRANSACTION_STATE",
+
+	UnknownQueue:   "UNKNOWN_QUEUE",
+	QueueExists:    "QUEUE_EXISTS",
+	InvalidReceipt: "INVALID_RECEIPT",
 }
 
 // FromName returns the reason with the given name, or Unspecified if there is none.

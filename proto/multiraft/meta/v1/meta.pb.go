@@ -165,6 +165,9 @@ type Command struct {
 	//	*Command_StartMirror
 	//	*Command_PromoteMirrors
 	//	*Command_RecordMirrorFault
+	//	*Command_AlterShareGroup
+	//	*Command_ResetShareGroup
+	//	*Command_DeleteShareGroup
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -459,6 +462,33 @@ func (x *Command) GetRecordMirrorFault() *RecordMirrorFault {
 	return nil
 }
 
+func (x *Command) GetAlterShareGroup() *AlterShareGroup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AlterShareGroup); ok {
+			return x.AlterShareGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetResetShareGroup() *ResetShareGroup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ResetShareGroup); ok {
+			return x.ResetShareGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteShareGroup() *DeleteShareGroup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DeleteShareGroup); ok {
+			return x.DeleteShareGroup
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -603,6 +633,21 @@ type Command_RecordMirrorFault struct {
 	RecordMirrorFault *RecordMirrorFault `protobuf:"bytes,37,opt,name=record_mirror_fault,json=recordMirrorFault,proto3,oneof"`
 }
 
+type Command_AlterShareGroup struct {
+	// Creates a share group, or changes its settings or subscriptions.
+	AlterShareGroup *AlterShareGroup `protobuf:"bytes,38,opt,name=alter_share_group,json=alterShareGroup,proto3,oneof"`
+}
+
+type Command_ResetShareGroup struct {
+	// Restarts the delivery of a topic to a share group.
+	ResetShareGroup *ResetShareGroup `protobuf:"bytes,39,opt,name=reset_share_group,json=resetShareGroup,proto3,oneof"`
+}
+
+type Command_DeleteShareGroup struct {
+	// Deletes a share group.
+	DeleteShareGroup *DeleteShareGroup `protobuf:"bytes,40,opt,name=delete_share_group,json=deleteShareGroup,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_CreateTopic) isCommand_Command() {}
@@ -659,6 +704,500 @@ func (*Command_PromoteMirrors) isCommand_Command() {}
 
 func (*Command_RecordMirrorFault) isCommand_Command() {}
 
+func (*Command_AlterShareGroup) isCommand_Command() {}
+
+func (*Command_ResetShareGroup) isCommand_Command() {}
+
+func (*Command_DeleteShareGroup) isCommand_Command() {}
+
+// ShareGroup is the definition of a queue. Each partition holds its own delivery state. Stored in
+// the state machine since version 9.
+type ShareGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Group name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Group configs that were set explicitly, under Kafka's names.
+	Settings map[string]string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Subscriptions, sorted by topic ID. A topic keeps its subscriptions until it is purged.
+	Subscriptions []*ShareSubscription `protobuf:"bytes,3,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	// True if the group has ever had a subscription. Until then, a consumer group may use the name.
+	HasSubscribed bool `protobuf:"varint,4,opt,name=has_subscribed,json=hasSubscribed,proto3" json:"has_subscribed,omitempty"`
+	// Names of the latest subscribed topics that were purged, oldest first. Health reports a new
+	// topic that has such a name.
+	PurgedTopics  []string `protobuf:"bytes,5,rep,name=purged_topics,json=purgedTopics,proto3" json:"purged_topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareGroup) Reset() {
+	*x = ShareGroup{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareGroup) ProtoMessage() {}
+
+func (x *ShareGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareGroup.ProtoReflect.Descriptor instead.
+func (*ShareGroup) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ShareGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ShareGroup) GetSettings() map[string]string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *ShareGroup) GetSubscriptions() []*ShareSubscription {
+	if x != nil {
+		return x.Subscriptions
+	}
+	return nil
+}
+
+func (x *ShareGroup) GetHasSubscribed() bool {
+	if x != nil {
+		return x.HasSubscribed
+	}
+	return false
+}
+
+func (x *ShareGroup) GetPurgedTopics() []string {
+	if x != nil {
+		return x.PurgedTopics
+	}
+	return nil
+}
+
+// ShareSubscription connects a share group to one topic.
+type ShareSubscription struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Random ID, not 0, under which the partitions store the delivery state.
+	SubscriptionId uint64 `protobuf:"fixed64,2,opt,name=subscription_id,json=subscriptionId,proto3" json:"subscription_id,omitempty"`
+	// Random secret of 16 bytes that authenticates receipts.
+	ReceiptKey []byte `protobuf:"bytes,3,opt,name=receipt_key,json=receiptKey,proto3" json:"receipt_key,omitempty"`
+	// Delivery starts at the first record appended at or after this time, in Unix milliseconds.
+	StartMs int64 `protobuf:"varint,4,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	// Number of partitions when start_ms was set. Later partitions start at their first record.
+	Partitions uint32 `protobuf:"varint,5,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// Epoch of the partitions that are not in start_offsets. Each reset raises it.
+	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Partitions that were reset to an offset, sorted by partition.
+	StartOffsets  []*ShareStartOffset `protobuf:"bytes,7,rep,name=start_offsets,json=startOffsets,proto3" json:"start_offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareSubscription) Reset() {
+	*x = ShareSubscription{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareSubscription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareSubscription) ProtoMessage() {}
+
+func (x *ShareSubscription) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareSubscription.ProtoReflect.Descriptor instead.
+func (*ShareSubscription) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ShareSubscription) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ShareSubscription) GetSubscriptionId() uint64 {
+	if x != nil {
+		return x.SubscriptionId
+	}
+	return 0
+}
+
+func (x *ShareSubscription) GetReceiptKey() []byte {
+	if x != nil {
+		return x.ReceiptKey
+	}
+	return nil
+}
+
+func (x *ShareSubscription) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *ShareSubscription) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *ShareSubscription) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ShareSubscription) GetStartOffsets() []*ShareStartOffset {
+	if x != nil {
+		return x.StartOffsets
+	}
+	return nil
+}
+
+// ShareStartOffset overrides the start of a subscription in one partition.
+type ShareStartOffset struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// First offset to deliver.
+	Offset int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Epoch of the partition, which the state machine assigns.
+	Epoch         uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareStartOffset) Reset() {
+	*x = ShareStartOffset{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareStartOffset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareStartOffset) ProtoMessage() {}
+
+func (x *ShareStartOffset) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareStartOffset.ProtoReflect.Descriptor instead.
+func (*ShareStartOffset) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ShareStartOffset) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ShareStartOffset) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ShareStartOffset) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+// AlterShareGroup creates or changes a share group atomically. Since version 9.
+type AlterShareGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Group name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// If true, creates the group if needed.
+	Create bool `protobuf:"varint,2,opt,name=create,proto3" json:"create,omitempty"`
+	// If true, a group that has ever had a subscription does not change. The command is then rejected
+	// unless the group has exactly these topics and settings.
+	Exclusive bool `protobuf:"varint,3,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	// Settings to set. The proposer validates them.
+	Settings map[string]string `protobuf:"bytes,4,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Settings to remove.
+	RemoveSettings []string `protobuf:"bytes,5,rep,name=remove_settings,json=removeSettings,proto3" json:"remove_settings,omitempty"`
+	// Subscriptions to add, with topic_id, subscription_id, receipt_key and start_ms. An existing
+	// subscription to the same topic stays unchanged.
+	Subscribe []*ShareSubscription `protobuf:"bytes,6,rep,name=subscribe,proto3" json:"subscribe,omitempty"`
+	// Names of the topics whose subscriptions end, including deleted and purged topics.
+	Unsubscribe   []string `protobuf:"bytes,7,rep,name=unsubscribe,proto3" json:"unsubscribe,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlterShareGroup) Reset() {
+	*x = AlterShareGroup{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlterShareGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlterShareGroup) ProtoMessage() {}
+
+func (x *AlterShareGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlterShareGroup.ProtoReflect.Descriptor instead.
+func (*AlterShareGroup) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AlterShareGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AlterShareGroup) GetCreate() bool {
+	if x != nil {
+		return x.Create
+	}
+	return false
+}
+
+func (x *AlterShareGroup) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
+}
+
+func (x *AlterShareGroup) GetSettings() map[string]string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *AlterShareGroup) GetRemoveSettings() []string {
+	if x != nil {
+		return x.RemoveSettings
+	}
+	return nil
+}
+
+func (x *AlterShareGroup) GetSubscribe() []*ShareSubscription {
+	if x != nil {
+		return x.Subscribe
+	}
+	return nil
+}
+
+func (x *AlterShareGroup) GetUnsubscribe() []string {
+	if x != nil {
+		return x.Unsubscribe
+	}
+	return nil
+}
+
+// ResetShareGroup starts a new epoch in partitions of one subscription. Since version 9.
+type ResetShareGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Group name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Topic ID.
+	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Partitions to reset. If it is empty, all partitions are reset to start_ms.
+	StartOffsets []*ShareStartOffset `protobuf:"bytes,3,rep,name=start_offsets,json=startOffsets,proto3" json:"start_offsets,omitempty"`
+	// See ShareSubscription.start_ms.
+	StartMs int64 `protobuf:"varint,4,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	// Current time in Unix milliseconds. It is a lower bound for the new epoch, so that epochs still
+	// rise after a disaster recovery has rolled back the metadata.
+	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Subscription to add first, if the group does not read the topic yet.
+	Subscribe     *ShareSubscription `protobuf:"bytes,6,opt,name=subscribe,proto3" json:"subscribe,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetShareGroup) Reset() {
+	*x = ResetShareGroup{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetShareGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetShareGroup) ProtoMessage() {}
+
+func (x *ResetShareGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetShareGroup.ProtoReflect.Descriptor instead.
+func (*ResetShareGroup) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ResetShareGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ResetShareGroup) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ResetShareGroup) GetStartOffsets() []*ShareStartOffset {
+	if x != nil {
+		return x.StartOffsets
+	}
+	return nil
+}
+
+func (x *ResetShareGroup) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *ResetShareGroup) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *ResetShareGroup) GetSubscribe() *ShareSubscription {
+	if x != nil {
+		return x.Subscribe
+	}
+	return nil
+}
+
+// DeleteShareGroup deletes a share group with its subscriptions. Since version 9.
+type DeleteShareGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Group name.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteShareGroup) Reset() {
+	*x = DeleteShareGroup{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteShareGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteShareGroup) ProtoMessage() {}
+
+func (x *DeleteShareGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteShareGroup.ProtoReflect.Descriptor instead.
+func (*DeleteShareGroup) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *DeleteShareGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // Mirror describes a topic that is copied from another cluster. Stored with the topic since version
 // 9.
 type Mirror struct {
@@ -683,7 +1222,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +1234,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[1]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +1247,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Mirror) GetSourceClusterId() string {
@@ -779,7 +1318,7 @@ type MirrorFault struct {
 
 func (x *MirrorFault) Reset() {
 	*x = MirrorFault{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +1330,7 @@ func (x *MirrorFault) String() string {
 func (*MirrorFault) ProtoMessage() {}
 
 func (x *MirrorFault) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[2]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +1343,7 @@ func (x *MirrorFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorFault.ProtoReflect.Descriptor instead.
 func (*MirrorFault) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MirrorFault) GetPartition() uint32 {
@@ -855,7 +1394,7 @@ type StartMirror struct {
 
 func (x *StartMirror) Reset() {
 	*x = StartMirror{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +1406,7 @@ func (x *StartMirror) String() string {
 func (*StartMirror) ProtoMessage() {}
 
 func (x *StartMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[3]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +1419,7 @@ func (x *StartMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMirror.ProtoReflect.Descriptor instead.
 func (*StartMirror) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StartMirror) GetTopicId() uint64 {
@@ -910,7 +1449,7 @@ type PromoteMirrors struct {
 
 func (x *PromoteMirrors) Reset() {
 	*x = PromoteMirrors{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1461,7 @@ func (x *PromoteMirrors) String() string {
 func (*PromoteMirrors) ProtoMessage() {}
 
 func (x *PromoteMirrors) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[4]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1474,7 @@ func (x *PromoteMirrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrors.ProtoReflect.Descriptor instead.
 func (*PromoteMirrors) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{4}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PromoteMirrors) GetTopics() []*PromoteMirrors_Entry {
@@ -965,7 +1504,7 @@ type RecordMirrorFault struct {
 
 func (x *RecordMirrorFault) Reset() {
 	*x = RecordMirrorFault{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -977,7 +1516,7 @@ func (x *RecordMirrorFault) String() string {
 func (*RecordMirrorFault) ProtoMessage() {}
 
 func (x *RecordMirrorFault) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -990,7 +1529,7 @@ func (x *RecordMirrorFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMirrorFault.ProtoReflect.Descriptor instead.
 func (*RecordMirrorFault) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RecordMirrorFault) GetTopicId() uint64 {
@@ -1021,7 +1560,7 @@ type AutoCreateBlock struct {
 
 func (x *AutoCreateBlock) Reset() {
 	*x = AutoCreateBlock{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +1572,7 @@ func (x *AutoCreateBlock) String() string {
 func (*AutoCreateBlock) ProtoMessage() {}
 
 func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +1585,7 @@ func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCreateBlock.ProtoReflect.Descriptor instead.
 func (*AutoCreateBlock) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AutoCreateBlock) GetName() string {
@@ -1075,7 +1614,7 @@ type BlockAutoCreate struct {
 
 func (x *BlockAutoCreate) Reset() {
 	*x = BlockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1626,7 @@ func (x *BlockAutoCreate) String() string {
 func (*BlockAutoCreate) ProtoMessage() {}
 
 func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1639,7 @@ func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreate.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BlockAutoCreate) GetBlocks() []*AutoCreateBlock {
@@ -1123,7 +1662,7 @@ type UnblockAutoCreate struct {
 
 func (x *UnblockAutoCreate) Reset() {
 	*x = UnblockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1674,7 @@ func (x *UnblockAutoCreate) String() string {
 func (*UnblockAutoCreate) ProtoMessage() {}
 
 func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1687,7 @@ func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreate.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UnblockAutoCreate) GetName() string {
@@ -1177,7 +1716,7 @@ type AlterCluster struct {
 
 func (x *AlterCluster) Reset() {
 	*x = AlterCluster{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1728,7 @@ func (x *AlterCluster) String() string {
 func (*AlterCluster) ProtoMessage() {}
 
 func (x *AlterCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1741,7 @@ func (x *AlterCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterCluster.ProtoReflect.Descriptor instead.
 func (*AlterCluster) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AlterCluster) GetKeepDeletedMs() int64 {
@@ -1225,7 +1764,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1776,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1789,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterSettings) GetKeepDeletedMs() int64 {
@@ -1287,7 +1826,7 @@ type DeletedTopic struct {
 
 func (x *DeletedTopic) Reset() {
 	*x = DeletedTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1838,7 @@ func (x *DeletedTopic) String() string {
 func (*DeletedTopic) ProtoMessage() {}
 
 func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1851,7 @@ func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopic.ProtoReflect.Descriptor instead.
 func (*DeletedTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeletedTopic) GetTopic() *Topic {
@@ -1361,7 +1900,7 @@ type UndeleteTopic struct {
 
 func (x *UndeleteTopic) Reset() {
 	*x = UndeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1912,7 @@ func (x *UndeleteTopic) String() string {
 func (*UndeleteTopic) ProtoMessage() {}
 
 func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1925,7 @@ func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopic.ProtoReflect.Descriptor instead.
 func (*UndeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UndeleteTopic) GetTopicId() uint64 {
@@ -1432,7 +1971,7 @@ type DropDeleted struct {
 
 func (x *DropDeleted) Reset() {
 	*x = DropDeleted{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1983,7 @@ func (x *DropDeleted) String() string {
 func (*DropDeleted) ProtoMessage() {}
 
 func (x *DropDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1996,7 @@ func (x *DropDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropDeleted.ProtoReflect.Descriptor instead.
 func (*DropDeleted) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DropDeleted) GetTopicId() uint64 {
@@ -1487,7 +2026,7 @@ type DateDeletion struct {
 
 func (x *DateDeletion) Reset() {
 	*x = DateDeletion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +2038,7 @@ func (x *DateDeletion) String() string {
 func (*DateDeletion) ProtoMessage() {}
 
 func (x *DateDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +2051,7 @@ func (x *DateDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateDeletion.ProtoReflect.Descriptor instead.
 func (*DateDeletion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DateDeletion) GetTopicId() uint64 {
@@ -1549,7 +2088,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +2100,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +2113,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Recover) GetRecovery() uint64 {
@@ -1620,7 +2159,7 @@ type Recovered struct {
 
 func (x *Recovered) Reset() {
 	*x = Recovered{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +2171,7 @@ func (x *Recovered) String() string {
 func (*Recovered) ProtoMessage() {}
 
 func (x *Recovered) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +2184,7 @@ func (x *Recovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
 func (*Recovered) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Recovered) GetGroupId() uint64 {
@@ -1692,7 +2231,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +2243,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,7 +2256,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Cut) GetRecovery() uint64 {
@@ -1782,7 +2321,7 @@ type ChangeAccess struct {
 
 func (x *ChangeAccess) Reset() {
 	*x = ChangeAccess{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +2333,7 @@ func (x *ChangeAccess) String() string {
 func (*ChangeAccess) ProtoMessage() {}
 
 func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +2346,7 @@ func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccess.ProtoReflect.Descriptor instead.
 func (*ChangeAccess) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangeAccess) GetRevision() uint64 {
@@ -1886,7 +2425,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2437,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2450,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Access) GetRevision() uint64 {
@@ -1967,7 +2506,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2518,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2531,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *User) GetUserId() uint64 {
@@ -2043,7 +2582,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2594,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2607,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Credential) GetMechanism() string {
@@ -2123,7 +2662,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2674,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2687,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Quota) GetAppendBytes() uint64 {
@@ -2208,7 +2747,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2759,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2772,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Rule) GetRuleId() uint64 {
@@ -2316,7 +2855,7 @@ type ReplaceReplica struct {
 
 func (x *ReplaceReplica) Reset() {
 	*x = ReplaceReplica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2867,7 @@ func (x *ReplaceReplica) String() string {
 func (*ReplaceReplica) ProtoMessage() {}
 
 func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2880,7 @@ func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceReplica.ProtoReflect.Descriptor instead.
 func (*ReplaceReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReplaceReplica) GetGroupId() uint64 {
@@ -2380,7 +2919,7 @@ type CreateCoordinators struct {
 
 func (x *CreateCoordinators) Reset() {
 	*x = CreateCoordinators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2392,7 +2931,7 @@ func (x *CreateCoordinators) String() string {
 func (*CreateCoordinators) ProtoMessage() {}
 
 func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2405,7 +2944,7 @@ func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCoordinators.ProtoReflect.Descriptor instead.
 func (*CreateCoordinators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CreateCoordinators) GetGroups() uint32 {
@@ -2439,7 +2978,7 @@ type AddPartitions struct {
 
 func (x *AddPartitions) Reset() {
 	*x = AddPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2451,7 +2990,7 @@ func (x *AddPartitions) String() string {
 func (*AddPartitions) ProtoMessage() {}
 
 func (x *AddPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2464,7 +3003,7 @@ func (x *AddPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitions.ProtoReflect.Descriptor instead.
 func (*AddPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AddPartitions) GetTopicId() uint64 {
@@ -2511,7 +3050,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +3062,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +3075,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RaiseVersion) GetVersion() uint32 {
@@ -2564,7 +3103,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +3115,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +3128,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ClusterVersion) GetVersion() uint32 {
@@ -2614,7 +3153,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2626,7 +3165,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2639,7 +3178,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RegisterNode) GetNode() *Node {
@@ -2689,7 +3228,7 @@ type CreateTopic struct {
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2701,7 +3240,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2714,7 +3253,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -2798,7 +3337,7 @@ type ReplicaAssignment struct {
 
 func (x *ReplicaAssignment) Reset() {
 	*x = ReplicaAssignment{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +3349,7 @@ func (x *ReplicaAssignment) String() string {
 func (*ReplicaAssignment) ProtoMessage() {}
 
 func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +3362,7 @@ func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReplicaAssignment) GetNodes() []uint64 {
@@ -2854,7 +3393,7 @@ type TopicConfig struct {
 
 func (x *TopicConfig) Reset() {
 	*x = TopicConfig{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +3405,7 @@ func (x *TopicConfig) String() string {
 func (*TopicConfig) ProtoMessage() {}
 
 func (x *TopicConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +3418,7 @@ func (x *TopicConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicConfig.ProtoReflect.Descriptor instead.
 func (*TopicConfig) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TopicConfig) GetRetentionMs() int64 {
@@ -2923,7 +3462,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2935,7 +3474,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2948,7 +3487,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -2989,7 +3528,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3001,7 +3540,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3014,7 +3553,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AlterTopic) GetTopicId() uint64 {
@@ -3078,7 +3617,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3629,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3642,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -3147,7 +3686,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3698,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3711,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *JoinNode) GetNode() *Node {
@@ -3195,7 +3734,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3207,7 +3746,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3220,7 +3759,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetNodeState) GetNodeId() uint64 {
@@ -3255,7 +3794,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3267,7 +3806,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3280,7 +3819,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RemoveNode) GetNodeId() uint64 {
@@ -3332,7 +3871,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3883,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +3896,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetTarget) GetGroupId() uint64 {
@@ -3416,7 +3955,7 @@ type GroupSettled struct {
 
 func (x *GroupSettled) Reset() {
 	*x = GroupSettled{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3428,7 +3967,7 @@ func (x *GroupSettled) String() string {
 func (*GroupSettled) ProtoMessage() {}
 
 func (x *GroupSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3441,7 +3980,7 @@ func (x *GroupSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettled.ProtoReflect.Descriptor instead.
 func (*GroupSettled) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GroupSettled) GetGroupId() uint64 {
@@ -3473,7 +4012,7 @@ type ReplicaGone struct {
 
 func (x *ReplicaGone) Reset() {
 	*x = ReplicaGone{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3485,7 +4024,7 @@ func (x *ReplicaGone) String() string {
 func (*ReplicaGone) ProtoMessage() {}
 
 func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3498,7 +4037,7 @@ func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaGone.ProtoReflect.Descriptor instead.
 func (*ReplicaGone) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReplicaGone) GetNodeId() uint64 {
@@ -3537,7 +4076,7 @@ type AllocateProducers struct {
 
 func (x *AllocateProducers) Reset() {
 	*x = AllocateProducers{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3549,7 +4088,7 @@ func (x *AllocateProducers) String() string {
 func (*AllocateProducers) ProtoMessage() {}
 
 func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3562,7 +4101,7 @@ func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducers.ProtoReflect.Descriptor instead.
 func (*AllocateProducers) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AllocateProducers) GetCount() uint32 {
@@ -3609,7 +4148,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3621,7 +4160,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3634,7 +4173,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -3724,7 +4263,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3736,7 +4275,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3749,7 +4288,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemovedNode) GetNodeId() uint64 {
@@ -3789,7 +4328,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3801,7 +4340,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3814,7 +4353,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Removal) GetNodeId() uint64 {
@@ -3851,7 +4390,7 @@ type MetadataVoters struct {
 
 func (x *MetadataVoters) Reset() {
 	*x = MetadataVoters{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +4402,7 @@ func (x *MetadataVoters) String() string {
 func (*MetadataVoters) ProtoMessage() {}
 
 func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +4415,7 @@ func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataVoters.ProtoReflect.Descriptor instead.
 func (*MetadataVoters) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *MetadataVoters) GetNodeIds() []uint64 {
@@ -3906,7 +4445,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3918,7 +4457,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3931,7 +4470,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -3966,7 +4505,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4517,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4530,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Target) GetTargetId() uint64 {
@@ -4033,7 +4572,7 @@ type SetRebalancing struct {
 
 func (x *SetRebalancing) Reset() {
 	*x = SetRebalancing{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4045,7 +4584,7 @@ func (x *SetRebalancing) String() string {
 func (*SetRebalancing) ProtoMessage() {}
 
 func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4058,7 +4597,7 @@ func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
 func (*SetRebalancing) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetRebalancing) GetEnabled() bool {
@@ -4081,7 +4620,7 @@ type UnpinPartitions struct {
 
 func (x *UnpinPartitions) Reset() {
 	*x = UnpinPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4093,7 +4632,7 @@ func (x *UnpinPartitions) String() string {
 func (*UnpinPartitions) ProtoMessage() {}
 
 func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4106,7 +4645,7 @@ func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
 func (*UnpinPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UnpinPartitions) GetTopicId() uint64 {
@@ -4160,7 +4699,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4172,7 +4711,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4185,7 +4724,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -4290,7 +4829,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4302,7 +4841,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4315,7 +4854,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -4409,7 +4948,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4960,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4973,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -4487,7 +5026,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4499,7 +5038,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4512,7 +5051,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -4542,7 +5081,7 @@ type PromoteMirrors_Entry struct {
 
 func (x *PromoteMirrors_Entry) Reset() {
 	*x = PromoteMirrors_Entry{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +5093,7 @@ func (x *PromoteMirrors_Entry) String() string {
 func (*PromoteMirrors_Entry) ProtoMessage() {}
 
 func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +5106,7 @@ func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrors_Entry.ProtoReflect.Descriptor instead.
 func (*PromoteMirrors_Entry) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{4, 0}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10, 0}
 }
 
 func (x *PromoteMirrors_Entry) GetTopicId() uint64 {
@@ -4588,7 +5127,7 @@ var File_multiraft_meta_v1_meta_proto protoreflect.FileDescriptor
 
 const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xa1\x10\n" +
+	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\x9a\x12\n" +
 	"\aCommand\x12F\n" +
 	"\rregister_node\x18\x01 \x01(\v2\x1f.multiraft.meta.v1.RegisterNodeH\x00R\fregisterNode\x12C\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.CreateTopicH\x00R\vcreateTopic\x12U\n" +
@@ -4621,8 +5160,56 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x10unpin_partitions\x18\" \x01(\v2\".multiraft.meta.v1.UnpinPartitionsH\x00R\x0funpinPartitions\x12C\n" +
 	"\fstart_mirror\x18# \x01(\v2\x1e.multiraft.meta.v1.StartMirrorH\x00R\vstartMirror\x12L\n" +
 	"\x0fpromote_mirrors\x18$ \x01(\v2!.multiraft.meta.v1.PromoteMirrorsH\x00R\x0epromoteMirrors\x12V\n" +
-	"\x13record_mirror_fault\x18% \x01(\v2$.multiraft.meta.v1.RecordMirrorFaultH\x00R\x11recordMirrorFaultB\t\n" +
-	"\acommand\"\xf3\x01\n" +
+	"\x13record_mirror_fault\x18% \x01(\v2$.multiraft.meta.v1.RecordMirrorFaultH\x00R\x11recordMirrorFault\x12P\n" +
+	"\x11alter_share_group\x18& \x01(\v2\".multiraft.meta.v1.AlterShareGroupH\x00R\x0falterShareGroup\x12P\n" +
+	"\x11reset_share_group\x18' \x01(\v2\".multiraft.meta.v1.ResetShareGroupH\x00R\x0fresetShareGroup\x12S\n" +
+	"\x12delete_share_group\x18( \x01(\v2#.multiraft.meta.v1.DeleteShareGroupH\x00R\x10deleteShareGroupB\t\n" +
+	"\acommand\"\xbe\x02\n" +
+	"\n" +
+	"ShareGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12G\n" +
+	"\bsettings\x18\x02 \x03(\v2+.multiraft.meta.v1.ShareGroup.SettingsEntryR\bsettings\x12J\n" +
+	"\rsubscriptions\x18\x03 \x03(\v2$.multiraft.meta.v1.ShareSubscriptionR\rsubscriptions\x12%\n" +
+	"\x0ehas_subscribed\x18\x04 \x01(\bR\rhasSubscribed\x12#\n" +
+	"\rpurged_topics\x18\x05 \x03(\tR\fpurgedTopics\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
+	"\x11ShareSubscription\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12'\n" +
+	"\x0fsubscription_id\x18\x02 \x01(\x06R\x0esubscriptionId\x12\x1f\n" +
+	"\vreceipt_key\x18\x03 \x01(\fR\n" +
+	"receiptKey\x12\x19\n" +
+	"\bstart_ms\x18\x04 \x01(\x03R\astartMs\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x05 \x01(\rR\n" +
+	"partitions\x12\x14\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12H\n" +
+	"\rstart_offsets\x18\a \x03(\v2#.multiraft.meta.v1.ShareStartOffsetR\fstartOffsets\"^\n" +
+	"\x10ShareStartOffset\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\xf5\x02\n" +
+	"\x0fAlterShareGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06create\x18\x02 \x01(\bR\x06create\x12\x1c\n" +
+	"\texclusive\x18\x03 \x01(\bR\texclusive\x12L\n" +
+	"\bsettings\x18\x04 \x03(\v20.multiraft.meta.v1.AlterShareGroup.SettingsEntryR\bsettings\x12'\n" +
+	"\x0fremove_settings\x18\x05 \x03(\tR\x0eremoveSettings\x12B\n" +
+	"\tsubscribe\x18\x06 \x03(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\x12 \n" +
+	"\vunsubscribe\x18\a \x03(\tR\vunsubscribe\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x82\x02\n" +
+	"\x0fResetShareGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12H\n" +
+	"\rstart_offsets\x18\x03 \x03(\v2#.multiraft.meta.v1.ShareStartOffsetR\fstartOffsets\x12\x19\n" +
+	"\bstart_ms\x18\x04 \x01(\x03R\astartMs\x12\x17\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12B\n" +
+	"\tsubscribe\x18\x06 \x01(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\"&\n" +
+	"\x10DeleteShareGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf3\x01\n" +
 	"\x06Mirror\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\tR\x0fsourceClusterId\x12&\n" +
 	"\x0fsource_topic_id\x18\x02 \x01(\fR\rsourceTopicId\x12\x19\n" +
@@ -4954,139 +5541,157 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(NodeState)(0),               // 0: multiraft.meta.v1.NodeState
 	(MoveReason)(0),              // 1: multiraft.meta.v1.MoveReason
 	(*Command)(nil),              // 2: multiraft.meta.v1.Command
-	(*Mirror)(nil),               // 3: multiraft.meta.v1.Mirror
-	(*MirrorFault)(nil),          // 4: multiraft.meta.v1.MirrorFault
-	(*StartMirror)(nil),          // 5: multiraft.meta.v1.StartMirror
-	(*PromoteMirrors)(nil),       // 6: multiraft.meta.v1.PromoteMirrors
-	(*RecordMirrorFault)(nil),    // 7: multiraft.meta.v1.RecordMirrorFault
-	(*AutoCreateBlock)(nil),      // 8: multiraft.meta.v1.AutoCreateBlock
-	(*BlockAutoCreate)(nil),      // 9: multiraft.meta.v1.BlockAutoCreate
-	(*UnblockAutoCreate)(nil),    // 10: multiraft.meta.v1.UnblockAutoCreate
-	(*AlterCluster)(nil),         // 11: multiraft.meta.v1.AlterCluster
-	(*ClusterSettings)(nil),      // 12: multiraft.meta.v1.ClusterSettings
-	(*DeletedTopic)(nil),         // 13: multiraft.meta.v1.DeletedTopic
-	(*UndeleteTopic)(nil),        // 14: multiraft.meta.v1.UndeleteTopic
-	(*DropDeleted)(nil),          // 15: multiraft.meta.v1.DropDeleted
-	(*DateDeletion)(nil),         // 16: multiraft.meta.v1.DateDeletion
-	(*Recover)(nil),              // 17: multiraft.meta.v1.Recover
-	(*Recovered)(nil),            // 18: multiraft.meta.v1.Recovered
-	(*Cut)(nil),                  // 19: multiraft.meta.v1.Cut
-	(*ChangeAccess)(nil),         // 20: multiraft.meta.v1.ChangeAccess
-	(*Access)(nil),               // 21: multiraft.meta.v1.Access
-	(*User)(nil),                 // 22: multiraft.meta.v1.User
-	(*Credential)(nil),           // 23: multiraft.meta.v1.Credential
-	(*Quota)(nil),                // 24: multiraft.meta.v1.Quota
-	(*Rule)(nil),                 // 25: multiraft.meta.v1.Rule
-	(*ReplaceReplica)(nil),       // 26: multiraft.meta.v1.ReplaceReplica
-	(*CreateCoordinators)(nil),   // 27: multiraft.meta.v1.CreateCoordinators
-	(*AddPartitions)(nil),        // 28: multiraft.meta.v1.AddPartitions
-	(*RaiseVersion)(nil),         // 29: multiraft.meta.v1.RaiseVersion
-	(*ClusterVersion)(nil),       // 30: multiraft.meta.v1.ClusterVersion
-	(*RegisterNode)(nil),         // 31: multiraft.meta.v1.RegisterNode
-	(*CreateTopic)(nil),          // 32: multiraft.meta.v1.CreateTopic
-	(*ReplicaAssignment)(nil),    // 33: multiraft.meta.v1.ReplicaAssignment
-	(*TopicConfig)(nil),          // 34: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),         // 35: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),           // 36: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),          // 37: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),             // 38: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),         // 39: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),           // 40: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),            // 41: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),         // 42: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),          // 43: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),    // 44: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),                 // 45: multiraft.meta.v1.Node
-	(*RemovedNode)(nil),          // 46: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),              // 47: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),       // 48: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),              // 49: multiraft.meta.v1.Replica
-	(*Target)(nil),               // 50: multiraft.meta.v1.Target
-	(*SetRebalancing)(nil),       // 51: multiraft.meta.v1.SetRebalancing
-	(*UnpinPartitions)(nil),      // 52: multiraft.meta.v1.UnpinPartitions
-	(*Partition)(nil),            // 53: multiraft.meta.v1.Partition
-	(*Topic)(nil),                // 54: multiraft.meta.v1.Topic
-	(*Allocators)(nil),           // 55: multiraft.meta.v1.Allocators
-	(*Membership)(nil),           // 56: multiraft.meta.v1.Membership
-	(*PromoteMirrors_Entry)(nil), // 57: multiraft.meta.v1.PromoteMirrors.Entry
+	(*ShareGroup)(nil),           // 3: multiraft.meta.v1.ShareGroup
+	(*ShareSubscription)(nil),    // 4: multiraft.meta.v1.ShareSubscription
+	(*ShareStartOffset)(nil),     // 5: multiraft.meta.v1.ShareStartOffset
+	(*AlterShareGroup)(nil),      // 6: multiraft.meta.v1.AlterShareGroup
+	(*ResetShareGroup)(nil),      // 7: multiraft.meta.v1.ResetShareGroup
+	(*DeleteShareGroup)(nil),     // 8: multiraft.meta.v1.DeleteShareGroup
+	(*Mirror)(nil),               // 9: multiraft.meta.v1.Mirror
+	(*MirrorFault)(nil),          // 10: multiraft.meta.v1.MirrorFault
+	(*StartMirror)(nil),          // 11: multiraft.meta.v1.StartMirror
+	(*PromoteMirrors)(nil),       // 12: multiraft.meta.v1.PromoteMirrors
+	(*RecordMirrorFault)(nil),    // 13: multiraft.meta.v1.RecordMirrorFault
+	(*AutoCreateBlock)(nil),      // 14: multiraft.meta.v1.AutoCreateBlock
+	(*BlockAutoCreate)(nil),      // 15: multiraft.meta.v1.BlockAutoCreate
+	(*UnblockAutoCreate)(nil),    // 16: multiraft.meta.v1.UnblockAutoCreate
+	(*AlterCluster)(nil),         // 17: multiraft.meta.v1.AlterCluster
+	(*ClusterSettings)(nil),      // 18: multiraft.meta.v1.ClusterSettings
+	(*DeletedTopic)(nil),         // 19: multiraft.meta.v1.DeletedTopic
+	(*UndeleteTopic)(nil),        // 20: multiraft.meta.v1.UndeleteTopic
+	(*DropDeleted)(nil),          // 21: multiraft.meta.v1.DropDeleted
+	(*DateDeletion)(nil),         // 22: multiraft.meta.v1.DateDeletion
+	(*Recover)(nil),              // 23: multiraft.meta.v1.Recover
+	(*Recovered)(nil),            // 24: multiraft.meta.v1.Recovered
+	(*Cut)(nil),                  // 25: multiraft.meta.v1.Cut
+	(*ChangeAccess)(nil),         // 26: multiraft.meta.v1.ChangeAccess
+	(*Access)(nil),               // 27: multiraft.meta.v1.Access
+	(*User)(nil),                 // 28: multiraft.meta.v1.User
+	(*Credential)(nil),           // 29: multiraft.meta.v1.Credential
+	(*Quota)(nil),                // 30: multiraft.meta.v1.Quota
+	(*Rule)(nil),                 // 31: multiraft.meta.v1.Rule
+	(*ReplaceReplica)(nil),       // 32: multiraft.meta.v1.ReplaceReplica
+	(*CreateCoordinators)(nil),   // 33: multiraft.meta.v1.CreateCoordinators
+	(*AddPartitions)(nil),        // 34: multiraft.meta.v1.AddPartitions
+	(*RaiseVersion)(nil),         // 35: multiraft.meta.v1.RaiseVersion
+	(*ClusterVersion)(nil),       // 36: multiraft.meta.v1.ClusterVersion
+	(*RegisterNode)(nil),         // 37: multiraft.meta.v1.RegisterNode
+	(*CreateTopic)(nil),          // 38: multiraft.meta.v1.CreateTopic
+	(*ReplicaAssignment)(nil),    // 39: multiraft.meta.v1.ReplicaAssignment
+	(*TopicConfig)(nil),          // 40: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),         // 41: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),           // 42: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),          // 43: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),             // 44: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),         // 45: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),           // 46: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),            // 47: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),         // 48: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),          // 49: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),    // 50: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),                 // 51: multiraft.meta.v1.Node
+	(*RemovedNode)(nil),          // 52: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),              // 53: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),       // 54: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),              // 55: multiraft.meta.v1.Replica
+	(*Target)(nil),               // 56: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),       // 57: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),      // 58: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),            // 59: multiraft.meta.v1.Partition
+	(*Topic)(nil),                // 60: multiraft.meta.v1.Topic
+	(*Allocators)(nil),           // 61: multiraft.meta.v1.Allocators
+	(*Membership)(nil),           // 62: multiraft.meta.v1.Membership
+	nil,                          // 63: multiraft.meta.v1.ShareGroup.SettingsEntry
+	nil,                          // 64: multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	(*PromoteMirrors_Entry)(nil), // 65: multiraft.meta.v1.PromoteMirrors.Entry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
-	31, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
-	32, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	44, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	38, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	39, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	40, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	41, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	42, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	43, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	36, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	37, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
-	29, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
-	27, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
-	28, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
-	26, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
-	20, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
-	14, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
-	15, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
-	16, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
-	11, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
-	17, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
-	9,  // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
-	10, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	51, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
-	52, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
-	5,  // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
-	6,  // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
-	7,  // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
-	4,  // 28: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
-	3,  // 29: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
-	57, // 30: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
-	4,  // 31: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
-	8,  // 32: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	54, // 33: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	18, // 34: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	49, // 35: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	19, // 36: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	22, // 37: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	25, // 38: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	25, // 39: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	24, // 40: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	24, // 41: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	23, // 42: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	24, // 43: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	33, // 44: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	45, // 45: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	34, // 46: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	33, // 47: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	3,  // 48: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	35, // 49: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	35, // 50: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	45, // 51: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 52: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 53: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 54: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	49, // 55: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 56: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	49, // 57: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	50, // 58: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	49, // 59: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	49, // 60: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	19, // 61: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	53, // 62: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	34, // 63: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	3,  // 64: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	49, // 65: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	37, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
+	38, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
+	50, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	44, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	45, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	46, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	47, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	48, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	49, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	42, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	43, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	35, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
+	33, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
+	34, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
+	32, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
+	26, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
+	20, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
+	21, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
+	22, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
+	17, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
+	23, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
+	15, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
+	16, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
+	57, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	58, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	11, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
+	12, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
+	13, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
+	6,  // 28: multiraft.meta.v1.Command.alter_share_group:type_name -> multiraft.meta.v1.AlterShareGroup
+	7,  // 29: multiraft.meta.v1.Command.reset_share_group:type_name -> multiraft.meta.v1.ResetShareGroup
+	8,  // 30: multiraft.meta.v1.Command.delete_share_group:type_name -> multiraft.meta.v1.DeleteShareGroup
+	63, // 31: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
+	4,  // 32: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
+	5,  // 33: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
+	64, // 34: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	4,  // 35: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
+	5,  // 36: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
+	4,  // 37: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
+	10, // 38: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
+	9,  // 39: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
+	65, // 40: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	10, // 41: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
+	14, // 42: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
+	60, // 43: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	24, // 44: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	55, // 45: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	25, // 46: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	28, // 47: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	31, // 48: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	31, // 49: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	30, // 50: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	30, // 51: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	29, // 52: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	30, // 53: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	39, // 54: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	51, // 55: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	40, // 56: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	39, // 57: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	9,  // 58: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	41, // 59: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	41, // 60: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	51, // 61: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 62: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 63: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 64: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	55, // 65: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 66: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	55, // 67: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	56, // 68: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	55, // 69: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	55, // 70: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	25, // 71: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	59, // 72: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	40, // 73: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	9,  // 74: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	55, // 75: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	76, // [76:76] is the sub-list for method output_type
+	76, // [76:76] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -5123,22 +5728,25 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_StartMirror)(nil),
 		(*Command_PromoteMirrors)(nil),
 		(*Command_RecordMirrorFault)(nil),
+		(*Command_AlterShareGroup)(nil),
+		(*Command_ResetShareGroup)(nil),
+		(*Command_DeleteShareGroup)(nil),
 	}
-	file_multiraft_meta_v1_meta_proto_msgTypes[9].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[10].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[13].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[17].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[18].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[33].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[34].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[50].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[15].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[16].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[19].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[23].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[24].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[39].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[40].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[56].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   56,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

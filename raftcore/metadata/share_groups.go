@@ -1,0 +1,223 @@
+package metadata
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// SettingDeadLetterEnable is the topic setting that lets share groups write dead letters to a
+// topic.
+const SettingDeadLetterEnable = "errors.deadletterqueue.group.enable"
+
+// FirstShareEpoch is the epoch of a subscription that was never reset.
+const FirstShareEpoch = 1
+
+// ShareGroup is the immutable definition of a queue.
+type ShareGroup struct {
+	*metav1.ShareGroup
+	Config share.Config
+}
+
+func newShareGroup(stored *metav1.ShareGroup) *ShareGroup {
+	// The proposer has validated the settings. If its build accepts more values than this one, the
+	// defaults apply here. For the same reason, Apply must not depend on Config.
+	config, _ := share.ParseConfig(stored.GetSettings())
+	return &ShareGroup{stored, config}
+}
+
+// Subscription returns the group's subscription to a topic, as it applies to one partition.
+func (g *ShareGroup) Subscription(topicID uint64, partition uint32) (share.Subscription, bool) {
+	i, ok := findSubscription(g.ShareGroup, topicID)
+	if !ok {
+		return share.Subscription{}, false
+	}
+
+	stored := g.GetSubscriptions()[i]
+	s := share.Subscription{
+		ID:          stored.GetSubscriptionId(),
+		Epoch:       stored.GetEpoch(),
+		StartOffset: -1,
+		Settings:    g.Config.Settings,
+	}
+
+	if i, ok := findStartOffset(stored, partition); ok {
+		s.Epoch = stored.GetStartOffsets()[i].GetEpoch()
+		s.StartOffset = raftcore.Offset(stored.GetStartOffsets()[i].GetOffset())
+	} else if partition < stored.GetPartitions() {
+		s.StartMillis = stored.GetStartMs()
+	}
+	return s, true
+}
+
+// Reads reports whether the group has a subscription to a topic.
+func (g *ShareGroup) Reads(topicID uint64) bool {
+	_, ok := findSubscription(g.ShareGroup, topicID)
+	return ok
+}
+
+// ReceiptKey returns the secret that authenticates receipts for a topic, or nil if the group does
+// not read the topic.
+func (g *ShareGroup) ReceiptKey(topicID uint64) []byte {
+	i, ok := findSubscription(g.ShareGroup, topicID)
+	if !ok {
+		return nil
+	}
+	return g.GetSubscriptions()[i].GetReceiptKey()
+}
+
+func findSubscription(g *metav1.ShareGroup, topicID uint64) (int, bool) {
+	return slices.BinarySearchFunc(g.GetSubscriptions(), topicID, func(s *metav1.ShareSubscription, id uint64) int {
+		return cmp.Compare(s.GetTopicId(), id)
+	})
+}
+
+func findStartOffset(s *metav1.ShareSubscription, partition uint32) (int, bool) {
+	return slices.BinarySearchFunc(s.GetStartOffsets(), partition, func(o *metav1.ShareStartOffset, p uint32) int {
+		return cmp.Compare(o.GetPartition(), p)
+	})
+}
+
+// ShareGroup looks up a share group by name.
+func (s *State) ShareGroup(name string) (*ShareGroup, bool) {
+	i, ok := s.shareGroups.find(name)
+	if !ok {
+		return nil, false
+	}
+	return s.shareGroups.byName[i], true
+}
+
+// ShareGroups returns all share groups, sorted by name.
+func (s *State) ShareGroups() []*ShareGroup { return s.shareGroups.byName }
+
+// IsQueueName reports whether a share group keeps consumer groups from using a name. Settings alone
+// do not, because Kafka clients can configure any group name.
+func (s *State) IsQueueName(name string) bool {
+	g, ok := s.ShareGroup(name)
+	return ok && g.GetHasSubscribed()
+}
+
+// HasShareSubscription reports whether a subscription exists. A deleted topic keeps its
+// subscriptions while it can be undeleted.
+func (s *State) HasShareSubscription(id uint64) bool {
+	_, ok := slices.BinarySearch(s.shareGroups.subscriptionIDs, id)
+	return ok
+}
+
+// SubscribedTopics returns the topics that g reads, sorted by name, without the deleted ones.
+func (s *State) SubscribedTopics(g *ShareGroup) []*metav1.Topic {
+	var topics []*metav1.Topic
+	for _, subscription := range g.GetSubscriptions() {
+		if t, ok := s.Topic(subscription.GetTopicId()); ok {
+			topics = append(topics, t)
+		}
+	}
+
+	slices.SortFunc(topics, func(a, b *metav1.Topic) int { return compareTopicName(a, b.GetName()) })
+	return topics
+}
+
+// DeadLetterTopic returns the topic that g's settings name for dead letters, or the reason why they
+// cannot be written there.
+func (s *State) DeadLetterTopic(g *ShareGroup) (*metav1.Topic, error) {
+	name := g.Config.DeadLetterTopic
+	t, ok := s.TopicByName(name)
+	if !ok {
+		return nil, fmt.Errorf("the dead-letter topic %s does not exist", name)
+	}
+	if g.Reads(t.GetTopicId()) {
+		return nil, fmt.Errorf("the queue reads its own dead-letter topic %s", name)
+	}
+	if !AcceptsDeadLetters(t) {
+		return nil, fmt.Errorf("the dead-letter topic %s lacks the setting %s=true", name, SettingDeadLetterEnable)
+	}
+	return t, nil
+}
+
+// AcceptsDeadLetters reports whether t has SettingDeadLetterEnable.
+func AcceptsDeadLetters(t *metav1.Topic) bool {
+	value, _ := LookupSetting(t.GetConfig(), SettingDeadLetterEnable)
+	return value == "true"
+}
+
+// shareGroupTable holds the share groups of a State. Only a table that is not shared yet may
+// change.
+type shareGroupTable struct {
+	byName           []*ShareGroup
+	subscriptionIDs  []uint64 // sorted
+	startOffsetCount int
+}
+
+func (t *shareGroupTable) find(name string) (int, bool) {
+	return slices.BinarySearchFunc(t.byName, name, func(g *ShareGroup, name string) int {
+		return strings.Compare(g.GetName(), name)
+	})
+}
+
+// add inserts a group whose name is not in the table.
+func (t *shareGroupTable) add(g *ShareGroup) {
+	i, _ := t.find(g.GetName())
+	t.byName = slices.Insert(t.byName, i, g)
+
+	for _, s := range g.GetSubscriptions() {
+		i, _ := slices.BinarySearch(t.subscriptionIDs, s.GetSubscriptionId())
+		t.subscriptionIDs = slices.Insert(t.subscriptionIDs, i, s.GetSubscriptionId())
+		t.startOffsetCount += len(s.GetStartOffsets())
+	}
+}
+
+func (t *shareGroupTable) remove(name string) {
+	i, ok := t.find(name)
+	if !ok {
+		return
+	}
+
+	for _, s := range t.byName[i].GetSubscriptions() {
+		j, _ := slices.BinarySearch(t.subscriptionIDs, s.GetSubscriptionId())
+		t.subscriptionIDs = slices.Delete(t.subscriptionIDs, j, j+1)
+		t.startOffsetCount -= len(s.GetStartOffsets())
+	}
+	t.byName = slices.Delete(t.byName, i, i+1)
+}
+
+// newShareGroupTable indexes groups, which must be sorted by name.
+func newShareGroupTable(groups []*ShareGroup) shareGroupTable {
+	t := shareGroupTable{byName: groups}
+	for _, g := range groups {
+		for _, s := range g.GetSubscriptions() {
+			t.subscriptionIDs = append(t.subscriptionIDs, s.GetSubscriptionId())
+			t.startOffsetCount += len(s.GetStartOffsets())
+		}
+	}
+
+	slices.Sort(t.subscriptionIDs)
+	return t
+}
+
+func (m *stateLoader) loadShareGroups(v store.View) error {
+	var groups []*ShareGroup
+	var bad error
+	first := m.storeKey(shareGroupKeySpace, nil)
+	err := v.Scan(first, m.storeKey(shareGroupKeySpace+1, nil), false, func(key, value []byte) bool {
+		g := new(metav1.ShareGroup)
+		bad = decodeStoredMessage(value, g)
+		if bad == nil && g.GetName() != string(key[len(first):]) {
+			bad = corruptErrorf("share group %.80q is stored under the wrong database key, %.80q", g.GetName(), key)
+		}
+
+		groups = append(groups, newShareGroup(g))
+		return bad == nil
+	})
+	if err := cmp.Or(err, bad); err != nil {
+		return fmt.Errorf("metadata: read the share groups: %w", err)
+	}
+
+	m.state.shareGroups = newShareGroupTable(groups)
+	return nil
+}
