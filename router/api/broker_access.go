@@ -7,6 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 )
 
@@ -22,6 +23,8 @@ type (
 	Standing = broker.Standing // the status summary of a Raft group
 	Survey   = broker.Survey   // the status of every live node and every Raft group
 	TopicLag = lag.TopicLag
+
+	QueueReport = health.QueueReport
 )
 
 // Direct returns the handle through which the Kafka protocol server calls the broker.
@@ -52,6 +55,9 @@ func (s *Services) ConsumerLag() (lags []TopicLag, skippedGroups int) {
 func (s *Services) MirrorStatus() *multiraftv1.ListMirrorsResponse {
 	return s.broker.Mirrors.LocalStatus()
 }
+
+// QueueReport returns the state and the health of the queue partitions that this node leads.
+func (s *Services) QueueReport() QueueReport { return s.broker.QueueAdmin.LocalReport() }
 
 // Replicas returns the status of this node's replicas, ordered by Raft group.
 func (s *Services) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {

@@ -81,6 +81,10 @@ var statusByReason = [reason.Count]struct {
 	reason.ConsumerGroupInUse:   {codes.FailedPrecondition, 0},
 	reason.ConsumerReplaced:     {codes.FailedPrecondition, 0},
 
+	reason.UnknownQueue:   {codes.NotFound, 0},
+	reason.QueueExists:    {codes.AlreadyExists, 0},
+	reason.InvalidReceipt: {codes.FailedPrecondition, 0},
+
 	reason.LoginFailed:    {codes.Unauthenticated, 0},
 	reason.NotAllowed:     {codes.PermissionDenied, 0},
 	reason.UserExists:     {codes.AlreadyExists, 0},

@@ -406,3 +406,87 @@ func (s *Services) ReportMirrors(
 ) (*multiraftv1.ReportMirrorsResponse, error) {
 	return callBroker(ctx, req, s.broker.Mirrors.ReportMirrors)
 }
+
+// CreateQueue implements QueueService.CreateQueue.
+func (s *Services) CreateQueue(
+	ctx context.Context, req *multiraftv1.CreateQueueRequest,
+) (*multiraftv1.CreateQueueResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.CreateQueue)
+}
+
+// AlterQueue implements QueueService.AlterQueue.
+func (s *Services) AlterQueue(
+	ctx context.Context, req *multiraftv1.AlterQueueRequest,
+) (*multiraftv1.AlterQueueResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.AlterQueue)
+}
+
+// SubscribeQueue implements QueueService.SubscribeQueue.
+func (s *Services) SubscribeQueue(
+	ctx context.Context, req *multiraftv1.SubscribeQueueRequest,
+) (*multiraftv1.SubscribeQueueResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.SubscribeQueue)
+}
+
+// ResetQueue implements QueueService.ResetQueue.
+func (s *Services) ResetQueue(
+	ctx context.Context, req *multiraftv1.ResetQueueRequest,
+) (*multiraftv1.ResetQueueResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.ResetQueue)
+}
+
+// DeleteQueue implements QueueService.DeleteQueue.
+func (s *Services) DeleteQueue(
+	ctx context.Context, req *multiraftv1.DeleteQueueRequest,
+) (*multiraftv1.DeleteQueueResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.DeleteQueue)
+}
+
+// ListQueues implements QueueService.ListQueues.
+func (s *Services) ListQueues(
+	ctx context.Context, req *multiraftv1.ListQueuesRequest,
+) (*multiraftv1.ListQueuesResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.ListQueues)
+}
+
+// DescribeQueue implements QueueService.DescribeQueue.
+func (s *Services) DescribeQueue(
+	ctx context.Context, req *multiraftv1.DescribeQueueRequest,
+) (*multiraftv1.DescribeQueueResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.DescribeQueue)
+}
+
+// DescribeQueuePartition implements QueueService.DescribeQueuePartition.
+func (s *Services) DescribeQueuePartition(
+	ctx context.Context, req *multiraftv1.DescribeQueuePartitionRequest,
+) (*multiraftv1.DescribeQueuePartitionResponse, error) {
+	return callBroker(ctx, req, s.broker.Queues.DescribeQueuePartition)
+}
+
+// RestoreQueuePartition implements QueueService.RestoreQueuePartition.
+func (s *Services) RestoreQueuePartition(
+	ctx context.Context, req *multiraftv1.RestoreQueuePartitionRequest,
+) (*multiraftv1.RestoreQueuePartitionResponse, error) {
+	return callBroker(ctx, req, s.broker.Queues.RestoreQueuePartition)
+}
+
+// RetryDeadRecords implements QueueService.RetryDeadRecords.
+func (s *Services) RetryDeadRecords(
+	ctx context.Context, req *multiraftv1.RetryDeadRecordsRequest,
+) (*multiraftv1.RetryDeadRecordsResponse, error) {
+	return callBroker(ctx, req, s.broker.Queues.RetryDeadRecords)
+}
+
+// Receive implements QueueService.Receive.
+func (s *Services) Receive(
+	ctx context.Context, req *multiraftv1.ReceiveRequest,
+) (*multiraftv1.ReceiveResponse, error) {
+	return callBroker(ctx, req, s.broker.Queues.Receive)
+}
+
+// Acknowledge implements QueueService.Acknowledge.
+func (s *Services) Acknowledge(
+	ctx context.Context, req *multiraftv1.AcknowledgeRequest,
+) (*multiraftv1.AcknowledgeResponse, error) {
+	return callBroker(ctx, req, s.broker.Queues.Acknowledge)
+}

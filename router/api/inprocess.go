@@ -34,6 +34,7 @@ var serviceDescs = []*grpc.ServiceDesc{
 	&multiraftv1.TransactionService_ServiceDesc,
 	&multiraftv1.TransactionAdminService_ServiceDesc,
 	&multiraftv1.MirrorService_ServiceDesc,
+	&multiraftv1.QueueService_ServiceDesc,
 }
 
 func unknownMethodError(method string) error {

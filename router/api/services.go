@@ -128,6 +128,7 @@ type unimplementedServers struct {
 	multiraftv1.UnimplementedConsumerServiceServer
 	multiraftv1.UnimplementedAccessServiceServer
 	multiraftv1.UnimplementedMirrorServiceServer
+	multiraftv1.UnimplementedQueueServiceServer
 }
 
 // NewServices creates the services of a node. The caller must call Close to stop them.
@@ -198,4 +199,5 @@ func (s *Services) Register(r grpc.ServiceRegistrar) {
 	multiraftv1.RegisterConsumerServiceServer(r, s)
 	multiraftv1.RegisterAccessServiceServer(r, s)
 	multiraftv1.RegisterMirrorServiceServer(r, s)
+	multiraftv1.RegisterQueueServiceServer(r, s)
 }

@@ -58,7 +58,8 @@ func New(cfg Config) *Broker {
 	reader := &Reader{deps: d, packLayouts: new(packLayoutCache)}
 
 	appender := &Appender{deps: d, validator: validator}
-	queueService := queues.New(d, queueLogs{appender, reader})
+	responseBuffer := flow.NewBufferLimiter(cfg.ResponseBufferBytesMax)
+	queueService := queues.New(d, queueLogs{appender, reader, responseBuffer})
 
 	lagTracker := lag.NewTracker(cfg.LagMeasurementInterval)
 	groups, monitor := consumergroups.New(d, lagTracker)
@@ -89,12 +90,14 @@ func New(cfg Config) *Broker {
 		TransactionalProducers: transactions.NewProducers(d, localTransactions),
 		CallTracker:            d.CallTracker,
 		Admission:              d.Admission,
-		ResponseBuffer:         flow.NewBufferLimiter(cfg.ResponseBufferBytesMax),
+		ResponseBuffer:         responseBuffer,
 		LagMonitor:             monitor,
 		deps:                   d,
 		statusCollector:        collector,
 		directAdmin:            admins.Direct,
 	}
+
+	collector.QueueReport = b.QueueAdmin.LocalReport
 
 	b.backgroundLoops.Go(func() { d.Admission.FailStuckProposalsLoop(d.CallTracker.DrainEndedCtx) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.CallTracker.DrainStartedCtx) })

@@ -11,7 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
-func retentionPolicyOf(t *metav1.Topic) partition.Retention {
+// RetentionPolicyOf returns the retention limits that are in effect for t.
+func RetentionPolicyOf(t *metav1.Topic) partition.Retention {
 	if !metadata.CleanupPolicyOf(t.GetConfig()).Delete {
 		// As in Kafka, retention limits are stored but ignored unless the cleanup policy includes
 		// "delete".
@@ -39,7 +40,7 @@ func compactionPolicyOf(t *metav1.Topic) compaction.Policy {
 }
 
 func cleanupPoliciesOf(t *metav1.Topic) actors.SetRetention {
-	return actors.SetRetention{Retention: retentionPolicyOf(t), Compaction: compactionPolicyOf(t)}
+	return actors.SetRetention{Retention: RetentionPolicyOf(t), Compaction: compactionPolicyOf(t)}
 }
 
 // sendRetentionChanges sends a topic's retention and compaction policies to its local replicas, if

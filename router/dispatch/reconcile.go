@@ -419,7 +419,7 @@ func (b *replicaReconciler) spawnReplica(
 	}
 
 	if topic, _, ok := b.meta.Partition(g); ok {
-		cfg.Retention = retentionPolicyOf(topic)
+		cfg.Retention = RetentionPolicyOf(topic)
 		cfg.Compaction = compactionPolicyOf(topic)
 	}
 

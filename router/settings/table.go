@@ -85,7 +85,7 @@ const (
 	followerThrottledReplicas = "follower.replication.throttled.replicas"
 	leaderThrottledReplicas   = "leader.replication.throttled.replicas"
 
-	deadLetterQueueEnable = "errors.deadletterqueue.group.enable"
+	deadLetterQueueEnable = metadata.SettingDeadLetterEnable
 	downconversionEnable  = "message.downconversion.enable"
 	internalSegmentBytes  = "internal.segment.bytes"
 	localRetentionBytes   = "local.retention.bytes"
@@ -147,8 +147,8 @@ var KafkaTopicSettings = []Setting{
 		fixedDefault("86400000"),
 		checkAtLeast(0),
 	},
-	{deadLetterQueueEnable, "", Boolean, AlreadyGuaranteed,
-		"This setting has no effect, because share groups are not supported.", fixedDefault("false"), checkBoolean},
+	{deadLetterQueueEnable, "", Boolean, TakesEffect,
+		"Queues (share groups) may write their dead letters to this topic.", fixedDefault("false"), checkBoolean},
 	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, AlreadyGuaranteed, segmentSettingDescription,
 		fixedDefault("60000"), checkAtLeast(0)},
 	{"flush.messages", "log.flush.interval.messages", Long, AlreadyGuaranteed, flushSettingDescription,

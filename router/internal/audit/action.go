@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -33,6 +34,9 @@ const (
 	ResetOffsets      = "reset-offsets"
 	DeleteOffsets     = "delete-offsets"
 	DeleteGroup       = "delete-group"
+	AlterQueue        = "alter-queue"
+	ResetQueue        = "reset-queue"
+	DeleteQueue       = "delete-queue"
 	AbortTransaction  = "abort-transaction"
 	CreateUser        = "create-user"
 	SetPassword       = "set-password"
@@ -126,16 +130,16 @@ func (a Action) WithTopic(topic string) Action {
 }
 
 // WithSetting adds a Kafka config to the action's details. A nil value is logged as "(default)".
-// Only the values of known topic configs are logged, because other configs may hold secrets, such
-// as ssl.key.password. To bound the length of the line, nothing is added once the action has more
-// than metadata.SettingsMax details.
+// Only the values of known topic and queue configs are logged, because other configs may hold
+// secrets, such as ssl.key.password. To bound the length of the line, nothing is added once the
+// action has more than metadata.SettingsMax details.
 func (a Action) WithSetting(name string, value *string) Action {
 	switch _, isTopicSetting := settings.FindByName(name); {
 	case len(a.details) > metadata.SettingsMax:
 		return a
 	case value == nil:
 		return a.WithDetail(name, "(default)")
-	case !isTopicSetting:
+	case !isTopicSetting && share.CheckConfigName(name) != nil:
 		return a.WithDetail(name, "(hidden)")
 	}
 	return a.WithDetail(name, *value)

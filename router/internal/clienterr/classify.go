@@ -118,8 +118,8 @@ func From(core TableSource, err error) error {
 	return Classify(err, core.Table().Meta)
 }
 
-// metadataErrorReasons maps the metadata state machine's errors about nodes, Raft groups and users
-// to client error reasons.
+// metadataErrorReasons maps the metadata state machine's errors about nodes, Raft groups, users and
+// queues to client error reasons.
 var metadataErrorReasons = []struct {
 	err    error
 	reason reason.Reason
@@ -134,6 +134,8 @@ var metadataErrorReasons = []struct {
 	{metadata.ErrMetadataVotersUnknown, reason.NoLeader},
 	{metadata.ErrBuildTooOld, reason.BuildTooOld},
 	{metadata.ErrUnknownUser, reason.UnknownUser},
+	{metadata.ErrUnknownShareGroup, reason.UnknownQueue},
+	{metadata.ErrShareGroupExists, reason.QueueExists},
 }
 
 func classifyMetadataError(err error) *reason.Error {

@@ -27,6 +27,15 @@ func UnknownTopicID(table *dispatch.Table, id uint64) *reason.Error {
 	return UnknownTopic(table, "no topic with id %d: the topic was deleted or never existed", id)
 }
 
+// UnknownQueue is like [UnknownTopic], for a queue.
+func UnknownQueue(table *dispatch.Table, name string) *reason.Error {
+	err := UnknownTopic(table, "no queue named %.80q", name)
+	if err.Reason == reason.UnknownTopic {
+		err.Reason = reason.UnknownQueue
+	}
+	return err
+}
+
 // UnknownPartition returns the error for a partition number that topic t does not have.
 func UnknownPartition(t *metav1.Topic, partition uint32) *reason.Error {
 	return reason.Errorf(reason.UnknownPartition, "topic %s has partitions 0 to %d; partition %d does not exist",

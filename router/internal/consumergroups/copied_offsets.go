@@ -24,6 +24,10 @@ func (s *ConsumerGroups) CopyOffsets(
 
 	return mirrors.ServeAtLeader(ctx, s.deps, g, routing.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CopyOffsetsResponse, error) {
+			if err := s.checkNoQueue(req.GetGroup()); err != nil {
+				return nil, err
+			}
+
 			entries, err := s.parseCopiedOffsets(req)
 			if err != nil {
 				return nil, err
@@ -67,8 +71,8 @@ func (s *ConsumerGroups) parseCopiedOffsets(
 			continue
 		}
 
-		// In a topic that was created as a mirror, every local commit is newer than the mirror, so no
-		// clocks need to be compared.
+		// In a topic that was created as a mirror, every local commit is newer than the mirror, so
+		// no clocks need to be compared.
 		entry := &coordinatorv1.CopiedCommit_Entry{Offset: o}
 		if mirror.GetExisted() {
 			entry.ReplacesBeforeMs = mirror.GetStartMs()

@@ -129,6 +129,12 @@ func (s *ConsumerGroups) CommitOffsets(
 		return nil, err
 	}
 
+	if req.GetMemberId() == "" || req.GetMemberEpoch() < 0 {
+		if err := s.checkNoQueue(req.GetGroup()); err != nil {
+			return nil, err
+		}
+	}
+
 	err = s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.CommitOffsetsResponse),
 		func(reply func(error)) coordinator.Request {
 			if req.GetMemberId() == "" {
@@ -199,6 +205,15 @@ func (s *ConsumerGroups) DeleteConsumerGroup(
 			return &coordinator.DeleteGroupRequest{Group: req.GetGroup(), Reply: reply}
 		})
 	return &multiraftv1.DeleteConsumerGroupResponse{}, err
+}
+
+// checkNoQueue rejects a request that could create a consumer group with the name of a queue.
+func (s *ConsumerGroups) checkNoQueue(group string) error {
+	if s.deps.Backend.Table().Meta.IsQueueName(group) {
+		return reason.Errorf(reason.QueueExists, "a queue is named %.80q; choose another name for the consumer group",
+			group)
+	}
+	return nil
 }
 
 // coordinatorRaftGroup returns the Raft group that coordinates a consumer group.

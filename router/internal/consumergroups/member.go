@@ -36,6 +36,11 @@ func (s *ConsumerGroups) ConsumerHeartbeat(
 	if err := validateHeartbeatRequest(req); err != nil {
 		return nil, err
 	}
+	if req.GetMemberEpoch() == 0 {
+		if err := s.checkNoQueue(req.GetGroup()); err != nil {
+			return nil, err
+		}
+	}
 	if routing.OriginFromContext(ctx).ForwardedHops == 0 {
 		req.Host = guard.ClientHost(ctx)
 	}
@@ -91,9 +96,9 @@ func (s *ConsumerGroups) handleHeartbeatAsCoordinator(
 				RebalanceTimeoutMillis: int64(req.GetReleaseTimeoutMs()),
 				SubscribedTopics:       req.GetTopics(),
 				OwnedPartitions:        reads,
-				// The gRPC API cannot subscribe to a topic pattern, but the same member ID may have set
-				// one through the Kafka protocol. Clear the pattern, because it would match topics
-				// without any ACL check.
+				// The gRPC API cannot subscribe to a topic pattern, but the same member ID may have
+				// set one through the Kafka protocol. Clear the pattern, because it would match
+				// topics without any ACL check.
 				TopicPattern: new(string),
 				Reply: func(a coordinator.ConsumerHeartbeatResponse, err error) {
 					reply(a, MapGroupMemberError(err))

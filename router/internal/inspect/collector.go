@@ -7,6 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
 	"github.com/multiraftd/multiraftd/router/internal/routing"
@@ -19,6 +20,10 @@ type Collector struct {
 	routeFinder *routing.Finder
 	proposer    *operation.Proposer
 	lagTracker  *lag.Tracker
+
+	// QueueReport checks the queue partitions that this node leads. It must be set before the first
+	// query.
+	QueueReport func() health.QueueReport
 }
 
 // NewCollector returns the Collector of a node.
@@ -66,6 +71,7 @@ func (s *Collector) nodeStatus(
 		notes, more := s.lagTracker.HealthNotes()
 		resp.ConsumerNotes = notes
 		resp.ConsumerNotesMore = uint32(more)
+		resp.QueueNotes = s.QueueReport().Notes
 		for _, g := range t.Groups() {
 			groups = append(groups, uint64(g))
 		}

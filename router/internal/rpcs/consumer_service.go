@@ -20,7 +20,8 @@ var consumerService = newService("ConsumerService", []*RPC{
 			"assignment.",
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachTopicName(acl.Read)},
-		Reasons:   leaderReasons(reason.ConsumerReplaced, reason.ConsumerGroupInUse, reason.InvalidArgument),
+		Reasons: leaderReasons(reason.ConsumerReplaced, reason.ConsumerGroupInUse, reason.QueueExists,
+			reason.InvalidArgument),
 	},
 	{
 		Name:      "CommitOffsets",
@@ -28,7 +29,7 @@ var consumerService = newService("ConsumerService", []*RPC{
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachCommittedTopic(acl.Read)},
 		Reasons: leaderReasons(reason.UnknownTopic, reason.UnknownPartition, reason.ConsumerGroupInUse,
-			reason.ConsumerReplaced, reason.InvalidArgument),
+			reason.ConsumerReplaced, reason.QueueExists, reason.InvalidArgument),
 		Audit: auditWith(commitOffsetsActions, "consumer group", audit.ResetOffsets),
 	},
 	{

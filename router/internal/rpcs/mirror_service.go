@@ -75,7 +75,7 @@ var mirrorService = newService("MirrorService", []*RPC{
 		HandledBy: "ConsumerGroups",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onEachCommittedTopic(acl.Read)},
 		Reasons: leaderReasons(reason.UpgradeIncomplete, reason.UnknownTopic, reason.UnknownPartition,
-			reason.InvalidArgument),
+			reason.QueueExists, reason.InvalidArgument),
 	},
 	{
 		Name:      "ReportMirrors",

@@ -51,8 +51,8 @@ func within[R, Part any](part func(R) Part, p Permission) Permission {
 	return p
 }
 
-// checkedByBroker documents a permission of a stream. The broker checks the ACLs for each appended
-// item and each read, so no check is needed when the stream opens.
+// checkedByBroker documents a permission on a resource that is not known when the call starts, such
+// as the topic of each item in a stream. The broker checks it.
 func checkedByBroker(p Permission) Permission {
 	p.check = anyCaller.check
 	return p

@@ -37,7 +37,7 @@ const protoPackage = "multiraft.v1"
 // All holds the rows of all services. Callers must not modify it.
 var All = slices.Concat(
 	logService, transactionService, consumerService, adminService, transactionAdminService, accessService,
-	mirrorService)
+	mirrorService, queueService)
 
 var byFullMethod, byRequestName = indexRPCs()
 

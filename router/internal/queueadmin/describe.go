@@ -1,0 +1,168 @@
+package queueadmin
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/health"
+	"github.com/multiraftd/multiraftd/router/internal/routing"
+)
+
+const (
+	// partitionQueriesMax limits the concurrent queries of one DescribeQueue call.
+	partitionQueriesMax = 32
+	describeWaitMax     = 30 * time.Second
+)
+
+// ListQueues lists all queues. It uses the local metadata if the metadata leader is unreachable.
+func (s *Service) ListQueues(
+	ctx context.Context, req *multiraftv1.ListQueuesRequest,
+) (*multiraftv1.ListQueuesResponse, error) {
+	ctx, end, err := s.beginCall(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+
+	if resp, ok := routing.QueryMetadataLeader[multiraftv1.ListQueuesResponse](ctx, s.deps.Routes, req); ok {
+		return resp, nil
+	}
+	if err := s.checkVersion(); err != nil {
+		return nil, err
+	}
+
+	meta := s.meta()
+	resp := new(multiraftv1.ListQueuesResponse)
+	for _, g := range meta.ShareGroups() {
+		resp.Queues = append(resp.Queues, queueToAPI(meta, g))
+	}
+	return resp, nil
+}
+
+// DescribeQueue returns a queue with the counts of its partitions.
+func (s *Service) DescribeQueue(
+	ctx context.Context, req *multiraftv1.DescribeQueueRequest,
+) (*multiraftv1.DescribeQueueResponse, error) {
+	ctx, end, err := s.beginCall(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+
+	if _, ok := s.meta().ShareGroup(req.GetGroup()); ok {
+		return s.describe(ctx, req.GetGroup())
+	}
+
+	// The queue may be newer than this node's metadata.
+	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
+		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeQueueResponse, error) {
+			return s.describe(ctx, req.GetGroup())
+		})
+}
+
+func (s *Service) describe(ctx context.Context, name string) (*multiraftv1.DescribeQueueResponse, error) {
+	if err := s.checkVersion(); err != nil {
+		return nil, err
+	}
+
+	table := s.deps.Backend.Table()
+	g, ok := table.Meta.ShareGroup(name)
+	if !ok {
+		return nil, clienterr.UnknownQueue(table, name)
+	}
+
+	resp := &multiraftv1.DescribeQueueResponse{Queue: withDefaults(queueToAPI(table.Meta, g))}
+	for _, t := range resp.GetQueue().GetTopics() {
+		for p := range t.GetPartitions() {
+			resp.Partitions = append(resp.Partitions,
+				&multiraftv1.QueuePartition{Topic: t.GetName(), TopicId: t.GetTopicId(), Partition: p})
+		}
+	}
+
+	// The protocol adapter removes the topics that the caller may not describe.
+	ctx, cancel := withPartOfDeadline(asThisNode(ctx), describeWaitMax)
+	defer cancel()
+
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, partitionQueriesMax)
+	for i, p := range resp.GetPartitions() {
+		slots <- struct{}{}
+		wg.Go(func() {
+			resp.Partitions[i] = s.describePartition(ctx, name, p)
+			<-slots
+		})
+	}
+
+	wg.Wait()
+	return resp, nil
+}
+
+// describePartition returns the counts of p, or else p with its Error set.
+func (s *Service) describePartition(
+	ctx context.Context, group string, p *multiraftv1.QueuePartition,
+) *multiraftv1.QueuePartition {
+	ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
+	defer cancel()
+
+	resp, err := s.queues.DescribeQueuePartition(ctx,
+		&multiraftv1.DescribeQueuePartitionRequest{Group: group, TopicId: p.GetTopicId(), Partition: p.GetPartition()})
+	if err != nil {
+		p.Error = err.Error()
+		return p
+	}
+	return resp.GetPartition()
+}
+
+func queueToAPI(meta *metadata.State, g *metadata.ShareGroup) *multiraftv1.Queue {
+	q := &multiraftv1.Queue{Group: g.GetName(), Settings: maps.Clone(g.GetSettings())}
+	for _, t := range meta.SubscribedTopics(g) {
+		q.Topics = append(q.Topics, &multiraftv1.QueueTopic{
+			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())),
+		})
+	}
+	return q
+}
+
+func withDefaults(q *multiraftv1.Queue) *multiraftv1.Queue {
+	q.Defaults = map[string]string{}
+	for _, key := range share.ConfigKeys {
+		if _, isSet := q.GetSettings()[key.Name]; !isSet {
+			q.Defaults[key.Name] = key.Default
+		}
+	}
+	return q
+}
+
+// LocalReport returns the state and the health of the queue partitions that this node leads.
+func (s *Service) LocalReport() health.QueueReport {
+	table := s.deps.Backend.Table()
+	var partitions []health.QueuePartition
+	for _, state := range s.queues.LocalStates() {
+		g, hasGroup := table.Meta.ShareGroup(state.Group)
+		t, _ := table.Meta.Topic(state.GetTopicId())
+		if !hasGroup || int(state.GetPartition()) >= len(t.GetPartitions()) {
+			continue // deleted since the state was cached
+		}
+
+		p := health.QueuePartition{
+			QueuePartition: state.QueuePartition,
+			Group:          g,
+			Retention:      dispatch.RetentionPolicyOf(t),
+		}
+		h, isHosted := table.Hosted(raftcore.GroupID(t.GetPartitions()[state.GetPartition()].GetGroupId()))
+		if isHosted && h.Board.Load() != nil {
+			p.LogBytes = h.Board.Load().Bytes
+		}
+		partitions = append(partitions, p)
+	}
+
+	return s.health.Check(table.Meta, partitions, s.nowMillis())
+}
