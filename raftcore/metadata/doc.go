@@ -1,5 +1,6 @@
 // Package metadata implements the state machine of the metadata Raft group. It holds the cluster's
-// nodes, its topics with their replica placement, its users and ACLs, and the ID allocators.
+// nodes, its topics with their replica placement, its share groups, users and ACLs, and the ID
+// allocators.
 //
 // Apply executes the commands of an entry. It returns one Outcome per command, adds the changed
 // records to a batch, and produces a new State. The records are stored under these keys:

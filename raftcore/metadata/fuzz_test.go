@@ -153,6 +153,7 @@ var commandRejectionErrors = []error{
 	ErrDataDirCopied, ErrUnknownNode, ErrNodeRemoved, ErrNodeDraining,
 	ErrNodeInUse, ErrMetadataVotersUnknown, ErrUnknownRaftGroup, ErrUnknownTopic, ErrMoveInProgress,
 	ErrReplicaRemovalPending, ErrBuildTooOld, ErrUnknownUser, ErrUsersOrACLsChanged, ErrUnknownDeletedTopic,
+	ErrUnknownShareGroup, ErrShareGroupExists,
 }
 
 // checkOutcome checks that the error of a Refused outcome wraps exactly one of

@@ -48,6 +48,8 @@ func (m *StateMachine) applyDisasterRecovery(
 	for _, g := range c.GetGroups() {
 		m.placementCommandHandler.resetToSurvivingReplica(g, b)
 	}
+
+	m.clampShareStartOffsets(c, b)
 	return raftcore.Outcome{}
 }
 

@@ -263,3 +263,33 @@ func (t *machineState) dropShareSubscriptions(topic *metav1.Topic, b *store.Batc
 
 	t.state = withShareGroups(t.state, groups)
 }
+
+// clampShareStartOffsets lowers the reset offsets that a disaster recovery has put beyond the end
+// of the log. A partition that lost the reset too would otherwise skip the new records at the
+// reused offsets.
+func (t *machineState) clampShareStartOffsets(c *metav1.Recover, b *store.Batch) {
+	cuts := map[uint64]*metav1.Cut{}
+	for _, recovered := range c.GetGroups() {
+		cuts[recovered.GetGroupId()] = recovered.GetCut()
+	}
+
+	groups := slices.Clone(t.state.ShareGroups())
+	for i, old := range groups {
+		g := proto.CloneOf(old.ShareGroup)
+		for _, subscription := range g.GetSubscriptions() {
+			topic, _ := t.state.Known(subscription.GetTopicId())
+			for _, start := range subscription.GetStartOffsets() {
+				if cut := cuts[topic.GetPartitions()[start.GetPartition()].GetGroupId()]; cut != nil {
+					start.Offset = min(start.GetOffset(), cut.GetEnd())
+				}
+			}
+		}
+
+		if !proto.Equal(g, old.ShareGroup) {
+			groups[i] = &ShareGroup{g, old.Config}
+			putProtoMessage(b, t.storeKey(shareGroupKeySpace, []byte(g.GetName())), g)
+		}
+	}
+
+	t.state = withShareGroups(t.state, groups)
+}
