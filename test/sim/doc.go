@@ -6,6 +6,7 @@
 //	make sim SEED=1 ARGS="-crowd 2000"  run the overload scenario with 2,000 partitions
 //	make sim SEEDS=5000 ARGS=-mirror    run only the short mirror scenario
 //	make sim SEEDS=5000 ARGS=-registry  run only the short schema registry scenario
+//	make sim SEEDS=5000 ARGS=-queues    run only the short queue scenario
 //	make sim-selftest                   check that every mutation is detected
 //
 // A sweep prints one digest of the traces of all its seeds. A change that only moves or renames
@@ -89,6 +90,8 @@
 //	mirrored/            read-only until promoted, and copies offsets only after their records
 //	registry.go          a schema ID has one meaning, a registered schema is found, and compaction
 //	schemas/             does not change the registry
+//	queues.go            a queue loses no record, locks each record once per term, retries no
+//	queued/              record early, and never undoes a confirmed accept
 //	maintenance.go       every Raft group can commit after an action that can-stop, remove or
 //	                     drain has approved
 //	disk_space_check.go  background work never fills a disk, and dead data is freed; small_disks.go

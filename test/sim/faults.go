@@ -6,6 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/sim/mirrored"
+	"github.com/multiraftd/multiraftd/test/sim/queued"
 	"github.com/multiraftd/multiraftd/test/sim/rebalancing"
 	"github.com/multiraftd/multiraftd/test/sim/schemas"
 	"github.com/multiraftd/multiraftd/test/sim/transactional"
@@ -102,7 +103,8 @@ const (
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
 	firstMirrorEvent      = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
 	firstRegistryEvent    = firstMirrorEvent + faultKind(mirrored.EventKindCount)
-	numFaultKinds         = firstRegistryEvent + faultKind(schemas.EventKindCount)
+	firstQueueEvent       = firstRegistryEvent + faultKind(schemas.EventKindCount)
+	numFaultKinds         = firstQueueEvent + faultKind(queued.EventKindCount)
 )
 
 var faultNames = [numFaultKinds]string{
@@ -156,6 +158,13 @@ var faultNames = [numFaultKinds]string{
 	"schemas registered", "conflicts between registries", "responses to a registry lost",
 	"races lost to an incompatible schema", "lookups in a stale registry", "compacted registries replayed",
 	"registries reloaded after missed tombstones", "lookups of a schema that a recovery lost",
+	"jobs accepted", "jobs accepted after their lock ended", "jobs released", "jobs rejected", "locks renewed",
+	"worker crashes", "retries after a backoff", "jobs delivered again by a new leader", "last attempts delivered",
+	"share fetches cut short", "share fetches that found empty offsets", "acknowledgements of other members rejected",
+	"acknowledgements without a lock rejected", "receipts rejected after a reset", "receipts rejected after a recovery",
+	"dead letters written", "retries of dead jobs", "checks that found deleted jobs counted", "queues reset",
+	"queues deleted", "share fetches rejected before the upgrade", "queues drained on full disks",
+	"idle periods of share fetches checked",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

@@ -41,6 +41,9 @@ func (o options) runSeed(seed uint64, logLine func(string)) sweep.Result {
 	if o.sweep.RegistryOnly {
 		return runRegistryScenario(seed, logLine)
 	}
+	if o.sweep.QueuesOnly {
+		return runQueueScenario(seed, logLine)
+	}
 	return runSeed(seed, logLine)
 }
 
@@ -99,6 +102,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 		"with -seed: run a crowd with so many partitions instead, on nodes that are busy for a while")
 	fs.BoolVar(&o.sweep.MirrorOnly, "mirror", false, "run only the short mirror scenario, for every seed")
 	fs.BoolVar(&o.sweep.RegistryOnly, "registry", false, "run only the short schema registry scenario, for every seed")
+	fs.BoolVar(&o.sweep.QueuesOnly, "queues", false, "run only the short queue scenario, for every seed")
 	fs.BoolVar(&o.runAsSweepWorker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
 	if err := fs.Parse(args); err != nil {
 		return o, err
@@ -118,6 +122,8 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 		invalid = errors.New("mrsim: -crowd and -mirror cannot be combined")
 	case o.sweep.RegistryOnly && (o.overloadScenarioPartitions > 0 || o.sweep.MirrorOnly):
 		invalid = errors.New("mrsim: -registry cannot be combined with -crowd or -mirror")
+	case o.sweep.QueuesOnly && (o.overloadScenarioPartitions > 0 || o.sweep.MirrorOnly || o.sweep.RegistryOnly):
+		invalid = errors.New("mrsim: -queues cannot be combined with -crowd, -mirror or -registry")
 	case o.verbose && o.seed == 0:
 		invalid = errors.New("mrsim: -v needs -seed: the trace of one run is long enough")
 	}

@@ -62,6 +62,13 @@ func (sc *mirrorScenario) runPhases(name string, seed uint64, phases ...func()) 
 }
 
 func newMirrorScenario(seed uint64, logLine func(string)) *mirrorScenario {
+	sc := configureMirrorScenario(seed, logLine)
+	sc.sim.startNodes()
+	return sc
+}
+
+// configureMirrorScenario returns a scenario whose nodes are not started yet.
+func configureMirrorScenario(seed uint64, logLine func(string)) *mirrorScenario {
 	sim := newSimulationWithoutNodes(seed, logLine)
 	rnd := rand.New(rand.NewPCG(seed, 90))
 	sim.mirror = &mirrorScenario{standardScenario: standardScenario{sim: sim}, rnd: rnd}
@@ -86,7 +93,6 @@ func newMirrorScenario(seed uint64, logLine func(string)) *mirrorScenario {
 	sim.leaderFaultInjector.deposeLeaderRand = newDeposeLeaderRand(seed)
 	sim.wrongClockFault.rnd = rnd
 	sim.joinAndDrainDriver.lastMetadataByNode = map[uint64]*metadata.State{}
-	sim.startNodes()
 	return sim.mirror
 }
 

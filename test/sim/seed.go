@@ -4,7 +4,7 @@ import "github.com/multiraftd/multiraftd/test/sim/sweep"
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
 // disaster recovery, maintenance, transactions, rack failures, small disks, node replacement,
-// latency, mirroring and the schema registry.
+// latency, mirroring, the schema registry and queues.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -29,14 +29,17 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 		mergeResult(&r, runLatencyScenario(seed, logLine))
 	}
 
-	// The remaining traces are not part of the seed's hash. A run with -mirror or -registry prints
-	// its own.
+	// The remaining traces are not part of the seed's hash. A run with -mirror, -registry or
+	// -queues prints its own.
 	traceHash := r.TraceHash
 	if r.Violation == "" && seedRunsMirrorScenario(seed) {
 		mergeResult(&r, runMirrorScenario(seed, logLine))
 	}
 	if r.Violation == "" && seedRunsRegistryScenario(seed) {
 		mergeResult(&r, runRegistryScenario(seed, logLine))
+	}
+	if r.Violation == "" && seedRunsQueueScenario(seed) {
+		mergeResult(&r, runQueueScenario(seed, logLine))
 	}
 
 	r.TraceHash = traceHash

@@ -72,7 +72,7 @@ type simulation struct {
 	consumerGroup        *consumerGroup       // nil if there is no consumer group
 	aclChecker           *aclChecker          // nil if there are no users or ACLs
 	transactions         *transactionScenario // nil in other scenarios
-	mirror               *mirrorScenario      // nil except in the mirror and registry scenarios
+	mirror               *mirrorScenario      // nil except in the mirror, registry and queue scenarios
 
 	// Fault injectors.
 	faultInjector          faultInjector

@@ -105,7 +105,7 @@ func verifyUnmutatedSeedsPass(
 		return fmt.Errorf("without any bug: %w", err)
 	}
 
-	runsAllScenarios := !o.MirrorOnly && !o.RegistryOnly
+	runsAllScenarios := o.scenarioFlag() == ""
 	if missing := t.faultsNeverInjected(); len(missing) > 0 && clean.SeedCount >= 100 && runsAllScenarios {
 		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.SeedCount, strings.Join(missing, ","))
 	}

@@ -19,6 +19,20 @@ type Options struct {
 	FaultNames           []string      // names of the fault kinds, indexed like Result.FaultCounts
 	MirrorOnly           bool          // run only the mirror scenario
 	RegistryOnly         bool          // run only the schema registry scenario
+	QueuesOnly           bool          // run only the queue scenario
+}
+
+// scenarioFlag returns the flag that selects a single scenario, or "" if all scenarios run.
+func (o Options) scenarioFlag() string {
+	switch {
+	case o.MirrorOnly:
+		return "-mirror"
+	case o.RegistryOnly:
+		return "-registry"
+	case o.QueuesOnly:
+		return "-queues"
+	}
+	return ""
 }
 
 // Run runs the simulations for a range of seeds and reports progress periodically. It stops early

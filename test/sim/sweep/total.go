@@ -32,8 +32,7 @@ type Result struct {
 type ResultTotals struct {
 	seedCount          uint64
 	firstSeed          uint64
-	registryOnly       bool
-	mirrorOnly         bool
+	scenarioFlag       string
 	simulatedTime      time.Duration
 	ackedRecords       uint64
 	faultNames         []string // indexed by fault kind
@@ -52,8 +51,7 @@ type ResultTotals struct {
 func NewResultTotals(o Options) *ResultTotals {
 	return &ResultTotals{
 		firstSeed:    o.FirstSeed,
-		mirrorOnly:   o.MirrorOnly,
-		registryOnly: o.RegistryOnly,
+		scenarioFlag: o.scenarioFlag(),
 		faultNames:   o.FaultNames,
 		faultCounts:  make([]uint64, len(o.FaultNames)),
 	}
@@ -110,11 +108,8 @@ func (t *ResultTotals) Err() error {
 	}
 
 	args := ""
-	if t.registryOnly {
-		args = " ARGS=-registry"
-	}
-	if t.mirrorOnly {
-		args = " ARGS=-mirror"
+	if t.scenarioFlag != "" {
+		args = " ARGS=" + t.scenarioFlag
 	}
 
 	first := t.failedResults[0]

@@ -20,11 +20,8 @@ const SeedTimeoutDefault = 2 * time.Minute
 // running fails.
 func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	cmd := exec.Command(cmp.Or(o.WorkerBinary, os.Args[0]), "-worker", "-bug", o.MutationName)
-	if o.RegistryOnly {
-		cmd.Args = append(cmd.Args, "-registry")
-	}
-	if o.MirrorOnly {
-		cmd.Args = append(cmd.Args, "-mirror")
+	if flag := o.scenarioFlag(); flag != "" {
+		cmd.Args = append(cmd.Args, flag)
 	}
 
 	// One CPU runs the simulation and one the garbage collector. Simulations are small and short,

@@ -1,0 +1,10 @@
+// Package queued is the simulator's workload for queues (share groups), with its checks.
+//
+// Producers write plain and transactional records. Workers fetch them with the product's package
+// share, and accept, release, reject or renew them, or stall or crash. Half of the fetches use a
+// session, and the others use receipts. An operator resets, retries, deletes and creates queues.
+//
+// The checks use only responses and the nodes' stores, so they continue after a disaster recovery.
+// They see each response on its node, even if the network then loses it. The control flow of
+// fetches and of the dead-letter writer is a model of router/internal/queues, which has goroutines.
+package queued

@@ -1,0 +1,66 @@
+package queued
+
+import (
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+)
+
+// waiter is a fetch that waits. It checks that no record becomes available during
+// Reservation.IdleMillis, unless one of its watches is notified.
+type waiter struct {
+	replica
+	records, locks  actors.Watch
+	isNotified      bool
+	idleUntilMillis int64 // 0 until the first response
+}
+
+// ReplicaChanged implements actors.Watcher.
+func (w *waiter) ReplicaChanged(isVisible bool) { w.isNotified = w.isNotified || isVisible }
+
+func (w *Workload) checkWakeupsLoop() {
+	t := w.randomTarget()
+	w.runOnReplica(w.Leader(t.group), t, replica.startWaiter)
+	w.afterUpTo(600*time.Millisecond, w.checkWakeupsLoop)
+}
+
+func (r replica) startWaiter() {
+	// A jump of the clock can end a delay early. At the limit of locks, an accept makes room for
+	// another lock immediately, but notifies only after its commit.
+	board := r.node.Board(r.group)
+	if board == nil || r.ClockErrorMillis() > 0 || r.subscription.Settings.LocksMax < int64(len(r.records)) {
+		return
+	}
+
+	w := &waiter{replica: r}
+	w.records.Watcher = w
+	w.locks.Watcher = w
+	board.Watch(&w.records)
+	board.WatchShareGroups(&w.locks)
+	w.probe()
+}
+
+func (w *waiter) probe() {
+	if !w.node.IsRunning() {
+		return
+	}
+
+	request := new(share.Reserve)
+	request.Reply = func(res share.Reservation, err error) {
+		isServed := w.receive(request, err)
+		if w.idleUntilMillis == 0 {
+			w.idleUntilMillis = w.NowMillis() + min(res.IdleMillis, lockMillis)*9/10 // allows for drift
+		}
+		if !isServed || w.isNotified || w.NowMillis() >= w.idleUntilMillis {
+			return
+		}
+
+		w.CountEvent(IdlePeriodChecked)
+		if res.HasAvailable {
+			w.failf("a waiting fetch is not woken", "it would wait for another %d ms", w.idleUntilMillis-w.NowMillis())
+		}
+		w.afterUpTo(100*time.Millisecond, w.probe)
+	}
+	w.send(request)
+}

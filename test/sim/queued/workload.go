@@ -1,0 +1,115 @@
+package queued
+
+import (
+	"math/rand/v2"
+	"time"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/share"
+)
+
+// Resources lists the parts of the cluster that the workload uses.
+type Resources struct {
+	Topic       *metav1.Topic
+	IsCompacted bool
+	Coordinator raftcore.GroupID
+	DeadLetters raftcore.GroupID // the partition of the dead-letter topic
+}
+
+// Workload holds the clients and the state of the checks.
+type Workload struct {
+	Cluster
+	Resources
+	// AcceptedRecords counts the confirmed accepts.
+	AcceptedRecords uint64
+
+	rnd            *rand.Rand
+	faultsPerMille int // the chance of each fault, per request
+	lastID         uint64
+	isDraining     bool   // the producers and the operator have stopped
+	recovery       uint64 // the number of disaster recoveries
+
+	queueNames []string
+	targets    []target
+
+	records []*record // by ID
+	ledgers map[ledgerKey]*ledger
+	// deletableUpTo holds, by queue name, the highest subscription ID that a deletion may have hit.
+	deletableUpTo   map[string]uint64
+	retriedSpans    map[target][]share.Span // the offsets that may have been revived
+	pendingRequests []*pendingRequest
+}
+
+// target is one partition of one queue.
+type target struct {
+	queue     string
+	partition uint32
+	group     raftcore.GroupID
+}
+
+// StartWorkload starts one or two queues that read the topic.
+func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
+	w := &Workload{
+		Cluster:        c,
+		Resources:      r,
+		rnd:            rnd,
+		faultsPerMille: 5 + rnd.IntN(50),
+		queueNames:     []string{"first", "second"}[:1+rnd.IntN(2)],
+		deletableUpTo:  map[string]uint64{},
+		retriedSpans:   map[target][]share.Span{},
+		ledgers:        map[ledgerKey]*ledger{},
+	}
+
+	for _, name := range w.queueNames {
+		for i, p := range r.Topic.GetPartitions() {
+			w.targets = append(w.targets, target{name, uint32(i), raftcore.GroupID(p.GetGroupId())})
+		}
+		w.createQueueLoop(name)
+	}
+
+	for _, t := range w.targets {
+		for range 2 + rnd.IntN(2) {
+			w.workLoop(t)
+		}
+		w.writeDeadLettersLoop(t)
+	}
+
+	if rnd.IntN(3) > 0 {
+		w.initTransactions()
+	}
+
+	w.produceLoop()
+	w.operateLoop()
+	w.probeVersionLoop()
+	w.checkStoresLoop()
+	w.checkWakeupsLoop()
+	return w
+}
+
+// Drain stops the producers and the operator. The workers continue.
+func (w *Workload) Drain() { w.isDraining = true }
+
+// OnDisasterRecovery must be called before the recovered nodes start.
+func (w *Workload) OnDisasterRecovery() { w.recovery++ }
+
+func (w *Workload) randomTarget() target { return w.targets[w.rnd.IntN(len(w.targets))] }
+
+func (w *Workload) shouldInjectFault() bool {
+	return w.InjectsFaults() && w.rnd.IntN(1000) < w.faultsPerMille
+}
+
+func (w *Workload) afterUpTo(limit time.Duration, f func()) {
+	w.After(1+time.Duration(w.rnd.Int64N(int64(limit))), f)
+}
+
+func (w *Workload) countIf(hasOccurred bool, e Event) {
+	if hasOccurred {
+		w.CountEvent(e)
+	}
+}
+
+func (w *Workload) newID() uint64 {
+	w.lastID++
+	return w.lastID
+}
