@@ -55,6 +55,7 @@ type scrapeSnapshot struct {
 	racks                       metadata.RackLayout
 	rackDependentRaftGroupCount int
 	rebalanceStatus             rebalance.Status // zero unless this node leads the metadata Raft group
+	queueReport                 api.QueueReport
 
 	mirrorStatus *multiraftv1.ListMirrorsResponse // nil unless this node leads the metadata Raft group
 }
@@ -74,6 +75,7 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
 	s.mirrorStatus = f.grpcServices.MirrorStatus()
+	s.queueReport = f.grpcServices.QueueReport()
 	s.racks = metadata.NewRackLayout(s.routingTable.Meta.Nodes())
 	if status := f.core.RebalanceStatus(); status != nil {
 		s.rebalanceStatus = *status
@@ -228,7 +230,7 @@ func boolToFloat(b bool) float64 {
 var raftGroupLabels = []string{"group", "topic", "partition"}
 
 // gaugeDefinitions defines all of the node's gauges.
-var gaugeDefinitions = append([]gaugeDefinition{
+var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 	{"build_info", "Always 1. The labels hold the multiraftd version and the Go version of this build.",
 		[]string{"version", "go"}, func(s *scrapeSnapshot, f emitSeriesFunc) {
 			f(1, s.nodeMetrics.cfg.Version, runtime.Version())
@@ -449,7 +451,7 @@ var gaugeDefinitions = append([]gaugeDefinition{
 	{"group_mailbox_messages",
 		"Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.",
 		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.mailboxLen) })},
-}, mirrorGauges...)
+}, mirrorGauges, queueGauges)
 
 func inFlightAppends(n *nodeMetrics) int64 {
 	items, _ := n.grpcServices.Admitted()

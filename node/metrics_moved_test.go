@@ -36,6 +36,12 @@ var metricsTestedElsewhere = map[string]string{
 	"mirror_problems":              "metrics_mirrors_test.go TestMirrorGauges",
 	"mirror_consumer_groups":       "metrics_mirrors_test.go TestMirrorGauges",
 
+	"queue_records":               "metrics_queues_test.go TestQueueGauges",
+	"queue_removed_records":       "metrics_queues_test.go TestQueueGauges",
+	"queue_lag_seconds":           "metrics_queues_test.go TestQueueGauges",
+	"queue_topics_without_series": "metrics_queues_test.go TestQueueGauges",
+	"queue_warnings":              "metrics_queues_test.go TestQueueGauges",
+
 	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestWriteStallIsCounted",
 	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
 	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestReclaimedRangeIsCounted",

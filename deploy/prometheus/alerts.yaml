@@ -166,6 +166,30 @@ groups:
           summary: "Mirrored topic {{ $labels.topic }} lags its source by {{ $value | humanizeDuration }}"
           description: "A failover would lose the records that have not been copied. Run mrctl mirror status, and check the rate limit of the copier and its connection to the source. The first copy of a large topic also causes this alert."
 
+      - alert: MultiraftdQueueLostRecords
+        expr: sum by (job) (multiraft_queue_warnings{kind="records_lost"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues have lost unfinished or dead records in {{ $value }} partitions"
+          description: "Run mrctl cluster health for the queues and the counts. Retention, a deletion or the limit on dead records removed the records."
+
+      - alert: MultiraftdQueueNeedsAttention
+        expr: sum by (job, kind) (multiraft_queue_warnings{kind!="records_lost"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} queue partitions have the warning {{ $labels.kind }}"
+          description: "Run mrctl cluster health for the queues and the fix. Records are close to a retention or range limit, or dead letters cannot be written."
+
+      - alert: MultiraftdQueueBehind
+        expr: max by (job, group, topic) (multiraft_queue_lag_seconds) > 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The oldest unfinished record of queue {{ $labels.group }} in topic {{ $labels.topic }} is {{ $value | humanizeDuration }} old"
+          description: "Run mrctl queue describe. Start more workers if records are waiting, and read the logs of the workers if records are locked or delayed."
+
       - alert: MultiraftdCertificateExpires
         expr: multiraft_tls_certificate_expires_timestamp_seconds > 0 and multiraft_tls_certificate_expires_timestamp_seconds < time() + 14 * 86400
         for: 15m

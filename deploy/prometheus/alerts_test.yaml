@@ -110,6 +110,41 @@ tests:
               description: "Free disk space, enlarge the disk, or store less data (mrctl topic alter --retention-bytes, mrctl topic delete). Appends resume automatically. Never delete files in the data directory."
       - {eval_time: 12m, alertname: MultiraftdDiskFull, exp_alerts: []}
 
+  - name: The queue alerts keep their timers when a partition's leader changes.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_queue_warnings{job="multiraftd", instance="node1:7090", kind="records_lost"}', values: "0 3x12"}
+      - {series: 'multiraft_queue_warnings{job="multiraftd", instance="node1:7090", kind="dead_limit"}', values: "2x3 0x10"}
+      - {series: 'multiraft_queue_warnings{job="multiraftd", instance="node2:7090", kind="dead_limit"}', values: "0x3 2x10"}
+      - {series: 'multiraft_queue_lag_seconds{job="multiraftd", instance="node1:7090", group="mailer", topic="emails"}', values: "7200x3 stale"}
+      - {series: 'multiraft_queue_lag_seconds{job="multiraftd", instance="node2:7090", group="mailer", topic="emails"}', values: "_x4 7200x10"}
+      - {series: 'multiraft_queue_lag_seconds{job="multiraftd", instance="node2:7090", group="fast", topic="emails"}', values: "3000x14"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: MultiraftdQueueLostRecords, exp_alerts: []}
+      - eval_time: 3m
+        alertname: MultiraftdQueueLostRecords
+        exp_alerts:
+          - exp_labels: {job: multiraftd, severity: warning}
+            exp_annotations:
+              summary: Queues have lost unfinished or dead records in 3 partitions
+              description: "Run mrctl cluster health for the queues and the counts. Retention, a deletion or the limit on dead records removed the records."
+      - {eval_time: 4m, alertname: MultiraftdQueueNeedsAttention, exp_alerts: []}
+      - eval_time: 7m
+        alertname: MultiraftdQueueNeedsAttention
+        exp_alerts:
+          - exp_labels: {job: multiraftd, severity: warning, kind: dead_limit}
+            exp_annotations:
+              summary: 2 queue partitions have the warning dead_limit
+              description: "Run mrctl cluster health for the queues and the fix. Records are close to a retention or range limit, or dead letters cannot be written."
+      - {eval_time: 9m, alertname: MultiraftdQueueBehind, exp_alerts: []}
+      - eval_time: 11m
+        alertname: MultiraftdQueueBehind
+        exp_alerts:
+          - exp_labels: {job: multiraftd, severity: warning, group: mailer, topic: emails}
+            exp_annotations:
+              summary: The oldest unfinished record of queue mailer in topic emails is 2h 0m 0s old
+              description: "Run mrctl queue describe. Start more workers if records are waiting, and read the logs of the workers if records are locked or delayed."
+
   - name: The mirror alerts keep their timers when the metadata leader changes.
     interval: 1m
     input_series:

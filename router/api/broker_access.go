@@ -24,7 +24,8 @@ type (
 	Survey   = broker.Survey   // the status of every live node and every Raft group
 	TopicLag = lag.TopicLag
 
-	QueueReport = health.QueueReport
+	QueueReport    = health.QueueReport
+	QueuePartition = health.QueuePartition
 )
 
 // Direct returns the handle through which the Kafka protocol server calls the broker.

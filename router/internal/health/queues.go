@@ -99,6 +99,7 @@ func (q *QueueChecker) Check(meta *metadata.State, partitions []QueuePartition, 
 
 			count++
 			if note.GetWhat() != previous { // one note stands for all partitions of a topic
+				note.Why = fmt.Sprintf("in partition %d, %s", p.GetPartition(), note.GetWhy())
 				notes.add(note)
 				previous = note.GetWhat()
 			}
@@ -136,13 +137,7 @@ func (q *QueueChecker) trackLosses(partitions []QueuePartition, nowMillis int64)
 	return isRecent
 }
 
-func (c *queueCheck) note(what, why, advice string) *multiraftv1.HealthReason {
-	return &multiraftv1.HealthReason{
-		What: fmt.Sprintf("queue %s %s of topic %s", quote.Word(c.Group.GetName()), what, c.GetTopic()),
-		Why:  fmt.Sprintf("in partition %d, %s", c.GetPartition(), why),
-		Try:  advice,
-	}
-}
+func (c *queueCheck) name() string { return quote.Word(c.Group.GetName()) }
 
 func (c *queueCheck) describeCommand() string {
 	return quote.Command("mrctl queue describe %s", c.Group.GetName())
@@ -158,11 +153,14 @@ func (c *queueCheck) lostRecords() *multiraftv1.HealthReason {
 	if !c.hasRecentLoss {
 		return nil
 	}
-	return c.note("has lost records",
-		fmt.Sprintf("%d unfinished records were deleted and %d dead records were dropped since the last reset",
+
+	return &multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s has lost records of topic %s", c.name(), c.GetTopic()),
+		Why: fmt.Sprintf("%d unfinished records were deleted and %d dead records were dropped since the last reset",
 			c.GetDeleted(), c.GetDeadDropped()),
-		"to prevent further losses, add workers, raise the topic's retention, or set a dead-letter topic. "+
-			"For all counts, run "+c.describeCommand())
+		Try: "to prevent further losses, add workers, raise the topic's retention, or set a dead-letter topic. " +
+			"For all counts, run " + c.describeCommand(),
+	}
 }
 
 func (c *queueCheck) expiringUnfinishedRecords() *multiraftv1.HealthReason {
@@ -170,8 +168,13 @@ func (c *queueCheck) expiringUnfinishedRecords() *multiraftv1.HealthReason {
 	if c.GetWaiting()+c.GetLocked()+c.GetDelayed() == 0 || why == "" {
 		return nil
 	}
-	return c.note("will soon lose unfinished records", why,
-		"start more workers, or raise the retention with mrctl topic alter. For the backlog, run "+c.describeCommand())
+
+	return &multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s will soon lose unfinished records of topic %s", c.name(), c.GetTopic()),
+		Why:  why,
+		Try: "start more workers, or raise the retention with mrctl topic alter. For the backlog, " +
+			"run " + c.describeCommand(),
+	}
 }
 
 func (c *queueCheck) expiringDeadRecords() *multiraftv1.HealthReason {
@@ -179,7 +182,12 @@ func (c *queueCheck) expiringDeadRecords() *multiraftv1.HealthReason {
 	if c.GetDead() == 0 || why == "" {
 		return nil
 	}
-	return c.note("will soon lose dead records", why, c.deadRecordsAdvice())
+
+	return &multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s will soon lose dead records of topic %s", c.name(), c.GetTopic()),
+		Why:  why,
+		Try:  c.deadRecordsAdvice(),
+	}
 }
 
 // retentionRisk explains why retention will soon delete a record, or returns "".
@@ -218,29 +226,42 @@ func (c *queueCheck) failingDeadLetters() *multiraftv1.HealthReason {
 		advice = "allow dead letters: " + quote.Command("mrctl topic alter %s"+flag, name)
 	}
 
-	return c.note("cannot write the dead letters",
-		fmt.Sprintf("%d dead records stay in place until a write succeeds: %s", c.GetDead(), c.GetDeadLetterError()),
-		advice)
+	return &multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s cannot write the dead letters of topic %s", c.name(), c.GetTopic()),
+		Why: fmt.Sprintf("%d dead records stay in place until a write succeeds: %s",
+			c.GetDead(), c.GetDeadLetterError()),
+		Try: advice,
+	}
 }
 
 func (c *queueCheck) unfinishedRangeLimit() *multiraftv1.HealthReason {
-	if !isNearLimit(c.GetUnfinishedRanges(), share.UnfinishedRangesMax) {
+	ranges := c.GetUnfinishedRanges()
+	if c.Group.Config.DeadLetterTopic != "" {
+		ranges += c.GetDeadRanges() // they wait to be written, and are never dropped
+	}
+	if !isNearLimit(ranges, share.UnfinishedRangesMax) {
 		return nil
 	}
-	return c.note("is near its limit for unfinished records",
-		fmt.Sprintf("%d ranges of records are unfinished. At %d, the partition delivers only retries",
-			c.GetUnfinishedRanges(), share.UnfinishedRangesMax),
-		"find out why the workers fail, or shorten the backoff. For the counts, run "+c.describeCommand())
+
+	return &multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s is near its limit for unfinished records of topic %s", c.name(), c.GetTopic()),
+		Why: fmt.Sprintf("%d ranges of records are unfinished. At %d, the partition delivers only retries",
+			ranges, share.UnfinishedRangesMax),
+		Try: "find out why the workers fail, or shorten the backoff. For the counts, run " + c.describeCommand(),
+	}
 }
 
 func (c *queueCheck) deadRangeLimit() *multiraftv1.HealthReason {
 	if c.Group.Config.DeadLetterTopic != "" || !isNearLimit(c.GetDeadRanges(), share.DeadRangesMax) {
 		return nil
 	}
-	return c.note("is near its limit for dead records",
-		fmt.Sprintf("%d ranges of records are dead. Above %d, the oldest are dropped",
+
+	return &multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s is near its limit for dead records of topic %s", c.name(), c.GetTopic()),
+		Why: fmt.Sprintf("%d ranges of records are dead. Above %d, the oldest are dropped",
 			c.GetDeadRanges(), share.DeadRangesMax),
-		c.deadRecordsAdvice())
+		Try: c.deadRecordsAdvice(),
+	}
 }
 
 // queueNotes merges the notes of all nodes, of which several can lead partitions of one topic.
