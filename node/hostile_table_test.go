@@ -263,6 +263,7 @@ var grpcServices = []struct {
 	{"ConsumerService", multiraftv1.ConsumerService_ServiceDesc, false},
 	{"AccessService", multiraftv1.AccessService_ServiceDesc, false},
 	{"MirrorService", multiraftv1.MirrorService_ServiceDesc, false},
+	{"QueueService", multiraftv1.QueueService_ServiceDesc, false},
 }
 
 func allRPCNames() (names []string) {

@@ -40,6 +40,7 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		r.addCorruptPackCases()
 		r.addTransactionCases()
 		r.addMirrorCases()
+		r.addQueueCases()
 		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
 
 		seen := map[string][]string{}

@@ -59,7 +59,7 @@ func (r *rpcErrorFixture) withReplicaError(err error, call func() error) func() 
 				m.Reply.OnTransferResult(0, err)
 			case *actors.ConsumerGroupRequest:
 				m.Request.Refuse(err)
-			case *actors.TransactionRequest, *actors.TransactionalOffsetCommit:
+			case *actors.TransactionRequest, *actors.TransactionalOffsetCommit, *actors.ShareRequest:
 				actors.FailRequest(m, err)
 			default:
 				return false

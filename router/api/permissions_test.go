@@ -312,7 +312,8 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 
 // docResourceNameReplacer replaces the resource names of some test calls with the names that
 // docs/permissions.md uses.
-var docResourceNameReplacer = strings.NewReplacer("topic:none", "topic:orders", "group:h", "group:g")
+var docResourceNameReplacer = strings.NewReplacer(
+	"topic:none", "topic:orders", "group:h", "group:g", "group:q", "group:g")
 
 func TestPermissionsOfEveryRPC(t *testing.T) {
 	testkit.Integration(t)
@@ -321,7 +322,7 @@ func TestPermissionsOfEveryRPC(t *testing.T) {
 		g := newAuthFixture(t)
 		g.enableTransactionalIDACLs()
 		cases := map[string][]permissionCase{}
-		for _, c := range g.permissionCases() {
+		for _, c := range append(g.queuePermissionCases(), g.permissionCases()...) {
 			cases[c.rpcName] = append(cases[c.rpcName], c)
 		}
 
@@ -368,7 +369,11 @@ func checkRowPermissions(t *testing.T, rpc *rpcs.RPC, cases []permissionCase) {
 		}
 	}
 
-	listed := []string{format(always)}
+	var listed []string
+	isUnconditional := func(p rpcs.Permission) bool { return p.Condition == "" }
+	if slices.ContainsFunc(rpc.Requires, isUnconditional) { // otherwise every request meets a condition
+		listed = append(listed, format(always))
+	}
 	for _, p := range rpc.Requires {
 		if p.Condition != "" {
 			listed = append(listed, format(slices.Concat(always, p.ACLs)))
@@ -466,7 +471,8 @@ func TestPasswordChangeEndsOpenStreams(t *testing.T) {
 		rpc, err := g.logClient.Read(g.contextAs("ada"), follow)
 		must(t, err)
 
-		// Receive two responses. The first reports the start position, and the second has the record.
+		// Receive two responses. The first reports the start position, and the second has the
+		// record.
 		for range 2 {
 			_, err := rpc.Recv()
 			must(t, err)

@@ -99,7 +99,7 @@ func TestGeneratedPermissionTable(t *testing.T) {
 		}
 
 		if len(always) == 0 {
-			return "none" + conditional
+			return cmp.Or(strings.TrimPrefix(strings.ReplaceAll(conditional, "; also", ";"), "; "), "none")
 		}
 		return backquoted(always...) + conditional
 	})

@@ -18,7 +18,7 @@ var queueService = newService("QueueService", []*RPC{
 		Name:      "CreateQueue",
 		Purpose:   "Creates a [queue](queues.md).",
 		HandledBy: "QueueAdmin",
-		Requires:  []Permission{onConsumerGroup(acl.AlterConfigs), onEachTopicName(acl.Read), toConfigureDeadLetters},
+		Requires:  []Permission{onConsumerGroup(acl.AlterConfigs), onEachTopicName(acl.Read), toConfigureDeadLetters()},
 		Reasons:   queueReasons(reason.QueueExists, reason.UnknownTopic, reason.InvalidArgument),
 		Audit: auditAs("create-queue", "queue",
 			func(_ *metadata.State, r *multiraftv1.CreateQueueRequest) audit.Action {
@@ -33,7 +33,7 @@ var queueService = newService("QueueService", []*RPC{
 			onlyIf("unless it changes only topics", altersQueueSettings, onConsumerGroup(acl.AlterConfigs)),
 			toChangeQueueTopics("to add a topic", acl.Read, (*multiraftv1.AlterQueueRequest).GetAddTopics),
 			toChangeQueueTopics("to remove a topic", acl.Delete, (*multiraftv1.AlterQueueRequest).GetRemoveTopics),
-			toConfigureDeadLetters,
+			toConfigureDeadLetters("alter-configs group:g", "read topic:orders"),
 		},
 		Reasons: queueReasons(reason.UnknownQueue, reason.QueueExists, reason.UnknownTopic, reason.InvalidArgument),
 		Audit:   auditWith(alterQueueActions, "queue", audit.AlterQueue),
@@ -103,14 +103,15 @@ var queueService = newService("QueueService", []*RPC{
 		Purpose:   "Returns the delivery state of one partition, optionally with its unfinished and dead ranges.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Describe), onTopicID(acl.Describe)},
-		Reasons:   queuePartitionReasons(),
+		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
+			reason.UpgradeIncomplete, reason.UnknownQueue, reason.UnknownTopic, reason.UnknownPartition),
 	},
 	{
 		Name:      "RestoreQueuePartition",
 		Purpose:   "Applies saved delivery state to a partition.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read)},
-		Reasons:   queuePartitionReasons(reason.InvalidArgument),
+		Reasons:   queuePartitionReasons(reason.DiskFull, reason.InvalidArgument),
 		Audit: auditAs("restore-queue", "queue",
 			func(meta *metadata.State, r *multiraftv1.RestoreQueuePartitionRequest) audit.Action {
 				return actionOnQueue(r).WithTopic(audit.TopicTargetByID(meta, r.GetTopicId())).
@@ -123,7 +124,7 @@ var queueService = newService("QueueService", []*RPC{
 		Purpose:   "Makes the dead records of a partition available again.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read)},
-		Reasons:   queuePartitionReasons(reason.InvalidArgument),
+		Reasons:   queuePartitionReasons(reason.DiskFull, reason.InvalidArgument),
 		Audit:     auditAs("retry-dead-records", "queue", retryDeadRecordsAction),
 	},
 	{
@@ -131,14 +132,16 @@ var queueService = newService("QueueService", []*RPC{
 		Purpose:   "Locks available records of a queue for the caller, and returns them with receipts.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), checkedByBroker(onTopicID(acl.Read))},
-		Reasons:   nodeReasons(reason.UpgradeIncomplete, reason.UnknownQueue, reason.InvalidArgument),
+		Reasons: nodeReasons(reason.NoLeader, reason.UpgradeIncomplete, reason.UnknownQueue,
+			reason.QuotaExceeded, reason.InvalidArgument),
 	},
 	{
 		Name:      "Acknowledge",
 		Purpose:   "Accepts, releases, rejects or returns a received record, or renews its lock.",
 		HandledBy: "Queues",
 		Requires:  []Permission{onConsumerGroup(acl.Read), checkedByBroker(onTopicID(acl.Read))},
-		Reasons:   queueReasons(reason.UnknownQueue, reason.InvalidReceipt, reason.InvalidArgument),
+		Reasons: queueReasons(reason.UnknownQueue, reason.UnknownTopic, reason.InvalidReceipt,
+			reason.InvalidArgument),
 	},
 })
 
@@ -150,10 +153,10 @@ func queuePartitionReasons(more ...reason.Reason) []reason.Reason {
 	return append(queueReasons(reason.UnknownQueue, reason.UnknownTopic, reason.UnknownPartition), more...)
 }
 
-var toConfigureDeadLetters = checkedByBroker(Permission{
-	ACLs:      []string{"write topic:dead", "read topic:orders"},
-	Condition: "to configure a dead-letter topic",
-})
+// toConfigureDeadLetters documents Write on the dead-letter topic, together with other ACLs.
+func toConfigureDeadLetters(others ...string) Permission {
+	return checkedByBroker(Permission{ACLs: append(others, "write topic:dead"), Condition: "to configure dead letters"})
+}
 
 func altersQueueSettings(r *multiraftv1.AlterQueueRequest) bool {
 	return r.GetCreate() || len(r.GetSettings())+len(r.GetRemoveSettings()) > 0 ||
