@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
 )
 
 // AuditedAPIs returns the audit log functions of the administrative requests in this package.
@@ -70,6 +71,10 @@ func configAuditAction(kind kmsg.ConfigResourceType, name string, validateOnly b
 	if kind == kmsg.ConfigResourceTypeTopic {
 		return audit.NewAction(audit.AlterTopic, audit.TopicTarget(name)).WithFlag("validate_only", validateOnly)
 	}
+	if kind == kmsg.ConfigResourceTypeGroupConfig {
+		return audit.NewAction(audit.AlterQueue, audit.ConsumerGroupTarget(name)).
+			WithFlag("validate_only", validateOnly)
+	}
 	return audit.NewAction(audit.AlterConfigs, audit.ClusterTarget).WithFlag("validate_only", validateOnly).
 		WithDetail("type", kind).WithDetail("name", name)
 }
@@ -81,7 +86,7 @@ func logAlterConfigs(a *auditlog.Request, req *kmsg.AlterConfigsRequest, resp *k
 			action = action.WithSetting(c.Name, c.Value)
 		}
 		a.Log(action, resp.Resources[i].ErrorCode, resp.Resources[i].ErrorMessage,
-			auditlog.TopicResource(r.ResourceName))
+			authz.ConfigResource(r.ResourceType, r.ResourceName))
 	}
 }
 
@@ -97,7 +102,7 @@ func logIncrementalAlterConfigs(
 			action = action.WithSetting(c.Name, c.Value)
 		}
 		a.Log(action, resp.Resources[i].ErrorCode, resp.Resources[i].ErrorMessage,
-			auditlog.TopicResource(r.ResourceName))
+			authz.ConfigResource(r.ResourceType, r.ResourceName))
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// ConfigHandler describes and alters the configs of topics and brokers.
+// ConfigHandler describes and alters the configs of topics, share groups and brokers.
 type ConfigHandler struct {
 	broker         *broker.Direct
 	authorizer     *authz.Authorizer
@@ -117,6 +117,8 @@ func (h *ConfigHandler) resourceConfigs(
 			return nil, err
 		}
 		return topicConfigs(h.metadataLookup.TopicSettings(t)), nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return h.groupConfigs(name)
 	case kmsg.ConfigResourceTypeBroker:
 		// In Kafka, an empty broker name selects the cluster-wide dynamic configs. multiraftd has
 		// none.
@@ -131,9 +133,9 @@ func (h *ConfigHandler) resourceConfigs(
 	return nil, unsupportedResourceError(kind)
 }
 
-// ListConfigResources lists the topics and the brokers, including those that are down. There are no
-// resources of the other types. Version 0 asks only for client metrics subscriptions, so its list is
-// always empty.
+// ListConfigResources lists the topics, the groups that have configs, and the brokers, including
+// those that are down. There are no resources of the other types. Version 0 asks only for client
+// metrics subscriptions, so its list is always empty.
 func (h *ConfigHandler) ListConfigResources(ctx context.Context, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
 	resp := kmsg.NewPtrListConfigResourcesResponse()
 	resp.ErrorCode = errcode.Of(h.authorizer.AuthorizeCluster(ctx, req))
@@ -169,6 +171,14 @@ func (h *ConfigHandler) ListConfigResources(ctx context.Context, req *kmsg.ListC
 			add(kmsg.ConfigResourceTypeTopic, t.GetName())
 		}
 	}
+
+	if isRequested(kmsg.ConfigResourceTypeGroupConfig) {
+		for _, g := range h.broker.Table().Meta.ShareGroups() {
+			if len(g.GetSettings()) > 0 && h.authorizer.CanDescribeGroup(ctx, g.GetName()) {
+				add(kmsg.ConfigResourceTypeGroupConfig, g.GetName())
+			}
+		}
+	}
 	return resp
 }
 
@@ -177,7 +187,7 @@ func invalidConfigRequestError(format string, args ...any) error {
 }
 
 func unsupportedResourceError(kind kmsg.ConfigResourceType) error {
-	return invalidConfigRequestError("config resource type %d (%v) is not supported: use a topic or a broker",
+	return invalidConfigRequestError("config resource type %d (%v) is not supported: use a topic, group or broker",
 		kind, kind)
 }
 

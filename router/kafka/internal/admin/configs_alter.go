@@ -120,7 +120,7 @@ func (h *ConfigHandler) alterResources(ctx context.Context, req kmsg.Request, up
 	errs := make([]error, len(updates))
 	for i, u := range updates {
 		if mentions[u.configResource] > 1 {
-			errs[i] = invalidConfigRequestError("the request lists the same topic or broker more than once")
+			errs[i] = invalidConfigRequestError("the request lists the same topic, group or broker more than once")
 		} else {
 			errs[i] = h.alterResource(ctx, req, u)
 		}
@@ -140,6 +140,8 @@ func (h *ConfigHandler) alterResource(ctx context.Context, req kmsg.Request, u c
 	switch u.resourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		return h.alterTopicConfigs(ctx, u)
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return h.alterGroupConfigs(ctx, u)
 	case kmsg.ConfigResourceTypeBroker:
 		return h.alterBrokerConfigs(u)
 	}

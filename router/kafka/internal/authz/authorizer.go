@@ -66,7 +66,8 @@ func (a *Authorizer) AuthorizeGroup(ctx context.Context, req kmsg.Request, name 
 	return a.checkPermission(ctx, req, acl.Group, name)
 }
 
-// AuthorizeTransactionalID returns an error unless the caller may send req for the transactional ID.
+// AuthorizeTransactionalID returns an error unless the caller may send req for the transactional
+// ID.
 func (a *Authorizer) AuthorizeTransactionalID(ctx context.Context, req kmsg.Request, id string) error {
 	return a.checkPermission(ctx, req, acl.TransactionalID, id)
 }
@@ -154,13 +155,26 @@ func (a *Authorizer) AuthorizeCreateTopic(ctx context.Context, name string) erro
 	return a.AccessGate.May(ctx, acl.Create, acl.Resource{Kind: acl.Topic, Name: name}, acl.ClusterResource)
 }
 
-// AuthorizeConfigRequest authorizes a config request: on the topic for topic configs, and on the
-// cluster for all others.
+// AuthorizeConfigRequest authorizes a config request on the resource that ConfigResource returns.
 func (a *Authorizer) AuthorizeConfigRequest(
 	ctx context.Context, req kmsg.Request, kind kmsg.ConfigResourceType, name string,
 ) error {
-	if kind == kmsg.ConfigResourceTypeTopic {
-		return a.AuthorizeTopic(ctx, req, name)
+	if !a.AccessGate.On() {
+		return nil
 	}
-	return a.AuthorizeCluster(ctx, req)
+
+	// A config request requires the same operation on every kind of resource.
+	return a.AccessGate.May(ctx, a.requiredOpsFor(req).Cluster, ConfigResource(kind, name))
+}
+
+// ConfigResource returns the ACL resource that protects configs: their topic, their group, or else
+// the cluster.
+func ConfigResource(kind kmsg.ConfigResourceType, name string) acl.Resource {
+	switch kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return acl.Resource{Kind: acl.Topic, Name: name}
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return acl.Resource{Kind: acl.Group, Name: name}
+	}
+	return acl.ClusterResource
 }

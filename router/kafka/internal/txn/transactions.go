@@ -228,6 +228,10 @@ func (h *Handler) CommitOffsets(
 
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	denied := h.checkTxnIDAndConsumerGroup(ctx, req, req.TransactionalID, req.Group)
+	if denied == nil && req.Generation < 0 && h.broker.Table().Meta.IsQueueName(req.Group) {
+		denied = coordinator.ErrUnknownGroup // a consumer group must not take the name of a share group
+	}
+
 	var codes []*int16 // the error code fields in resp, one for each offset to commit
 	for _, t := range req.Topics {
 		found, code := h.findTopic(ctx, req, t.Topic, denied)
