@@ -9,12 +9,17 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// These are the Kafka feature flags that ApiVersions lists. Clients assume level 0 for any feature
-// that is not listed, and so do not use share groups or Streams groups.
-const (
-	groupVersionFeature       = "group.version"       // level 1 enables the KIP-848 consumer protocol
-	transactionVersionFeature = "transaction.version" // level 2 enables the KIP-890 protocol
-)
+// kafkaFeatures lists the Kafka feature flags that ApiVersions reports. Clients assume level 0 for
+// any feature that is not listed, and so do not use Streams groups.
+var kafkaFeatures = []struct {
+	name  string
+	level int16
+	since raftcore.Version // the cluster version that enables the feature
+}{
+	{"group.version", 1, 0}, // the KIP-848 consumer protocol
+	{"transaction.version", 2, raftcore.FeatureTransactions.Version()}, // the KIP-890 protocol
+	{"share.version", 2, raftcore.FeatureShareGroups.Version()},        // share groups with dead letters
+}
 
 // apiVersions returns the supported requests and features.
 func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) kmsg.Response {
@@ -37,31 +42,21 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 		resp.ApiKeys = append(resp.ApiKeys, advertisedVersions(o))
 	}
 
-	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{
-		Name:       groupVersionFeature,
-		MinVersion: 1,
-		MaxVersion: 1,
-	}}
-
-	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{
-		Name:            groupVersionFeature,
-		MinVersionLevel: 1,
-		MaxVersionLevel: 1,
-	}}
-
-	resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{
-		Name:       transactionVersionFeature,
-		MinVersion: 1,
-		MaxVersion: 2,
-	})
-
 	version := l.broker.Table().Meta.Version()
-	if version.Has(raftcore.FeatureTransactions) {
-		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
-			Name:            transactionVersionFeature,
-			MinVersionLevel: 2,
-			MaxVersionLevel: 2,
+	for _, f := range kafkaFeatures {
+		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{
+			Name:       f.name,
+			MinVersion: 1,
+			MaxVersion: f.level,
 		})
+
+		if version >= f.since {
+			resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
+				Name:            f.name,
+				MinVersionLevel: f.level,
+				MaxVersionLevel: f.level,
+			})
+		}
 	}
 
 	// Clients keep the feature list with the highest epoch, so the epoch must never decrease. The

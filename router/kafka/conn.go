@@ -45,6 +45,7 @@ const (
 	// request, such as each partition of a Fetch that waits for records. It covers the decoded
 	// element and the handler's state for it.
 	waitingRequestElementBytes = 256
+	acknowledgeTypesPerElement = 8                // parsed acknowledgements that fit in one such element
 	pendingRequestsMax         = 64               // requests per connection that are queued for a response
 	idleTimeout                = 10 * time.Minute // maximum time between two requests; Kafka's default
 	responderIdleTimeout       = time.Second      // idle time after which the response goroutine exits
@@ -126,6 +127,7 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	defer c.requestBuffer.Close()
 	defer c.responseBuffer.Close()
 	defer c.redirectGuard.Close()
+	defer c.closeShareSessions()
 	defer c.listener.server.logins.remove(&c.authSession)
 
 	c.authSession.callerCtx = access.ContextWithCaller(ctx, c.authSession.caller)
@@ -457,6 +459,22 @@ func waitingRequestBytes(req kmsg.Request, encodedBytes int) (retained int, wait
 		for i := range req.ForgottenTopics {
 			count(&req.ForgottenTopics[i].UnknownTags)
 		}
+	case *kmsg.ShareFetchRequest:
+		count(&req.UnknownTags)
+		for _, t := range req.Topics {
+			count(&t.UnknownTags)
+			for _, p := range t.Partitions {
+				count(&p.UnknownTags)
+				for _, b := range p.AcknowledgementBatches {
+					count(&b.UnknownTags)
+					items += len(b.AcknowledgeTypes) / acknowledgeTypesPerElement
+				}
+			}
+		}
+
+		for i := range req.ForgottenTopicsData {
+			count(&req.ForgottenTopicsData[i].UnknownTags)
+		}
 	default:
 		return 0, false
 	}
@@ -475,6 +493,14 @@ func (c *conn) reserveResponseBytes(ctx context.Context, bytes int) error {
 	}
 	c.reservedResponseBytes += bytes
 	return nil
+}
+
+// ShrinkResponse reduces the memory reserved for the response to the given number of bytes.
+func (c *conn) ShrinkResponse(bytes int) {
+	if excess := c.reservedResponseBytes - bytes; excess > 0 {
+		c.responseBuffer.Give(excess)
+		c.reservedResponseBytes -= excess
+	}
 }
 
 // buildAndSendResponse completes a request, and releases the memory reserved for the request and

@@ -32,6 +32,9 @@ var countedAPIs = [...]struct {
 	{kmsg.OffsetFetch, "offset_fetch"},
 	{kmsg.InitProducerID, "init_producer_id"},
 	{kmsg.ConsumerGroupHeartbeat, "consumer_group_heartbeat"},
+	{kmsg.ShareGroupHeartbeat, "share_group_heartbeat"},
+	{kmsg.ShareFetch, "share_fetch"},
+	{kmsg.ShareAcknowledge, "share_acknowledge"},
 }
 
 // countedErrorCodes lists the Kafka errors that have their own metric series, sorted by code. All

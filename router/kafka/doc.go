@@ -11,10 +11,11 @@
 //	apiTable            lists the supported requests and versions, for dispatch and ApiVersions
 //
 // This package has the handlers for records and metadata. Every other feature has a package under
-// internal/, which newListener constructs and supportedAPIs lists. These packages hold no
-// connection state, and do not import each other:
+// internal/, which newListener constructs and supportedAPIs lists. These packages do not
+// import each other:
 //
 //	groups              consumer groups and committed offsets
+//	sharegroups         share consumers: members, sessions, fetches and acknowledgements
 //	admin               topics, configs, placement and security
 //	txn                 transactions
 //
@@ -37,9 +38,11 @@
 // space until its response is built. A request can declare arrays longer than its data, and can
 // decode to many times its size. Requests are therefore charged decodeMemoryMultiplier times their
 // size, except Produce requests, whose array lengths are validated before decoding (decode.go).
-// Once decoded, JoinGroup, SyncGroup and Fetch requests keep only what they occupy while they wait.
+// Once decoded, JoinGroup, SyncGroup, Fetch and ShareFetch requests keep only what they occupy
+// while they wait.
 //
-// Fetch sessions have their own memory limit (see package fetchsession).
+// Fetch sessions have their own memory limit (see package fetchsession), and so do share sessions
+// and share group members (see package sharegroups).
 //
 // A Fetch response is built only when the send budget has space for it. Consumers commonly read
 // slowly, so a slow client is disconnected only if others are waiting for that space.

@@ -169,7 +169,7 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	}
 
 	f.rereadReleasedRecords(ctx)
-	f.shrinkMemoryReservation(f.inMemoryRecordBytes)
+	f.conn.ShrinkResponse(f.inMemoryRecordBytes)
 	f.conn.listener.server.Counters.countFetchedBytes(f.consumerLocation, f.inMemoryRecordBytes)
 	return f.responseFromResults(ctx)
 }
@@ -246,7 +246,7 @@ func (f *activeFetch) releaseRecords() {
 			f.inMemoryRecordBytes = f.inMemoryRecordBytes - r.recordBytes
 		}
 	}
-	f.shrinkMemoryReservation(0)
+	f.conn.ShrinkResponse(0)
 }
 
 // rereadReleasedRecords reloads the records that the Fetch dropped from memory while it waited.
@@ -255,15 +255,6 @@ func (f *activeFetch) rereadReleasedRecords(ctx context.Context) {
 		if r := &f.results[i]; r.records == nil && r.recordBytes > 0 {
 			f.updateResult(ctx, r.partition)
 		}
-	}
-}
-
-// shrinkMemoryReservation reduces the memory reserved for the response to the given number
-// of bytes.
-func (f *activeFetch) shrinkMemoryReservation(bytes int) {
-	if excess := f.conn.reservedResponseBytes - bytes; excess > 0 {
-		f.conn.responseBuffer.Give(excess)
-		f.conn.reservedResponseBytes -= excess
 	}
 }
 

@@ -100,7 +100,7 @@ func unsupportedCoordinatorError(keyType int8, library clientLibrary) (*kerr.Err
 	case keyType == coordinatorTypeTransaction:
 		return kerr.InvalidRequest, transaction.ErrNotEnabled.Error()
 	case keyType == coordinatorTypeShare:
-		return kerr.InvalidRequest, "share groups are not supported: use a consumer group"
+		return kerr.InvalidRequest, "there is no share coordinator: each partition stores its own delivery state"
 	}
 
 	return kerr.InvalidRequest, fmt.Sprintf("unknown coordinator type %d", keyType)

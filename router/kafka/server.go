@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/sharegroups"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/guard"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -64,6 +65,8 @@ type Server struct {
 	goroutines sync.WaitGroup
 
 	fetchSessions  *fetchsession.Cache
+	shareMembers   *sharegroups.Members
+	shareSessions  *sharegroups.Sessions
 	redirectBudget redirect.Budget
 	// lastConnID is the ID of the newest connection on any listener. IDs are assigned in increasing
 	// order.
@@ -80,8 +83,11 @@ type Server struct {
 func NewServer(cfg Config) *Server {
 	s := &Server{Config: cfg, logins: loginRegistry{bySession: map[*authSession]activeLogin{}}}
 	// All fetch sessions together may use as much memory as the request size limit, which scales
-	// with --memory.
+	// with --memory. The same holds for share group members, and for share sessions.
 	s.fetchSessions = fetchsession.NewCache(cfg.Broker.RequestBytesMax())
+	s.shareMembers = sharegroups.NewMembers(cfg.Broker.RequestBytesMax())
+	s.shareSessions = sharegroups.NewSessions(cfg.Broker.Queues(), cfg.Broker.RequestBytesMax())
+
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.startTrackedGoroutine(s.closeExpiredLoginsLoop)
 	if s.OAuthTokenChecker != nil {

@@ -1,0 +1,95 @@
+package sharegroups
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+var (
+	errInvalidID = errcode.New(kerr.InvalidRequest.Code,
+		fmt.Sprintf("the group ID and the member ID must each be 1 to %d bytes of UTF-8, and not blank", idBytesMax))
+
+	errNotCoordinator     = errcode.New(kerr.NotCoordinator.Code, "this node does not coordinate the share group")
+	errInvalidMemberEpoch = errcode.New(kerr.InvalidRequest.Code, "the member epoch must be -1 or higher")
+	errBlankRack          = errcode.New(kerr.InvalidRequest.Code, "the rack ID must be null or not empty")
+	errNoSubscription     = errcode.New(kerr.InvalidRequest.Code, "a joining member must subscribe to a topic")
+	errUnknownMember      = errcode.New(kerr.UnknownMemberID.Code, "the share group has no such member: join again")
+	errFencedMember       = errcode.New(kerr.FencedMemberEpoch.Code, "the member epoch is too high: join again")
+	errGroupFull          = errcode.New(kerr.GroupMaxSizeReached.Code,
+		fmt.Sprintf("the share group has reached the limit of %d members", groupMembersMax))
+	errMembersFull = errcode.New(kerr.GroupMaxSizeReached.Code,
+		"the coordinator has reached its memory limit for share group members, in total or from this host")
+
+	errUnknownSession = errcode.New(kerr.ShareSessionNotFound.Code, "the member has no share session on this node")
+	errSessionEpoch   = errcode.New(kerr.InvalidShareSessionEpoch.Code, "the share session expects another epoch")
+	errSessionsFull   = errcode.New(kerr.ShareSessionLimitReached.Code,
+		"the node has reached its memory limit for share sessions, in total or from this host")
+
+	errAcknowledgeOnOpen = errcode.New(kerr.InvalidRequest.Code,
+		"the request that opens a share session cannot acknowledge records")
+	errBatchOffsets = errcode.New(kerr.InvalidRequest.Code,
+		"acknowledgement batches must have valid offsets that ascend without overlap")
+	errTypeCount = errcode.New(kerr.InvalidRequest.Code,
+		"an acknowledgement batch must have one acknowledge type, or one per offset")
+	errAcknowledgeType = errcode.New(kerr.InvalidRequest.Code,
+		"the acknowledge type must be 0 to 3, or 4 (renew) in a request that sets IsRenewAck")
+
+	errUnknownTopic     = errcode.New(kerr.UnknownTopicID.Code, "no topic has this ID")
+	errUnknownPartition = errcode.New(kerr.UnknownTopicOrPartition.Code, "the topic has no such partition")
+	// The next two errors omit the topic's name, which the caller may not be allowed to know.
+	errTopicDenied     = errcode.New(kerr.TopicAuthorizationFailed.Code, "the Read permission on the topic is missing")
+	errTopicUnverified = errcode.New(kerr.NotLeaderForPartition.Code, "the node cannot check permissions now")
+)
+
+// requestError returns the top-level error code and message of a response.
+func requestError(err error) (code int16, message *string) {
+	if _, hasCode := errors.AsType[*errcode.Error](err); hasCode {
+		return errcode.WithMessage(err)
+	}
+
+	message = new(err.Error())
+	if _, isDenied := errcode.ForAuthorization(err); isDenied {
+		return errcode.ForGroup(err), message
+	}
+
+	switch reason.FromError(err) {
+	case reason.QueueExists:
+		// Kafka returns GROUP_ID_NOT_FOUND, which franz-go retries silently and without a backoff.
+		return kerr.InconsistentGroupProtocol.Code, message
+	case reason.InvalidArgument, reason.UpgradeIncomplete:
+		// After UNSUPPORTED_VERSION, the Java client would replace the message with its own.
+		return kerr.InvalidRequest.Code, message
+	case reason.NotAllowed:
+		return kerr.GroupAuthorizationFailed.Code, message
+	default:
+		return kerr.CoordinatorLoadInProgress.Code, message
+	}
+}
+
+// partitionError gives the error of one partition a code that share consumers expect. The Java
+// client throws an exception for most other codes, so transient errors become
+// NOT_LEADER_OR_FOLLOWER.
+func partitionError(err error) error {
+	if _, hasCode := errors.AsType[*errcode.Error](err); hasCode || err == nil {
+		return err
+	}
+
+	code := errcode.Of(err)
+	switch cause := reason.FromError(err); {
+	case cause == reason.InvalidReceipt, cause == reason.UnknownQueue:
+		code = kerr.InvalidRecordState.Code
+	case cause == reason.InvalidArgument:
+		code = kerr.InvalidRequest.Code
+	case code == kerr.UnknownTopicOrPartition.Code, code == kerr.KafkaStorageError.Code,
+		code == kerr.CorruptMessage.Code, code == kerr.UnknownServerError.Code:
+	default:
+		code = kerr.NotLeaderForPartition.Code
+	}
+
+	return errcode.New(code, err.Error())
+}

@@ -1,0 +1,46 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func (l *listener) startShareFetch(ctx context.Context, c *conn, req kmsg.Request) buildResponseFunc {
+	return l.shareGroups.StartFetch(ctx, c, req.(*kmsg.ShareFetchRequest))
+}
+
+func (l *listener) startShareAcknowledge(ctx context.Context, c *conn, req kmsg.Request) buildResponseFunc {
+	return l.shareGroups.StartAcknowledge(ctx, c, req.(*kmsg.ShareAcknowledgeRequest))
+}
+
+// closeShareSessions releases the records that the connection's share consumers still hold. That
+// counts as a failed attempt, because a record may have crashed the consumer, unless the node itself
+// is stopping.
+func (c *conn) closeShareSessions() {
+	countsAsAttempt := true
+	select {
+	case <-c.listener.broker.Stopping():
+		countsAsAttempt = false
+	default:
+	}
+
+	c.listener.server.shareSessions.CloseConn(c, countsAsAttempt)
+}
+
+// ReserveResponse implements sharegroups.Conn.
+func (c *conn) ReserveResponse(ctx context.Context, bytes int) error {
+	if c.reservedResponseBytes >= bytes {
+		return nil
+	}
+	return c.reserveResponseBytes(ctx, bytes-c.reservedResponseBytes)
+}
+
+// ThrottleReads implements sharegroups.Conn.
+func (c *conn) ThrottleReads(wait time.Duration) int32 {
+	return millisUntil(c.throttleForFetchQuota(wait))
+}
+
+// ReleasesOnClose implements sharegroups.Conn.
+func (c *conn) ReleasesOnClose() bool { return c.clientLibrary() == franzGoLibrary }
