@@ -47,12 +47,12 @@ type Options struct {
 	//   - Otherwise, Backup creates no restore point. It deletes data only when a new full copy of
 	//     a compacted partition replaces the old copy.
 	Keep int
-	// NoConsumers omits the committed offsets of consumer groups.
+	// NoConsumers omits queues, and the committed offsets of consumer groups.
 	NoConsumers bool
 	// NoUsers omits users, ACLs and quotas.
 	NoUsers bool
-	// Timeout limits each request to the cluster, and the wait for open transactions. The backup also
-	// fails with [ErrStalled] if it makes no progress for twice this long. 0 means no timeout.
+	// Timeout limits each request to the cluster, and the wait for open transactions. The backup
+	// also fails with [ErrStalled] if it makes no progress for twice this long. 0 means no timeout.
 	Timeout time.Duration
 	// Progress, if not nil, is updated while the backup runs.
 	Progress *Progress
@@ -143,6 +143,7 @@ type backupRun struct {
 
 	clusterVersion     uint32
 	committedOffsets   committedOffsetSnapshot
+	queuesByTopic      map[uint64][]Queue
 	restorePointTopics []Topic // topics of the restore point that this run creates
 
 	unselectedTopics   []uint64 // IDs of the cluster's topics that Options.Topics omits
@@ -162,6 +163,8 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	} else {
 		m.dropReplacedPartitionCopies()
 	}
+
+	b.limitAndReviewQueues(m)
 
 	var gone []string
 	m.Unused, gone = splitExpiredFiles(m.Unused, m.Ended)
@@ -261,7 +264,7 @@ func cancellationCause(ctx context.Context, err error) error {
 
 // prepareManifestAndTopics returns the initial version of the new manifest, and the topics to copy.
 // The manifest starts as a copy of the previous one, updated with the current configuration of
-// those topics. It also reads the committed offsets.
+// those topics. It also reads the committed offsets and the queues.
 func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []*multiraftv1.TopicSummary, error) {
 	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 	defer cancel()
@@ -280,6 +283,11 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 	// Read the offsets first, so that the list includes every topic and partition with records that
 	// were committed with them.
 	err = b.readCommittedOffsets(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	err = b.readQueues(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

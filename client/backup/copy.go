@@ -97,6 +97,7 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 		if deleted[c.topic.ID] == "" {
 			b.countAddedRecords(c.topic.ID, c.oldManifestEntry, &c.newManifestEntry)
 			c.newManifestEntry.Positions = b.committedOffsets.clampedOffsets(c.topic, &c.newManifestEntry)
+			c.topic.Queues = b.queuesByTopic[c.topic.ID]
 			b.addToRestorePoint(&c)
 			*c.oldManifestEntry = c.newManifestEntry
 		}
@@ -174,6 +175,7 @@ func (b *backupRun) addToRestorePoint(c *partitionCopyJob) {
 
 	b.restorePointTopics[at].Partitions = append(b.restorePointTopics[at].Partitions, part)
 	c.newManifestEntry.Positions = nil
+	c.topic.Queues = nil
 }
 
 // copyNewRecords copies the records of the partition that are not in the backup yet. The copy

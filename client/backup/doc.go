@@ -30,7 +30,7 @@
 // interrupted backup is therefore never mistaken for a complete one, and the previous backup stays
 // valid until the new manifest replaces it.
 //
-// The format has six versions, which docs/internals/backup-format.md describes. A backup uses the
+// The format has seven versions, which docs/internals/backup-format.md describes. A backup uses the
 // lowest version that can represent its contents, so that earlier builds can restore it where
 // possible. A build rejects versions that it does not support.
 //
@@ -72,10 +72,11 @@
 //
 // # Transactions
 //
-// A backup holds only committed records, without the transactional flag. Markers and aborted records
-// become gaps. A run must not store the offsets of a transaction without its records. It therefore
-// reads the committed offsets, then lists the topics, and then notes their high watermarks. The
-// offsets are safe to store once every partition has been copied up to its noted high watermark.
+// A backup holds only committed records, without the transactional flag. Markers and aborted
+// records become gaps. A run must not store the offsets of a transaction without its records. It
+// therefore reads the committed offsets, then lists the topics, and then notes their high
+// watermarks. The offsets are safe to store once every partition has been copied up to its noted
+// high watermark.
 //
 // If an open transaction prevents that for longer than Options.Timeout, the run stores the safe
 // offsets of an earlier run, saves its own for a later run, and reports a [Holdback].
@@ -116,6 +117,12 @@
 // only if that consumer group has no members and every offset that it has committed in the target
 // cluster matches the backup. A restore can therefore be repeated, or done one topic at a time,
 // without overwriting the progress of a consumer group that is in use.
+//
+// # Queues
+//
+// Backup reads the delivery state of queues before it copies any partition, and stores it with each
+// topic. Restore clamps that state to the restored records. Whenever the exact state is
+// unavailable, a job is delivered again rather than skipped.
 //
 // # Users and ACLs
 //

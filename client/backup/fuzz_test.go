@@ -127,6 +127,12 @@ func FuzzManifest(f *testing.F) {
 
 	f.Add(points, false)
 	f.Add(points, true)
+	queues, err := manifestWithQueues(exampleQueue("q")).encode()
+	if err != nil {
+		f.Fatal(err)
+	}
+
+	f.Add(queues, true)
 	generations, err := manifestWithRecopiedPartition().encode()
 	if err != nil {
 		f.Fatal(err)

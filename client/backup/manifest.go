@@ -32,7 +32,8 @@ const (
 	//     without restore points
 	//   - 6: batches of the timestamp type LogAppendTime, ACLs for CIDR ranges, the setting that
 	//     requires authentication, compacted topics, and gaps between offsets
-	latestFormatVersion = 6
+	//   - 7: queues
+	latestFormatVersion = 7
 
 	topicDirPrefix     = "topic-"
 	segmentExtension   = ".batches"
@@ -86,6 +87,9 @@ type Topic struct {
 	Compacting bool `json:"compacting,omitempty"`
 	// Partitions is indexed by partition number.
 	Partitions []Partition `json:"partitions"`
+	// Queues lists the queues that read the topic, sorted by name. In a backup with restore points,
+	// only the topics of a Point have them.
+	Queues []Queue `json:"queues,omitempty"`
 }
 
 // Partition describes the backed-up offset range [Start, End) of one partition.
@@ -163,6 +167,9 @@ type Segment struct {
 
 // requiredFormatVersion returns the lowest format version that can represent m.
 func (m *Manifest) requiredFormatVersion() int {
+	if len(m.topicsWithQueues()) > 0 {
+		return 7
+	}
 	if slices.ContainsFunc(m.Topics, func(t Topic) bool { return t.needsFormatVersion6() }) {
 		return 6
 	}
@@ -295,7 +302,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if len(b) > manifestBytesMax {
 		return nil, corruptBackupError(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
-	if n := bytes.Count(b, []byte("{")); n > 1+len(b)/jsonObjectBytesMin {
+	if n := countJSONObjects(b); n > 1+len(b)/jsonObjectBytesMin {
 		return nil, corruptBackupError(manifestName,
 			"too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
 	}
@@ -334,6 +341,23 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, corruptBackupError(manifestName, "the file was edited or reformatted after it was written")
 	}
 	return &m, nil
+}
+
+// countJSONObjects counts the opening braces outside strings. Clients choose the names of groups,
+// so a string can hold any number of braces.
+func countJSONObjects(b []byte) (n int) {
+	isInString := false
+	for i := 0; i < len(b); i++ {
+		switch {
+		case b[i] == '\\':
+			i++
+		case b[i] == '"':
+			isInString = !isInString
+		case b[i] == '{' && !isInString:
+			n++
+		}
+	}
+	return n
 }
 
 var (
@@ -423,7 +447,7 @@ func (t *Topic) validate(check func(*Partition, *Topic) error) error {
 		}
 	}
 
-	return nil
+	return t.checkQueues()
 }
 
 // validate checks that the partition's segments are valid and have contiguous offset ranges. A

@@ -177,6 +177,7 @@ func (m *Manifest) addRestorePoint(topics []Topic, keep int) {
 func (m *Manifest) convertToFirstRestorePoint(old *Manifest) {
 	topics := slices.Clone(old.Topics)
 	for i := range topics {
+		m.Topics[i].Queues = nil
 		topics[i].Partitions = slices.Clone(topics[i].Partitions)
 		for j := range topics[i].Partitions {
 			topics[i].Partitions[j].Segments = nil

@@ -30,8 +30,9 @@ type RestoreOptions struct {
 	// restores the latest backup in full. See also [ErrTooEarly] and [ErrCompacted].
 	Until time.Time
 	// RewindConsumers takes the committed offsets from the last backup run before Until instead of
-	// the first one after it, so that no application skips input whose output was dropped. A consumer
-	// group without an offset in that run resumes at the start. It has no effect without Until.
+	// the first one after it, so that no application skips input whose output was dropped. A
+	// consumer group without an offset in that run resumes at the start. It has no effect without
+	// Until.
 	RewindConsumers bool
 	// Topics lists the topics to restore. The default is all topics in the backup.
 	Topics []string
@@ -47,8 +48,10 @@ type RestoreOptions struct {
 	// Renumber shifts offsets so that every partition starts at 0. Use it if the cluster does not
 	// support other start offsets. Gaps that compaction left between offsets are preserved.
 	Renumber bool
-	// NoConsumers makes the restore skip the committed offsets of consumer groups.
+	// NoConsumers makes the restore skip queues, and the committed offsets of consumer groups.
 	NoConsumers bool
+	// NoQueues makes the restore skip only the queues.
+	NoQueues bool
 	// Users selects how users, ACLs and quotas are restored.
 	Users UserPolicy
 	// Note, if not nil, is called with warnings and status messages to show to the user.
@@ -79,6 +82,8 @@ type Restored struct {
 	Renumbered []Renumbered
 	// Groups lists the consumer groups with committed offsets in the topic, sorted by name.
 	Groups []RestoredGroup
+	// Queues lists the queues that read the topic in the backup.
+	Queues []RestoredGroup
 }
 
 // Renumbered describes a partition whose offsets were shifted by RestoreOptions.Renumber.
@@ -88,8 +93,8 @@ type Renumbered struct {
 }
 
 // Restore verifies a backup, creates its topics and appends their records. It then restores
-// committed offsets, compaction, users and ACLs. Restore creates nothing until it has verified the
-// selected topics and checked that their names are available.
+// committed offsets, compaction, queues, users and ACLs. Restore creates nothing until it has
+// verified the selected topics and checked that their names are available.
 //
 // To resume an interrupted restore, call Restore again with the same options. Repeating a completed
 // restore appends nothing. On failure, the result lists the topics created so far.
@@ -202,6 +207,9 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.turnOnCompaction(ctx, restored); err != nil {
+		return restored, cancellationCause(ctx, err)
+	}
+	if err := r.restoreQueues(ctx, restored); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	return restored, cancellationCause(ctx, r.restoreUsersAndACLs(ctx))

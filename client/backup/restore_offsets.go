@@ -15,10 +15,10 @@ import (
 // small, because each offset can carry a long metadata string.
 const offsetsPerCommitMax = 500
 
-// RestoredGroup is the result of restoring one consumer group.
+// RestoredGroup is the result of restoring one consumer group or queue.
 type RestoredGroup struct {
 	Name string
-	Left string // why the consumer group was left unchanged; empty if its offsets were restored
+	Left string // why the group does not have the backed-up state; empty if it was restored
 }
 
 // offsetRestorer commits the backed-up offsets of consumer groups after the records have been

@@ -23,8 +23,8 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 // manifestAt returns a manifest that describes the cluster at time t, which is o.Until. It combines
 // the last restore point before t (the earlier point) with the first one after t (the later point).
 //
-// The earlier point supplies the topics, topic configs, users and ACLs. A restore therefore undoes
-// any deletion or change made after that point.
+// The earlier point supplies the topics, topic configs, queues, users and ACLs. A restore therefore
+// undoes any deletion or change made after that point.
 //
 // The later point supplies:
 //
@@ -96,6 +96,10 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 		notes = append(notes, "the restore may drop records of transactions whose committed offsets it keeps, so an "+
 			"application can skip input; reset its consumer group before you start it, or restore with "+
 			"--rewind-consumers")
+	}
+
+	if !o.NoConsumers {
+		notes = append(notes, u.useEarlierQueues(view, before, after)...)
 	}
 
 	if u.lateRecordsErr != nil {

@@ -26,8 +26,8 @@ type backupOptions struct {
 }
 
 const backupHelp = `Back up topics with their records and settings, the committed offsets of consumer
-groups, and users with their ACLs. The destination is a directory or an S3-compatible
-object store. The cluster stays online during the backup.
+groups, queues, and users with their ACLs. The destination is a directory or an
+S3-compatible object store. The cluster stays online during the backup.
 
 With --keep N, each backup copies only the new records and adds a restore point, which
 is a time that you can restore to. mrctl keeps the last N restore points. With --every
@@ -70,7 +70,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&b.clientBackupOptions.Incremental, "incremental", false,
 		"add new records to the existing backup at the destination, if there is one")
 	f.BoolVar(&b.clientBackupOptions.NoConsumers, "no-consumers", false,
-		"do not back up the committed offsets of consumer groups")
+		"do not back up queues or the committed offsets of consumer groups")
 	f.BoolVar(&b.clientBackupOptions.NoUsers, "no-users", false, "do not back up users, ACLs and quotas")
 	b.s3.bind(cmd.PersistentFlags())
 	cmd.AddCommand(newVerifyCommand(o, &b.s3), newShowCommand(o, &b.s3), newTrialRestoreCommand(o, &b.s3))
@@ -147,6 +147,7 @@ type backupSummaryJSON struct {
 	// ConsumerGroupCount is the number of consumer groups whose committed offsets are in the
 	// backup.
 	ConsumerGroupCount int `json:"consumer_groups"`
+	QueueCount         int `json:"queues,omitempty"`
 	// RestorePointCount is the number of restore points. UserCount is the number of users in the
 	// latest restore point.
 	RestorePointCount int `json:"points"`
@@ -171,6 +172,7 @@ func newBackupSummaryJSON(dir string, manifest *backup.Manifest) backupSummaryJS
 		FinishedAt:         m.Ended,
 		Topics:             []backupTopicJSON{},
 		ConsumerGroupCount: len(m.ConsumerGroups()),
+		QueueCount:         len(m.QueueNames()),
 		RestorePointCount:  max(len(manifest.Points), 1),
 	}
 
@@ -224,6 +226,9 @@ func printBackupResult(o *cli.Options, cmd *cobra.Command, dir string, res *back
 
 	if v.ConsumerGroupCount > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "consumer groups in the backup: %d\n", v.ConsumerGroupCount)
+	}
+	if v.QueueCount > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "queues in the backup: %d\n", v.QueueCount)
 	}
 	if v.UserCount > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.UserCount)
@@ -344,6 +349,9 @@ func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
 				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster,
 					m.ID, m.Began.Format(time.RFC3339),
 					m.Ended.Format(time.RFC3339), shown.ConsumerGroups)
+				if queues := m.QueueNames(); len(queues) > 0 {
+					fmt.Fprintf(w, "QUEUES\t%d\n\n", len(queues))
+				}
 				if len(all.Points) > 0 {
 					fmt.Fprintln(w, "POINT\tTOPICS\tRECORDS")
 					for i := range all.Points {

@@ -202,6 +202,8 @@ func (r *trialRestoreOptions) restoreAndCompare(
 		return restored, time.Since(began).Seconds(), err
 	}
 
+	// A restored queue can append dead letters, so the queues follow the comparison of the records.
+	o.NoQueues = true
 	restored, took, err := once()
 	if err == nil {
 		res.RestoreSeconds = took
@@ -209,6 +211,7 @@ func (r *trialRestoreOptions) restoreAndCompare(
 		// topic already holds with the backup. This time, print no warnings and do not restore the
 		// users.
 		o.Note = nil
+		o.NoQueues = false
 		o.Users = backup.UsersLeft
 		restored, res.CompareSeconds, err = once()
 	}
@@ -238,6 +241,12 @@ func (r *trialRestoreResult) checkRepeatRestoreWasNoOp(restored []backup.Restore
 			if g.Left != "" {
 				return fmt.Errorf("test restore did not restore the offsets of consumer group %s: %s",
 					quote.Printable(g.Name), g.Left)
+			}
+		}
+
+		for _, q := range t.Queues {
+			if q.Left != "" {
+				return fmt.Errorf("test restore did not restore queue %s: %s", quote.Printable(q.Name), q.Left)
 			}
 		}
 	}

@@ -26,6 +26,9 @@ mrctl also restores the committed offsets of consumer groups. It skips consumer 
 that have members in the target cluster. It also skips groups whose committed offsets in
 the target cluster differ from the backup.
 
+Queues get their unfinished and dead records back. Jobs that were finished after the
+backup are delivered again.
+
 By default, users and ACLs are restored only if the target cluster has no ACLs and at
 most one user. Use --users to override that default.
 
@@ -124,7 +127,8 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 		"do not restore Kafka topic settings; use this if the cluster rejects them")
 	f.BoolVar(&r.NoCompaction, "no-compaction", false,
 		"leave compaction off for the topics that were compacted when they were backed up")
-	f.BoolVar(&r.NoConsumers, "no-consumers", false, "do not restore the committed offsets of consumer groups")
+	f.BoolVar(&r.NoConsumers, "no-consumers", false,
+		"do not restore queues or the committed offsets of consumer groups")
 	f.BoolVar(&r.Renumber, "renumber", false, "renumber records so that every partition starts at offset 0; "+
 		"use this if the target cluster's version is too old to keep the original offsets")
 	return cmd
@@ -207,13 +211,14 @@ func printRestoredTopics(o *cli.Options, cmd *cobra.Command, restored []backup.R
 		WereThere  int64            `json:"were_there"`
 		Renumbered []renumberedView `json:"renumbered"`
 		Groups     []groupView      `json:"consumer_groups"`
+		Queues     []groupView      `json:"queues,omitempty"`
 	}
 
 	views := []view{}
 	for _, r := range restored {
 		v := view{
 			r.Topic.Name, r.As, r.ID, len(r.Topic.Partitions), r.Records, r.WereThere,
-			[]renumberedView{}, []groupView{},
+			[]renumberedView{}, []groupView{}, nil,
 		}
 
 		for _, p := range r.Renumbered {
@@ -226,10 +231,14 @@ func printRestoredTopics(o *cli.Options, cmd *cobra.Command, restored []backup.R
 		for _, g := range r.Groups {
 			v.Groups = append(v.Groups, groupView(g))
 		}
+		for _, q := range r.Queues {
+			v.Queues = append(v.Queues, groupView(q))
+		}
 		views = append(views, v)
 	}
 
 	printRestoredConsumerGroups(cmd.ErrOrStderr(), restored)
+	printRestoredQueues(cmd.ErrOrStderr(), restored)
 	return o.PrintJSONOrText(cmd.OutOrStdout(), views, func(w io.Writer) {
 		fmt.Fprintln(w, "TOPIC\tRESTORED-AS\tPARTITIONS\tRECORDS\tWERE-THERE")
 		for _, v := range views {
@@ -269,5 +278,23 @@ func printRestoredConsumerGroups(out io.Writer, restored []backup.Restored) {
 	}
 	if n := len(skipped) - listed - unlisted; n > 0 {
 		fmt.Fprintf(out, "consumer groups with restored offsets: %d\n", n)
+	}
+}
+
+func printRestoredQueues(out io.Writer, restored []backup.Restored) {
+	names := map[string]bool{}
+	for _, r := range restored {
+		for _, q := range r.Queues {
+			if q.Left == "" {
+				names[q.Name] = true
+			} else {
+				fmt.Fprintf(out, "queue %s was not restored for topic %s: %s\n",
+					quote.Printable(q.Name), r.As, quote.Printable(q.Left))
+			}
+		}
+	}
+
+	if len(names) > 0 {
+		fmt.Fprintf(out, "restored queues: %d\n", len(names))
 	}
 }

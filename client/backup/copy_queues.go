@@ -1,0 +1,93 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// readQueues reads the queues of the selected topics. It runs before any record is copied, so a
+// job that finishes during the backup is delivered again after a restore.
+func (b *backupRun) readQueues(ctx context.Context) error {
+	if b.options.NoConsumers || b.clusterVersion < queuesMinClusterVersion {
+		return nil
+	}
+
+	b.progress.startPhase("reading queues", 0, 0)
+	callCtx, cancel := withTimeout(ctx, b.options.Timeout)
+	defer cancel()
+
+	queues, err := b.client.Queues().List(callCtx)
+	if err != nil {
+		return fmt.Errorf("backup: %w; use --no-consumers to back up without queues and committed offsets", err)
+	}
+
+	b.progress.progressEventCount.Add(1)
+	b.queuesByTopic = map[uint64][]Queue{}
+	var withoutTopics []string
+	for _, q := range queues {
+		if len(q.GetTopics()) == 0 {
+			withoutTopics = append(withoutTopics, q.GetGroup())
+		}
+
+		for _, t := range q.GetTopics() {
+			if err := b.readDeliveryState(ctx, q, t); err != nil {
+				return fmt.Errorf("backup: topic %s: %w", t.GetName(), err)
+			}
+		}
+	}
+
+	if len(withoutTopics) > 0 && len(b.options.Topics) == 0 {
+		b.addWarning("these queues read no topic, and were not backed up: %s", formatNames(withoutTopics))
+	}
+	return nil
+}
+
+func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue, t *multiraftv1.QueueTopic) error {
+	if len(b.options.Topics) > 0 && !slices.Contains(b.options.Topics, t.GetName()) {
+		return nil
+	}
+
+	partitions := make([]QueuePartition, t.GetPartitions())
+	err := forEachParallel(ctx, concurrentPartitionsMax, len(partitions), func(ctx context.Context, i int) error {
+		ctx, cancel := withTimeout(ctx, b.options.Timeout)
+		defer cancel()
+
+		resp, err := b.client.Queues().DescribePartition(ctx, q.GetGroup(), t.GetTopicId(), uint32(i))
+		partitions[i] = QueuePartition{uint32(i), resp.GetPartition().GetEndOffset(), encodeRanges(resp.GetRanges())}
+		b.progress.progressEventCount.Add(1)
+		return err
+	})
+
+	if errors.Is(err, client.UnknownQueue) || errors.Is(err, client.UnknownTopic) {
+		b.addWarning("queue %q changed during the backup, which lacks its state in topic %s: %v",
+			q.GetGroup(), t.GetName(), err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	saved := Queue{Name: q.GetGroup(), Settings: q.GetSettings(), Partitions: partitions}
+	b.queuesByTopic[t.GetTopicId()] = append(b.queuesByTopic[t.GetTopicId()], saved)
+	return nil
+}
+
+// limitAndReviewQueues applies the size limit to the finished manifest m, and reports what it
+// lacks.
+func (b *backupRun) limitAndReviewQueues(m *Manifest) {
+	names := m.limitQueueRanges(queueRangeBytesMax)
+	if len(names) > 0 {
+		b.addWarning("the delivery state exceeds %d MiB, so in the oldest restore points these queues deliver every "+
+			"job again from their first unfinished or dead record: %s", queueRangeBytesMax>>20, formatNames(names))
+	}
+
+	if b.result.Holdback != nil && len(b.queuesByTopic) > 0 {
+		b.addWarning("queues are not held back, so a job can be stored as finished although an open transaction " +
+			"kept its output out of the backup")
+	}
+}

@@ -1,0 +1,117 @@
+package backup
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// exampleQueue has the unfinished offsets 2 to 7 and the dead offset 20, and ends at 30.
+func exampleQueue(name string) Queue {
+	return Queue{Name: name, Partitions: []QueuePartition{{End: 30, Ranges: encodeRanges([]*multiraftv1.QueueRange{
+		{FirstOffset: 2, EndOffset: 8, Attempts: 3},
+		{FirstOffset: 20, EndOffset: 21, Attempts: 1, Cause: multiraftv1.DeadCause_DEAD_CAUSE_REJECTED},
+	})}}}
+}
+
+func manifestWithQueues(queues ...Queue) *Manifest {
+	m := exampleManifest()
+	m.Topics[0].Queues = queues
+	m.Version = m.requiredFormatVersion()
+	return m
+}
+
+// The limit on the density of JSON objects must admit the smallest queues, and braces in names.
+func TestManifestWithQueuesRoundTrips(t *testing.T) {
+	for _, prefix := range []string{"", `\"` + strings.Repeat("{", 50)} {
+		var queues []Queue
+		for i := range 1000 {
+			settings := map[string]string{"share.retry.backoff.ms": "0"}
+			queues = append(queues, Queue{fmt.Sprintf("%s%03d", prefix, i), settings, []QueuePartition{{}}})
+		}
+
+		encoded, err := manifestWithQueues(queues...).encode()
+		testkit.Must(t, err)
+		m, err := decodeManifest(encoded)
+		testkit.Must(t, err)
+		if m.Version != 7 || !reflect.DeepEqual(m.Topics[0].Queues, queues) {
+			t.Errorf("decodeManifest() has version %d, want 7 and the same queues", m.Version)
+		}
+	}
+}
+
+func TestManifestRejectsInvalidQueues(t *testing.T) {
+	wantError(t, manifestWithQueues(exampleQueue("")).validate(), ErrDamaged, "queue name")
+	wantError(t, manifestWithQueues(exampleQueue("q"), exampleQueue("q")).validate(), ErrDamaged, "queue name")
+
+	for _, p := range []QueuePartition{
+		{Partition: 1},
+		{End: -1},
+		{End: 5, Ranges: []byte{0, 1, 0}},
+		{End: 5, Ranges: []byte{0, 0, 0, 0}},
+		{End: 5, Ranges: []byte{3, 3, 0, 0}},
+		{End: 5, Ranges: []byte{0, 1, 0, 3}},
+	} {
+		wantError(t, manifestWithQueues(Queue{Name: "q", Partitions: []QueuePartition{p}}).validate(), ErrDamaged)
+	}
+}
+
+func TestQueueRangeLimitKeepsNewestPoint(t *testing.T) {
+	shared := []Queue{exampleQueue("q")}
+	m := &Manifest{Points: []Point{{Topics: []Topic{{Queues: shared}}}, {Topics: []Topic{{Queues: shared}}}}}
+
+	names := m.limitQueueRanges(len(shared[0].Partitions[0].Ranges))
+	got := slices.Concat(m.Points[0].Topics[0].Queues, m.Points[1].Topics[0].Queues)
+	want := []Queue{{Name: "q", Partitions: []QueuePartition{{End: 2}}}, exampleQueue("q")}
+	if !slices.Equal(names, []string{"q"}) || !reflect.DeepEqual(got, want) {
+		t.Errorf("limitQueueRanges() = %q and left %v, want q and %v", names, got, want)
+	}
+}
+
+func TestDeliveryStateIsClampedToRecords(t *testing.T) {
+	topic := &Restored{Topic: &Topic{Partitions: []Partition{{Start: 5, End: 15}, {Partition: 1, Start: 4, End: 9}}}}
+	for renumber, want := range map[bool]string{false: "15 [5 3 3 0] 4", true: "10 [0 3 3 0] 0"} {
+		s := queueRestorer{restoreRun: &restoreRun{options: RestoreOptions{Renumber: renumber}}}
+		states, err := s.clampDeliveryState(topic, exampleQueue("q"))
+		testkit.Must(t, err)
+
+		got := fmt.Sprint(states[0].GetEndOffset(), encodeRanges(states[0].GetRanges()), states[1].GetEndOffset())
+		if got != want {
+			t.Errorf("clampDeliveryState(Renumber: %t) = %s, want %s", renumber, got, want)
+		}
+	}
+}
+
+func TestRestoreSkipsQueuesOnOldCluster(t *testing.T) {
+	to := newFixture(t)
+	run := restoreRun{openedBackup: &openedBackup{progress: &Progress{}}, client: to.client}
+	restored := []Restored{{Topic: &manifestWithQueues(exampleQueue("q")).Topics[0]}}
+
+	to.must(run.restoreQueues(to.ctx(), restored))
+	if got := restored[0].Queues; len(got) != 1 || !strings.Contains(got[0].Left, "finalize") {
+		t.Errorf("restoreQueues() reports %+v, want a queue that needs cluster finalize", got)
+	}
+}
+
+func FuzzQueueRanges(f *testing.F) {
+	f.Add(int64(30), exampleQueue("q").Partitions[0].Ranges)
+	f.Fuzz(func(t *testing.T, end int64, encoded []byte) {
+		var previous offsetSpan
+		p := QueuePartition{End: end, Ranges: encoded}
+		err := p.decodeRanges(func(span offsetSpan, _ uint32, _ multiraftv1.DeadCause) {
+			if span.first < previous.end || span.end <= span.first || span.end > end {
+				t.Fatalf("decodeRanges() visits %v after %v, want ascending ranges below %d", span, previous, end)
+			}
+			previous = span
+		})
+
+		if err == nil && (previous.end == 0) != (len(encoded) == 0) {
+			t.Fatalf("decodeRanges() accepted %x, but its last range is %v", encoded, previous)
+		}
+	})
+}

@@ -1,0 +1,235 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const deadLetterTopicConfig = "errors.deadletterqueue.topic.name"
+
+var (
+	errQueueReadsOriginal = errors.New("the queue still reads the original topic, so its jobs would run twice")
+	errQueueDiffers       = errors.New("the queue's delivery state differs from the backup, probably because workers " +
+		"have used it; to start over, stop them, remove the topic with mrctl queue alter, and restore again")
+)
+
+// queueRestorer restores queues after the records of their topics.
+type queueRestorer struct {
+	*restoreRun
+	// existing holds the cluster's queues by name, without the topics that this run has added.
+	existing map[string]*multiraftv1.Queue
+}
+
+func (r *restoreRun) restoreQueues(ctx context.Context, restored []Restored) error {
+	if r.options.NoConsumers || r.options.NoQueues {
+		return nil
+	}
+
+	s := &queueRestorer{restoreRun: r}
+	for i := range restored {
+		topic := &restored[i]
+		for _, q := range topic.Topic.Queues {
+			result := RestoredGroup{Name: q.Name}
+			err := s.restoreQueue(ctx, topic, q)
+			if isReasonToSkipQueue(err) {
+				result.Left = err.Error()
+			} else if err != nil {
+				return fmt.Errorf("restore: topic %s: %w", topic.As, err)
+			}
+
+			topic.Queues = append(topic.Queues, result)
+		}
+	}
+	return nil
+}
+
+func isReasonToSkipQueue(err error) bool {
+	return slices.ContainsFunc([]error{
+		errQueueReadsOriginal, errQueueDiffers, client.UpgradeIncomplete, client.NotAllowed, client.QueueExists,
+	}, func(reason error) bool { return errors.Is(err, reason) })
+}
+
+// restoreQueue can be repeated. It resets a queue only to add the topic, and applying delivery
+// state never makes a finished record available.
+func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Queue) error {
+	if err := s.listQueuesOnce(ctx); err != nil {
+		return err
+	}
+	if err := s.createQueueIfMissing(ctx, q); err != nil {
+		return err
+	}
+
+	states, err := s.clampDeliveryState(topic, q)
+	if err != nil {
+		return err
+	}
+	if err := s.addTopicIfMissing(ctx, topic, q.Name, states); err != nil {
+		return err
+	}
+
+	for _, step := range []func(context.Context, *multiraftv1.RestoreQueuePartitionRequest) error{
+		s.client.Queues().RestorePartition, s.compareDeliveryState,
+	} {
+		err := forEachParallel(ctx, concurrentPartitionsMax, len(states), func(ctx context.Context, i int) error {
+			ctx, cancel := withTimeout(ctx, s.options.Timeout)
+			defer cancel()
+			defer s.progress.progressEventCount.Add(1)
+
+			return step(ctx, states[i])
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *queueRestorer) listQueuesOnce(ctx context.Context) error {
+	if s.existing != nil {
+		return nil
+	}
+	if _, err := s.awaitSettledClusterVersion(ctx); err != nil {
+		return err
+	}
+
+	ctx, cancel := withTimeout(ctx, s.options.Timeout)
+	defer cancel()
+	defer s.progress.progressEventCount.Add(1)
+
+	queues, err := s.client.Queues().List(ctx)
+	if err != nil {
+		return err
+	}
+
+	s.existing = map[string]*multiraftv1.Queue{}
+	for _, q := range queues {
+		s.existing[q.GetGroup()] = q
+	}
+	return nil
+}
+
+func (s *queueRestorer) createQueueIfMissing(ctx context.Context, q Queue) error {
+	if existing := s.existing[q.Name]; existing != nil {
+		if !maps.Equal(existing.GetSettings(), q.Settings) {
+			s.options.Note(fmt.Sprintf("queue %q keeps its current settings, which differ from the backup", q.Name))
+		}
+		return nil
+	}
+
+	ctx, cancel := withTimeout(ctx, s.options.Timeout)
+	defer cancel()
+
+	resp, err := s.client.Queues().Create(ctx, q.Name, nil, q.Settings)
+	if errors.Is(err, client.InvalidArgument) && q.Settings[deadLetterTopicConfig] != "" {
+		s.options.Note(fmt.Sprintf("restoring queue %q without its dead-letter topic: %v", q.Name, err))
+		settings := maps.Clone(q.Settings)
+		delete(settings, deadLetterTopicConfig)
+		resp, err = s.client.Queues().Create(ctx, q.Name, nil, settings)
+	}
+
+	s.existing[q.Name] = resp.GetQueue()
+	return err
+}
+
+// clampDeliveryState returns the state of each partition, limited to the restored records. State
+// beyond their end would mark future records as finished.
+func (s *queueRestorer) clampDeliveryState(
+	topic *Restored, q Queue,
+) (states []*multiraftv1.RestoreQueuePartitionRequest, err error) {
+	for i := range topic.Topic.Partitions {
+		log := &topic.Topic.Partitions[i]
+		clamp := func(offset int64) int64 {
+			return min(max(offset, log.Start), log.End) - s.offsetAmountToSubtract(log)
+		}
+
+		var saved QueuePartition
+		if i < len(q.Partitions) {
+			saved = q.Partitions[i]
+		}
+
+		state := &multiraftv1.RestoreQueuePartitionRequest{
+			Group:     q.Name,
+			TopicId:   topic.ID,
+			Partition: log.Partition,
+			EndOffset: clamp(saved.End),
+		}
+		err := saved.decodeRanges(func(span offsetSpan, attempts uint32, cause multiraftv1.DeadCause) {
+			if first, end := clamp(span.first), clamp(span.end); first < end {
+				state.Ranges = append(state.Ranges,
+					&multiraftv1.QueueRange{FirstOffset: first, EndOffset: end, Attempts: attempts, Cause: cause})
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+
+		states = append(states, state)
+	}
+	return states, nil
+}
+
+// addTopicIfMissing starts each partition at its first unfinished or dead record. A worker that
+// is still running therefore cannot receive the finished records before that one.
+func (s *queueRestorer) addTopicIfMissing(
+	ctx context.Context, topic *Restored, queue string, states []*multiraftv1.RestoreQueuePartitionRequest,
+) error {
+	reads := func(name string) bool {
+		return slices.ContainsFunc(s.existing[queue].GetTopics(), func(t *multiraftv1.QueueTopic) bool {
+			return t.GetName() == name
+		})
+	}
+	if reads(topic.As) {
+		return nil
+	}
+	if reads(topic.Topic.Name) {
+		return errQueueReadsOriginal
+	}
+
+	offsets := map[uint32]int64{}
+	for _, state := range states {
+		offsets[state.GetPartition()] = state.GetEndOffset()
+		if len(state.GetRanges()) > 0 {
+			offsets[state.GetPartition()] = state.GetRanges()[0].GetFirstOffset()
+		}
+	}
+
+	ctx, cancel := withTimeout(ctx, s.options.Timeout)
+	defer cancel()
+
+	return s.client.Queues().Reset(ctx, &multiraftv1.ResetQueueRequest{Group: queue, Topic: topic.As, Offsets: offsets})
+}
+
+// compareDeliveryState counts the unfinished and dead records. Some are missing if, for example, a
+// Kafka share consumer subscribed at the end of the topic during the restore.
+func (s *queueRestorer) compareDeliveryState(
+	ctx context.Context, want *multiraftv1.RestoreQueuePartitionRequest,
+) error {
+	resp, err := s.client.Queues().DescribePartition(ctx, want.GetGroup(), want.GetTopicId(), want.GetPartition())
+	if err != nil {
+		return err
+	}
+
+	got := resp.GetPartition()
+	unfinished := got.GetHighWatermark() - max(want.GetEndOffset(), got.GetLogStart())
+	var dead int64
+	for _, r := range want.GetRanges() {
+		retained := max(0, r.GetEndOffset()-max(r.GetFirstOffset(), got.GetLogStart()))
+		if r.GetCause() == multiraftv1.DeadCause_DEAD_CAUSE_UNSPECIFIED {
+			unfinished += retained
+		} else {
+			dead += retained
+		}
+	}
+
+	if got.GetWaiting()+got.GetLocked()+got.GetDelayed() != unfinished ||
+		got.GetDead()+got.GetDeadLettered()+got.GetDeadDropped() < dead {
+		return errQueueDiffers
+	}
+	return nil
+}
