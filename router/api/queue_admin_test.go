@@ -5,14 +5,17 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/actors"
 	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -138,6 +141,32 @@ func TestQueueAdminViaAnyNode(t *testing.T) {
 		a.wantWaiting(ctx, 2, -1, -1)
 		if list, err := a.queues().ListQueues(ctx, &v1.ListQueuesRequest{}); len(list.GetQueues()) != 1 {
 			t.Errorf("ListQueues() without a quorum = %v, %v, want one queue", list, err)
+		}
+	})
+}
+
+func TestQueueDescribeWaitsForLeader(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n, ctx := newSingleNode(t), testkit.Context(t)
+		enableQueues(t, n)
+		n.appendValues(ctx, n.createTopic(ctx, "t", 1, 1), 0, "job")
+		n.createQueue(ctx, "q", "t")
+
+		var requests atomic.Int32
+		n.interceptingCore.setInterceptFunc(func(it dispatch.Routed) bool {
+			m, ok := it.Msg.(*actors.ShareRequest)
+			mustFail := ok && requests.Add(1) <= 3
+			if mustFail {
+				m.Fail(&actors.NotLeaderError{})
+			}
+			return mustFail
+		})
+
+		n.wantWaiting(ctx, 1)
+		if got := requests.Load(); got < 4 {
+			t.Errorf("the partition received %d requests, want 3 that fail and 1 more", got)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 const (
@@ -91,12 +92,17 @@ func (s *Service) describe(ctx context.Context, name string) (*multiraftv1.Descr
 	ctx, cancel := withPartOfDeadline(asThisNode(ctx), describeWaitMax)
 	defer cancel()
 
+	// All partitions share one period for retries, so that unavailable ones cannot hold the slots
+	// for long.
+	retryCtx, stopRetries := withPartOfDeadline(ctx, routing.StatusTimeout)
+	defer stopRetries()
+
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, partitionQueriesMax)
 	for i, p := range resp.GetPartitions() {
 		slots <- struct{}{}
 		wg.Go(func() {
-			resp.Partitions[i] = s.describePartition(ctx, name, p)
+			resp.Partitions[i] = s.describePartition(ctx, retryCtx, name, p)
 			<-slots
 		})
 	}
@@ -105,15 +111,25 @@ func (s *Service) describe(ctx context.Context, name string) (*multiraftv1.Descr
 	return resp, nil
 }
 
-// describePartition returns the counts of p, or else p with its Error set.
+// describePartition returns the counts of p, or else p with its Error set. Until retryCtx ends, it
+// repeats a query that did not reach the leader.
 func (s *Service) describePartition(
-	ctx context.Context, group string, p *multiraftv1.QueuePartition,
+	ctx, retryCtx context.Context, group string, p *multiraftv1.QueuePartition,
 ) *multiraftv1.QueuePartition {
-	ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
-	defer cancel()
+	req := &multiraftv1.DescribeQueuePartitionRequest{
+		Group: group, TopicId: p.GetTopicId(), Partition: p.GetPartition(),
+	}
 
-	resp, err := s.queues.DescribeQueuePartition(ctx,
-		&multiraftv1.DescribeQueuePartitionRequest{Group: group, TopicId: p.GetTopicId(), Partition: p.GetPartition()})
+	var resp *multiraftv1.DescribeQueuePartitionResponse
+	var err error
+	s.deps.CallTracker.PollUntil(retryCtx, func() bool {
+		ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
+		defer cancel()
+
+		resp, err = s.queues.DescribeQueuePartition(ctx, req)
+		r := reason.FromError(err)
+		return r != reason.NoLeader && r != reason.NotLeader
+	})
 	if err != nil {
 		p.Error = err.Error()
 		return p
