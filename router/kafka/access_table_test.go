@@ -232,7 +232,18 @@ func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 		kmsg.DescribeTransactions:   &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{name}},
 		kmsg.WriteTxnMarkers:        abortMarkerRequest(name, 1, 0, 0),
 		kmsg.ConsumerGroupHeartbeat: beat,
-		kmsg.ConsumerGroupDescribe:  &kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}},
+		kmsg.ShareGroupHeartbeat: &kmsg.ShareGroupHeartbeatRequest{
+			GroupID:              name,
+			MemberID:             "me",
+			SubscribedTopicNames: []string{name},
+		},
+		kmsg.ShareGroupDescribe:        &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{name}},
+		kmsg.DescribeShareGroupOffsets: describeShareOffsetsRequest(name, name),
+		kmsg.AlterShareGroupOffsets:    alterShareOffsetsRequest(name, name, 0, 0),
+		kmsg.DeleteShareGroupOffsets:   deleteShareOffsetsRequest(name, name),
+		kmsg.ShareFetch:                &kmsg.ShareFetchRequest{},
+		kmsg.ShareAcknowledge:          &kmsg.ShareAcknowledgeRequest{},
+		kmsg.ConsumerGroupDescribe:     &kmsg.ConsumerGroupDescribeRequest{Groups: []string{name}},
 	}
 }
 
@@ -284,6 +295,10 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 				g.createTopicAsAdmin(name)
 			}
 
+			if key == kmsg.DeleteShareGroupOffsets {
+				must(t, newShareAdmin(g.cluster, name, saslPasswordOption("root", rootPassword)).reset(name, 0, 0)[0])
+			}
+
 			if key == kmsg.ListTransactions {
 				_, _, err := g.kafkaClient(saslPasswordOption("root", rootPassword), kgo.TransactionalID(name)).
 					ProducerID(g.ctx)
@@ -299,7 +314,7 @@ func TestRequestsRequireListedACLs(t *testing.T) {
 						return resp.Topics[0].Partitions[0].ErrorCode == 0
 					})
 				}
-				return g.isDenied(cl, g.withProduceTopicID(req))
+				return g.isDenied(cl, g.withShareSession(root, cl, g.withProduceTopicID(req), name))
 			}
 
 			// Map order does not matter.

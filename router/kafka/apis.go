@@ -129,6 +129,17 @@ func supportedAPIs(l *listener) apiTable {
 			authz.RequiredOps{Group: acl.Read, Topic: acl.Describe}},
 		{kmsg.ConsumerGroupDescribe, 0, 1, blockingHandler(l.groups.DescribeConsumerGroups),
 			authz.RequiredOps{Group: acl.Describe}},
+		{kmsg.ShareGroupHeartbeat, 1, 1, blockingHandlerWithClientID(l.shareGroups.Heartbeat),
+			authz.RequiredOps{Group: acl.Read, Topic: acl.Read}},
+		{kmsg.ShareFetch, 1, 2, l.startShareFetch, authz.RequiredOps{Group: acl.Read, Topic: acl.Read}},
+		{kmsg.ShareAcknowledge, 1, 2, l.startShareAcknowledge, authz.RequiredOps{Group: acl.Read, Topic: acl.Read}},
+		{kmsg.ShareGroupDescribe, 1, 1, blockingHandler(l.shareAdmin.Describe), authz.RequiredOps{Group: acl.Describe}},
+		{kmsg.DescribeShareGroupOffsets, 0, 1, blockingHandler(l.shareAdmin.DescribeOffsets),
+			authz.RequiredOps{Group: acl.Describe, Topic: acl.Describe}},
+		{kmsg.AlterShareGroupOffsets, 0, 0, blockingHandler(l.shareAdmin.AlterOffsets),
+			authz.RequiredOps{Group: acl.Read, Topic: acl.Read}},
+		{kmsg.DeleteShareGroupOffsets, 0, 0, blockingHandler(l.shareAdmin.DeleteOffsets),
+			authz.RequiredOps{Group: acl.Delete, Topic: acl.Read}},
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/kafka/internal/admin"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/shareadmin"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/txn"
 )
 
@@ -19,6 +20,7 @@ func auditedAPIs(l *listener) auditlog.Table {
 	maps.Copy(all, admin.AuditedAPIs())
 	maps.Copy(all, l.groups.AuditedAPIs())
 	maps.Copy(all, txn.AuditedAPIs())
+	maps.Copy(all, shareadmin.AuditedAPIs())
 	return all
 }
 

@@ -22,14 +22,16 @@ var nonAdminRequests = map[string]string{
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
 		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
-		FindCorruptPack ListMirrors CopyOffsets ReportMirrors`,
+		FindCorruptPack ListMirrors CopyOffsets ReportMirrors
+		ListQueues DescribeQueue DescribeQueuePartition Receive Acknowledge`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
 		ListConfigResources DescribeCluster DescribeLogDirs DescribeQuorum DescribeTopicPartitions ListPartitionReassignments
 		DescribeClientQuotas DescribeUserSCRAMCredentials ConsumerGroupHeartbeat ConsumerGroupDescribe
+		ShareGroupHeartbeat ShareFetch ShareAcknowledge ShareGroupDescribe DescribeShareGroupOffsets
 		AlterReplicaLogDirs CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
 		AddPartitionsToTxn AddOffsetsToTxn EndTxn TxnOffsetCommit DescribeProducers ListTransactions DescribeTransactions`,
-	"POST": `/append /v1/topics/{topic}/records`,
+	"POST": `/append /v1/topics/{topic}/records /v1/queues/{queue}/ /v1/queues/{queue}/receive`,
 }
 
 // auditCase is a request, and the audit log lines that it must produce in a cluster of three nodes
@@ -68,8 +70,8 @@ func auditCases(c *auditedCluster) (cases []auditCase) {
 
 	for _, more := range [][]auditCase{
 		grpcTopicCases(id, leader), grpcAccessCases(c), consoleCases(c, id, leader), kafkaTopicCases(leader),
-		kafkaGroupCases(coordinator), kafkaAccessCases(), grpcMirrorCases(mirrored),
-		abortTransactionCases(leader), grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
+		kafkaGroupCases(coordinator), kafkaAccessCases(), grpcMirrorCases(mirrored), grpcQueueCases(mirrored),
+		kafkaShareCases(c), abortTransactionCases(leader), grpcGroupCases(id), grpcNodeCases(testkit.ReserveAddr(c.t)),
 	} {
 		cases = append(cases, more...)
 	}
@@ -132,6 +134,28 @@ func grpcMirrorCases(id uint64) []auditCase {
 		{&v1.AdvanceLogStartRequest{TopicId: id, Offset: 5}, "failed delete-records topic:mirrored/0 before=5"},
 		{promote, "done promote-mirror topic:mirrored forced=true"},
 		{promote, "unchanged promote-mirror topic:mirrored forced=true"},
+	}
+}
+
+func grpcQueueCases(id uint64) []auditCase {
+	const limit = "share.delivery.count.limit"
+	topics := []string{"mirrored"}
+	create := &v1.CreateQueueRequest{Group: "jobs", Topics: topics, Settings: map[string]string{limit: "3"}}
+	return []auditCase{
+		{create, "done create-queue group:jobs topics=mirrored " + limit + "=3"},
+		{create, "unchanged create-queue group:jobs topics=mirrored " + limit + "=3"},
+		{&v1.AlterQueueRequest{Group: "jobs", Settings: map[string]string{"password": auditSecret}},
+			"failed alter-queue group:jobs password=(hidden)"},
+		{&v1.AlterQueueRequest{Group: "jobs", RemoveSettings: []string{limit}, RemoveTopics: topics},
+			"done alter-queue group:jobs " + limit + "=(default) remove_topics=mirrored"},
+		{&v1.SubscribeQueueRequest{Group: "jobs", Topics: topics}, "done subscribe-queue group:jobs topics=mirrored"},
+		{&v1.ResetQueueRequest{Group: "jobs", Topic: "mirrored"},
+			"done reset-queue group:jobs topic=mirrored time_ms=0"},
+		{&v1.RestoreQueuePartitionRequest{Group: "jobs", TopicId: id},
+			"done restore-queue group:jobs topic=mirrored partition=0 end=0"},
+		{&v1.RetryDeadRecordsRequest{Group: "jobs", TopicId: id, Offset: new(int64(4))},
+			"done retry-dead-records group:jobs topic=mirrored partition=0 offset=4"},
+		{&v1.DeleteQueueRequest{Group: "jobs"}, "done delete-queue group:jobs"},
 	}
 }
 

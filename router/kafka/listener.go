@@ -8,6 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/groups"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/shareadmin"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/sharegroups"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/txn"
 )
@@ -24,8 +26,10 @@ type listener struct {
 	recordHandler   recordHandler
 	metadataHandler metadataHandler
 	groups          *groups.Handler
+	shareGroups     *sharegroups.Handler
 	admin           admin.Handlers
 	txn             *txn.Handler
+	shareAdmin      *shareadmin.Handler
 }
 
 // newListener creates the request handlers for the node's Kafka address with the given index.
@@ -38,7 +42,9 @@ func newListener(s *Server, addrIndex int) *listener {
 
 	serverConfig := admin.ServerConfig{AutoCreateTopics: s.AutoCreateTopics, DataDir: s.DataDir, UsesTLS: s.TLS != nil}
 	l.admin = admin.NewHandlers(b, auth, lookup, serverConfig, s.Logger)
-	l.groups = groups.NewHandler(b, auth, lookup)
+	l.shareAdmin = shareadmin.NewHandler(b, auth, lookup, s.shareMembers)
+	l.groups = groups.NewHandler(b, auth, lookup, l.shareAdmin)
+	l.shareGroups = sharegroups.NewHandler(b, auth, lookup, s.shareMembers, s.shareSessions)
 	l.txn = txn.NewHandler(b, auth)
 
 	l.recordHandler = recordHandler{

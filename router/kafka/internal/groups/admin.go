@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -128,7 +129,8 @@ func memberMetadata(m *coordinatorv1.Member) []byte {
 	return m.GetProtocols()[0].GetMetadata()
 }
 
-// ListGroups lists only the consumer groups that this node coordinates. Clients query every node.
+// ListGroups lists only the consumer groups and share groups that this node coordinates. Clients
+// query every node.
 func (h *Handler) ListGroups(ctx context.Context, req *kmsg.ListGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
@@ -144,21 +146,17 @@ func (h *Handler) ListGroups(ctx context.Context, req *kmsg.ListGroupsRequest) k
 	})
 
 	resp := kmsg.NewPtrListGroupsResponse()
-	mayListAll := h.authorizer.HasClusterPermission(ctx, req)
-	wantsState := listGroupsFilter(req.StatesFilter)
-	wantsType := listGroupsFilter(req.TypesFilter)
-
+	resp.Groups = h.shareGroups.List()
 	for range asked {
 		select {
 		case groups := <-results:
 			for _, g := range groups {
-				if wantsState(g.State.String()) && wantsType(groupTypeOf(g)) &&
-					(mayListAll || h.authorizer.CanDescribeGroup(ctx, g.Group)) {
-					one := kmsg.NewListGroupsResponseGroup()
-					one.Group, one.ProtocolType, one.GroupState, one.GroupType =
-						g.Group, g.ProtocolType, g.State.String(), groupTypeOf(g)
-					resp.Groups = append(resp.Groups, one)
-				}
+				resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
+					Group:        g.Group,
+					ProtocolType: g.ProtocolType,
+					GroupState:   g.State.String(),
+					GroupType:    groupTypeOf(g),
+				})
 			}
 		case <-ctx.Done():
 			resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
@@ -166,6 +164,14 @@ func (h *Handler) ListGroups(ctx context.Context, req *kmsg.ListGroupsRequest) k
 			return resp
 		}
 	}
+
+	mayListAll := h.authorizer.HasClusterPermission(ctx, req)
+	wantsState := listGroupsFilter(req.StatesFilter)
+	wantsType := listGroupsFilter(req.TypesFilter)
+	resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool {
+		return !wantsState(g.GroupState) || !wantsType(g.GroupType) ||
+			!mayListAll && !h.authorizer.CanDescribeGroup(ctx, g.Group)
+	})
 
 	if err := h.checkACLsCurrent(ctx); err != nil {
 		resp.ErrorCode = errcode.ForGroup(err)
@@ -184,8 +190,8 @@ func listGroupsFilter(names []string) func(string) bool {
 	return func(name string) bool { return len(wanted) == 0 || wanted[strings.ToLower(name)] }
 }
 
-// DeleteGroups deletes consumer groups that have no members. A consumer group that the request
-// names more than once gets one result.
+// DeleteGroups deletes consumer groups and share groups that have no members. A group that the
+// request names more than once gets one result.
 func (h *Handler) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	seen := map[string]bool{}
@@ -195,6 +201,11 @@ func (h *Handler) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsReques
 		}
 
 		seen[group] = true
+		if h.broker.Table().Meta.IsQueueName(group) {
+			resp.Groups = append(resp.Groups, h.shareGroups.Delete(ctx, req, group))
+			continue
+		}
+
 		err := h.authorizeAndValidateGroup(ctx, req, group)
 		if err == nil {
 			err = callCoordinatorWithoutResult(ctx, h, group, func(reply func(error)) coordinator.Request {

@@ -28,7 +28,8 @@ func (h *Handler) AuditedAPIs() auditlog.Table {
 	}
 }
 
-// auditFunc returns a function that fills a requestAudit while it serves a request, and then calls log.
+// auditFunc returns a function that fills a requestAudit while it serves a request, and then calls
+// log.
 func auditFunc[Req kmsg.Request, Resp kmsg.Response](h *Handler, log func(*requestAudit, Req, Resp)) auditlog.Func {
 	return func(
 		ctx context.Context, request *auditlog.Request, req kmsg.Request, buildResponse auditlog.BuildResponseFunc,
@@ -187,7 +188,12 @@ func (a *requestAudit) logOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg
 
 func (a *requestAudit) logDeleteGroups(_ *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
 	for _, got := range resp.Groups {
-		a.logConsumerGroupAction(audit.NewAction(audit.DeleteGroup, audit.ConsumerGroupTarget(got.Group)), got.Group,
+		operation := audit.DeleteGroup
+		if a.Meta.IsQueueName(got.Group) {
+			operation = audit.DeleteQueue
+		}
+
+		a.logConsumerGroupAction(audit.NewAction(operation, audit.ConsumerGroupTarget(got.Group)), got.Group,
 			auditItemResult{code: got.ErrorCode})
 	}
 }

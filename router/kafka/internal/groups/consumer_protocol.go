@@ -45,6 +45,12 @@ func (h *Handler) ConsumerHeartbeat(
 		return resp
 	}
 
+	if req.MemberEpoch == coordinator.MemberEpochJoin && h.broker.Table().Meta.IsQueueName(req.Group) {
+		resp.ErrorCode = kerr.GroupIDNotFound.Code
+		resp.ErrorMessage = new("a share group has this ID: choose another ID for the consumer group")
+		return resp
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, coordinatorTimeout)
 	defer cancel()
 

@@ -24,6 +24,22 @@ func (h *Handler) authorizeAndValidateGroup(ctx context.Context, req kmsg.Reques
 	if group == "" && key != kmsg.DescribeGroups && key != kmsg.DeleteGroups && key != kmsg.OffsetFetch {
 		return coordinator.ErrInvalidGroupID
 	}
+	return h.checkNoShareGroup(req, group)
+}
+
+// checkNoShareGroup rejects a request that could create a consumer group with the name of a share
+// group. If both were created at the same moment, the consumer group's existing members continue.
+func (h *Handler) checkNoShareGroup(req kmsg.Request, group string) error {
+	if !h.broker.Table().Meta.IsQueueName(group) {
+		return nil
+	}
+
+	if join, ok := req.(*kmsg.JoinGroupRequest); ok && join.MemberID == "" {
+		return coordinator.ErrInconsistentProtocol
+	}
+	if commit, ok := req.(*kmsg.OffsetCommitRequest); ok && commit.Generation < 0 {
+		return coordinator.ErrUnknownGroup
+	}
 	return nil
 }
 

@@ -1,6 +1,10 @@
 package groups
 
 import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
@@ -11,9 +15,18 @@ type Handler struct {
 	broker         *broker.Direct
 	authorizer     *authz.Authorizer
 	metadataLookup *catalog.Lookup
+	shareGroups    ShareGroups
+}
+
+// ShareGroups serves the part of ListGroups and DeleteGroups that concerns share groups.
+type ShareGroups interface {
+	// List returns the share groups that this node coordinates, regardless of ACLs.
+	List() []kmsg.ListGroupsResponseGroup
+	// Delete authorizes req, and deletes one share group.
+	Delete(ctx context.Context, req *kmsg.DeleteGroupsRequest, group string) kmsg.DeleteGroupsResponseGroup
 }
 
 // NewHandler returns the consumer group handler of one Kafka address.
-func NewHandler(b *broker.Direct, authorizer *authz.Authorizer, lookup *catalog.Lookup) *Handler {
-	return &Handler{broker: b, authorizer: authorizer, metadataLookup: lookup}
+func NewHandler(b *broker.Direct, authorizer *authz.Authorizer, lookup *catalog.Lookup, shares ShareGroups) *Handler {
+	return &Handler{broker: b, authorizer: authorizer, metadataLookup: lookup, shareGroups: shares}
 }
