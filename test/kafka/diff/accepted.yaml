@@ -21,13 +21,13 @@
 # The default run fails if a case that is not intermittent matches nothing.
 
 - reason: >-
-    Share groups, Streams groups and the requests that manage Kafka's controllers and features
-    are not supported.
+    Streams groups, the requests that manage Kafka's controllers and features, and the requests
+    between Kafka's brokers and share coordinators are not supported.
   cases:
     - request: ApiVersions
       versions: 0+
       field: >-
-        ApiKeys[*Share* | StreamsGroup* |
+        ApiKeys[*ShareGroupState* | StreamsGroup* |
         AddRaftVoter | RemoveRaftVoter | UnregisterBroker | UnregisterController |
         UpdateFeatures]
       kafka: present
@@ -42,12 +42,12 @@
     - {request: ExpireDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
     - {request: DescribeDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
 
-- reason: The only features are `group.version` at level 1 and `transaction.version` at level 2. They cannot be disabled.
+- reason: The only features are `group.version` at level 1, and `share.version` and `transaction.version` at level 2. They cannot be disabled.
   cases:
-    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[eligible.leader.replicas.version | metadata.version | share.version | streams.version]", kafka: present, multiraftd: absent}
-    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[eligible.leader.replicas.version | kraft.version | metadata.version | share.version | streams.version]", kafka: present, multiraftd: absent}
-    - {request: ApiVersions, versions: "3", field: "SupportedFeatures[group.version | transaction.version]", kafka: absent, multiraftd: present}
-    - {request: ApiVersions, versions: 4+, field: "SupportedFeatures[group.version | transaction.version].MinVersion", kafka: "0", multiraftd: "1"}
+    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[eligible.leader.replicas.version | metadata.version | streams.version]", kafka: present, multiraftd: absent}
+    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[eligible.leader.replicas.version | kraft.version | metadata.version | streams.version]", kafka: present, multiraftd: absent}
+    - {request: ApiVersions, versions: "3", field: "SupportedFeatures[group.version | share.version | transaction.version]", kafka: absent, multiraftd: present}
+    - {request: ApiVersions, versions: 4+, field: "SupportedFeatures[group.version | share.version | transaction.version].MinVersion", kafka: "0", multiraftd: "1"}
 
 - reason: An empty or malformed client software name or version is accepted.
   cases:
@@ -124,15 +124,15 @@
     - {request: ApiVersions, versions: 0+, field: "ApiKeys[DeleteTopics | DescribeConfigs | DescribeLogDirs].MinVersion", kafka: "1", multiraftd: "0"}
 
 - reason: >-
-    The internal topics `__consumer_offsets` and `__transaction_state` do not exist. Committed offsets
-    are stored in the coordinators' Raft groups.
+    The internal topics `__consumer_offsets`, `__share_group_state` and `__transaction_state` do not
+    exist. Committed offsets are stored in the coordinators' Raft groups.
   cases:
-    - {request: Metadata, versions: 0+, field: "Topics[__consumer_offsets | __transaction_state]", kafka: present, multiraftd: absent}
-    - {request: DescribeLogDirs, versions: 0+, field: "Dirs[0].Topics[__consumer_offsets | __transaction_state]", kafka: present, multiraftd: absent}
+    - {request: Metadata, versions: 0+, field: "Topics[__consumer_offsets | __transaction_state | __share_group_state]", kafka: present, multiraftd: absent}
+    - {request: DescribeLogDirs, versions: 0+, field: "Dirs[0].Topics[__consumer_offsets | __transaction_state | __share_group_state]", kafka: present, multiraftd: absent}
     - {request: Produce, versions: 3+, field: "Topics[__consumer_offsets | __transaction_state].Partitions[0].ErrorCode", kafka: INVALID_TOPIC_EXCEPTION, multiraftd: UNKNOWN_TOPIC_OR_PARTITION}
     - {request: Metadata, versions: 0+, field: "Topics[__consumer_offsets | __transaction_state].ErrorCode", kafka: NONE, multiraftd: UNKNOWN_TOPIC_OR_PARTITION}
-    - {request: DescribeTopicPartitions, versions: 0+, field: "Topics[__consumer_offsets | __transaction_state]", kafka: present, multiraftd: absent}
-    - {request: ListConfigResources, versions: 1+, field: "ConfigResources[2 __consumer_offsets | 2 __transaction_state]", kafka: present, multiraftd: absent}
+    - {request: DescribeTopicPartitions, versions: 0+, field: "Topics[__consumer_offsets | __transaction_state | __share_group_state]", kafka: present, multiraftd: absent}
+    - {request: ListConfigResources, versions: 1+, field: "ConfigResources[2 __consumer_offsets | 2 __transaction_state | 2 __share_group_state]", kafka: present, multiraftd: absent}
     - {request: CreateTopics, versions: 0+, field: "Topics[__consumer_offsets | __transaction_state].ErrorCode", kafka: TOPIC_ALREADY_EXISTS, multiraftd: INVALID_REQUEST}
 
 - reason: >-
@@ -350,12 +350,13 @@
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[transaction.max.timeout.ms].Value", kafka: "900000", multiraftd: "3600000"}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[transaction.max.timeout.ms].ConfigSynonyms[0].Value", kafka: "900000", multiraftd: "3600000"}
 
-- reason: Consumer groups and broker loggers have no settings, and client metrics are not supported.
+- reason: Consumer groups, Streams groups and broker loggers have no settings, and client metrics are not supported.
   cases:
     - {request: ListConfigResources, versions: 1+, field: "ConfigResources[8 1 | 8 2 | 8 3]", kafka: present, multiraftd: absent}
-    - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG * | CLIENT_METRICS *].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST}
-    - {request: AlterConfigs, versions: 0+, field: "Resources[GROUP_CONFIG * | CLIENT_METRICS *].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST}
-    - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[GROUP_CONFIG * | CLIENT_METRICS *].ErrorCode", kafka: NONE | INVALID_CONFIG, multiraftd: INVALID_REQUEST}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[CLIENT_METRICS *].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[consumer.* | streams.*]", kafka: present, multiraftd: absent}
+    - {request: AlterConfigs, versions: 0+, field: "Resources[GROUP_CONFIG group | CLIENT_METRICS *].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG | INVALID_REQUEST}
+    - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[GROUP_CONFIG group | CLIENT_METRICS *].ErrorCode", kafka: NONE | INVALID_CONFIG, multiraftd: INVALID_CONFIG | INVALID_REQUEST}
 
 - reason: >-
     Offsets can still be committed and fetched for a deleted topic, so that its consumers can resume
@@ -385,11 +386,6 @@
 - reason: A commit in which every offset is invalid does not create its consumer group. Kafka creates an empty one.
   cases:
     - {request: ListGroups, versions: 0+, field: "Groups[consumer]", kafka: present, multiraftd: absent, intermittent: true}
-
-- reason: The authorized operations of a consumer group do not include `DescribeConfigs` and `AlterConfigs`.
-  cases:
-    - {request: DescribeGroups, versions: 3+, field: "Groups[*].AuthorizedOperations", kafka: "3400", multiraftd: "328"}
-    - {request: ConsumerGroupDescribe, versions: 0+, field: "Groups[*].AuthorizedOperations", kafka: "3400", multiraftd: "328"}
 
 - reason: >-
     Before version 9, a restarted static leader gets an empty leader ID, and Kafka sends its previous
@@ -513,3 +509,45 @@
 - reason: Without a handshake, the client gets `ILLEGAL_SASL_STATE` before the connection closes. Kafka sends no response.
   cases:
     - {request: SASLAuthenticate, versions: 0+, field: (outcome), kafka: connection closed, multiraftd: response, when: no handshake}
+
+- reason: >-
+    Share groups have two more settings for the retry backoff, and wider ranges. No broker setting
+    changes their defaults, and a default is not listed as a synonym.
+  cases:
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[share.retry.backoff.*]", kafka: absent, multiraftd: present}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[*].ConfigSynonyms[*]", kafka: present, multiraftd: absent}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[share.assign*].Value", kafka: 0 | false, multiraftd: 1000 | true}
+    - {request: IncrementalAlterConfigs, versions: "1", field: "Resources[GROUP_CONFIG share].ErrorCode", kafka: INVALID_CONFIG, multiraftd: NONE, when: 'Name:share.*Value:(1|1000)\}'}
+
+- reason: >-
+    A share consumer that uses the ID of a consumer group gets `INCONSISTENT_GROUP_PROTOCOL`. Kafka
+    returns `GROUP_ID_NOT_FOUND`, which franz-go retries.
+  cases:
+    - {request: ShareGroupHeartbeat, versions: "1", field: ErrorCode, kafka: GROUP_ID_NOT_FOUND, multiraftd: INCONSISTENT_GROUP_PROTOCOL, when: name of a consumer group}
+
+- reason: >-
+    `MaxRecords` is a strict limit, and a batch is cut to its acquired records. Kafka sends whole
+    batches, and by default also acquires them whole.
+  cases:
+    - {request: ShareFetch, versions: 1+, field: "Topics[*].Partitions[0].AcquiredRecords[0].LastOffset", kafka: "4", multiraftd: "3", when: "MaxRecords:1 "}
+    - {request: ShareFetch, versions: 1+, field: "Topics[*].Partitions[0].Records[0].Records[1 | 2]", kafka: present, multiraftd: absent, when: part of a batch}
+    - {request: ShareFetch, versions: 1+, field: "Topics[*].Partitions[0].Records[0].LastOffsetDelta", kafka: 1 | 2, multiraftd: "0", when: part of a batch}
+    - {request: ShareFetch, versions: 1+, field: "Topics[*].Partitions[0].Records[0].MaxTimestamp", kafka: "17*3 | 17*5", multiraftd: "17*1 | 17*4", when: part of a batch}
+
+- reason: >-
+    The first response of a share session omits partitions that have nothing to report. An unknown topic
+    ID fails only its partitions, whereas Kafka fails the request with `UNKNOWN_SERVER_ERROR`.
+  cases:
+    - {request: ShareFetch, versions: 1+, field: "Topics[*]", kafka: present, multiraftd: absent, when: all locked}
+    - {request: ShareFetch, versions: 1+, field: ErrorCode, kafka: UNKNOWN_SERVER_ERROR, multiraftd: NONE, when: unknown topic}
+
+- reason: Acknowledging an offset that was never delivered returns `INVALID_RECORD_STATE` instead of `INVALID_REQUEST`.
+  cases:
+    - {request: ShareAcknowledge, versions: 1+, field: "Topics[*].Partitions[0].ErrorCode", kafka: INVALID_REQUEST, multiraftd: INVALID_RECORD_STATE, when: never delivered}
+
+- reason: >-
+    A start offset that was set beyond the log becomes the end of the log. The leader epoch is always the
+    current one, whereas Kafka reports 0 after a reset.
+  cases:
+    - {request: DescribeShareGroupOffsets, versions: 0+, field: "Groups[share].Topics[a].Partitions[0].StartOffset", kafka: "50", multiraftd: "3", when: beyond the log}
+    - {request: DescribeShareGroupOffsets, versions: 0+, field: "Groups[share].Topics[a].Partitions[0].LeaderEpoch", kafka: "0", multiraftd: current, when: reset|beyond the log}

@@ -91,7 +91,7 @@ func (c *cluster) prepare(ctx context.Context) error {
 		{"the login user exists", createLoginUser},
 		{"all group coordinators are loaded", checkCoordinators},
 		{"every broker has producer IDs", checkProducerIDs},
-		{"the transaction coordinator is not starting", checkTransactionCoordinator},
+		{"the transaction and share coordinators are not starting", checkOtherCoordinators},
 	} {
 		err := poll(ctx, startTimeout, step.condition, func() error {
 			if err := c.exitError(); err != nil {
@@ -246,19 +246,24 @@ func checkProducerIDs(cl *client) (err error) {
 	return err
 }
 
-// checkTransactionCoordinator looks up a transaction coordinator, and fails if none is available
-// yet. The lookup makes Kafka create its internal transaction topic, which would otherwise appear
-// in the middle of a script.
-func checkTransactionCoordinator(cl *client) error {
-	resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{
-		Version:         3,
-		CoordinatorType: coordinatorTypeTransaction,
-		CoordinatorKey:  sharedNamePrefix,
-	})
-	if err == nil && resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
-		return kerr.CoordinatorNotAvailable
+// checkOtherCoordinators looks up a transaction coordinator and a share coordinator, and fails if
+// one is not available yet. The lookups make Kafka create internal topics, which would otherwise
+// appear in the middle of a script.
+func checkOtherCoordinators(cl *client) (unavailable error) {
+	for _, keyType := range []int8{coordinatorTypeTransaction, coordinatorTypeShare} {
+		resp, err := call[*kmsg.FindCoordinatorResponse](cl, 1, &kmsg.FindCoordinatorRequest{
+			Version:         6,
+			CoordinatorType: keyType,
+			CoordinatorKeys: []string{sharedNamePrefix + ":AAAAAAAAAAAAAAAAAAAAAg:0"}, // group, topic ID and partition
+		})
+		if err != nil {
+			return err
+		}
+		if errors.Is(firstError(resp), kerr.CoordinatorNotAvailable) {
+			unavailable = kerr.CoordinatorNotAvailable
+		}
 	}
-	return err
+	return unavailable
 }
 
 // awaitMetadata returns when every live broker has applied all metadata changes that were

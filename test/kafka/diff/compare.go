@@ -287,7 +287,8 @@ func pairChildren(a, b *messageNode) (pairs [][2]*messageNode) {
 var stateChangingRequests = []kmsg.Key{
 	kmsg.Produce, kmsg.DeleteRecords, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.DeleteGroups,
 	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.AddPartitionsToTxn,
-	kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn,
+	kmsg.AddOffsetsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn, kmsg.ShareGroupHeartbeat, kmsg.ShareAcknowledge,
+	kmsg.AlterShareGroupOffsets, kmsg.DeleteShareGroupOffsets,
 }
 
 // showsStateDivergence reports whether the difference suggests that one cluster applied the request

@@ -75,7 +75,7 @@ var (
 	keyFields = []string{
 		"ApiKey", "Topic", "TopicID", "Partition", "Group", "MemberID", "User", "NodeID", "ReplicaID", "Entity", "Type",
 		"ResourceType", "ResourcePatternType", "ResourceName", "Name", "Key", "Principal", "Operation",
-		"PermissionType", "Mechanism",
+		"PermissionType", "Mechanism", "GroupID",
 	}
 	// orderedListFields lists the fields in which the order of the items has a meaning.
 	orderedListFields = []string{
@@ -181,7 +181,7 @@ func (n *normalizer) convertStruct(sc valueContext, name string, v reflect.Value
 	result := &messageNode{name: name, kind: structNode}
 	for field, value := range v.Fields() {
 		switch field.Name {
-		case "Version", "ErrorMessage":
+		case "Version", "ErrorMessage", "AcknowledgeErrorMessage":
 		case "UnknownTags":
 			if tags := value.Interface().(kmsg.Tags); tags.Len() > 0 {
 				result.children = append(result.children, &messageNode{
@@ -221,6 +221,10 @@ func (sc valueContext) forStruct(v reflect.Value) valueContext {
 	switch item := v.Interface().(type) {
 	case kmsg.ConsumerGroupDescribeResponseGroup:
 		sc.groupEpoch = int64(item.Epoch)
+	case kmsg.ShareFetchResponseTopicPartitionCurrentLeader, kmsg.ShareAcknowledgeResponseTopicPartitionCurrentLeader:
+		if v.FieldByName("LeaderID").IsZero() {
+			sc.partition = nil // The leader is not set, so its epoch 0 is compared exactly.
+		}
 	case kmsg.DescribeQuorumResponseTopicPartitionReplicaState:
 		sc.describesDownBroker = item.ReplicaID == sc.exchange.DownBroker
 	}

@@ -117,7 +117,8 @@ func (p testPlan) includesDefaultScripts() bool {
 
 // scripts returns the scripts in the order in which they start.
 func (p testPlan) scripts(offered apiVersions) []scriptSpec {
-	all := slices.Concat(compactionScenarios, recordScenarios, topicScenarios, groupScenarios, transactionScenarios)
+	all := slices.Concat(compactionScenarios, recordScenarios, topicScenarios, groupScenarios, transactionScenarios,
+		shareScenarios)
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(offered)), func(key kmsg.Key) bool {
 		return randomSenderByRequestType[key] == nil
 	})

@@ -53,6 +53,8 @@ var kafkaSettings = []string{
 	"group.consumer.assignor.offload.enable=false",
 	"group.consumer.session.timeout.ms=300000",
 	"group.consumer.max.session.timeout.ms=300000",
+	"group.share.assignment.interval.ms=0",
+	"group.share.assignor.offload.enable=false",
 	"max.incremental.fetch.session.cache.slots=100000",
 
 	// These settings only save time and memory.
@@ -60,6 +62,7 @@ var kafkaSettings = []string{
 	"log.cleaner.dedupe.buffer.size=4194304",
 	"offsets.topic.num.partitions=3",
 	"transaction.state.log.num.partitions=1",
+	"share.coordinator.state.topic.num.partitions=1",
 	"group.initial.rebalance.delay.ms=0",
 	"replica.fetch.wait.max.ms=100",
 	"replica.fetch.backoff.ms=50",

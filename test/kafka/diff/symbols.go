@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,7 +15,7 @@ import (
 // case for negative numbers, which mean "none". Error codes are always replaced by their names.
 func (n *normalizer) placeholderFor(sc valueContext, field string, value int64) string {
 	switch {
-	case field == "ErrorCode" || field == "ConfigErrorCode":
+	case field == "ErrorCode" || field == "ConfigErrorCode" || field == "AcknowledgeErrorCode":
 		return errorName(int16(value))
 	case field == "ApiKey":
 		return kmsg.NameForKey(int16(value))
@@ -103,6 +104,8 @@ func epochPlaceholder(sc valueContext, field string, value int64) string {
 		// Compare the exact value, because the coordinator stores the client's value without
 		// interpreting it.
 		return ""
+	case key == kmsg.DescribeShareGroupOffsets && value == 0:
+		return "" // The epoch is not set.
 	case key == kmsg.DescribeQuorum && (field == "LeaderEpoch" || field == "HighWatermark" || field == "LogEndOffset"):
 		return positivePlaceholder(value)
 	case sc.request == nil && (field == "MemberEpoch" || field == "Generation"):
@@ -112,7 +115,10 @@ func epochPlaceholder(sc valueContext, field string, value int64) string {
 		return positivePlaceholder(value)
 	case key == kmsg.ConsumerGroupHeartbeat && field == "MemberEpoch" && value > 0:
 		return relativeEpoch(value, int64(sc.request.(*kmsg.ConsumerGroupHeartbeatRequest).MemberEpoch), "request")
-	case key == kmsg.ConsumerGroupDescribe && field == "Epoch":
+	case key == kmsg.ShareGroupHeartbeat && field == "MemberEpoch" && value > 0:
+		return relativeEpoch(value, int64(sc.request.(*kmsg.ShareGroupHeartbeatRequest).MemberEpoch), "request")
+	case key == kmsg.ShareGroupDescribe && strings.HasSuffix(field, "Epoch"),
+		key == kmsg.ConsumerGroupDescribe && field == "Epoch":
 		return positivePlaceholder(value)
 	case key == kmsg.ConsumerGroupDescribe && (field == "MemberEpoch" || field == "AssignmentEpoch") && value > 0:
 		return relativeEpoch(value, sc.groupEpoch, "group epoch")
