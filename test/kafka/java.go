@@ -40,6 +40,7 @@ func javaChecks() clientCheckSuite {
 			run:  newMultiConsumerGroupCheck("consumer", "consumer"),
 		},
 		{name: "ConsoleConsumersOfBothProtocolsShareATopic", run: newMultiConsumerGroupCheck("classic", "consumer")},
+		{name: "ShareGroupToolsWork", skipWhenShort: true, run: checkShareTools},
 		{name: "AdminToolsWorkWithOneNodeDown", run: checkAdminToolsWithNodeDown}, // last, because the node stays down
 	}
 }
@@ -197,7 +198,7 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 		return err
 	}
 
-	for _, tool := range []struct{ command, wantPattern string }{
+	return r.runToolSteps(ctx, []toolStep{
 		{"FeatureCommand describe", `Feature: group\.version\s.*FinalizedVersionLevel: 1\s`},
 		{"MetadataQuorumCommand describe --status",
 			`(?s)LeaderId:\s+[23]\n.*CurrentVoters:.*"id": 1,.*"id": 2,.*"id": 3,`},
@@ -206,7 +207,14 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 		{"ConfigCommand --describe --topic " + name, `retention\.ms=86400000`},
 		{"ConfigCommand --describe --entity-type brokers --all", `(?s)configs for broker 2 .*configs for broker 3 `},
 		{"consumer.group.ConsumerGroupCommand --list", `(?m)^` + name + `$`},
-	} {
+	})
+}
+
+// toolStep is a command line of one of Kafka's tools, and a pattern that its output must match.
+type toolStep struct{ command, wantPattern string }
+
+func (r *fixture) runToolSteps(ctx context.Context, steps []toolStep) error {
+	for _, tool := range steps {
 		args := strings.Fields(tool.command)
 		out, err := r.runJavaTool(ctx, "", args[0], args[1:]...)
 		if err != nil {
