@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"compress/gzip"
 	"errors"
+	"net/url"
 	"regexp"
 	"testing"
+	"unicode/utf8"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -90,6 +92,25 @@ func FuzzContentEncoding(f *testing.F) {
 		}
 		if body, err := gunzip(compressed, bytesMax); err == nil && (body == nil || len(body) > bytesMax) {
 			t.Errorf("gunzip() = %#v, want a non-nil body of at most %d bytes", body, bytesMax)
+		}
+	})
+}
+
+// FuzzQueueRequest checks that an accepted receipt is valid in a gRPC request, and that accepted
+// parameters are within their limits.
+func FuzzQueueRequest(f *testing.F) {
+	f.Add("\ufeff\"a-b_c\"\r\n", "20 s", "010")
+	f.Add(`{"receipt":"abc"}`, "1200h", "4294967297")
+	f.Add("a\xff", "-1s", "1")
+	f.Fuzz(func(t *testing.T, body, wait, limit string) {
+		receipt, err := parseReceipt(body)
+		if err == nil && (receipt == "" || !utf8.ValidString(receipt)) {
+			t.Errorf("parseReceipt(%q) = %q, want non-empty UTF-8", body, receipt)
+		}
+
+		req, err := parseReceiveRequest(url.Values{"wait": {wait}, "limit": {limit}})
+		if err == nil && (req.GetMaxRecords() < 1 || req.GetMaxRecords() > 1000 || req.GetWaitMs() > 300_000) {
+			t.Errorf("parseReceiveRequest(%q, %q) = %v, want values within the limits", wait, limit, req)
 		}
 	})
 }

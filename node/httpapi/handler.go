@@ -21,26 +21,34 @@ import (
 const (
 	concurrentAppendsMax = 32
 	concurrentReadsMax   = 32
-	bodyBytesMax         = 8 << 20 // each record is also subject to the node's record size limit
-	batchBytesMax        = 8 << 20 // the same limit that the node applies to any record batch
+	// All concurrent requests together must stay below the lowest HTTP connection limit, which is
+	// 128.
+	concurrentReceivesMax = 48
+
+	bodyBytesMax  = 8 << 20 // each record is also subject to the node's record size limit
+	batchBytesMax = 8 << 20 // the same limit that the node applies to any record batch
 )
 
 // Handler serves the HTTP API.
 type Handler struct {
-	mux                            *http.ServeMux
-	logClient                      multiraftv1.LogServiceClient
-	adminClient                    multiraftv1.AdminServiceClient
-	appendSemaphore, readSemaphore chan struct{} // limit concurrent appends and reads
+	mux         *http.ServeMux
+	logClient   multiraftv1.LogServiceClient
+	adminClient multiraftv1.AdminServiceClient
+	queueClient multiraftv1.QueueServiceClient
+
+	appendSemaphore, readSemaphore, receiveSemaphore chan struct{} // limit concurrent requests
 }
 
-// New returns a handler that calls the log and admin services through conn.
+// New returns a handler that calls the log, admin and queue services through conn.
 func New(conn grpc.ClientConnInterface) *Handler {
 	h := &Handler{
-		mux:             http.NewServeMux(),
-		logClient:       multiraftv1.NewLogServiceClient(conn),
-		adminClient:     multiraftv1.NewAdminServiceClient(conn),
-		appendSemaphore: make(chan struct{}, concurrentAppendsMax),
-		readSemaphore:   make(chan struct{}, concurrentReadsMax),
+		mux:              http.NewServeMux(),
+		logClient:        multiraftv1.NewLogServiceClient(conn),
+		adminClient:      multiraftv1.NewAdminServiceClient(conn),
+		queueClient:      multiraftv1.NewQueueServiceClient(conn),
+		appendSemaphore:  make(chan struct{}, concurrentAppendsMax),
+		readSemaphore:    make(chan struct{}, concurrentReadsMax),
+		receiveSemaphore: make(chan struct{}, concurrentReceivesMax),
 	}
 	for _, route := range h.routes() {
 		h.mux.Handle(route.pattern, route)
@@ -58,6 +66,12 @@ func (h *Handler) routes() []route {
 			limitConcurrency(h.appendSemaphore, h.serveAppend)},
 		{"GET /v1/topics/{topic}/records", []string{"partition", "from", "limit", "follow", "uncommitted"},
 			limitConcurrency(h.readSemaphore, h.serveRead)},
+		{"POST /v1/queues/{queue}/receive", []string{"wait", "limit"},
+			limitConcurrency(h.receiveSemaphore, h.serveReceive)},
+		h.acknowledgeRoute("accept", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_ACCEPT),
+		h.acknowledgeRoute("release", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RELEASE),
+		h.acknowledgeRoute("reject", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_REJECT),
+		h.acknowledgeRoute("renew", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RENEW),
 	}
 }
 
@@ -144,6 +158,8 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		case "OFFSET_IN_USE":
 			code = http.StatusConflict
 			w.Header().Set(highWatermarkHeader, info.GetMetadata()["high_watermark"])
+		case "INVALID_RECEIPT":
+			code = http.StatusConflict
 		case "TOPIC_READ_ONLY":
 			code = http.StatusServiceUnavailable // the same request succeeds after the promotion
 		}

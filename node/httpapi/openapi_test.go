@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/jobjson"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/recordjson"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -96,6 +97,8 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 	for name, value := range map[string]any{
 		"Topic":        topicSummary{},
 		"Receipt":      appendResponse{},
+		"Job":          jobjson.Fields{Receipt: "r", LockMillis: 1},
+		"Renewal":      renewResponse{},
 		"Record":       record,
 		"RecordHeader": header,
 	} {

@@ -1,0 +1,161 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/multiraftd/multiraftd/internal/jobjson"
+	"github.com/multiraftd/multiraftd/internal/units"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+// Limits of QueueService.Receive.
+const (
+	receiveRecordsMax = 1000
+	receiveWaitMax    = 5 * time.Minute
+)
+
+// serveReceive locks records of a queue, and returns them as JSON lines.
+func (h *Handler) serveReceive(w http.ResponseWriter, r *http.Request, q url.Values) {
+	req, err := parseReceiveRequest(q)
+	if err != nil {
+		writeBadRequest(w, "%v", err)
+		return
+	}
+
+	// net/http notices a disconnect only once the body has been read. An abandoned request would
+	// otherwise keep waiting, and lock the next record.
+	body, ok := readDecodedBody(w, r)
+	if !ok {
+		return
+	}
+	if text := strings.TrimSpace(string(body)); text != "" && text != "{}" {
+		writeBadRequest(w, "receive takes no request body; put its parameters in the URL, as in receive?wait=20s")
+		return
+	}
+
+	req.Group = r.PathValue("queue")
+	resp, err := h.queueClient.Receive(r.Context(), req)
+	if err != nil {
+		writeError(w, r, err)
+		return
+	}
+	if len(resp.GetRecords()) == 0 {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	for _, record := range resp.GetRecords() {
+		if err := writeJob(w, record, resp.GetLockMs()); err != nil {
+			return // the client has disconnected, and the locks will expire
+		}
+	}
+}
+
+func parseReceiveRequest(q url.Values) (*multiraftv1.ReceiveRequest, error) {
+	limit, err := strconv.Atoi(orDefault(strings.TrimSpace(q.Get("limit")), "1"))
+	if err != nil || limit < 1 || limit > receiveRecordsMax {
+		return nil, fmt.Errorf("invalid parameter limit=%.100q: use 1 to %d records", q.Get("limit"), receiveRecordsMax)
+	}
+
+	wait, err := units.ParseDuration(orDefault(q.Get("wait"), "0s"))
+	if err != nil || wait < 0 || wait > receiveWaitMax {
+		return nil, fmt.Errorf("invalid parameter wait=%.100q: use a duration with a unit, such as 20s, of at most %v",
+			q.Get("wait"), receiveWaitMax)
+	}
+
+	return &multiraftv1.ReceiveRequest{MaxRecords: uint32(limit), WaitMs: uint32(wait.Milliseconds())}, nil
+}
+
+func writeJob(w http.ResponseWriter, r *multiraftv1.QueueRecord, lockMillis uint32) error {
+	record := recordbatch.Record{
+		Key:             r.GetRecord().GetKey(),
+		Value:           r.GetRecord().GetValue(),
+		TimestampMillis: r.GetRecord().GetTimestampMs(),
+		Offset:          r.GetOffset(),
+	}
+	for _, h := range r.GetRecord().GetHeaders() {
+		record.Headers = append(record.Headers, recordbatch.Header{Key: h.GetKey(), Value: h.GetValue()})
+	}
+
+	fields := jobjson.Fields{
+		Topic:      r.GetTopic(),
+		Attempt:    int(r.GetAttempt()),
+		Receipt:    r.GetReceipt(),
+		LockMillis: lockMillis,
+	}
+	return jobjson.Write(w, fields, r.GetPartition(), &record)
+}
+
+// renewResponse is the JSON response to the renewal of a lock.
+type renewResponse struct {
+	LockMillis uint32 `json:"lock_ms"`
+}
+
+// acknowledgeRoute returns the endpoint that applies action to the receipt in the request body. It
+// uses the slots of appends, so that waiting receives cannot keep a worker from finishing a job.
+func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAction) route {
+	serve := func(w http.ResponseWriter, r *http.Request, _ url.Values) {
+		body, ok := readDecodedBody(w, r)
+		if !ok {
+			return
+		}
+
+		receipt, err := parseReceipt(string(body))
+		if err != nil {
+			writeBadRequest(w, "%v", err)
+			return
+		}
+
+		req := &multiraftv1.AcknowledgeRequest{Group: r.PathValue("queue"), Receipt: receipt, Action: action}
+		resp, err := h.queueClient.Acknowledge(r.Context(), req)
+		switch {
+		case status.Code(err) == codes.Aborted: // an unknown outcome, reported as for an append
+			http.Error(w, status.Convert(err).Message(), http.StatusGatewayTimeout)
+		case err != nil:
+			writeError(w, r, err)
+		case action == multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RENEW:
+			writeJSON(w, renewResponse{resp.GetLockMs()})
+		default:
+			w.WriteHeader(http.StatusNoContent)
+		}
+	}
+
+	return route{"POST /v1/queues/{queue}/" + name, nil, limitConcurrency(h.appendSemaphore, serve)}
+}
+
+var receiptPattern = regexp.MustCompile(`^[\w.~=-]+$`)
+
+// parseReceipt extracts the receipt from a request body. It may be bare or quoted, or the field
+// "receipt" of a form or of a JSON object, such as the whole line that receive returned.
+func parseReceipt(body string) (string, error) {
+	text := strings.TrimSpace(strings.TrimPrefix(body, "\ufeff"))
+	if strings.HasPrefix(text, "{") {
+		var job struct{ Receipt string }
+		if err := json.Unmarshal([]byte(text), &job); err != nil {
+			return "", fmt.Errorf("the request body is not one JSON object with a receipt: %w", err)
+		}
+		text = strings.TrimSpace(job.Receipt)
+	}
+
+	text = strings.Trim(strings.TrimPrefix(text, "receipt="), `"'`)
+	if text == "" || text == "null" {
+		return "", errors.New("the request body has no receipt; send the field receipt of a received record")
+	}
+	if !receiptPattern.MatchString(text) {
+		return "", fmt.Errorf("invalid receipt %.40q: send exactly one receipt per request, in UTF-8", text)
+	}
+	return text, nil
+}
