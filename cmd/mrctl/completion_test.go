@@ -42,6 +42,7 @@ func TestCompletionOffersCommandsAndFlags(t *testing.T) {
 	}{
 		{[]string{""},
 			[]string{"topic", "append", "read", "cluster", "node", "partition", "group", "completion", "version"}},
+		{[]string{"queue", ""}, []string{"create", "work", "dead", "retry"}},
 		{[]string{"group", ""}, []string{"describe"}},
 		{[]string{"acl", "allow", "User:ada", ""}, []string{"read", "write", "describe-configs"}},
 		{[]string{"acl", "explain", "User:ada", "read", ""}, []string{"topic:", "group:", "cluster"}},

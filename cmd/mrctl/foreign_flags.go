@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -31,6 +32,10 @@ func addKafkaToolFlagHint(cmd *cobra.Command, err error) error {
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {
 		return err
+	}
+
+	if unknown.GetSpecifiedName() == "topic" && strings.HasPrefix(cmd.CommandPath(), "mrctl queue ") {
+		return errorWithHint{fmt.Errorf("%w; to change a queue's topics, use mrctl queue alter --add-topic", err)}
 	}
 
 	equivalent, known := kafkaToolFlagHints[unknown.GetSpecifiedName()]

@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/consumer"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/kubernetes"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/mirror"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/queue"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/records"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/schema"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
@@ -31,9 +32,9 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// Ignore SIGPIPE, so that a closed pipe ("| head") causes a write error instead of killing
-	// mrctl.
-	signal.Ignore(syscall.SIGPIPE)
+	// Catch SIGPIPE, so that a closed pipe ("| head") causes a write error instead of killing
+	// mrctl. If mrctl ignored the signal, the commands of "queue work" would ignore it too.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	code := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
 	os.Exit(code)
@@ -126,6 +127,7 @@ stderr.`,
 		records.NewAppendCommand(o),
 		records.NewReadCommand(o),
 		consumer.NewCommand(o),
+		queue.NewCommand(o),
 		txn.NewCommand(o),
 		schema.NewCommand(o),
 		cluster.NewCommand(o),

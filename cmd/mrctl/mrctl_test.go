@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,7 +24,13 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// TestMain acts as mrctl if a test's shell script has started the test binary under that name.
+func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == "mrctl" {
+		main()
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // cliFixture runs mrctl against a fake cluster.
 type cliFixture struct {

@@ -52,6 +52,8 @@ type Options struct {
 	Stdout *output.Stdout
 	// Stderr receives progress, warnings and errors. Commands also get it from cobra's ErrOrStderr.
 	Stderr io.Writer
+	// RawStderr is Stderr without escaping or locking, for child processes to inherit.
+	RawStderr io.Writer
 	// PromptPassword reads a password from the terminal, or returns ErrNoTerminal. Tests replace
 	// it.
 	PromptPassword func(ctx context.Context, question string) (string, error)
@@ -67,9 +69,10 @@ type Options struct {
 // NewOptions returns the options for one run of mrctl. BindFlags attaches the global flags to them.
 func NewOptions(version string, stdout, stderr io.Writer) *Options {
 	o := &Options{
-		Stdout:  &output.Stdout{Writer: stdout},
-		Stderr:  &lockedWriter{Writer: output.EscapingWriter{Writer: stderr}},
-		Version: version,
+		Stdout:    &output.Stdout{Writer: stdout},
+		Stderr:    &lockedWriter{Writer: output.EscapingWriter{Writer: stderr}},
+		RawStderr: stderr,
+		Version:   version,
 	}
 	o.PromptPassword = o.promptTerminal
 	o.Interactive = isTerminal(os.Stdin) && isTerminal(stdout) && isTerminal(stderr)

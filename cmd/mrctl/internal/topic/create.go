@@ -66,7 +66,7 @@ of each key, and rejects records without a key.`,
 				if cmd.Flags().Changed("replicas") {
 					err = create(replicas)
 				} else {
-					replicas, err = createWithDefaultReplication(ctx, c, create)
+					replicas, err = cli.CreateWithDefaultReplication(ctx, c, create)
 				}
 
 				if ifNotExists && errors.Is(err, client.TopicExists) {
@@ -123,35 +123,6 @@ func createTopic(ctx context.Context, c *client.Client, t client.NewTopic) (id u
 	}
 
 	return id, ready, nil
-}
-
-// createWithDefaultReplication calls create with the default replication factor. If the cluster has
-// too few nodes, it retries with the number of nodes. It returns the replication factor that it
-// used.
-//
-// It counts the nodes only after the first attempt fails, because counting needs more permissions
-// than creating a topic does. Draining nodes are counted too, as they are for auto-created topics.
-// A drain therefore never lowers the replication factor of a new topic.
-func createWithDefaultReplication(
-	ctx context.Context, c *client.Client, create func(replicas uint32) error,
-) (uint32, error) {
-	rejected := create(topicdefaults.ReplicationFactor)
-	if !errors.Is(rejected, client.NotEnoughNodes) {
-		return topicdefaults.ReplicationFactor, rejected
-	}
-
-	status, err := c.ClusterStatus(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("the cluster has too few nodes for the default replication factor of %d; "+
-			"set a lower one with --replicas. mrctl could not count the nodes to lower it automatically: %w",
-			topicdefaults.ReplicationFactor, err)
-	}
-
-	nodes := uint32(len(status.GetNodes()))
-	if nodes >= topicdefaults.ReplicationFactor {
-		return 0, fmt.Errorf("%w; use --replicas to set a lower replication factor", rejected)
-	}
-	return nodes, create(nodes)
 }
 
 func printCreatedTopic(o *cli.Options, cmd *cobra.Command, name string, id uint64, ready bool) error {

@@ -1,0 +1,86 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/quote"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+type retryOptions struct {
+	*cli.Options
+	selection
+	offset number
+}
+
+func newRetryCommand(o *cli.Options) *cobra.Command {
+	r := &retryOptions{Options: o}
+	cmd := &cobra.Command{
+		Use:     "retry QUEUE",
+		Short:   "Deliver dead records again, with all their attempts",
+		Example: cli.FormatExamples("mrctl queue retry mailer", "mrctl queue retry mailer --partition 0 --offset 17"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				return r.retry(ctx, c, args[0])
+			})
+		},
+	}
+
+	r.defineFlags(cmd)
+	cmd.Flags().Var(&r.offset, "offset", "select only the record at this offset")
+	return cmd
+}
+
+var errAmbiguousOffset = cli.UsageError(
+	errors.New("an offset belongs to one partition; select it with --topic and --partition"))
+
+func (r *retryOptions) retry(ctx context.Context, c *client.Client, queue string) error {
+	partitions, err := r.describe(ctx, c, queue)
+	if err != nil {
+		return err
+	}
+	if r.offset.isSet && len(partitions) > 1 {
+		return errAmbiguousOffset
+	}
+
+	warnAboutRemovedRecords(r.Options, queue, partitions)
+	result := struct {
+		Queue   string `json:"queue"`
+		Retried int64  `json:"retried"`
+	}{Queue: queue}
+
+	for _, p := range partitions {
+		if p.GetDead() == 0 {
+			continue
+		}
+
+		req := &multiraftv1.RetryDeadRecordsRequest{Group: queue, TopicId: p.GetTopicId(), Partition: p.GetPartition()}
+		if r.offset.isSet {
+			req.Offset = &r.offset.value
+		}
+
+		n, err := c.Queues().RetryDead(ctx, req)
+		if err != nil {
+			return fmt.Errorf("%w; records retried before this error: %d", err, result.Retried)
+		}
+		result.Retried += n
+	}
+
+	err = checkAvailable(partitions)
+	if err == nil && r.offset.isSet && result.Retried == 0 {
+		return fmt.Errorf("there is no dead record at offset %d; see %s",
+			r.offset.value, quote.Command("mrctl queue dead %s", queue))
+	}
+
+	return errors.Join(err, r.PrintJSONOrText(r.Stdout, result, func(w io.Writer) {
+		fmt.Fprintf(w, "QUEUE\tRETRIED\n%s\t%d\n", quote.Printable(queue), result.Retried)
+	}))
+}

@@ -1,0 +1,99 @@
+package queue
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/jobjson"
+	"github.com/multiraftd/multiraftd/internal/quote"
+)
+
+// Exit codes of a job's command. Shells and env report a failed start with the last two.
+const (
+	exitReject        = 65 // EX_DATAERR in sysexits.h
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
+
+// killDelay is the time between SIGTERM and SIGKILL. Client.Work waits longer for a handler.
+const killDelay = 3 * time.Second
+
+// jobRunner starts one process per job.
+type jobRunner struct {
+	queue          string
+	args           []string
+	sendsJSON      bool
+	stdout, stderr io.Writer
+	hasSucceeded   atomic.Bool
+}
+
+// checkExecutable finds most commands that cannot start before any record is locked.
+func checkExecutable(name string) error {
+	_, err := exec.LookPath(name)
+	if err == nil {
+		return nil
+	}
+
+	file, statErr := os.Stat(name)
+	isFile := statErr == nil && !file.IsDir()
+	switch {
+	case isFile && filepath.Base(name) == name:
+		err = fmt.Errorf("%w; for the file in this directory, write %s", err, quote.Word("./"+name))
+	case isFile:
+		err = fmt.Errorf("%w; make the file executable with chmod +x", err)
+	case strings.ContainsAny(name, " |;>="):
+		err = fmt.Errorf("%w; pass each argument separately, or use sh -c for shell syntax", err)
+	}
+	return fmt.Errorf("cannot start the command: %w", err)
+}
+
+// run is a client.JobHandler. Only stdin depends on the record's contents, so no record can keep
+// the command from starting.
+func (r *jobRunner) run(ctx context.Context, job client.Job) error {
+	input := bytes.NewBuffer(job.Value)
+	if r.sendsJSON {
+		input = &bytes.Buffer{}
+		fields := jobjson.Fields{Topic: job.Topic, Attempt: job.Attempt}
+		if err := jobjson.Write(input, fields, job.Partition, &job.Record); err != nil {
+			return err
+		}
+	}
+
+	cmd := exec.CommandContext(ctx, r.args[0], r.args[1:]...)
+	cmd.Stdin = input
+	cmd.Stdout = r.stdout
+	cmd.Stderr = r.stderr
+	cmd.WaitDelay = killDelay
+	cmd.Env = append(os.Environ(),
+		"MULTIRAFT_JOB_QUEUE="+r.queue,
+		"MULTIRAFT_JOB_TOPIC="+job.Topic,
+		fmt.Sprint("MULTIRAFT_JOB_PARTITION=", job.Partition),
+		fmt.Sprint("MULTIRAFT_JOB_OFFSET=", job.Offset),
+		fmt.Sprint("MULTIRAFT_JOB_ATTEMPT=", job.Attempt),
+	)
+
+	err := runInProcessGroup(cmd)
+	switch code := cmd.ProcessState.ExitCode(); {
+	case err == nil, errors.Is(err, exec.ErrWaitDelay): // a background process may still hold stdin
+		r.hasSucceeded.Store(true)
+		return nil
+	case ctx.Err() != nil:
+		return err
+	case code == exitReject:
+		return fmt.Errorf("%w: %w", client.ErrRejectJob, err)
+	case cmd.Process == nil, (code == exitNotExecutable || code == exitNotFound) && !r.hasSucceeded.Load():
+		return fmt.Errorf("%w, because %s or a program that it needs cannot start: %w; "+
+			"a script needs a first line such as #!/bin/sh, and LF line endings", client.ErrStopWork, r.args[0], err)
+	}
+	return err
+}
