@@ -217,6 +217,46 @@ func (a admin) checkCommitted(ctx context.Context, group string, end int64) erro
 		require(slices.Min(committed[:]) >= end, "commits no offsets"))
 }
 
+func (a admin) startShareGroupAtEarliest(ctx context.Context, group string) error {
+	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.auto.offset.reset", Value: new("earliest")},
+		},
+	}}}
+
+	resp, err := req.RequestWith(ctx, a)
+	if err != nil {
+		return err
+	}
+	return codeError("configuring", group, resp.Resources[0].ErrorCode)
+}
+
+// checkAcknowledged fails unless the share group has finished the offsets below end in each
+// partition of the input topic.
+func (a admin) checkAcknowledged(ctx context.Context, group string, end int64) error {
+	req := kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}}
+	resp, err := req.RequestWith(ctx, a)
+	if err != nil {
+		return err
+	}
+
+	finished := 0
+	for _, topic := range resp.Groups[0].Topics {
+		for _, p := range topic.Partitions {
+			// Kafka stores a new start offset only with a later acknowledgement, but its lag is
+			// current.
+			if p.ErrorCode == 0 && (p.StartOffset >= end || p.Lag == 0) {
+				finished++
+			}
+		}
+	}
+
+	return cmp.Or(codeError("describing the offsets of", group, resp.Groups[0].ErrorCode),
+		require(finished == partitions, "does not acknowledge all records"))
+}
+
 // stableOffset returns the consumer group's offset in partition 0 of the input topic, or noOffset.
 // It fails while a transaction has a pending offset there.
 func (a admin) stableOffset(ctx context.Context, group string) (int, error) {

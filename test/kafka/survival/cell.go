@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,10 +18,11 @@ const (
 	roleOpen       = "open-transaction"
 	roleGroup      = "group"
 	roleRack       = "rack"
+	roleShare      = "share"
 )
 
 var (
-	roles              = []string{roleIdempotent, roleBusy, roleOpen, roleGroup, roleRack}
+	roles              = []string{roleIdempotent, roleBusy, roleOpen, roleGroup, roleRack, roleShare}
 	producerRoles      = roles[:3]
 	transactionalRoles = roles[1:3]
 	consumerRoles      = roles[3:]
@@ -73,7 +75,7 @@ func newCell(d *driver, role string) *cell {
 	}
 }
 
-func (c *cell) isConsumer() bool { return c.role == roleGroup || c.role == roleRack }
+func (c *cell) isConsumer() bool { return slices.Contains(consumerRoles, c.role) }
 
 func (c *cell) withLock(f func()) {
 	c.mu.Lock()
@@ -152,6 +154,8 @@ func (c *cell) createClient(ctx context.Context, transactionTimeout time.Duratio
 		return c.call(ctx, "consumer")
 	case roleRack:
 		return c.call(ctx, "consumer", consumerRack)
+	case roleShare:
+		return c.call(ctx, "share-consumer")
 	case roleIdempotent:
 		return c.call(ctx, "producer")
 	default:

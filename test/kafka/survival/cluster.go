@@ -127,6 +127,7 @@ func newKafkaCluster(ctx context.Context, c clusterConfig) (cluster, error) {
 			"replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
 			"offsets.topic.num.partitions=3",
 			"transaction.state.log.num.partitions=3",
+			"share.coordinator.state.topic.num.partitions=3",
 			"log.cleaner.dedupe.buffer.size=4194304",
 		},
 	}

@@ -15,6 +15,7 @@
 //
 //	NAME producer [MILLIS]   create an idempotent producer, or with a timeout a transactional one
 //	NAME consumer [RACK]     create a group consumer of the topic "input", and keep polling
+//	NAME share-consumer      create a share consumer of the topic "input", and keep polling
 //	NAME send N...           send each value N to partition N % 3, and then wait for the results
 //	NAME offset N            add offset N of partition 0 of "input" to the transaction
 //	NAME begin|commit|abort

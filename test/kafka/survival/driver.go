@@ -17,6 +17,9 @@ import (
 
 var clients = []string{"Java", "librdkafka", "franz-go", "sarama", "KafkaJS", "aiokafka", "kafka-python"}
 
+// shareClients lists the clients that have a share consumer.
+var shareClients = []string{"Java", "librdkafka", "franz-go"}
+
 // errRetriable wraps an error after which the library requires that the call is repeated.
 var errRetriable = errors.New("retriable")
 

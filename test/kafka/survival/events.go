@@ -34,6 +34,13 @@ var events = []event{
 	{name: "timeout", title: "Transaction timed out", fire: (*trial).timeOut, transactionTimeout: 15 * time.Second},
 }
 
+// hasCell reports whether a client takes part in the event in a role. Share consumers skip the
+// events that affect only producers.
+func (e event) hasCell(client, role string) bool {
+	return role != roleShare || slices.Contains(shareClients,
+		client) && e.producerExpiry == 0 && e.transactionTimeout == 0
+}
+
 func (t *trial) restartNodes(ctx context.Context) error { return t.cycleNodes(ctx, t.cluster.stop) }
 
 func (t *trial) killNodes(ctx context.Context) error { return t.cycleNodes(ctx, t.cluster.kill) }

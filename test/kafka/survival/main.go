@@ -20,14 +20,14 @@ import (
 const resultsFile = "test/kafka/survival/testdata/results.txt"
 
 type options struct {
-	binDir, logDir           string
-	systems, events, clients []string
-	rounds, parallel         int
-	update                   bool
+	binDir, logDir                  string
+	systems, events, clients, roles []string
+	rounds, parallel                int
+	update                          bool
 }
 
 func main() {
-	o := options{systems: []string{systemMultiraftd, systemKafka}, clients: clients}
+	o := options{systems: []string{systemMultiraftd, systemKafka}, clients: clients, roles: roles}
 	for _, e := range events {
 		o.events = append(o.events, e.name)
 	}
@@ -35,6 +35,7 @@ func main() {
 	subsetFlag("systems", &o.systems)
 	subsetFlag("events", &o.events)
 	subsetFlag("clients", &o.clients)
+	subsetFlag("roles", &o.roles)
 	flag.StringVar(&o.binDir, "bin", "bin", "`directory` of the servers and drivers")
 	flag.StringVar(&o.logDir, "logs", "bin/survival/run", "`directory` for the logs and results of this run")
 	flag.IntVar(&o.rounds, "rounds", 1, "runs of each event; every run counts")
@@ -95,11 +96,25 @@ func run(o options) error {
 	return err
 }
 
+// selectCells returns the roles of each client that takes part in an event.
+func selectCells(e event, clients, roles []string) map[string][]string {
+	selected := map[string][]string{}
+	for _, client := range clients {
+		for _, role := range roles {
+			if e.hasCell(client, role) {
+				selected[client] = append(selected[client], role)
+			}
+		}
+	}
+	return selected
+}
+
 func planTrials(o options) []*trial {
 	var trials []*trial
 	for round := 1; round <= o.rounds; round++ {
 		for _, e := range events {
-			if !slices.Contains(o.events, e.name) {
+			selected := selectCells(e, o.clients, o.roles)
+			if !slices.Contains(o.events, e.name) || len(selected) == 0 {
 				continue
 			}
 
@@ -111,7 +126,13 @@ func planTrials(o options) []*trial {
 					producerExpiry: e.producerExpiry,
 				}
 				logger := log.New(os.Stdout, name+": ", log.Ltime|log.Lmsgprefix)
-				trials = append(trials, &trial{clusterConfig: config, system: system, event: e, log: logger})
+				trials = append(trials, &trial{
+					clusterConfig: config,
+					system:        system,
+					event:         e,
+					rolesByClient: selected,
+					log:           logger,
+				})
 			}
 		}
 	}
@@ -136,7 +157,7 @@ func runTrials(ctx context.Context, o options) (*results, error) {
 			release := sync.OnceFunc(func() { <-slots })
 			defer release()
 
-			perTrial[i], errs[i] = t.run(ctx, o.clients, release)
+			perTrial[i], errs[i] = t.run(ctx, release)
 			if errs[i] != nil {
 				t.log.Println(errs[i])
 				errs[i] = fmt.Errorf("%s: %w", t.dir, errs[i])

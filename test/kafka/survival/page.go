@@ -36,12 +36,17 @@ func renderTables(r *results) string {
 		first := cellKey{systemMultiraftd, e.name, clients[0], roles[0]}
 		fmt.Fprintf(&page, "\n### %s\n\nRuns: %d on multiraftd, %d on Kafka.\n\n",
 			e.title, len(r.cells[first]), len(r.cells[first.on(systemKafka)]))
-		page.WriteString("| Client | Idempotent producer | Transactions | Open transaction | Consumer | With rack |\n")
-		page.WriteString("|---|---|---|---|---|---|\n")
+		page.WriteString("| Client | Idempotent producer | Transactions | Open transaction | Consumer | With rack " +
+			"| Share consumer |\n|---|---|---|---|---|---|---|\n")
 
 		for _, client := range clients {
 			fmt.Fprintf(&page, "| %s %s |", client, r.versions[client])
 			for _, role := range roles {
+				if !e.hasCell(client, role) {
+					page.WriteString(" n/a |")
+					continue
+				}
+
 				key := cellKey{systemMultiraftd, e.name, client, role}
 				fmt.Fprintf(&page, " %s / %s |", renderCell(r, key), renderCell(r, key.on(systemKafka)))
 			}

@@ -86,8 +86,8 @@ func TestPageShowsPublishedResults(t *testing.T) {
 	if want := renderTables(published); !strings.Contains(string(page), want) {
 		t.Errorf("%s does not match %s, want these tables:\n%s", pageFile, resultsFile, want)
 	}
-	if got, want := len(published.cells), 2*len(events)*len(clients)*len(roles); got != want {
-		t.Errorf("%s has %d cells, want %d", resultsFile, got, want)
+	if strings.Contains(renderTables(published), "not run") {
+		t.Errorf("%s lacks some cells", resultsFile)
 	}
 	if worse := published.regressions(published); worse != nil {
 		t.Errorf("regressions(published results) = %q, want none", worse)

@@ -31,9 +31,10 @@ const (
 // trial runs one event on a new cluster.
 type trial struct {
 	clusterConfig
-	system string
-	event  event
-	log    *log.Logger
+	system        string
+	event         event
+	rolesByClient map[string][]string
+	log           *log.Logger
 
 	cluster cluster
 	admin   admin
@@ -58,7 +59,7 @@ func (t *trial) topics() []string { return append(names(t.cellsIn(producerRoles.
 
 // run returns the result of each cell. An error means that the trial could not be carried out. It
 // calls onEventDone when the rest of the trial needs little CPU time.
-func (t *trial) run(ctx context.Context, clients []string, onEventDone func()) (_ *results, err error) {
+func (t *trial) run(ctx context.Context, onEventDone func()) (_ *results, err error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeMax)
 	defer cancel()
 
@@ -76,7 +77,7 @@ func (t *trial) run(ctx context.Context, clients []string, onEventDone func()) (
 	t.feeder.client = t.admin.Client
 
 	var stopped map[*cell]string
-	err = t.start(ctx, clients)
+	err = t.start(ctx)
 	if err == nil {
 		stopped, err = t.runClients(ctx, onEventDone)
 	}
@@ -106,7 +107,7 @@ func (t *trial) createCluster(ctx context.Context) (err error) {
 }
 
 // start starts the nodes and the drivers, and creates the topics and coordinators.
-func (t *trial) start(ctx context.Context, clients []string) error {
+func (t *trial) start(ctx context.Context) error {
 	t.log.Println("starting")
 	for id := 1; id <= nodeCount; id++ {
 		if err := t.cluster.start(id); err != nil {
@@ -115,13 +116,17 @@ func (t *trial) start(ctx context.Context, clients []string) error {
 	}
 
 	for _, client := range clients {
+		if t.rolesByClient[client] == nil {
+			continue
+		}
+
 		d, err := startDriver(t.clusterConfig, client)
 		if err != nil {
 			return err
 		}
 
 		t.drivers = append(t.drivers, d)
-		for _, role := range roles {
+		for _, role := range t.rolesByClient[client] {
 			t.cells = append(t.cells, d.cells[client+"-"+role])
 		}
 	}
@@ -134,6 +139,12 @@ func (t *trial) start(ctx context.Context, clients []string) error {
 	}
 	if err := t.admin.createTopics(ctx, t.topics()); err != nil {
 		return err
+	}
+
+	for _, c := range t.cellsIn(roleShare) {
+		if err := t.admin.startShareGroupAtEarliest(ctx, c.name); err != nil {
+			return err
+		}
 	}
 
 	// Both systems create their coordinators on first use, which some clients do not wait for.
@@ -274,13 +285,16 @@ func (t *trial) hold(ctx context.Context, point int32, roles ...string) error {
 }
 
 // checkProgress fails unless a producer has completed enough rounds, or a consumer has read and
-// committed the given records.
+// committed or acknowledged the given records.
 func (t *trial) checkProgress(ctx context.Context, c *cell, records span) error {
 	if !c.isConsumer() {
 		return require(c.goodRounds.Load() >= goodRoundsMin, "does not write")
 	}
 	if c.countRead(records.numbers) < len(records.numbers) {
 		return errors.New("does not read all partitions")
+	}
+	if c.role == roleShare {
+		return t.admin.checkAcknowledged(ctx, c.name, records.endOffset)
 	}
 	return t.admin.checkCommitted(ctx, c.name, records.endOffset)
 }

@@ -47,7 +47,8 @@ func (p *franzProducer) send(number int, done func(error)) {
 			return
 		}
 
-		// franz-go resumes on a recreated topic only after a purge, which must not block a callback.
+		// franz-go resumes on a recreated topic only after a purge, which must not block a
+		// callback.
 		go func() {
 			p.client.PurgeTopicsFromClient(record.Topic)
 			done(err)
@@ -83,8 +84,16 @@ func (p *franzProducer) end(how kgo.TransactionEndTry) error {
 }
 
 func startFranzConsumer(seeds []string, name, rack string) error {
-	client, err := newFranzClient(seeds, name, kgo.ConsumerGroup(name), kgo.ConsumeTopics(inputTopic), kgo.Rack(rack),
+	return startFranzPolling(seeds, name, kgo.ConsumerGroup(name), kgo.Rack(rack),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+}
+
+func startFranzShareConsumer(seeds []string, name string) error {
+	return startFranzPolling(seeds, name, kgo.ShareGroup(name))
+}
+
+func startFranzPolling(seeds []string, name string, options ...kgo.Opt) error {
+	client, err := newFranzClient(seeds, name, append(options, kgo.ConsumeTopics(inputTopic))...)
 	if err != nil {
 		return err
 	}

@@ -37,11 +37,13 @@ type library struct {
 	// newProducer returns a transactional producer, or an idempotent one if timeout is 0.
 	newProducer   func(seeds []string, name string, timeout time.Duration) (producer, error)
 	startConsumer func(seeds []string, name, rack string) error
+	// startShareConsumer is nil if the library has no share consumer.
+	startShareConsumer func(seeds []string, name string) error
 }
 
 var libraries = map[string]library{
-	"franz-go": {"github.com/twmb/franz-go", newFranzProducer, startFranzConsumer},
-	"sarama":   {"github.com/IBM/sarama", newSaramaProducer, startSaramaConsumer},
+	"franz-go": {"github.com/twmb/franz-go", newFranzProducer, startFranzConsumer, startFranzShareConsumer},
+	"sarama":   {"github.com/IBM/sarama", newSaramaProducer, startSaramaConsumer, nil},
 }
 
 type driver struct {
@@ -93,6 +95,9 @@ func (d *driver) respond(name, command string, args []string) {
 func (d *driver) execute(name, command string, args []string) error {
 	if command == "consumer" {
 		return d.startConsumer(d.seeds, name, strings.Join(args, ""))
+	}
+	if command == "share-consumer" && d.startShareConsumer != nil {
+		return d.startShareConsumer(d.seeds, name)
 	}
 
 	numbers := make([]int, max(1, len(args))) // A missing argument is 0.

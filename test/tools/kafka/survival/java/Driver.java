@@ -12,8 +12,11 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.function.Function;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -74,6 +77,7 @@ public final class Driver {
         switch (command) {
             case "producer" -> startProducer(name, args);
             case "consumer" -> startConsumer(name, args);
+            case "share-consumer" -> startShareConsumer(name);
             case "begin" -> producers.get(name).beginTransaction();
             case "send" -> send(name, args);
             case "offset" -> sendOffset(name, Long.parseLong(args.get(0)));
@@ -131,13 +135,21 @@ public final class Driver {
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
 
         consumer.subscribe(List.of(INPUT_TOPIC));
-        new Thread(() -> consume(name, consumer)).start();
+        new Thread(() -> consume(name, consumer::poll)).start();
     }
 
-    private static void consume(String name, KafkaConsumer<String, String> consumer) {
+    private void startShareConsumer(String name) {
+        Map<String, Object> config = Map.of("bootstrap.servers", seeds, "group.id", name);
+        var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+
+        consumer.subscribe(List.of(INPUT_TOPIC));
+        new Thread(() -> consume(name, consumer::poll)).start();
+    }
+
+    private static void consume(String name, Function<Duration, ConsumerRecords<String, String>> poll) {
         while (true) {
             try {
-                consumer.poll(Duration.ofSeconds(1)).forEach(record -> report(name, "record", record.value()));
+                poll.apply(Duration.ofSeconds(1)).forEach(record -> report(name, "record", record.value()));
             } catch (KafkaException error) {
                 report(name, "warning", error);
             }

@@ -5,7 +5,7 @@ import time
 import confluent_kafka
 from confluent_kafka import KafkaError, KafkaException, Message, TopicPartition
 
-from protocol import INPUT_TOPIC, PARTITIONS, SEEDS, SEND_GAP_SECONDS, report, serve
+from protocol import ERROR_PAUSE_SECONDS, INPUT_TOPIC, PARTITIONS, SEEDS, SEND_GAP_SECONDS, report, serve
 
 
 def report_record(name: str, message: Message) -> None:
@@ -63,13 +63,28 @@ def consume(name: str, rack: str) -> None:
 
     while True:
         message = consumer.poll(1)
-        if message is None:
-            continue
+        if message is not None:
+            report_message(name, message)
 
-        if message.error():
-            report(name, "warning", str(message.error()))
-        else:
-            report_record(name, message)
+
+def share_consume(name: str) -> None:
+    consumer = confluent_kafka.ShareConsumer({"bootstrap.servers": SEEDS, "client.id": name, "group.id": name})
+    consumer.subscribe([INPUT_TOPIC])
+
+    while True:
+        try:
+            for message in consumer.poll(1):
+                report_message(name, message)
+        except KafkaException as error:
+            report(name, "warning", repr(error))
+            time.sleep(ERROR_PAUSE_SECONDS)
+
+
+def report_message(name: str, message: Message) -> None:
+    if message.error():
+        report(name, "warning", str(message.error()))
+    else:
+        report_record(name, message)
 
 
 def is_retriable(error: Exception) -> bool:
@@ -77,4 +92,4 @@ def is_retriable(error: Exception) -> bool:
 
 
 if __name__ == "__main__":
-    serve(confluent_kafka.libversion()[0], Producer, consume, is_retriable)
+    serve(confluent_kafka.libversion()[0], Producer, consume, is_retriable, share_consume)

@@ -36,6 +36,7 @@ def serve(
     new_producer: Callable[[str, int | None], Producer],
     consume: Callable[[str, str], None],
     is_retriable: Callable[[Exception], bool] = lambda _: False,
+    share_consume: Callable[[str], None] | None = None,
 ) -> None:
     """Runs each command in its own thread, and ends the process at the end of the input."""
     producers: dict[str, Producer] = {}
@@ -46,6 +47,8 @@ def serve(
                 producers[name] = new_producer(name, int(args[0]) if args else None)
             case "consumer":
                 threading.Thread(target=consume, args=(name, "".join(args))).start()
+            case "share-consumer" if share_consume:
+                threading.Thread(target=share_consume, args=(name,)).start()
             case "begin":
                 producers[name].begin()
             case "send":
