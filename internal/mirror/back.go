@@ -112,6 +112,10 @@ func (r *rollback) selectTopics(ctx context.Context, names []string) error {
 			return fmt.Errorf("topic %s: %w", m.GetName(), err)
 		}
 	}
+
+	if err := r.noteQueues(ctx); err != nil {
+		return err
+	}
 	return r.noteUnmirroredTopics(ctx, mirrors)
 }
 

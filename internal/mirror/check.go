@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -47,7 +46,7 @@ func Check(ctx context.Context, clusters *Clusters, topics, groups Filter) (*Che
 	if err := c.checkTopics(ctx, topics); err != nil {
 		return nil, err
 	}
-	if err := c.checkGroups(ctx, groups); err != nil {
+	if err := c.checkGroups(ctx, topics, groups); err != nil {
 		c.result.addError("consumer groups", err)
 	}
 
@@ -192,8 +191,13 @@ func (c *checker) checkRecords(ctx context.Context, t *sourceTopic) {
 	}
 }
 
-func (c *checker) checkGroups(ctx context.Context, filter Filter) error {
-	groups, err := c.source.consumerGroups(ctx, filter.Matches)
+func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filter) error {
+	listed, err := c.source.listGroups(ctx, groupFilter.Matches)
+	if err != nil {
+		return err
+	}
+
+	groups, err := c.source.readConsumerGroups(ctx, listed)
 	if err != nil {
 		return err
 	}
@@ -206,22 +210,15 @@ func (c *checker) checkGroups(ctx context.Context, filter Filter) error {
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
-	listed, err := kadm.NewClient(c.source.client).ListGroups(ctx)
-	for _, g := range listed.Sorted() {
-		switch {
-		case !filter.Matches(g.Group):
-		case g.GroupType == "share":
-			c.result.addProblem("group "+g.Group, "share groups are not supported",
-				"change the application to a consumer group, or exclude the group with --group")
-		case g.GroupType == "streams":
+	for _, g := range listed {
+		if g.GroupType == "streams" {
 			c.result.addNote("group "+g.Group, "the offsets are copied, but the streams protocol is not supported",
 				"set group.protocol=classic when you move the application")
 		}
 	}
-	return err
+
+	c.result.merge(c.source.reviewShareGroups(ctx, listed, topicFilter.Matches))
+	return nil
 }
 
 func (c *checker) checkACLs(ctx context.Context) {

@@ -40,7 +40,11 @@ func Promote(ctx context.Context, c *Clusters, cfg PromoteConfig) (*multiraftv1.
 	for {
 		cuts, err := p.findCuts(ctx)
 		if err == nil {
-			return promoteAt(ctx, c.local, cuts, false, p.selected)
+			result, err := promoteAt(ctx, c.local, cuts, false, p.selected)
+			if err == nil {
+				p.warnAboutShareGroups(ctx)
+			}
+			return result, err
 		}
 
 		if d := diagnose(err); d.needsOperator {

@@ -61,6 +61,8 @@ type copier struct {
 	checkpointer    checkpointer
 	reporter        *reporter
 	last            roundResult
+
+	loggedShareGroups string
 }
 
 // roundResult is the immutable input of the reporter.
@@ -134,7 +136,7 @@ func (c *copier) runRound(ctx context.Context) error {
 	var r sourceReading
 	starts, startsErr := c.source.listOffsets(ctx, logStart, c.last.topics.sourcePartitions()...)
 	r.logStarts = c.last.topics.byTopicID(starts)
-	r.groups, r.groupsErr = c.source.consumerGroups(ctx, c.cfg.Groups.Matches)
+	r.groups, r.groupsErr = c.readGroups(ctx)
 
 	if err := c.updateTopics(ctx); err != nil {
 		return err
@@ -151,6 +153,16 @@ func (c *copier) runRound(ctx context.Context) error {
 	err := c.checkpointer.advance(ctx, latest, topics)
 	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets)
 	return cmp.Or(r.groupsErr, endsErr, startsErr, err)
+}
+
+func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
+	listed, err := c.source.listGroups(ctx, c.cfg.Groups.Matches)
+	if err != nil {
+		return nil, err
+	}
+
+	c.logShareGroups(listed)
+	return c.source.readConsumerGroups(ctx, listed)
 }
 
 // updateTopics makes this cluster's topics and the running partition copiers match the source.

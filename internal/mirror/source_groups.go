@@ -35,20 +35,30 @@ type committedOffset struct {
 	metadata string
 }
 
-// consumerGroups returns the selected consumer groups, sorted by name. It reads the members before
-// the offsets, so a group without members has its final offsets.
-func (s *sourceCluster) consumerGroups(ctx context.Context, selects func(string) bool) ([]sourceGroup, error) {
-	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+// listGroups returns the selected groups of all types, sorted by name.
+func (s *sourceCluster) listGroups(ctx context.Context, selects func(string) bool) ([]kadm.ListedGroup, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	listed, err := kadm.NewClient(s.client).ListGroups(listCtx)
+	listed, err := kadm.NewClient(s.client).ListGroups(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list the source's consumer groups: %w", err)
 	}
+	return slices.DeleteFunc(listed.Sorted(), func(g kadm.ListedGroup) bool { return !selects(g.Group) }), nil
+}
 
-	selected := slices.DeleteFunc(listed.Sorted(), func(g kadm.ListedGroup) bool {
-		return g.GroupType == "share" || !selects(g.Group)
-	})
+// consumerGroups returns the selected consumer groups, sorted by name. It reads the members before
+// the offsets, so a group without members has its final offsets.
+func (s *sourceCluster) consumerGroups(ctx context.Context, selects func(string) bool) ([]sourceGroup, error) {
+	listed, err := s.listGroups(ctx, selects)
+	if err != nil {
+		return nil, err
+	}
+	return s.readConsumerGroups(ctx, listed)
+}
+
+func (s *sourceCluster) readConsumerGroups(ctx context.Context, listed []kadm.ListedGroup) ([]sourceGroup, error) {
+	selected := slices.DeleteFunc(slices.Clone(listed), isShareGroup)
 	if len(selected) > sourceGroupsMax {
 		return nil, fmt.Errorf("the source has %d consumer groups, but the limit is %d; select fewer with --group",
 			len(selected), sourceGroupsMax)
@@ -145,8 +155,12 @@ func (s *sourceCluster) fetchOffsets(ctx context.Context, g kadm.ListedGroup) (o
 	if errorCode != 0 {
 		return nil, kerr.ErrorForCode(errorCode)
 	}
+	sortOffsets(offsets)
+	return offsets, nil
+}
+
+func sortOffsets(offsets []committedOffset) {
 	slices.SortFunc(offsets, func(a, b committedOffset) int {
 		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
 	})
-	return offsets, nil
 }

@@ -59,6 +59,13 @@ var layouts = map[kmsg.Key]struct {
 	kmsg.ListGroups: {5, object(since(1, i32), i16,
 		array[kmsg.ListGroupsResponseGroup](text, text, since(4, text), since(5, text)))},
 
+	kmsg.DescribeShareGroupOffsets: {1, object(i32,
+		array[kmsg.DescribeShareGroupOffsetsResponseGroup](text,
+			array[kmsg.DescribeShareGroupOffsetsResponseGroupTopic](text, uuid,
+				array[kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition](i32, i64, i32,
+					since(1, i64), i16, text)),
+			i16, text))},
+
 	kmsg.DescribeACLs: {3, object(i32, i16, text,
 		array[kmsg.DescribeACLsResponseResource](i8, text, since(1, i8),
 			array[kmsg.DescribeACLsResponseResourceACL](text, text, i8, i8)))},

@@ -38,7 +38,10 @@ waits until the source has not changed for --quiet and all its records are here.
 promotes all selected topics atomically, and prints their end offsets (the cut).
 
 If the source is lost, --force promotes the records that have arrived. A transaction may
-then be incomplete.`,
+then be incomplete.
+
+Share groups (queues) are not copied. Without --force, the command prints how to continue
+each one from its start offsets.`,
 		Example: cli.FormatExamples(
 			"mrctl mirror promote --source old.properties --all",
 			"mrctl mirror promote --force orders payments",
