@@ -39,6 +39,7 @@ type Console struct {
 	logClient           multiraftv1.LogServiceClient
 	adminClient         multiraftv1.AdminServiceClient
 	consumerClient      multiraftv1.ConsumerServiceClient
+	queueClient         multiraftv1.QueueServiceClient
 	accessClient        multiraftv1.AccessServiceClient
 	transactionClient   multiraftv1.TransactionAdminServiceClient
 	handler             http.Handler
@@ -67,6 +68,7 @@ func New(cfg Config) *Console {
 		logClient:           multiraftv1.NewLogServiceClient(conn),
 		adminClient:         multiraftv1.NewAdminServiceClient(conn),
 		consumerClient:      multiraftv1.NewConsumerServiceClient(conn),
+		queueClient:         multiraftv1.NewQueueServiceClient(conn),
 		accessClient:        multiraftv1.NewAccessServiceClient(conn),
 		transactionClient:   multiraftv1.NewTransactionAdminServiceClient(conn),
 		recordReadSemaphore: make(chan struct{}, concurrentReadsMax),

@@ -33,6 +33,7 @@ func parseTemplates() map[string]*template.Template {
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
 		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction", "schemas", "subject",
+		"queues", "queue",
 	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
@@ -92,6 +93,8 @@ func (c *Console) routes() http.Handler {
 		"GET /{$}":      c.serveHome,
 		"GET /groups":   c.serveConsumerGroups,
 		"GET /group":    c.serveConsumerGroup,
+		"GET /queues":   c.serveQueues,
+		"GET /queue":    c.serveQueue,
 		"GET /topic":    c.serveTopic,
 		"GET /settings": topics.serveSettings,
 
