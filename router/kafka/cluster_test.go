@@ -344,11 +344,11 @@ func testAPIVersionsFeatures(t *testing.T, w *rawConn) {
 	for version := int16(3); version <= 5; version++ {
 		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
 		f := resp.FinalizedFeatures
-		if len(resp.SupportedFeatures) != 2 || len(f) != 2 || f[0].Name != "group.version" ||
-			f[0].MaxVersionLevel != 1 ||
+		if len(resp.SupportedFeatures) != 3 || len(f) != 3 || f[0].Name != "group.version" ||
+			f[0].MaxVersionLevel != 1 || f[2].Name != "share.version" || f[2].MaxVersionLevel != 2 ||
 			f[1].Name != "transaction.version" || f[1].MaxVersionLevel != 2 || resp.FinalizedFeaturesEpoch < 0 {
-			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 2 supported, "+
-				"group.version 1, transaction.version 2, epoch >= 0",
+			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 3 supported, "+
+				"group.version 1, transaction.version 2, share.version 2, epoch >= 0",
 				version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
 		}
 	}

@@ -19,3 +19,15 @@ func TestWaitingFetchReleasesReservation(t *testing.T) {
 			size, retained, waits, size+1000*waitingRequestElementBytes, size*decodeMemoryMultiplier/3)
 	}
 }
+
+func TestWaitingShareFetchReleasesReservation(t *testing.T) {
+	t.Parallel()
+	req := &kmsg.ShareFetchRequest{Version: 2, Topics: make([]kmsg.ShareFetchRequestTopic, 1000)}
+	size := len(req.AppendTo(nil))
+
+	retained, waits := waitingRequestBytes(req, size)
+	if !waits || retained < 1000*waitingRequestElementBytes || retained >= size*decodeMemoryMultiplier {
+		t.Errorf("waitingRequestBytes(ShareFetch of %d bytes) = %d, %v, want %d to %d, true",
+			size, retained, waits, 1000*waitingRequestElementBytes, size*decodeMemoryMultiplier)
+	}
+}

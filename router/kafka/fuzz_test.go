@@ -1,7 +1,9 @@
 package kafka
 
 import (
+	"encoding/binary"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -34,6 +36,11 @@ func FuzzDecodeRequest(f *testing.F) {
 		produce.Version = v
 		f.Add(int16(0), v, format.AppendRequest(nil, produce, 1)[requestPrefixBytes+correlationIDBytes:])
 	}
+
+	// Each of the nested arrays of this ShareAcknowledge declares one element per remaining byte.
+	length := binary.AppendUvarint(nil, 20_000)
+	f.Add(kmsg.ShareAcknowledge.Int16(), int16(1), slices.Concat(make([]byte, 9), length, make([]byte, 16), length,
+		make([]byte, 4), length, make([]byte, 20_000)))
 
 	f.Fuzz(func(t *testing.T, key, version int16, b []byte) {
 		req := kmsg.RequestForKey(key)

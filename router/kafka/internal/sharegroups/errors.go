@@ -46,6 +46,9 @@ var (
 	errTopicUnverified = errcode.New(kerr.NotLeaderForPartition.Code, "the node cannot check permissions now")
 )
 
+// errAdmissionStale ends a waiting fetch without records, so that the client sends a new one.
+var errAdmissionStale = errors.New("the ACLs changed or the read quota ran out during the fetch")
+
 // requestError returns the top-level error code and message of a response.
 func requestError(err error) (code int16, message *string) {
 	if _, hasCode := errors.AsType[*errcode.Error](err); hasCode {

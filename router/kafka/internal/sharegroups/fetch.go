@@ -149,6 +149,9 @@ func (r *sessionRequest) fetch(ctx context.Context, req *kmsg.ShareFetchRequest)
 		// librdkafka, which sends version 1, always polls one node at a time.
 		PollsOneNode: req.Version == 1 || req.ShareAcquireMode == recordLimitMode,
 		ReserveMemory: func(ctx context.Context) error {
+			if r.authorizer.AccessGate.State() != r.accessState || r.broker.Quotas().Owed(ctx, access.Reads) > 0 {
+				return errAdmissionStale
+			}
 			return r.conn.ReserveResponse(ctx, responseCopies*fetchBytesMax)
 		},
 		ReleaseMemory: func() { r.conn.ShrinkResponse(0) },

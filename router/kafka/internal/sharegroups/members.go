@@ -11,7 +11,8 @@ import (
 
 const (
 	groupMembersMax = 10_000
-	// A member counts as memberBytes, plus memberTopicBytes per topic, plus the length of its strings.
+	// A member counts as memberBytes, plus memberTopicBytes per topic, plus the length of its
+	// strings.
 	memberBytes      = 1024
 	memberTopicBytes = 64
 	// expiryInterval is the minimum time between two scans of all groups for expired members.

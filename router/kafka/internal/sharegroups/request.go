@@ -41,9 +41,10 @@ type Conn interface {
 // order, so they could otherwise wait behind a fetch until their locks expire.
 type sessionRequest struct {
 	*Handler
-	conn    Conn
-	req     kmsg.Request
-	session *session
+	conn        Conn
+	req         kmsg.Request
+	session     *session
+	accessState access.State // from before the request was authorized
 	// results has an entry for each partition in the response. The Java client reports a failure
 	// unless that includes every acknowledged partition.
 	results  map[partitionKey]*partitionResult
@@ -68,11 +69,12 @@ type topicLookup struct {
 
 func (h *Handler) newSessionRequest(conn Conn, req kmsg.Request) *sessionRequest {
 	return &sessionRequest{
-		Handler: h,
-		conn:    conn,
-		req:     req,
-		results: map[partitionKey]*partitionResult{},
-		topics:  map[[16]byte]topicLookup{},
+		Handler:     h,
+		conn:        conn,
+		req:         req,
+		accessState: h.authorizer.AccessGate.State(),
+		results:     map[partitionKey]*partitionResult{},
+		topics:      map[[16]byte]topicLookup{},
 	}
 }
 
@@ -125,10 +127,11 @@ func (r *sessionRequest) findTopic(ctx context.Context, uuid [16]byte) (*metav1.
 	return topic, nil
 }
 
-// proposeAcknowledgements starts the acknowledgements of all partitions, and then closes the session
-// if the epoch requests that.
+// proposeAcknowledgements starts the acknowledgements of all partitions, and then closes the
+// session if the epoch requests that.
 func (r *sessionRequest) proposeAcknowledgements(ctx context.Context, epoch int32, allowsRenewal bool) {
-	// A clean close costs no attempt, even if the library sends releases for its prefetched records.
+	// A clean close costs no attempt, even if the library sends releases for its prefetched
+	// records.
 	isReleaseFree := epoch == closeEpoch && r.conn.ReleasesOnClose()
 
 	for key, result := range r.results { // order does not matter

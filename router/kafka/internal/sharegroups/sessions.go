@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 )
 
-// A session counts as sessionBytes, plus sessionPartitionBytes per partition, plus the length of its
-// group ID and member ID.
+// A session counts as sessionBytes, plus sessionPartitionBytes per partition, plus the length of
+// its group ID and member ID.
 const (
 	sessionBytes          = 1024
 	sessionPartitionBytes = 128
