@@ -51,6 +51,9 @@
 //   - transactions: Producers of both transaction protocol versions move money between accounts
 //     while nodes are killed or paused 200 times (-faults). Some transactions are aborted, fenced or
 //     abandoned. The ledger checks every read_committed read, and no transaction may stay open.
+//   - queues: Four share consumers work on six partitions during 100 node kills, 100 worker kills
+//     (-faults is their sum) and four power cuts. Every job must run, and no confirmed accept may be
+//     undone. Requires root and /dev/fuse.
 //   - groups: A cluster runs 1,000 Raft groups (-groups) with three replicas. The result is the
 //     time to create and to quiesce them, their memory and idle CPU use, the restart time, and the
 //     failover time while they are quiesced.

@@ -54,6 +54,7 @@ var scenarios = []scenario{
 		runKafkaClientsScenario},
 	{"transactions", "money is moved between accounts in transactions while nodes are killed and paused",
 		runTransactionsScenario},
+	{"queues", "share consumers work while nodes and workers are killed and the power is cut", runQueueScenario},
 	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node",
 		runManyRaftGroupsScenario},
 }
@@ -71,7 +72,7 @@ type options struct {
 	partitions               int
 	rollingRestartsPerSignal int           // how many rolling restarts to run with each of SIGTERM and SIGKILL
 	nodeKillRounds           int           // number of kill rounds in the Kafka client scenarios
-	faultCount               int           // number of kills and pauses in the transactions scenario
+	faultCount               int           // number of faults in the transactions and queues scenarios
 	raftGroupCount           int           // number of Raft groups in the scenarios "groups" and "recover"
 	growPartitions           int           // number of partitions in the grow scenario
 	growWithRacks            bool          // whether the nodes of the grow scenario have racks
@@ -91,13 +92,18 @@ func main() {
 		return
 	}
 
+	if addrs := os.Getenv(workerProcessEnvVar); addrs != "" {
+		fmt.Fprintln(os.Stderr, "chaos: a queue worker:", runWorkerProcess(addrs))
+		os.Exit(1)
+	}
+
 	var o options
 	flag.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd, mrctl and mrbench")
 	flag.BoolVar(&o.keepData, "keep", false, "keep data and logs")
 	flag.IntVar(&o.partitions, "partitions", 24, "partitions of the topics under load")
 	flag.IntVar(&o.rollingRestartsPerSignal, "pairs", 3, "rolling restarts with each signal")
 	flag.IntVar(&o.nodeKillRounds, "rounds", 10, "how often the node is killed that coordinates a consumer group")
-	flag.IntVar(&o.faultCount, "faults", faultCountDefault, "number of kills and pauses in the transactions scenario")
+	flag.IntVar(&o.faultCount, "faults", faultCountDefault, "number of faults in the transactions and queues scenarios")
 	flag.IntVar(&o.raftGroupCount, "groups", 1000, "how many groups, where many are made")
 	flag.IntVar(&o.growPartitions, "grow-partitions", growPartitionsDefault,
 		"number of partitions in the grow scenario")

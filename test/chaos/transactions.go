@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -111,8 +112,7 @@ func runTransactionsScenario(ctx context.Context, st *scenarioEnv) (result strin
 // newKafkaClient returns a client that retries quickly, because faults follow each other within a
 // second.
 func (b *bankWorkload) newKafkaClient(opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append(opts, kgo.SeedBrokers(b.brokerAddrs...), kgo.MetadataMinAge(pollInterval),
-		kgo.RetryBackoffFn(func(int) time.Duration { return pollInterval }))...)
+	return newFastRetryClient(strings.Join(b.brokerAddrs, ","), opts...)
 }
 
 // injectFaults kills or pauses random nodes, and returns how many of the faults were pauses.
