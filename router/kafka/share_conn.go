@@ -16,8 +16,8 @@ func (l *listener) startShareAcknowledge(ctx context.Context, c *conn, req kmsg.
 }
 
 // closeShareSessions releases the records that the connection's share consumers still hold. That
-// counts as a failed attempt, because a record may have crashed the consumer, unless the node itself
-// is stopping.
+// counts as a failed attempt, because a record may have crashed the consumer, unless the node
+// itself is stopping.
 func (c *conn) closeShareSessions() {
 	countsAsAttempt := true
 	select {
