@@ -70,7 +70,7 @@ func (r *fixture) createTestSuiteUser(ctx context.Context) error {
 
 	for _, rule := range []string{
 		"create topic:*", "delete topic:*", "delete group:*", "alter topic:*", "alter-configs topic:*",
-		"write transactional-id:*",
+		"alter-configs group:*", "write transactional-id:*",
 	} {
 		if err := r.addAllowACL(ctx, testSuiteUser, rule); err != nil {
 			return err
