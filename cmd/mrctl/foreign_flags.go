@@ -21,6 +21,7 @@ var kafkaToolFlagHints = map[string]struct{ flag, hint string }{
 	"from-beginning":     {"from", "use --from earliest"},
 	"offset":             {"from", "use --from"},
 	"max-messages":       {"max", "use --max"},
+	"retries":            {"attempts", "use --attempts"},
 	"num":                {"max", "use --max"},
 	"topic-config":       {"config", "use --config"},
 	"add-config":         {"config", "use --config"},
@@ -36,6 +37,10 @@ func addKafkaToolFlagHint(cmd *cobra.Command, err error) error {
 
 	if unknown.GetSpecifiedName() == "topic" && strings.HasPrefix(cmd.CommandPath(), "mrctl queue ") {
 		return errorWithHint{fmt.Errorf("%w; to change a queue's topics, use mrctl queue alter --add-topic", err)}
+	}
+
+	if cmd.CommandPath() == "mrctl queue work" && cmd.Flags().NArg() > 1 {
+		return errorWithHint{fmt.Errorf("%w; put -- before the command that processes the jobs", err)}
 	}
 
 	equivalent, known := kafkaToolFlagHints[unknown.GetSpecifiedName()]

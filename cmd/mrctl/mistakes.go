@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/namecheck"
@@ -13,6 +14,11 @@ import (
 // may really have that name.
 func warnAboutMistakenArgs(stderr io.Writer, args []string) {
 	for i, arg := range args {
+		// The command of "queue work" may be a shell, which expands its own variables.
+		if arg == "--" && slices.Contains(args[:i], "queue") && slices.Contains(args[:i], "work") {
+			return
+		}
+
 		// Any character is a plausible separator.
 		if strings.HasPrefix(arg, "--key-separator") || i > 0 && args[i-1] == "--key-separator" {
 			continue

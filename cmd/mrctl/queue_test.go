@@ -97,7 +97,7 @@ func TestQueueCreateAlterDelete(t *testing.T) {
 		f.want("queue alter q --add-topic u --backoff 2s --reset-config share.delivery.count.limit", 0)
 		f.want("queue describe q", 0, "ATTEMPTS 5 BACKOFF 2 seconds")
 		f.want("queue reset q --to end", 2, "several topics")
-		f.want("queue alter q --remove-topic t", 0)
+		f.want("queue alter q --remove-topic t,typo", 0, `no existing topic named "typo"`)
 		f.want("queue list", 0, "q u")
 
 		f.want("queue delete q", 0, "q DELETED")
@@ -108,22 +108,29 @@ func TestQueueCreateAlterDelete(t *testing.T) {
 func TestQueueUsageErrors(t *testing.T) {
 	f := &queueFixture{authFixture: &authFixture{T: t, addr: startCluster(t, 1).cluster.Addrs()[0]}}
 	for line, want := range map[string]string{ // map order does not matter
-		"create q":                       "needs --topic",
-		"create q --topic ,":             "must name a topic",
-		"create q --topic t --backoff 5": "--backoff",
-		"create q --topic t --from 7":    "use mrctl queue reset",
-		"alter q":                        "needs a change",
-		"alter q --topic t":              "--add-topic",
-		"alter q --lock 1s --lock 2s":    "an earlier flag",
-		"reset q --to -5":                "no committed offset",
-		"retry q --partition -1":         "not negative",
-		"work q":                         "put the command after",
-		"work q sort -o json":            "put the command after",
-		"work q --parallel 0 -- cat":     "between 1 and 1000",
-		"work q -- 'cat | wc'":           "sh -c",
-		"work q -- main.go":              "write ./main.go",
+		"create q":                        "needs --topic",
+		"create q --topic ,":              "must name a topic",
+		"create q --topic t --backoff 5":  "--backoff",
+		"create q --topic t --from 7":     "use mrctl queue reset",
+		"alter q":                         "needs a change",
+		"alter q --topic t":               "--add-topic",
+		"alter q --lock 1s --lock 2s":     "an earlier flag",
+		"reset q --to 2999-01-01":         "in the future",
+		"alter q --dead-letter-topic __d": "two underscores",
+		"reset q --to -5":                 "no committed offset",
+		"retry q --partition -1":          "not negative",
+		"work q":                          "put the command after",
+		"work q sort -o json":             "put the command after",
+		"work q sort -u":                  "put -- before",
+		"work q --parallel 0 -- cat":      "between 1 and 1000",
+		"work q -- 'cat | wc'":            "sh -c",
+		"work q -- main.go":               "write ./main.go",
 	} {
 		f.want("queue "+line, cli.ExitUsage, want)
+	}
+
+	if r := f.runAs("", "", "", "queue", "work", "q", "--", "./missing", "$(cat)"); strings.Contains(r.stderr, "warn") {
+		t.Errorf("stderr = %q, want no warning about the command's arguments", r.stderr)
 	}
 
 	// Like an earlier release, the fake cluster has no QueueService.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -95,6 +96,9 @@ are already dead, and an empty name keeps dead records in the queue again.`,
 			}
 
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				if err := warnAboutUnreadTopics(ctx, o, c, req); err != nil {
+					return err
+				}
 				if err := prepareDeadLetterTopic(ctx, o, c, req); err != nil {
 					return err
 				}
@@ -116,6 +120,28 @@ are already dead, and an empty name keeps dead records in the queue again.`,
 	return cmd
 }
 
+// warnAboutUnreadTopics reports a mistyped --remove-topic. It is not an error, because the name may
+// be that of a deleted topic, which the cluster does not list.
+func warnAboutUnreadTopics(
+	ctx context.Context, o *cli.Options, c *client.Client, change *multiraftv1.AlterQueueRequest,
+) error {
+	if len(change.RemoveTopics) == 0 {
+		return nil
+	}
+
+	resp, err := c.Queues().Describe(ctx, change.Group)
+	if err != nil {
+		return err
+	}
+
+	for _, topic := range change.RemoveTopics {
+		if !slices.Contains(topicNames(resp.GetQueue()), topic) {
+			fmt.Fprintf(o.Stderr, "mrctl: warning: the queue reads no existing topic named %q\n", topic)
+		}
+	}
+	return nil
+}
+
 // prepareDeadLetterTopic creates or enables the dead-letter topic that a change names, if any. It
 // extends the change so that dead letters have their contents, unless the user has chosen
 // otherwise.
@@ -125,6 +151,9 @@ func prepareDeadLetterTopic(
 	topic := change.Settings[settingDeadLetterTopic]
 	if topic == "" {
 		return nil
+	}
+	if strings.HasPrefix(topic, "__") {
+		return cli.UsageError(errors.New("the name of a dead-letter topic must not start with two underscores"))
 	}
 
 	// Validate the rest of the change first, so that a mistyped command leaves no topic behind.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -73,6 +74,11 @@ func (r *resetOptions) parseTarget() (err error) {
 		// Prefer the message that does not suggest a relative position.
 		_, positionErr := flagvalue.ParsePosition("--to", r.to)
 		return cmp.Or(positionErr, err)
+	}
+
+	// A wrong time zone would otherwise skip all jobs.
+	if t, err := flagvalue.ParseTime(r.to, time.Local); err == nil && t.After(time.Now()) {
+		return fmt.Errorf("--to %s is in the future; to skip all jobs, use --to end", t.Format(time.RFC3339))
 	}
 	return nil
 }
