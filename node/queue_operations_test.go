@@ -108,11 +108,12 @@ func TestQueueSurvivesReplicaMove(t *testing.T) {
 		q.createWithMixedState(1)
 
 		from := q.partition().GetLeader()
-		to := []uint64{from%3 + 1}
-		_, err := q.MovePartition(q.ctx, "jobs", 0, to)
+		move, err := q.MovePartition(q.ctx, "jobs", 0, []uint64{from%3 + 1})
 		must(t, err)
-		testkit.Eventually(t, "the replica has moved", func() bool {
-			return slices.Equal(q.partition().GetReplicas(), to)
+		testkit.Eventually(t, "the move is done", func() bool {
+			progress, err := q.MoveProgress(q.ctx, "jobs", 0, move.GetTargetId())
+			must(t, err)
+			return progress.GetDone()
 		})
 
 		cluster.Stop(raftcore.NodeID(from))
