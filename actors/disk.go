@@ -4,6 +4,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
 // diskWriteTracker submits a replica's writes to the LogWriter, tracks them until they complete,
@@ -42,8 +43,8 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 	w.hardStateOnly = len(m.GetEntries()) == 0 && m.GetSnapshot() == nil
 	d.log.Append(w.Batch, m)
 
-	// Let the store treat a follower's entries as rarely read (cold), because most clients read from
-	// the leader.
+	// Let the store treat a follower's entries as rarely read (cold), because most clients read
+	// from the leader.
 	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
 		w.Batch.MarkCold()
 	}
@@ -198,7 +199,10 @@ func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
 
 	bytes := 0
 	for _, e := range m.GetEntries() {
-		bytes += len(e.GetData())
+		// A follower that has missed many acknowledgements must still reach the next truncation.
+		if !partition.HasOnlyShareCommands(e.GetData()) {
+			bytes += len(e.GetData())
+		}
 	}
 	return bytes > d.cfg.ShortEntriesBytesMax
 }

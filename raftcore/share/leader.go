@@ -45,14 +45,19 @@ type Leader struct {
 
 // NewLeader returns a Leader without locks.
 func NewLeader(host Host, term uint64, state *State) *Leader {
-	return &Leader{host: host, term: term, state: state, writer: writer{host: host}, groups: map[uint64]*groupLeader{}}
+	w := writer{host: host, resumeMillis: host.SteadyMillis()}
+	return &Leader{host: host, term: term, state: state, writer: w, groups: map[uint64]*groupLeader{}}
 }
 
 // Serve serves or queues a request. It first starts the subscription's epoch, if necessary.
 func (l *Leader) Serve(s Subscription, r Request) {
+	reserve, isReserve := r.(*Reserve)
 	switch {
 	case l.writer.closeErr != nil:
 		r.Fail(l.writer.closeErr)
+		return
+	case isReserve && l.host.SteadyMillis() < l.writer.resumeMillis:
+		reserve.Reply(Reservation{IdleMillis: pauseAfterFailureMillis}, nil)
 		return
 	case l.state.isDropped(s.ID) && !l.host.ConfirmSubscription(s.ID):
 		// Stale metadata must not deliver a deleted queue's records again. Current metadata has a

@@ -145,6 +145,9 @@ func TestLeaderRepliesAfterCommit(t *testing.T) {
 
 	f.finishCommand(ErrDeposed)
 	f.want(*err, ErrDeposed)
+	f.want(f.reserve(2, 1).HasAvailable, false)
+
+	f.advance(pauseAfterFailureMillis)
 	f.want(f.fetch(2, 1).Deliveries, "[{{0 1} 1}]")
 }
 

@@ -19,6 +19,8 @@ const (
 	droppedIDsMax = 64
 	// attemptsStoredMax is the largest delivery count that the Kafka protocol can carry.
 	attemptsStoredMax = 1<<15 - 2
+	// pauseAfterFailureMillis keeps fetches from repeating a refused command without a break.
+	pauseAfterFailureMillis = 100
 	// idleMillisMax bounds the effect of a jump of the wall clock on waiting fetches.
 	idleMillisMax = 30_000
 	// clockSkewMillisMax is how far a retry time may exceed the maximum backoff before it is

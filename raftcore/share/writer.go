@@ -24,6 +24,8 @@ type writer struct {
 	queue      []*write
 	isInFlight bool
 	closeErr   error
+	// resumeMillis is the monotonic time until which fetches pause after a failed command.
+	resumeMillis int64
 }
 
 // add queues changes. done runs after they and all earlier changes have been applied or have
@@ -50,6 +52,10 @@ func (w *writer) flush() {
 
 		w.isInFlight = true
 		w.host.Propose(body, func(err error) {
+			if err != nil {
+				w.resumeMillis = w.host.SteadyMillis() + pauseAfterFailureMillis
+			}
+
 			w.isInFlight = false
 			w.complete(writes, err)
 			w.flush()

@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/queueadmin"
 	"github.com/multiraftd/multiraftd/router/internal/queues"
 )
@@ -32,7 +33,8 @@ func (d *Direct) QueueAdmin() *queueadmin.Service { return d.broker.QueueAdmin }
 // queueLogs implements [queues.Logs].
 type queueLogs struct {
 	*Appender
-	reader *Reader
+	reader         *Reader
+	responseBuffer *flow.BufferLimiter
 }
 
 func (l queueLogs) Read(
@@ -56,4 +58,9 @@ func (l queueLogs) AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis 
 		return err
 	})
 	return millis, err
+}
+
+func (l queueLogs) ReserveMemory(ctx context.Context, bytes int64) (func(), error) {
+	r := newBufferReservation(ctx, l.responseBuffer)
+	return r.Close, r.Take(ctx, min(bytes, l.responseBuffer.HostBytesMax()))
 }

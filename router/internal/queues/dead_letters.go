@@ -21,13 +21,13 @@ const (
 	deadLetterRecordsMax = 1000
 	deadLetterBytesMax   = 512 << 10
 	// deadLetterRunMax is the time after which a partition lets others write their dead letters.
-	deadLetterRunMax       = 5 * time.Second
-	oversizedRetryInterval = time.Minute
+	deadLetterRunMax     = 5 * time.Second
+	refusedRetryInterval = time.Minute
 )
 
-// oversizedRecords are dead records that the dead-letter topic has refused for their size. They
-// stay dead, and do not hold up the others.
-type oversizedRecords struct {
+// refusedRecords are dead records that the dead-letter topic has refused, for their size or a
+// missing key. They stay dead, and do not hold up the others.
+type refusedRecords struct {
 	offsets map[raftcore.Offset]bool
 	err     error
 	since   time.Time
@@ -35,10 +35,10 @@ type oversizedRecords struct {
 
 // deadLetterWriter moves the dead records of one partition to the dead-letter topic.
 type deadLetterWriter struct {
-	service   *Service
-	target    *target
-	replica   *dispatch.Hosted
-	oversized oversizedRecords
+	service *Service
+	target  *target
+	replica *dispatch.Hosted
+	refused refusedRecords
 
 	topic   *metav1.Topic
 	written []share.Span
@@ -58,8 +58,8 @@ func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if time.Since(w.oversized.since) > oversizedRetryInterval {
-		w.oversized = oversizedRecords{offsets: map[raftcore.Offset]bool{}, since: time.Now()}
+	if time.Since(w.refused.since) > refusedRetryInterval {
+		w.refused = refusedRecords{offsets: map[raftcore.Offset]bool{}, since: time.Now()}
 	}
 
 	from := raftcore.Offset(0)
@@ -73,7 +73,7 @@ func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 		}
 		from = next
 	}
-	return w.oversized.err
+	return w.refused.err
 }
 
 // writeNext writes the first dead records from an offset on, and returns the offset after them.
@@ -94,7 +94,7 @@ func (w *deadLetterWriter) writeNext(ctx context.Context, from raftcore.Offset) 
 		return from, err
 	}
 
-	wanted := w.withoutOversized(dead.ranges)
+	wanted := w.withoutRefused(dead.ranges)
 	if len(wanted) == 0 {
 		return dead.ranges[len(dead.ranges)-1].End, nil
 	}
@@ -125,10 +125,10 @@ func (w *deadLetterWriter) writeNext(ctx context.Context, from raftcore.Offset) 
 	return from, cmp.Or(appendErr, err)
 }
 
-func (w *deadLetterWriter) withoutOversized(ranges []share.Range) (wanted []share.Delivery) {
+func (w *deadLetterWriter) withoutRefused(ranges []share.Range) (wanted []share.Delivery) {
 	for _, r := range ranges {
 		for o := r.First; o < r.End; o++ {
-			if !w.oversized.offsets[o] {
+			if !w.refused.offsets[o] {
 				wanted = append(wanted, share.Delivery{Span: share.SpanOf(o)})
 			}
 		}
@@ -163,8 +163,7 @@ func (w *deadLetterWriter) newDeadLetter(r recordbatch.Record, state share.Range
 	return r
 }
 
-// append stores dead letters, and adds their offsets to w.written. It splits a batch that is too
-// large.
+// append stores dead letters, and adds their offsets to w.written. It splits a refused batch.
 func (w *deadLetterWriter) append(ctx context.Context, letters []recordbatch.Record) error {
 	if len(letters) == 0 {
 		return nil
@@ -188,12 +187,12 @@ func (w *deadLetterWriter) append(ctx context.Context, letters []recordbatch.Rec
 		}
 		return nil
 
-	case r != reason.BatchTooLarge && r != reason.RecordTooLarge:
+	case r != reason.BatchTooLarge && r != reason.RecordTooLarge && r != reason.InvalidBatch:
 		return fmt.Errorf("append to topic %s: %w", w.topic.GetName(), err)
 
 	case len(letters) == 1:
-		w.oversized.offsets[raftcore.Offset(letters[0].Offset)] = true
-		w.oversized.err = fmt.Errorf("append offset %d to topic %s: %w", letters[0].Offset, w.topic.GetName(), err)
+		w.refused.offsets[raftcore.Offset(letters[0].Offset)] = true
+		w.refused.err = fmt.Errorf("append offset %d to topic %s: %w", letters[0].Offset, w.topic.GetName(), err)
 		return nil
 	}
 

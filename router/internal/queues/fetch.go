@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore/share"
@@ -134,18 +135,15 @@ func (f *fetcher) runRound(ctx context.Context, q *localQueue) {
 	f.fetchRound = fetchRound{now: now, wakeAt: now.Add(recheckInterval)}
 
 	table := f.service.deps.Backend.Table()
-	first := int(q.nextPartition.Load())
-	hasRotated := false
-	for i := 0; i < len(f.Partitions) && !f.isFull && ctx.Err() == nil; i++ {
-		index := (first + i) % len(f.Partitions)
-		if err := f.visit(ctx, table, q, f.Partitions[index]); err != nil {
-			f.addError(f.Partitions[index], clienterr.From(f.service.deps.Backend, err))
-		}
 
-		// Each partition with records comes first in turn, as a last attempt requires.
-		if f.records > 0 && !hasRotated {
-			hasRotated = true
-			q.nextPartition.Store(uint32(index + 1))
+	// In a random order, every partition with records is sometimes first, as a last attempt
+	// requires.
+	for _, i := range rand.Perm(len(f.Partitions)) {
+		if f.isFull || ctx.Err() != nil {
+			return
+		}
+		if err := f.visit(ctx, table, q, f.Partitions[i]); err != nil {
+			f.addError(f.Partitions[i], clienterr.From(f.service.deps.Backend, err))
 		}
 	}
 }
@@ -176,12 +174,21 @@ func (f *fetcher) visit(ctx context.Context, table *dispatch.Table, q *localQueu
 		return f.watchFollower(table, q, &t, err)
 	}
 
+	if !h.Board.StoredBounds().Current {
+		// The write can end before the watch starts.
+		f.isAlmostReady = true
+		f.wakeBy(f.now.Add(recheckIntervalShort))
+	}
+
 	local := q.partition(h)
-	f.isAlmostReady = f.isAlmostReady || !h.Board.StoredBounds().Current
 	idle := local.watch(t.subscription)
 	if idle.until.After(f.now) {
 		f.wakeBy(idle.until)
 		return nil
+	}
+
+	if f.service.checkDiskSpace() != nil {
+		return nil // workers wait, and health reports the disk
 	}
 
 	// A reservation must be settled even if the client has left.

@@ -26,7 +26,7 @@ type report struct {
 
 	isDescribing, isWritingDeadLetters bool
 	deadLetterError                    string
-	oversized                          oversizedRecords
+	refused                            refusedRecords
 }
 
 // isCurrent reports whether the counts still hold. Only unfinished records change without a Raft
@@ -166,12 +166,12 @@ func (m *monitor) writeDeadLetters(ctx context.Context, t *target, p *localParti
 	m.deadLetterSlots <- struct{}{}
 	defer func() { <-m.deadLetterSlots }()
 
-	w := deadLetterWriter{service: m.service, target: t, replica: p.replica, oversized: p.loadReport().oversized}
+	w := deadLetterWriter{service: m.service, target: t, replica: p.replica, refused: p.loadReport().refused}
 	err := w.run(ctx)
 
 	p.updateReport(func(r *report) {
 		r.isWritingDeadLetters = false
-		r.oversized = w.oversized
+		r.refused = w.refused
 		r.deadLetterError = ""
 		if err != nil {
 			r.deadLetterError = err.Error()

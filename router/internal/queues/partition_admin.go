@@ -135,6 +135,10 @@ func (s *Service) RestoreQueuePartition(
 ) (*multiraftv1.RestoreQueuePartitionResponse, error) {
 	return servePartitionRequest(ctx, s, req, routing.ConnLostOutcomeUnknown,
 		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RestoreQueuePartitionResponse, error) {
+			if err := s.checkDiskSpace(); err != nil {
+				return nil, err
+			}
+
 			ranges, err := rangesFromProto(req.GetRanges())
 			if err != nil {
 				return nil, err
@@ -173,6 +177,9 @@ func (s *Service) RetryDeadRecords(
 ) (*multiraftv1.RetryDeadRecordsResponse, error) {
 	return servePartitionRequest(ctx, s, req, routing.ConnLostOutcomeUnknown,
 		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RetryDeadRecordsResponse, error) {
+			if err := s.checkDiskSpace(); err != nil {
+				return nil, err
+			}
 			if req.GetOffset() < 0 {
 				return nil, reason.InvalidField("offset", "must not be negative")
 			}

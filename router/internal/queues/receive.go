@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -96,11 +95,13 @@ func (s *Service) receiveRound(
 		return new(multiraftv1.ReceiveResponse), failure
 	}
 
-	n, ok := s.awaitAvailable(ctx, nodes, group, wait)
+	o, ok := s.awaitOffer(ctx, nodes, req.GetGroup(), wait)
 	if !ok {
 		return new(multiraftv1.ReceiveResponse), nil
 	}
-	return s.receiveFrom(ctx, n, group, take)
+	defer close(o.done)
+
+	return s.receiveFrom(ctx, o.node, group, take)
 }
 
 func (s *Service) authorizeReceive(ctx context.Context, group *metadata.ShareGroup) error {
@@ -132,7 +133,8 @@ func (s *Service) nodesOf(group *metadata.ShareGroup) []raftcore.NodeID {
 				break
 			}
 
-			for _, m := range metadata.RaftGroupOfPartition(p).Placed() {
+			raftGroup := metadata.RaftGroupOfPartition(p)
+			for _, m := range raftGroup.Placed() {
 				if !slices.Contains(nodes, m.Node) {
 					nodes = append(nodes, m.Node)
 				}
@@ -140,9 +142,11 @@ func (s *Service) nodesOf(group *metadata.ShareGroup) []raftcore.NodeID {
 		}
 	}
 
-	return slices.DeleteFunc(nodes, func(n raftcore.NodeID) bool {
-		return n != self && s.deps.Backend.Liveness().MayBeDown(n)
-	})
+	return slices.DeleteFunc(nodes, s.mayBeDown)
+}
+
+func (s *Service) mayBeDown(n raftcore.NodeID) bool {
+	return n != s.deps.Backend.Node() && s.deps.Backend.Liveness().MayBeDown(n)
 }
 
 // receiveFrom sends a local_only request to a node. A node that is unavailable or lags has no
@@ -166,40 +170,4 @@ func (s *Service) receiveFrom(
 		return new(multiraftv1.ReceiveResponse), nil
 	}
 	return resp, err
-}
-
-// awaitAvailable returns the first node that reports an available record within the wait time.
-func (s *Service) awaitAvailable(
-	ctx context.Context, nodes []raftcore.NodeID, group *metadata.ShareGroup, wait time.Duration,
-) (raftcore.NodeID, bool) {
-	var peeks sync.WaitGroup
-	defer peeks.Wait()
-
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	peek := &multiraftv1.ReceiveRequest{
-		Group:     group.GetName(),
-		WaitMs:    uint32(wait.Milliseconds()),
-		LocalOnly: true,
-		Peek:      true,
-	}
-	found := make(chan raftcore.NodeID, len(nodes))
-	for _, n := range nodes {
-		peeks.Go(func() {
-			// The next round reports an error that persists.
-			if resp, err := s.receiveFrom(ctx, n, group, peek); err == nil && resp.GetAvailable() {
-				found <- n
-			}
-		})
-	}
-
-	select {
-	case n := <-found:
-		return n, true
-	case <-time.After(wait):
-	case <-ctx.Done():
-	case <-s.deps.CallTracker.DrainStartedCtx.Done():
-	}
-	return 0, false
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
@@ -37,6 +38,11 @@ func (s *Service) receiveLocally(
 		return nil, err
 	}
 
+	memory := receiveMemory{logs: s.logs}
+	defer memory.release()
+
+	f.ReserveMemory = memory.reserve
+	f.ReleaseMemory = memory.release
 	f.Owner = s.NewOwner()
 	f.RecordsMax = max(1, int(req.GetMaxRecords()))
 	f.BytesMax = quotas.AtOnce(ctx, access.Reads, receiveBytesMax)
@@ -44,13 +50,35 @@ func (s *Service) receiveLocally(
 	quotas.Count(ctx, access.Reads, f.bytes)
 
 	resp, err := s.buildResponse(f.results)
-	if err = cmp.Or(err, ctx.Err()); err != nil {
+	if err = cmp.Or(err, memory.err, ctx.Err()); err != nil {
 		for _, r := range f.results {
 			s.ReleaseAll(f.Group, f.Owner, []Partition{r.Partition}, false)
 		}
 		return nil, err
 	}
 	return resp, nil
+}
+
+// receiveMemory holds room for the largest possible response, while a call reads and decodes
+// records.
+type receiveMemory struct {
+	logs Logs
+	free func() // nil if no room is held
+	err  error
+}
+
+func (m *receiveMemory) reserve(ctx context.Context) error {
+	if m.free == nil {
+		m.free, m.err = m.logs.ReserveMemory(ctx, recordbatch.InflatedBytesMax)
+	}
+	return m.err
+}
+
+func (m *receiveMemory) release() {
+	if m.free != nil {
+		m.free()
+		m.free = nil
+	}
 }
 
 // buildResponse reports a partition's error only if no other partition has records.

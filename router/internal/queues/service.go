@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -31,6 +32,8 @@ type Logs interface {
 	// AppendTime returns when the first record at or after an offset was appended, or 0 if there is
 	// none.
 	AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error)
+	// ReserveMemory waits for room in the node's response buffer.
+	ReserveMemory(ctx context.Context, bytes int64) (release func(), err error)
 	AppendOnce(context.Context, *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error)
 }
 
@@ -39,8 +42,9 @@ type Service struct {
 	deps *operation.Deps
 	logs Logs
 
-	lastOwner atomic.Uint64
-	inflated  inflatedCache
+	lastOwner   atomic.Uint64
+	remotePeeks atomic.Int64
+	inflated    inflatedCache
 
 	mu     sync.Mutex
 	queues map[string]*localQueue
@@ -138,6 +142,16 @@ func (s *Service) beginCall() error {
 	if !max(b.Version(), b.Table().Meta.Version()).Has(raftcore.FeatureShareGroups) {
 		s.deps.CallTracker.EndCall()
 		return clienterr.NeedsUpgrade(b, "a queue", raftcore.FeatureShareGroups)
+	}
+	return nil
+}
+
+// checkDiskSpace fails once the disk's reserve is nearly used up, which is long after appends have
+// stopped. Acknowledgements need no check, because the locks that exist by then bound their size.
+func (s *Service) checkDiskSpace() error {
+	if s.deps.Config.DiskSpace.Level() == actors.DiskSpaceCritical {
+		return reason.Errorf(reason.DiskFull,
+			"the disk of node %d is full, so its queues accept only acknowledgements", s.deps.Backend.Node())
 	}
 	return nil
 }

@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
 // localQueue is what this node's fetches of one queue share.
 type localQueue struct {
-	fetches       atomic.Int64  // fetches in progress
-	nextPartition atomic.Uint32 // rotates the partition at which a fetch starts
-	nextNode      atomic.Uint32 // rotates the node at which Receive starts
+	fetches  atomic.Int64 // fetches in progress
+	peekers  peekers
+	nextNode atomic.Uint32 // rotates the node at which Receive starts
 
 	// mu also guards the fields of the localPartitions. Replicas take it, so no method of a Board
 	// may be called while it is held.
@@ -28,7 +29,10 @@ func (s *Service) localQueue(name string) *localQueue {
 	defer s.mu.Unlock()
 
 	if s.queues[name] == nil {
-		s.queues[name] = &localQueue{partitions: map[*dispatch.Hosted]*localPartition{}}
+		s.queues[name] = &localQueue{
+			partitions: map[*dispatch.Hosted]*localPartition{},
+			peekers:    peekers{offers: make(chan offer), isRunning: map[raftcore.NodeID]bool{}},
+		}
 	}
 	return s.queues[name]
 }
