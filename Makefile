@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-kubernetes test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirror test-mirrormaker test-registry test-registry-avro test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
+.PHONY: help build run test test-integration test-long test-race test-real-time test-deploy test-kubernetes test-jaeger test-s3 test-kafka test-kafka-diff test-survival survival-drivers test-console kafka-clients test-apps test-mirror test-queues test-mirrormaker test-registry test-registry-avro test-upgrade jaeger lint lint-format lint-code lint-api lint-proto lint-cross gen gen-kubernetes demo bench power-cut test-bench chaos sim sim-selftest hostile fuzz dist test-dist clean deps cc
 
 export PATH := $(PATH):/usr/local/go/bin
 # Tests, tools and releases use the same build flags, so shared packages are compiled only once.
@@ -305,6 +305,18 @@ MIRROR_APPS := $(addprefix bin/apps/,connect streams streams-counts)
 test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrate from Apache Kafka with mrctl mirror, with kills, real clients and source failures (5 minutes; ARGS='-run Health -artifacts')
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -parallel 2 -timeout 30m -v ./test/kafka/mirror $(ARGS)
 
+test-queues: build bin/queues/ShareProbe.class bin/queues/share_worker.py ## run Java, librdkafka and franz-go share consumers, with slow jobs and a killed leader (1 minute; ARGS=-artifacts keeps the logs)
+	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/kafka/queues $(ARGS)
+
+bin/queues/ShareProbe.class: $(wildcard test/tools/kafka/queues/*.java) bin/kafka/server
+	@test/tools/need javac=default-jdk-headless
+	javac -Xlint:all -Werror -proc:none -cp 'bin/kafka/server/*' -d $(@D) $(filter %.java,$^)
+
+bin/queues/share_worker.py: test/tools/kafka/queues/share_worker.py bin/survival/python/checked
+	cd bin/survival/python && bin/ruff check $(CURDIR)/$< && bin/ruff format --check $(CURDIR)/$< && bin/mypy $(CURDIR)/$<
+	@mkdir -p $(@D)
+	cp $< $@
+
 bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 	@test/tools/need mvn=maven java=default-jre-headless
 	@rm -rf $@
@@ -410,7 +422,7 @@ power-cut: build deps bin/kafka/server ## count acknowledged records lost in a p
 ##@ Benchmarks
 
 NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions mirror,$(CASE))
-bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) $(if $(filter mirror,$(CASE)),bin/kafka/mirror4.3) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
+bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) $(if $(filter mirror,$(CASE)),bin/kafka/mirror4.3) $(if $(filter queues,$(CASE)),bin/queues/ShareProbe.class) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
 	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
 	@go build -o bin/bench ./test/bench
 	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)

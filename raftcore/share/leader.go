@@ -57,7 +57,7 @@ func (l *Leader) Serve(s Subscription, r Request) {
 		r.Fail(l.writer.closeErr)
 		return
 	case isReserve && l.host.SteadyMillis() < l.writer.resumeMillis:
-		reserve.Reply(Reservation{IdleMillis: pauseAfterFailureMillis}, nil)
+		reserve.Reply(Reservation{IdleMillis: l.writer.resumeMillis - l.host.SteadyMillis()}, nil)
 		return
 	case l.state.isDropped(s.ID) && !l.host.ConfirmSubscription(s.ID):
 		// Stale metadata must not deliver a deleted queue's records again. Current metadata has a

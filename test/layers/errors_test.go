@@ -58,6 +58,7 @@ func TestErrorDocsListEveryRPC(t *testing.T) {
 		multiraftv1.File_multiraft_v1_access_proto,
 		multiraftv1.File_multiraft_v1_transaction_admin_proto,
 		multiraftv1.File_multiraft_v1_mirror_proto,
+		multiraftv1.File_multiraft_v1_queue_proto,
 		raftv1.File_multiraft_raft_v1_raft_proto,
 	} {
 		for i := range f.Services().Len() {

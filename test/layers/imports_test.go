@@ -30,6 +30,7 @@ var importRules = []importRule{
 	{packagePattern: "internal/quote", allowedImports: ""},
 	{packagePattern: "internal/registry", allowedImports: "internal/registry/schema proto/recordbatch"},
 	{packagePattern: "internal/registry/...", allowedImports: "internal/registry/schema internal/registry/formats/..."},
+	{packagePattern: "internal/jobjson", allowedImports: "proto/..."},
 	{packagePattern: "internal/remedy", allowedImports: ""},
 	{packagePattern: "internal/recordshift", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
@@ -48,7 +49,8 @@ var importRules = []importRule{
 		allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata raftcore/transaction proto/...",
 	},
 	{packagePattern: "raftcore/acl", allowedImports: ""},
-	{packagePattern: "raftcore/metadata", allowedImports: "raftcore raftcore/acl raftcore/store proto/..."},
+	{packagePattern: "raftcore/metadata", allowedImports: "raftcore/share " +
+		"raftcore raftcore/acl raftcore/store proto/..."},
 	{packagePattern: "raftcore/rebalance", allowedImports: "raftcore raftcore/metadata proto/..."},
 	{packagePattern: "raftcore/coordinator", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
 	{
@@ -123,8 +125,9 @@ var importRules = []importRule{
 		allowedImports: "actors raftcore/coordinator raftcore/transaction router/dispatch router/reason",
 	},
 	{
-		packagePattern:     "router/internal/audit",
-		allowedImports:     "router/access router/reason router/settings raftcore/acl raftcore/metadata proto/...",
+		packagePattern: "router/internal/audit",
+		allowedImports: "raftcore/share " +
+			"router/access router/reason router/settings raftcore/acl raftcore/metadata proto/...",
 		allowedTestImports: "router/internal/rpcs",
 	},
 	{
@@ -137,7 +140,8 @@ var importRules = []importRule{
 	},
 	{
 		packagePattern: "router/internal/health",
-		allowedImports: "internal/insync internal/remedy raftcore raftcore/acl raftcore/metadata proto/...",
+		allowedImports: "raftcore/partition raftcore/share " +
+			"internal/insync internal/remedy raftcore raftcore/acl raftcore/metadata proto/...",
 	},
 	{
 		packagePattern: "router/internal/lag",
@@ -170,6 +174,12 @@ var importRules = []importRule{
 			"router/internal/operation router/internal/routing router/reason raftcore/... proto/...",
 	},
 	{
+		packagePattern: "router/internal/queueadmin",
+		allowedImports: "router/access router/dispatch router/internal/clienterr router/internal/consumergroups " +
+			"router/internal/health router/internal/operation router/internal/queues router/internal/routing " +
+			"router/reason raftcore/... proto/...",
+	},
+	{
 		packagePattern: "router/internal/inspect",
 		allowedImports: "actors internal/insync router/access router/dispatch router/internal/clienterr " +
 			"router/internal/health router/internal/lag router/internal/operation " +
@@ -199,7 +209,8 @@ var importRules = []importRule{
 	},
 	{
 		packagePattern: "router/api",
-		allowedImports: "router/outcome router/broker router/internal/audit router/internal/flow " +
+		allowedImports: "router/internal/health " +
+			"router/outcome router/broker router/internal/audit router/internal/flow " +
 			"router/internal/lag router/access router/outgoing router/dispatch router/reason actors raftcore/... " +
 			"router/internal/rpcs proto/... transport/dial transport/guard transport/packing transport/tlsfiles",
 		allowedTestImports: "transport transport/guard/guardtest transport/tlsfiles/issue",
@@ -221,6 +232,15 @@ var importRules = []importRule{
 	{
 		packagePattern: "router/kafka/internal/groups",
 		allowedImports: kafkaFeatureImports + " transport/guard",
+	},
+	{
+		packagePattern: "router/kafka/internal/sharegroups",
+		allowedImports: kafkaFeatureImports + " router/internal/clienterr transport/guard",
+	},
+	// Package shareadmin is the exception: it reads the member table of package sharegroups.
+	{
+		packagePattern: "router/kafka/internal/shareadmin",
+		allowedImports: kafkaFeatureImports + " router/kafka/internal/sharegroups",
 	},
 	{
 		packagePattern: "router/kafka/internal/txn",
@@ -277,7 +297,7 @@ var importRules = []importRule{
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},
 	{
 		packagePattern:     "node/httpapi",
-		allowedImports:     "proto/...",
+		allowedImports:     "internal/jobjson proto/...",
 		allowedTestImports: "node client raftcore test/testkit/nodes",
 	},
 	// The tests of package client may import node and raftcore, because an example starts a node,
@@ -304,14 +324,15 @@ var importRules = []importRule{
 		packagePattern: "cmd/mrctl",
 		allowedImports: "cmd/mrctl/internal/... " +
 			"cmd/internal/cliutil cmd/internal/buildinfo cmd/internal/mangen client",
-		allowedTestImports: "proto/... node client/backup client/clienttest transport/tlsfiles " +
+		allowedTestImports: "proto/... node raftcore/share client/backup client/clienttest transport/tlsfiles " +
 			"transport/tlsfiles/issue test/testkit/nodes",
 	},
 	{packagePattern: "cmd/mrctl/internal/output", allowedImports: "proto/..."},
 	{packagePattern: "cmd/mrctl/internal/flagvalue", allowedImports: "cmd/internal/cliutil client"},
 	{
 		packagePattern: "cmd/mrctl/internal/cli",
-		allowedImports: "cmd/mrctl/internal/output cmd/internal/cliutil client transport/tlsfiles",
+		allowedImports: "cmd/mrctl/internal/output cmd/internal/cliutil internal/topicdefaults client " +
+			"transport/tlsfiles",
 	},
 	// Package apply validates a file without a cluster, with the code that the nodes use.
 	{
@@ -335,7 +356,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "cmd/mrctl/internal/...",
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
-			"cmd/mrctl/internal/registryclient internal/registry/... " +
+			"cmd/mrctl/internal/registryclient internal/jobjson internal/registry/... " +
 			"internal/recordshift internal/topicdefaults cmd/internal/cliutil proto/... " +
 			"client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue",
 		allowedTestImports: "client/clienttest",
@@ -357,6 +378,11 @@ var importRules = []importRule{
 		packagePattern: "test/sim/mirrored",
 		allowedImports: "actors internal/mirror/convert proto/... raftcore raftcore/coordinator raftcore/metadata " +
 			"raftcore/partition raftcore/transaction",
+	},
+	{
+		packagePattern: "test/sim/queued",
+		allowedImports: "actors proto/... raftcore raftcore/metadata raftcore/partition raftcore/share " +
+			"raftcore/store raftcore/transaction router/outcome",
 	},
 	{
 		packagePattern: "test/sim/schemas",
@@ -418,6 +444,11 @@ var importRules = []importRule{
 	{packagePattern: "test/kafka/diff", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
 	{
 		packagePattern:     "test/kafka/mirror",
+		allowedImports:     "",
+		allowedTestImports: "test/testkit/apachekafka test/kafka/apps/harness test/testkit/localcluster",
+	},
+	{
+		packagePattern:     "test/kafka/queues",
 		allowedImports:     "",
 		allowedTestImports: "test/testkit/apachekafka test/kafka/apps/harness test/testkit/localcluster",
 	},
