@@ -43,7 +43,11 @@ var importRules = []importRule{
 	// on Raft groups.
 	{packagePattern: "raftcore/store/journal", allowedImports: ""},
 	{packagePattern: "raftcore/transaction", allowedImports: "raftcore raftcore/store proto/..."},
-	{packagePattern: "raftcore/partition", allowedImports: "raftcore raftcore/store raftcore/transaction proto/..."},
+	{packagePattern: "raftcore/share", allowedImports: "raftcore raftcore/store proto/recordbatch"},
+	{
+		packagePattern: "raftcore/partition",
+		allowedImports: "raftcore raftcore/share raftcore/store raftcore/transaction proto/...",
+	},
 	{
 		packagePattern: "raftcore/compaction",
 		allowedImports: "raftcore raftcore/store raftcore/partition raftcore/metadata raftcore/transaction proto/...",
@@ -122,7 +126,8 @@ var importRules = []importRule{
 	},
 	{
 		packagePattern: "router/outcome",
-		allowedImports: "actors raftcore/coordinator raftcore/transaction router/dispatch router/reason",
+		allowedImports: "actors raftcore/coordinator raftcore/share raftcore/transaction " +
+			"router/dispatch router/reason",
 	},
 	{
 		packagePattern: "router/internal/audit",
@@ -172,6 +177,11 @@ var importRules = []importRule{
 		packagePattern: "router/internal/mirrors",
 		allowedImports: "internal/topicdefaults router/dispatch router/internal/clienterr router/internal/health " +
 			"router/internal/operation router/internal/routing router/reason raftcore/... proto/...",
+	},
+	{
+		packagePattern: "router/internal/queues",
+		allowedImports: "actors router/access router/dispatch router/internal/clienterr router/internal/operation " +
+			"router/internal/routing router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/queueadmin",
