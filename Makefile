@@ -143,7 +143,7 @@ cc:
 # These packages start no goroutines (test/layers enforces that for raftcore), or only wait for
 # other programs. The race detector would find nothing there and triple the time.
 SEQUENTIAL := ./proto/... ./test/sim/history \
-	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /transaction /acl) \
+	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /share /transaction /acl) \
 	$(addprefix ./test/,compat/programs e2e/protocol kafka/diff layers testkit/ports) \
 	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,fsync grpc harness)
 CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")

@@ -24,8 +24,10 @@ func (r *Reserve) serve(g *groupLeader) {
 
 	res.Ticket = g.newTicket()
 	slices.SortFunc(res.Deliveries, func(a, b Delivery) int { return cmp.Compare(a.First, b.First) })
+
+	settleBy := min(g.newDeadline(), g.host.SteadyMillis()+reservationMillisMax)
 	for _, d := range res.Deliveries {
-		g.holds.set(hold{d, reserved, r.Owner, res.Ticket.Sequence, g.newDeadline()})
+		g.holds.set(hold{d, reserved, r.Owner, res.Ticket.Sequence, settleBy})
 	}
 	r.Reply(res, nil)
 }

@@ -3,6 +3,8 @@ package share
 import (
 	"errors"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestLeaderSlowRecordBlocksNothing(t *testing.T) {
@@ -200,4 +202,64 @@ func TestLeaderLimitsDeadRangesWithoutTopic(t *testing.T) {
 		d := f.describe()
 		f.want([]any{d.DeadDropped, d.Dead, d.FirstDead}, []any{dropped, DeadRangesMax + 5 - dropped, 2 * dropped})
 	}
+}
+
+func TestLeaderKeepsConsecutiveDeadRecords(t *testing.T) {
+	const records = DeadRangesMax + 5
+
+	f := newFixture(t, records)
+	first, second := f.fetch(1, 1), f.fetch(1, 1)
+	f.want(f.useReceipt(first, Reject), nil)
+	for range records - 2 {
+		f.want(f.useReceipt(f.fetch(1, 1), Reject), nil)
+	}
+	f.want(f.useReceipt(second, Reject), nil)
+
+	f.failOver()
+	d := f.describe()
+	f.want([]any{d.Dead, d.DeadRanges, d.DeadDropped}, []any{records, 1, 0})
+	f.want(f.useReceipt(second, Accept), ErrReceiptUsed)
+}
+
+func TestLeaderFreesAbandonedReservation(t *testing.T) {
+	f := newFixture(t, 1)
+	f.sub.Settings.LockMillis = 100 * reservationMillisMax
+	f.reserve(1, 1)
+
+	f.advance(reservationMillisMax)
+	f.want(f.fetch(2, 1).Deliveries, "[{{0 1} 1}]")
+}
+
+func TestLeaderDrainsTenTimesRangeLimit(t *testing.T) {
+	testkit.SkipUnlessLong(t, "releases a million records")
+
+	const failures, perFetch = 10 * UnfinishedRangesMax, 200
+
+	f := newFixture(t, 2*failures)
+	f.sub.Settings.BackoffMillis = 1000
+
+	retried, stalls := 0, 0
+	for retried < failures {
+		var acks []Acknowledgement
+		for _, d := range f.fetch(1, perFetch).Deliveries {
+			if d.Attempt > 1 {
+				retried += int(d.Len())
+				acks = append(acks, Acknowledgement{d.Span, Accept})
+				continue
+			}
+			for o := d.First; o < d.End; o += 2 {
+				acks = append(acks, ack(o, o+1, Release), ack(o+1, o+2, Accept))
+			}
+		}
+		f.want(f.acknowledge(1, acks...), nil)
+
+		if len(acks) == 0 {
+			stalls++
+			f.failOver()
+			f.want(f.describe().Delayed, UnfinishedRangesMax)
+			f.advance(1000)
+		}
+	}
+
+	f.want([]any{stalls, f.describe().Start}, []any{10, 2 * failures})
 }

@@ -21,6 +21,9 @@ const (
 	attemptsStoredMax = 1<<15 - 2
 	// pauseAfterFailureMillis keeps fetches from repeating a refused command without a break.
 	pauseAfterFailureMillis = 100
+	// reservationMillisMax frees the offsets of a fetch that timed out before the replica served
+	// it.
+	reservationMillisMax = 60_000
 	// idleMillisMax bounds the effect of a jump of the wall clock on waiting fetches.
 	idleMillisMax = 30_000
 	// clockSkewMillisMax is how far a retry time may exceed the maximum backoff before it is

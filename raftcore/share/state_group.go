@@ -61,7 +61,7 @@ func (g *groupState) apply(c *change, at raftcore.Index, b *store.Batch) {
 			if c.op == opFail {
 				r.fence = at
 			}
-			g.put(Range{r.Span, c.Attempts, c.RetryMillis, c.Cause, r.fence}, b)
+			g.putFailed(Range{r.Span, c.Attempts, c.RetryMillis, c.Cause, r.fence}, b)
 		}
 
 	case opRevive:
@@ -183,6 +183,21 @@ func (g *groupState) put(r Range, b *store.Batch) {
 
 	g.insert(r)
 	b.Set(g.rangeKey(r.First), appendRangeState(appendUvarints(nil, uint64(r.Len()), uint64(r.fence)), &r))
+}
+
+// putFailed is like put, but merges a dead range with its neighbors in the same state. Records die
+// one at a time, so an outage would otherwise reach DeadRangesMax. The higher fence can refuse a
+// late accept, which leaves its record dead.
+func (g *groupState) putFailed(r Range, b *store.Batch) {
+	for _, neighbor := range g.dead.overlapping(Span{r.First - 1, r.End + 1}) {
+		if neighbor.Cause == r.Cause && neighbor.Attempts == r.Attempts {
+			g.remove(neighbor, b)
+			r.Span = Span{min(r.First, neighbor.First), max(r.End, neighbor.End)}
+			r.fence = max(r.fence, neighbor.fence)
+		}
+	}
+
+	g.put(r, b)
 }
 
 func (g *groupState) remove(r Range, b *store.Batch) {
