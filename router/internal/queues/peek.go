@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -11,10 +12,14 @@ import (
 
 const (
 	// remotePeeksMax limits the peeks that wait at other nodes, because they share a connection
-	// with forwarded appends. Further queues poll at peekIntervalMin.
+	// with forwarded appends. Further queues are polled by their waiting calls, once per round.
 	remotePeeksMax  = 256
 	peekIntervalMin = 100 * time.Millisecond
+	// offerWaitMax keeps a call that waits for its quota or for memory from delaying other calls.
+	offerWaitMax = 10 * time.Millisecond
 )
+
+var errTooManyPeeks = errors.New("too many peeks")
 
 // peekers connects a queue's waiting Receive calls with one peek loop per node. Peeks are shared
 // and are not canceled, because a node closes the connections of a host that cancels many calls.
@@ -30,6 +35,13 @@ type peekers struct {
 type offer struct {
 	node raftcore.NodeID
 	done chan struct{}
+}
+
+func (o offer) await() {
+	select {
+	case <-o.done:
+	case <-time.After(offerWaitMax):
+	}
 }
 
 // awaitOffer waits until one of the nodes reports an available record.
@@ -108,7 +120,7 @@ func (s *Service) runPeeks(ctx context.Context, p *peekers, name string, n raftc
 		o := offer{n, make(chan struct{})}
 		select {
 		case offers <- o:
-			<-o.done
+			o.await()
 		case <-pause:
 		case <-ctx.Done():
 		}
@@ -130,7 +142,7 @@ func (s *Service) peek(ctx context.Context, name string, n raftcore.NodeID) (isA
 		defer s.remotePeeks.Add(-1)
 
 		if inFlight > remotePeeksMax {
-			req.WaitMs = 0
+			return false, errTooManyPeeks
 		}
 	}
 
