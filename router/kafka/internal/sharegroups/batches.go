@@ -9,7 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
-// gapType is the acknowledge type for an acquired offset at which the client found no record.
+// gapType is the acknowledge type for an acquired offset at which the client found no record. Every
+// acquired offset has one, so no worker has processed that record, and it must be kept as dead.
 const gapType = 0
 
 // acknowledgementBatch has the same fields in ShareFetch and ShareAcknowledge.
@@ -37,7 +38,7 @@ func parseBatches(batches []acknowledgementBatch, allowsRenewal bool) ([]share.A
 		for _, kind := range b.AcknowledgeTypes {
 			action := share.Action(kind)
 			if kind == gapType {
-				action = share.Accept
+				action = share.Reject
 			}
 			if action > share.Renew || action == share.Renew && !allowsRenewal {
 				return nil, errAcknowledgeType

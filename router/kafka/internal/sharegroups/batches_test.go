@@ -15,7 +15,7 @@ func batch(first, last int64, types ...int8) acknowledgementBatch {
 }
 
 func TestParseBatchesMergesActions(t *testing.T) {
-	acks, err := parseBatches([]acknowledgementBatch{batch(0, 4, 1), batch(5, 8, 0, 2, 2, 3), batch(10, 10, 3)}, false)
+	acks, err := parseBatches([]acknowledgementBatch{batch(0, 4, 1), batch(5, 8, 1, 2, 2, 3), batch(10, 10, 3)}, false)
 
 	got := ""
 	for _, a := range acks {
@@ -23,6 +23,13 @@ func TestParseBatchesMergesActions(t *testing.T) {
 	}
 	if want := "[0,6)=1 [6,8)=2 [8,9)=3 [10,11)=3 "; got != want || err != nil {
 		t.Errorf("parseBatches() = %s, %v, want %s", got, err, want)
+	}
+}
+
+func TestParseBatchesKeepsGapsAsDead(t *testing.T) {
+	acks, err := parseBatches([]acknowledgementBatch{batch(0, 0, gapType)}, false)
+	if err != nil || len(acks) != 1 || acks[0].Action != share.Reject {
+		t.Errorf("parseBatches(gap) = %v, %v, want a rejection", acks, err)
 	}
 }
 
