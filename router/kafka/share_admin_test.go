@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -116,6 +117,44 @@ func TestShareAdminMembersBlockChanges(t *testing.T) {
 		wantListed(t, "groups after the member has left", a.list(), "g share Empty")
 		wantErrorCode(t, "deleting the empty group", a.deleteGroup(), nil)
 		wantErrorCode(t, "describing the deleted group", a.describe().ErrorCode, kerr.GroupIDNotFound)
+	})
+}
+
+// A group of ten times Kafka's largest size admits no further member. Its description lists all
+// members, but only a bounded number of partitions.
+func TestShareAdminDescribesFullGroup(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		const membersMax = 10_000
+		a := newShareAdmin(startCluster(t, 1), "g")
+		a.createTopic("t", 64)
+		wantErrorCode(t, "setting the session timeout", a.configure("share.session.timeout.ms=3600000"), nil)
+
+		conn := a.dialGroupConn(t)
+		join := func(member int) int16 {
+			return groupRoundTrip[*kmsg.ShareGroupHeartbeatResponse](conn, &kmsg.ShareGroupHeartbeatRequest{
+				Version: 1, GroupID: "g", MemberID: fmt.Sprint(member), SubscribedTopicNames: []string{"t"},
+			}).ErrorCode
+		}
+		for member := range membersMax {
+			must(t, kerr.ErrorForCode(join(member)))
+		}
+		wantErrorCode(t, "joining a full group", join(membersMax), kerr.GroupMaxSizeReached)
+
+		var members, partitions int
+		req := &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"g", "g"}}
+		for _, g := range sendShareAdmin[*kmsg.ShareGroupDescribeResponse](a, req).Groups {
+			members += len(g.Members)
+			for _, m := range g.Members {
+				for _, topic := range m.Assignment.TopicPartitions {
+					partitions += len(topic.Partitions)
+				}
+			}
+		}
+		if members != 2*membersMax || partitions != 1_000_000 {
+			t.Errorf("the response has %d members and %d partitions, want 20000 and 1000000", members, partitions)
+		}
 	})
 }
 

@@ -20,6 +20,10 @@ const (
 	assignorName = "simple" // the name of Kafka's default assignor
 )
 
+// describedPartitionsMax limits the assigned partitions in one ShareGroupDescribe response. Every
+// member has every partition, so a large group could otherwise cause a response of gigabytes.
+const describedPartitionsMax = 1_000_000
+
 func groupState(members []sharegroups.Member) string {
 	if len(members) == 0 {
 		return coordinator.Empty.String()
@@ -67,6 +71,7 @@ func (h *Handler) Delete(
 func (h *Handler) Describe(ctx context.Context, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
 	resp := kmsg.NewPtrShareGroupDescribeResponse()
 	mentions := sanitize.RepeatCounter[string]{}
+	partitionsLeft := describedPartitionsMax
 	var errs errorEncoder
 
 	for _, group := range req.GroupIDs {
@@ -75,7 +80,7 @@ func (h *Handler) Describe(ctx context.Context, req *kmsg.ShareGroupDescribeRequ
 
 		err := cmp.Or(mentions.Add(group), h.admit(ctx, req, group))
 		if err == nil {
-			err = h.fillDescription(ctx, &got)
+			err = h.fillDescription(ctx, &got, &partitionsLeft)
 		}
 		if err == nil && req.IncludeAuthorizedOperations {
 			got.AuthorizedOperations = h.authorizer.AuthorizedOperations(ctx, groupResource(group))
@@ -87,7 +92,9 @@ func (h *Handler) Describe(ctx context.Context, req *kmsg.ShareGroupDescribeRequ
 	return resp
 }
 
-func (h *Handler) fillDescription(ctx context.Context, got *kmsg.ShareGroupDescribeResponseGroup) error {
+func (h *Handler) fillDescription(
+	ctx context.Context, got *kmsg.ShareGroupDescribeResponseGroup, partitionsLeft *int,
+) error {
 	epoch, members := h.members.Describe(got.GroupID)
 	if len(members) == 0 && !h.broker.Table().Meta.IsQueueName(got.GroupID) {
 		return errUnknownGroup
@@ -105,6 +112,13 @@ func (h *Handler) fillDescription(ctx context.Context, got *kmsg.ShareGroupDescr
 	got.AssignmentEpoch = got.GroupEpoch
 	got.Assignor = assignorName
 	for _, m := range members {
+		for _, count := range m.Assignment { // the order does not affect the sum
+			*partitionsLeft = max(-1, *partitionsLeft-int(count))
+		}
+		if *partitionsLeft < 0 {
+			m.Assignment = nil
+		}
+
 		got.Members = append(got.Members, h.describeMember(m))
 	}
 	return nil

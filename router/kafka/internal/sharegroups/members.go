@@ -56,8 +56,9 @@ type Members struct {
 }
 
 type memberGroup struct {
-	epoch   int32
-	members map[string]storedMember
+	epoch    int32
+	members  map[string]storedMember
+	removals int // since the map was allocated
 }
 
 type storedMember struct {
@@ -182,6 +183,14 @@ func (m *Members) remove(group string, stored storedMember) {
 	delete(g.members, stored.ID)
 	if len(g.members) == 0 {
 		delete(m.groups, group)
+		return
+	}
+
+	// A map does not shrink, and the budget counts only the remaining members.
+	g.removals++
+	if g.removals > len(g.members) {
+		g.members = maps.Collect(maps.All(g.members))
+		g.removals = 0
 	}
 }
 

@@ -3,6 +3,7 @@ package sharegroups
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"testing"
 	"time"
 
@@ -63,4 +64,28 @@ func TestMembersExpireInAllGroups(t *testing.T) {
 			t.Errorf("groups = %v, memory = %v, want only the live member", m.groups, m.budget.bytesByHost)
 		}
 	})
+}
+
+func liveHeapBytes() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+// A full group takes over 2 MiB, which its last member must not keep.
+func TestMembersFreeMemoryOnExpiry(t *testing.T) {
+	before := liveHeapBytes()
+	m := NewMembers(defaultBytesMax)
+	_, err := m.put("g", Member{ID: "stays"}, 3*time.Hour)
+	testkit.Must(t, err)
+	if _, err := joinUntilError(m, "g", "a"); !errors.Is(err, errGroupFull) {
+		t.Fatalf("joining = %v, want %v", err, errGroupFull)
+	}
+
+	m.removeExpired(time.Now().Add(2 * time.Hour))
+	bytes := liveHeapBytes() - before
+	if _, members := m.Describe("g"); len(members) != 1 || bytes > 1<<20 {
+		t.Errorf("%d members remain in %d bytes, want 1 in less than 1 MiB", len(members), bytes)
+	}
 }
