@@ -78,6 +78,10 @@ func TestQueueHidesForbiddenTopics(t *testing.T) {
 		// Dead letters with contents would copy the secret records.
 		must(t, g.invoke(root, &v1.AlterQueueRequest{Group: "q", Settings: deadLettersTo("dead")}))
 		withContents := map[string]string{share.ConfigDeadLetterContents: "true"}
-		wantReason(t, g.invoke(ada, &v1.AlterQueueRequest{Group: "q", Settings: withContents}), reason.NotAllowed)
+		err = g.invoke(ada, &v1.AlterQueueRequest{Group: "q", Settings: withContents})
+		wantReason(t, err, reason.NotAllowed)
+		if err != nil && strings.Contains(err.Error(), "secret") {
+			t.Errorf("AlterQueue() = %v, want no hidden topic name", err)
+		}
 	})
 }

@@ -188,6 +188,32 @@ func TestQueueBeforeFinalize(t *testing.T) {
 	})
 }
 
+// A transactional commit needs a member, so it cannot create a consumer group with a queue's name.
+func TestQueueNameRejectsTxnOffsets(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		n, ctx := newSingleNode(t), testkit.Context(t)
+		enableQueues(t, n)
+		requests := n.newProducerRequests(n.createTopic(ctx, "t", 1, 1), "txn")
+		commit := requests.offsets.GetCommit()
+		n.createQueue(ctx, commit.GetGroup(), "t")
+
+		started, err := v1.NewTransactionServiceClient(n.clientConn).InitTransactions(ctx, requests.init)
+		must(t, err)
+		requests.offsets.Producer = started.GetProducer()
+		wantReason(t, n.invoke(ctx, requests.offsets), reason.ConsumerReplaced)
+
+		commit.MemberEpoch = -1
+		wantReason(t, n.invoke(ctx, requests.offsets), reason.InvalidArgument)
+		commit.MemberId = ""
+		wantReason(t, n.invoke(ctx, requests.offsets), reason.InvalidArgument)
+
+		describe := &v1.DescribeConsumerGroupRequest{Group: commit.GetGroup()}
+		wantReason(t, n.invoke(ctx, describe), reason.UnknownConsumerGroup)
+	})
+}
+
 func TestQueueHealthNotes(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()

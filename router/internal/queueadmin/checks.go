@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -64,7 +65,7 @@ func (s *Service) checkDeadLetterChange(ctx context.Context, meta *metadata.Stat
 	if g, ok := meta.ShareGroup(a.GetGroup()); ok {
 		for _, subscription := range g.GetSubscriptions() {
 			t, _ := meta.Known(subscription.GetTopicId())
-			if err := gate.May(ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: t.GetName()}); err != nil {
+			if err := s.authorizeSourceTopic(ctx, t.GetName()); err != nil {
 				return err
 			}
 		}
@@ -75,6 +76,20 @@ func (s *Service) checkDeadLetterChange(ctx context.Context, meta *metadata.Stat
 			quote.Command("mrctl topic alter %s --config "+metadata.SettingDeadLetterEnable+"=true", topic))
 	}
 	return nil
+}
+
+// authorizeSourceTopic checks Read on a topic of the queue. A denial names the topic only if the
+// caller may describe it.
+func (s *Service) authorizeSourceTopic(ctx context.Context, name string) error {
+	gate := s.deps.Config.AccessGate
+	topic := acl.Resource{Kind: acl.Topic, Name: name}
+
+	err := gate.May(ctx, acl.Read, topic)
+	if access.IsDeniedByACL(err) && !gate.Sees(ctx, topic) {
+		return reason.Errorf(reason.NotAllowed,
+			"cannot configure dead letters: the queue reads a topic that you are not authorized to read")
+	}
+	return err
 }
 
 // checkNoConsumerGroup returns an error if a queue would take the name of a consumer group.
