@@ -9,8 +9,10 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -151,14 +153,50 @@ func TestQueueWorkStopsIfCommandCannotStart(t *testing.T) {
 	s.append("0\n127\n")
 	s.want("queue create q --topic t --attempts 1", 0)
 
-	for _, script := range []string{`exit 0\n`, `#!/bin/sh\r\n`, `#!/usr/bin/env sh\r\n`} {
+	for _, script := range []string{`exit 0\n`, `#!/bin/sh\r\n`} {
 		s.run("printf '"+script+"' > job; chmod +x job; mrctl queue work q --parallel 2 -- ./job || echo code $?",
 			"cannot start", "code 1")
 		s.want("queue describe q", 0, "TOTAL - 2 0 0 0")
 	}
 
-	// After a success, exit code 127 is an ordinary failure.
-	s.run(`mrctl queue work q -- sh -c 'exit "$(cat)"' &`)
-	s.awaitCounts("q", idleCounts(1))
+	// Exit code 127 stops the worker at the second record.
+	s.run(`printf '#!/usr/bin/env sh\r\n' > job; mrctl queue work q -- ./job || echo code $?`, "cannot start", "code 1")
+	s.want("queue describe q", 0, "TOTAL - 1 0 0 1")
+}
+
+// Exit code 127 is an ordinary failure for a worker's first record, and after a success.
+func TestQueueWorkSurvivesRecordWithCode127(t *testing.T) {
+	s := startQueueShell(t)
+	s.append("127\n0\n127\n")
+	s.run(`mrctl queue create q --topic t --attempts 2 --backoff 0
+		mrctl queue work q -- sh -c 'exit "$(cat)"' &`)
+	s.awaitCounts("q", idleCounts(2))
 	s.run("kill $!; wait $!")
+}
+
+func TestQueueWorkStopsCleanlyOnHangup(t *testing.T) {
+	s := startQueueShell(t)
+	if signal.Ignored(syscall.SIGHUP) {
+		t.Skip("the worker would inherit the ignored SIGHUP")
+	}
+
+	s.append("a\nb\n")
+	s.run(`mrctl queue create q --topic t
+		mrctl queue work q --shutdown-timeout 0 -- sh -c 'kill -HUP $PPID; sleep 20'`, "returning an unfinished job")
+
+	s.run(`nohup mrctl queue work q --shutdown-timeout 0 -- sh -c 'kill -HUP $PPID' &`)
+	s.awaitCounts("q", idleCounts(0))
+	s.run("kill $!; wait $!")
+}
+
+// The record is larger than a pipe's buffer.
+func TestQueueWorkInputOutlivesWorker(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("other systems pass the input through a pipe")
+	}
+
+	s := startQueueShell(t)
+	s.append(strings.Repeat("x", 300_000) + "\n")
+	s.run(`mrctl queue create q --topic t
+		mrctl queue work q -- sh -c 'kill -KILL $PPID; wc -c' | cat`, "300000")
 }

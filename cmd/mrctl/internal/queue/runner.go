@@ -35,6 +35,7 @@ type jobRunner struct {
 	sendsJSON      bool
 	stdout, stderr io.Writer
 	hasSucceeded   atomic.Bool
+	firstUnstarted atomic.Value // the location of the first job that exited with 126 or 127
 }
 
 // checkExecutable finds most commands that cannot start before any record is locked.
@@ -69,8 +70,14 @@ func (r *jobRunner) run(ctx context.Context, job client.Job) error {
 		}
 	}
 
+	stdin, err := openInput(input)
+	if err != nil {
+		return fmt.Errorf("%w, because it cannot prepare the command's input: %w", client.ErrStopWork, err)
+	}
+	defer func() { _ = stdin.Close() }() // the input is only in memory
+
 	cmd := exec.CommandContext(ctx, r.args[0], r.args[1:]...)
-	cmd.Stdin = input
+	cmd.Stdin = stdin
 	cmd.Stdout = r.stdout
 	cmd.Stderr = r.stderr
 	cmd.WaitDelay = killDelay
@@ -82,7 +89,7 @@ func (r *jobRunner) run(ctx context.Context, job client.Job) error {
 		fmt.Sprint("MULTIRAFT_JOB_ATTEMPT=", job.Attempt),
 	)
 
-	err := runInProcessGroup(cmd)
+	err = runInProcessGroup(cmd)
 	switch code := cmd.ProcessState.ExitCode(); {
 	case err == nil, errors.Is(err, exec.ErrWaitDelay): // a background process may still hold stdin
 		r.hasSucceeded.Store(true)
@@ -91,9 +98,16 @@ func (r *jobRunner) run(ctx context.Context, job client.Job) error {
 		return err
 	case code == exitReject:
 		return fmt.Errorf("%w: %w", client.ErrRejectJob, err)
-	case cmd.Process == nil, (code == exitNotExecutable || code == exitNotFound) && !r.hasSucceeded.Load():
+	case cmd.Process == nil, (code == exitNotExecutable || code == exitNotFound) && r.isCommandAtFault(job):
 		return fmt.Errorf("%w, because %s or a program that it needs cannot start: %w; "+
 			"a script needs a first line such as #!/bin/sh, and LF line endings", client.ErrStopWork, r.args[0], err)
 	}
 	return err
+}
+
+// isCommandAtFault reports whether exit code 126 or 127 should stop the worker. That takes two
+// different records, because a record that stopped every new worker would block the queue.
+func (r *jobRunner) isCommandAtFault(job client.Job) bool {
+	r.firstUnstarted.CompareAndSwap(nil, job.String())
+	return !r.hasSucceeded.Load() && r.firstUnstarted.Load() != job.String()
 }

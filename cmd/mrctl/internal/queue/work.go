@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -91,6 +93,13 @@ func (w *workOptions) work(ctx context.Context, queue string, args []string) err
 
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
+	// A closing terminal does not signal the commands, which have their own process groups.
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores the signal
+		var stopNotifying context.CancelFunc
+		ctx, stopNotifying = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stopNotifying()
+	}
 
 	// Once the reader of a pipe has exited, every command that prints would fail.
 	stopWatching := w.Stdout.NotifyPipeClosed(stop)
