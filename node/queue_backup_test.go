@@ -64,6 +64,31 @@ func TestQueueSurvivesBackupAndRestore(t *testing.T) {
 	})
 }
 
+func TestQueueRestoreKeepsRetryAndReset(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.createWithMixedState(1)
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}
+		q.purgeTopic("jobs")
+		q.restore(options, "")
+
+		q.retryDead()
+		q.restore(options, "differs from the backup")
+		q.wantJobs("1#2", "2#1", "4#1", "5#1")
+
+		reset := &multiraftv1.ResetQueueRequest{Group: "q", Topic: "jobs", Offsets: map[uint32]int64{0: 0}}
+		must(t, q.Queues().Reset(q.ctx, reset))
+		q.restore(options, "differs from the backup")
+		q.wantJobs("0#1", "1#1", "2#1", "3#1", "4#1", "5#1")
+
+		// A restore that is interrupted after it has added the topic leaves this state.
+		reset.Offsets[0] = 1
+		must(t, q.Queues().Reset(q.ctx, reset))
+		q.restore(options, "")
+		q.wantMixedState()
+	})
+}
+
 func TestQueueRestoreIntoLiveCluster(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 3)

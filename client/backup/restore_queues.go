@@ -74,7 +74,7 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	}
 
 	for _, step := range []func(context.Context, *multiraftv1.RestoreQueuePartitionRequest) error{
-		s.client.Queues().RestorePartition, s.compareDeliveryState,
+		s.applyIfUnused, s.compareDeliveryState,
 	} {
 		err := forEachParallel(ctx, concurrentPartitionsMax, len(states), func(ctx context.Context, i int) error {
 			ctx, cancel := withTimeout(ctx, s.options.Timeout)
@@ -193,16 +193,41 @@ func (s *queueRestorer) addTopicIfMissing(
 
 	offsets := map[uint32]int64{}
 	for _, state := range states {
-		offsets[state.GetPartition()] = state.GetEndOffset()
-		if len(state.GetRanges()) > 0 {
-			offsets[state.GetPartition()] = state.GetRanges()[0].GetFirstOffset()
-		}
+		offsets[state.GetPartition()] = firstUnfinishedOrDead(state)
 	}
 
 	ctx, cancel := withTimeout(ctx, s.options.Timeout)
 	defer cancel()
 
 	return s.client.Queues().Reset(ctx, &multiraftv1.ResetQueueRequest{Group: queue, Topic: topic.As, Offsets: offsets})
+}
+
+func firstUnfinishedOrDead(state *multiraftv1.RestoreQueuePartitionRequest) int64 {
+	if len(state.GetRanges()) > 0 {
+		return state.GetRanges()[0].GetFirstOffset()
+	}
+	return state.GetEndOffset()
+}
+
+// applyIfUnused applies the saved state if this run has added the topic, or if the partition is
+// still as an interrupted run added it. A repeated restore would otherwise undo a reset or a retry,
+// and skip their jobs.
+func (s *queueRestorer) applyIfUnused(ctx context.Context, state *multiraftv1.RestoreQueuePartitionRequest) error {
+	isRestoredTopic := func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == state.GetTopicId() }
+	if slices.ContainsFunc(s.existing[state.GetGroup()].GetTopics(), isRestoredTopic) {
+		resp, err := s.client.Queues().DescribePartition(ctx, state.GetGroup(), state.GetTopicId(),
+			state.GetPartition())
+		if err != nil {
+			return err
+		}
+
+		current := resp.GetPartition()
+		if current.GetEndOffset() != max(firstUnfinishedOrDead(state), current.GetLogStart()) {
+			return nil // compareDeliveryState reports a difference
+		}
+	}
+
+	return s.client.Queues().RestorePartition(ctx, state)
 }
 
 // compareDeliveryState counts the unfinished and dead records. Some are missing if, for example, a
