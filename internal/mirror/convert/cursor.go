@@ -154,7 +154,11 @@ func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 			return err
 		}
 	}
-	if isAborted := !isCommitted && !b.hasFlag(controlFlag); isAborted && b.recordCount() > 0 {
+
+	// A multiraftd source ends a gap with a marker of producer 0, which can have the offset of a
+	// record that compaction has removed.
+	mayEndGap := b.hasFlag(controlFlag) && b.producerID == 0
+	if !isCommitted && !mayEndGap && b.recordCount() > 0 {
 		if err := c.tail.checkNoneWithin(b.baseOffset, b.endOffset); err != nil {
 			return err
 		}

@@ -150,6 +150,8 @@ func TestConvertComparesTail(t *testing.T) {
 		{"missing", Tail{}, batchAt(t, 1, 0, 5, 9), "diverged at 7"},
 		{"compacted under an earlier policy", Tail{}, batchAt(t, 1, 0, 7, 9), "9[9]10"},
 		{"aborted", Tail{}, append(batchAt(t, 7, transactionalFlag, 5), batchAt(t, 1, 0, 7, 9)...), "diverged at 5"},
+		{"transaction marker", Tail{IsCompacted: true}, markerAt(8, true, 7), "diverged at 7"},
+		{"gap marker", Tail{IsCompacted: true}, append(markerAt(0, true, 7), batchAt(t, 1, 0, 9)...), "9[9]10"},
 		{"compacted at the source", Tail{IsCompacted: true}, batchAt(t, 1, 0, 9), "9[9]10"},
 		{"record in our gap", Tail{IsCompacted: true}, batchAt(t, 1, 0, 5, 7, 8, 9), "diverged at 8"},
 		{"compacted here", Tail{CleanEnd: 7}, batchAt(t, 1, 0, 5, 6, 7, 9), "9[9]10"},
@@ -172,6 +174,18 @@ func TestConvertComparesTail(t *testing.T) {
 				t.Errorf("Convert = %q, want %q", got, tc.want)
 			}
 		})
+	}
+}
+
+func TestConvertComparesGapBeforeFullTail(t *testing.T) {
+	tail := Tail{End: 100}
+	for i := range int64(TailRecordsMax + 1) {
+		tail.Add(new(recordAt(2 * i)))
+	}
+
+	_, err := NewCursor(tail, testBatchBytesMax).Convert(Fetched{batchAt(t, 1, 0, 0, 1, 2), nil, 100})
+	if diverged, ok := errors.AsType[*DivergedError](err); !ok || diverged.Offset != 1 {
+		t.Errorf("Convert = %v, want a divergence at offset 1", err)
 	}
 }
 

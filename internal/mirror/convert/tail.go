@@ -37,8 +37,8 @@ type recordDigest struct {
 	hash   uint64
 }
 
-// Add adds the next record. It narrows the range to the last TailRecordsMax records. With fewer
-// records, the gap before them stays in the range: a source record there is a divergence too.
+// Add adds the next record. It narrows the range to the last TailRecordsMax records. The gap
+// before them stays in the range: a source record there is a divergence too.
 func (t *Tail) Add(r *recordbatch.Record) {
 	if r.Offset < t.From || r.Offset >= t.End {
 		return
@@ -46,8 +46,8 @@ func (t *Tail) Add(r *recordbatch.Record) {
 
 	t.records = append(t.records, recordDigest{r.Offset, hashRecord(r)})
 	if len(t.records) > TailRecordsMax {
+		t.From = t.records[0].offset + 1
 		t.records = t.records[1:]
-		t.From = t.records[0].offset
 	}
 }
 
@@ -126,7 +126,8 @@ func (t *Tail) checkNoneBefore(offset int64) error {
 	return nil
 }
 
-// checkNoneWithin is called for an aborted batch, whose offsets compaction cannot explain.
+// checkNoneWithin is called for an aborted batch or a transaction marker. Compaction cannot explain
+// a copied record at their offsets.
 func (t *Tail) checkNoneWithin(from, to int64) error {
 	for _, r := range t.records {
 		if r.offset >= from && r.offset < to {
