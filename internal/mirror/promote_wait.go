@@ -194,8 +194,8 @@ func (p *promotion) verifyCopy(
 }
 
 // copyFinalOffsets lets an application start here as soon as Promote returns. It copies the
-// consumer groups that a copier has selected, which are the reported ones, or else those that exist
-// here.
+// consumer groups that a copier has reported. Without current reports, the --group filter of a
+// topic's copier is unknown, so that topic also gets the offsets of all groups that exist here.
 func (p *promotion) copyFinalOffsets(
 	ctx context.Context, topics []*multiraftv1.MirroredTopic, reported []*multiraftv1.MirrorGroupReport,
 ) error {
@@ -207,23 +207,36 @@ func (p *promotion) copyFinalOffsets(
 		return err
 	}
 
-	lacksReport := slices.ContainsFunc(topics, func(t *multiraftv1.MirroredTopic) bool { return !HasCurrentReport(t) })
-	isSelected := map[string]bool{}
-	for _, g := range existing {
-		isSelected[g.GetGroup()] = lacksReport || len(reported) == 0
-	}
-	for _, g := range reported {
-		isSelected[g.GetGroup()] = true
+	topicIDs := map[string]uint64{}
+	lacksReport := map[string]bool{}
+	for _, t := range topics {
+		topicIDs[t.GetName()] = t.GetTopicId()
+		if !HasCurrentReport(t) || len(reported) == 0 {
+			lacksReport[t.GetName()] = true
+		}
 	}
 
-	groups, err := p.source.consumerGroups(ctx, func(name string) bool { return isSelected[name] })
+	isFallback := map[string]bool{}
+	for _, g := range existing {
+		isFallback[g.GetGroup()] = len(lacksReport) > 0
+	}
+
+	isReported := map[string]bool{}
+	for _, g := range reported {
+		isReported[g.GetGroup()] = true
+	}
+
+	groups, err := p.source.consumerGroups(ctx, func(name string) bool { return isReported[name] || isFallback[name] })
 	if err != nil {
 		return err
 	}
 
-	topicIDs := map[string]uint64{}
-	for _, t := range topics {
-		topicIDs[t.GetName()] = t.GetTopicId()
+	for i, g := range groups {
+		if !isReported[g.name] {
+			groups[i].offsets = slices.DeleteFunc(g.offsets, func(o committedOffset) bool {
+				return !lacksReport[o.topic]
+			})
+		}
 	}
 
 	final := &convert.Checkpoint{Offsets: offsetsByGroup(groups, topicIDs), HighWatermarks: p.sourceEnds}
