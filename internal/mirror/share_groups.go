@@ -85,7 +85,7 @@ func formatQueueCommands(group string, starts []committedOffset) string {
 	return fmt.Sprintf("mrctl queue create%s %s%s", &topics, name, &resets)
 }
 
-// fetchShareStartOffsets returns the first unfinished offsets, sorted by topic and partition.
+// fetchShareStartOffsets returns a group's start offsets, sorted by topic and partition.
 func (s *sourceCluster) fetchShareStartOffsets(ctx context.Context, g kadm.ListedGroup) ([]committedOffset, error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: g.Group}}
