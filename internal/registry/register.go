@@ -51,6 +51,12 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 	}
 
 	change := Change{usedID: c.ID}
+	if r.ID > 0 && s.effectiveMode("") != modeImport {
+		// Other subjects take new IDs while one subject imports, so the skip cannot wait for the
+		// end of the import, as it does in skipIDsAfterImport.
+		change.usedID += min(skippedIDs, math.MaxInt32-c.ID)
+	}
+
 	change.putVersion(s, &c.Version)
 	return &c.Version, change, s.checkCapacity(change)
 }
@@ -158,6 +164,11 @@ func (c *candidate) prepareNew(w Writer) error {
 	if other := c.findInAnySubject(); other != nil {
 		c.shareIDOf(other)
 		return nil
+	}
+
+	if c.state.effectiveMode("") == modeImport {
+		return Errorf(NotPermitted, "cannot assign a new schema ID: the registry is in IMPORT mode; "+
+			"finish the import, or set the global mode to READWRITE")
 	}
 
 	last := c.state.lastUsedID(w)

@@ -149,3 +149,31 @@ func TestDeleteModeEndsImport(t *testing.T) {
 		t.Errorf("first ID after an import = %d, want %d", v.ID, skippedIDs+1)
 	}
 }
+
+func TestSubjectImportSkipsIDs(t *testing.T) {
+	f := newFixture(t)
+	f.commit(f.SetMode("imported", Fields{modeField: encodeJSON(modeImport)}, false))
+	f.commit(f.Register("imported", Request{Text: "a", ID: 7}, f.writer, f.parse))
+	f.commit(f.Register("imported", Request{Text: "b", ID: 8}, f.writer, f.parse))
+
+	if v := f.register("other", "c"); v.ID != skippedIDs+9 {
+		t.Errorf("ID during the import = %d, want %d", v.ID, skippedIDs+9)
+	}
+
+	f.commit(f.DeleteMode("imported"))
+	if v := f.register("imported", "ab"); v.ID != skippedIDs+10 {
+		t.Errorf("ID after the import = %d, want %d", v.ID, skippedIDs+10)
+	}
+}
+
+func TestGlobalImportAssignsNoID(t *testing.T) {
+	f := newFixture(t)
+	f.register("other", "a")
+	f.commit(f.SetMode("s", Fields{modeField: encodeJSON(modeReadWrite)}, false))
+	f.commit(f.SetMode("", Fields{modeField: encodeJSON(modeImport)}, true))
+
+	f.wantCode("s", Request{Text: "b"}, NotPermitted)
+	if v := f.register("s", "a"); v.ID != 1 {
+		t.Errorf("ID of an existing schema = %d, want 1", v.ID)
+	}
+}
