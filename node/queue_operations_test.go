@@ -190,7 +190,9 @@ func TestQueueCountsLossToRetention(t *testing.T) {
 func TestQueueWaitsForDeadLetterTopic(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		cluster, q := startJobCluster(t, 3)
-		q.create(1, 3)
+
+		// Creating a topic can move leaders, which can duplicate a letter. One replica prevents that.
+		q.create(1, 1)
 		q.configureMissingDeadLetterTopic()
 		q.produce(1)
 		must(t, q.acknowledge(q.receive(1)[0], rejectJob))
