@@ -35,6 +35,15 @@ func newFullDiskQueue(t *testing.T) *fullDiskQueue {
 
 	q.create(1, 3)
 	q.produce(fullDiskJobs)
+
+	// A follower with a critically full disk refuses the records, and so all later entries.
+	group := raftcore.GroupID(q.partition().GetGroupId())
+	for _, n := range q.cluster.Nodes {
+		testkit.Eventually(t, "the replica has the jobs", func() bool {
+			h, ok := n.core.Table().Hosted(group)
+			return ok && h.Board.StoredBounds().HighWatermark == fullDiskJobs
+		})
+	}
 	return q
 }
 
