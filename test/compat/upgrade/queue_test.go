@@ -69,7 +69,9 @@ func TestQueuesRequireFinalize(t *testing.T) {
 			r.verifyQueuesAreRejected("one new node", 1, 2)
 			r.rollingRestart("", 2, 3)
 			r.verifyQueuesAreRejected("new nodes", 1)
-			r.verifyShareConsumersAreRejected()
+			if from.clusterVersion >= firstKafkaClusterVersion {
+				r.verifyShareConsumersAreRejected()
+			}
 
 			r.runMrctl("", "cluster", "finalize")
 			r.must(r.WaitHealthy(r.ctx))
