@@ -326,3 +326,20 @@ func TestDenialShortensOverlongName(t *testing.T) {
 		t.Errorf("denial for a 1 MiB topic name has %d bytes, want at most 500", n)
 	}
 }
+
+func TestGateAllowsIfNodeCatchesUpDuringCheck(t *testing.T) {
+	caughtUp := false
+	g := NewGate(Config{
+		Meta:     newTestMetadata(t).machine.State,
+		CaughtUp: func() bool { return caughtUp },
+		Informed: func() bool {
+			caughtUp = true
+			return true
+		},
+	})
+
+	ctx := ContextWithCaller(t.Context(), Caller{User: "ada"})
+	if err := g.May(ctx, acl.Read, ordersTopic); err != nil || !caughtUp {
+		t.Errorf("May(read) with authorization disabled = %v (caught up: %t), want nil", err, caughtUp)
+	}
+}

@@ -143,10 +143,22 @@ func (g *Gate) Sees(ctx context.Context, resource acl.Resource) bool {
 // the node's ACLs may be stale. In both cases Allows returns false for every resource. A list that
 // was filtered with Allows is then incomplete, and must not be sent to the client.
 func (g *Gate) CheckCurrent(ctx context.Context, resource acl.Resource) error {
-	return g.authorize(ctx, acl.Describe, resource, func(*acl.Rules, acl.Caller) acl.Decision {
-		return acl.Decision{Allowed: true}
-	})
+	return g.authorize(ctx, acl.Describe, resource, allowAll)
 }
+
+// IsStaleFor reports whether the caller in ctx is denied everything until the metadata leader
+// confirms this node's ACLs. It writes no audit event.
+func (g *Gate) IsStaleFor(ctx context.Context) bool {
+	caller, hasCaller := CallerFromContext(ctx)
+	if !g.On() || !hasCaller {
+		return false
+	}
+
+	d := g.checkAccess(caller, acl.Describe, acl.ClusterResource, allowAll)
+	return d != nil && d.ACLsMayBeStale
+}
+
+func allowAll(*acl.Rules, acl.Caller) acl.Decision { return acl.Decision{Allowed: true} }
 
 // aclCheck evaluates the ACLs for one caller.
 type aclCheck func(*acl.Rules, acl.Caller) acl.Decision
@@ -203,8 +215,9 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 		return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, ACLsMayBeStale: true}
 	}
 
+	// Call On again. A starting node may have just learned that authorization is off.
 	d := decide(access.Rules(), caller.toACLCaller())
-	if d.Allowed {
+	if d.Allowed || !g.On() {
 		return nil
 	}
 	return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, DenyingACL: d.By}
