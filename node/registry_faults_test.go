@@ -16,6 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -125,6 +127,31 @@ func TestRegistryWithStaleMetadata(t *testing.T) {
 		id := f.through(1).registerAbove("b", 1000)
 		f.through(1).run(`GET /schemas/ids/1 => 404 40403`)
 		beforeDeletion.run(fmt.Sprintf(`GET /schemas/ids/%d => 503 50001`, id))
+	})
+}
+
+func TestRegistryWaitsForNodeToCatchUp(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		view, err := store.NewMem().View()
+		must(t, err)
+		empty, err := metadata.Open(view, []byte("m"))
+		must(t, err)
+		must(t, view.Close())
+
+		caughtUpAt := time.Now().Add(500 * time.Millisecond)
+		isCaughtUp := func() bool { return time.Now().After(caughtUpAt) }
+
+		c := f.withFaults(func(cfg *registryapi.Config) {
+			cfg.Gate = access.NewGate(access.Config{
+				Meta:     empty.State,
+				Informed: isCaughtUp,
+				CaughtUp: isCaughtUp,
+			})
+		})
+
+		anonymous := access.ContextWithCaller(t.Context(), access.Caller{})
+		_, err = c.franz().RegisterSchema(anonymous, "a", namedSchema("a"), -1, -1)
+		must(t, err)
 	})
 }
 

@@ -19,7 +19,10 @@ const (
 	backoffMax = 100 * time.Millisecond
 )
 
-var errStaleMetadata = errors.New("this node's metadata for topic " + registry.Topic + " is out of date")
+var (
+	errStaleMetadata = errors.New("this node's metadata for topic " + registry.Topic + " is out of date")
+	errStaleACLs     = errors.New("the metadata leader has not confirmed this node's ACLs recently")
+)
 
 // retry repeats attempt until it returns nil or a permanent error, or ctx ends. Its error is always
 // a *registry.Error.

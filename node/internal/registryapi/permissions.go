@@ -56,6 +56,17 @@ func convertDenial(ctx context.Context, err error) error {
 	return registry.Errorf(registry.Forbidden, "%v", err)
 }
 
+// awaitCurrentACLs delays a request to a node that has just started or has lost the metadata
+// leader, because some clients do not retry after status 503.
+func (s *Service) awaitCurrentACLs(ctx context.Context) error {
+	return retry(ctx, func() error {
+		if s.gate.IsStaleFor(ctx) {
+			return errStaleACLs
+		}
+		return nil
+	})
+}
+
 // checkACLsCurrent must follow any use of Gate.Sees, which hides everything while ACLs are stale.
 func (s *Service) checkACLsCurrent(ctx context.Context) error {
 	return convertDenial(ctx, s.gate.CheckCurrent(ctx, acl.Resource{Kind: acl.Topic, Name: acl.AnyName}))

@@ -83,6 +83,10 @@ func (r *request) route(method, path string) (any, error) {
 				return nil, err
 			}
 		}
+
+		if err := r.awaitCurrentACLs(r.ctx); err != nil {
+			return nil, err
+		}
 		return candidate.handle(r)
 	}
 
