@@ -89,6 +89,29 @@ func TestQueueRestoreKeepsRetryAndReset(t *testing.T) {
 	})
 }
 
+// A partition's state can take many Raft entries, so a restore can stop after any range.
+func TestQueueRestoreResumesWithinPartition(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.createWithMixedState(1)
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}
+		q.purgeTopic("jobs")
+		q.restore(options, "")
+
+		reset := &multiraftv1.ResetQueueRequest{Group: "q", Topic: "jobs", Offsets: map[uint32]int64{0: 1}}
+		must(t, q.Queues().Reset(q.ctx, reset))
+		must(t, q.Queues().RestorePartition(q.ctx, &multiraftv1.RestoreQueuePartitionRequest{
+			Group:     "q",
+			TopicId:   q.state().GetTopicId(),
+			EndOffset: 2,
+			Ranges:    []*multiraftv1.QueueRange{{FirstOffset: 1, EndOffset: 2, Attempts: 1}},
+		}))
+
+		q.restore(options, "")
+		q.wantMixedState()
+	})
+}
+
 func TestQueueRestoreIntoLiveCluster(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 3)

@@ -209,9 +209,9 @@ func firstUnfinishedOrDead(state *multiraftv1.RestoreQueuePartitionRequest) int6
 	return state.GetEndOffset()
 }
 
-// applyIfUnused applies the saved state if this run has added the topic, or if the partition is
-// still as an interrupted run added it. A repeated restore would otherwise undo a reset or a retry,
-// and skip their jobs.
+// applyIfUnused applies the saved state if this run has added the topic, or if an interrupted run
+// has applied only a part of that state. A repeated restore would otherwise undo a reset or a
+// retry, and skip their jobs.
 func (s *queueRestorer) applyIfUnused(ctx context.Context, state *multiraftv1.RestoreQueuePartitionRequest) error {
 	isRestoredTopic := func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == state.GetTopicId() }
 	if slices.ContainsFunc(s.existing[state.GetGroup()].GetTopics(), isRestoredTopic) {
@@ -222,9 +222,14 @@ func (s *queueRestorer) applyIfUnused(ctx context.Context, state *multiraftv1.Re
 		}
 
 		current := resp.GetPartition()
-		if current.GetEndOffset() != max(firstUnfinishedOrDead(state), current.GetLogStart()) {
-			return nil // compareDeliveryState reports a difference
+		end := current.GetEndOffset()
+		if end < firstUnfinishedOrDead(state) || end >= state.GetEndOffset() || !matchesUpTo(current, state, end) {
+			return nil // compareDeliveryState reports any difference
 		}
+
+		// A reset to the first unfinished or dead record looks the same, so tell the user.
+		s.options.Note(fmt.Sprintf("queue %q: applying the backup's delivery state to partition %d from offset %d",
+			state.GetGroup(), state.GetPartition(), end))
 	}
 
 	return s.client.Queues().RestorePartition(ctx, state)
@@ -240,11 +245,19 @@ func (s *queueRestorer) compareDeliveryState(
 		return err
 	}
 
-	got := resp.GetPartition()
-	unfinished := got.GetHighWatermark() - max(want.GetEndOffset(), got.GetLogStart())
+	if !matchesUpTo(resp.GetPartition(), want, want.GetEndOffset()) {
+		return errQueueDiffers
+	}
+	return nil
+}
+
+// matchesUpTo reports whether a partition has the counts that result from applying the saved state
+// to the offsets before end.
+func matchesUpTo(got *multiraftv1.QueuePartition, want *multiraftv1.RestoreQueuePartitionRequest, end int64) bool {
+	unfinished := got.GetHighWatermark() - max(end, got.GetLogStart())
 	var dead int64
 	for _, r := range want.GetRanges() {
-		retained := max(0, r.GetEndOffset()-max(r.GetFirstOffset(), got.GetLogStart()))
+		retained := max(0, min(r.GetEndOffset(), end)-max(r.GetFirstOffset(), got.GetLogStart()))
 		if r.GetCause() == multiraftv1.DeadCause_DEAD_CAUSE_UNSPECIFIED {
 			unfinished += retained
 		} else {
@@ -252,9 +265,6 @@ func (s *queueRestorer) compareDeliveryState(
 		}
 	}
 
-	if got.GetWaiting()+got.GetLocked()+got.GetDelayed() != unfinished ||
-		got.GetDead()+got.GetDeadLettered()+got.GetDeadDropped() < dead {
-		return errQueueDiffers
-	}
-	return nil
+	return got.GetWaiting()+got.GetLocked()+got.GetDelayed() == unfinished &&
+		got.GetDead()+got.GetDeadLettered()+got.GetDeadDropped() >= dead
 }
