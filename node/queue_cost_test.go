@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -121,6 +122,43 @@ func TestQueueServesManyWaitingCalls(t *testing.T) {
 				t.Fatalf("received %v after %v, want job %d within 100ms", jobs, took, i)
 			}
 			must(t, q.acknowledge(jobs[0], acceptJob))
+		}
+	})
+}
+
+// A node peeks for at most 256 pairs of a queue and another node, and polls for the others.
+func TestQueueServesWaitingCallsBeyondPeekLimit(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		const queues, partitions = 200, 3
+		cluster, q := startJobCluster(t, 3)
+		q.create(partitions, 3)
+		for i := range queues {
+			_, err := q.Queues().Create(q.ctx, fmt.Sprint("q", i), []string{"jobs"}, nil)
+			must(t, err)
+		}
+
+		oneNode := openClient(t, client.Config{Addrs: clientAddrs(cluster)[:1]})
+		for partition := range partitions {
+			var calls sync.WaitGroup
+			for i := range queues {
+				calls.Go(func() {
+					req := &multiraftv1.ReceiveRequest{Group: fmt.Sprint("q", i), WaitMs: 60_000}
+					resp, err := oneNode.Queues().Receive(q.ctx, req)
+					if len(resp.GetRecords()) != 1 {
+						t.Errorf("Receive(q%d) = %v, %v, want a job", i, resp, err)
+					}
+				})
+			}
+
+			testkit.AdvanceClock(t, time.Second)
+			producedAt := time.Now()
+			_, err := q.AppendOnce(q.ctx, "jobs", partition, client.Record{})
+			must(t, err)
+
+			calls.Wait()
+			if took := time.Since(producedAt); took > 2*time.Second {
+				t.Errorf("the last queue delivered from partition %d after %v, want at most 2s", partition, took)
+			}
 		}
 	})
 }

@@ -59,7 +59,7 @@ func New(cfg Config) *Broker {
 
 	appender := &Appender{deps: d, validator: validator}
 	responseBuffer := flow.NewBufferLimiter(cfg.ResponseBufferBytesMax)
-	queueService := queues.New(d, queueLogs{appender, reader, responseBuffer})
+	queueService := queues.New(d, queueLogs{appender, reader})
 
 	lagTracker := lag.NewTracker(cfg.LagMeasurementInterval)
 	groups, monitor := consumergroups.New(d, lagTracker)

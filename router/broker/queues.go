@@ -8,7 +8,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/queueadmin"
 	"github.com/multiraftd/multiraftd/router/internal/queues"
 )
@@ -33,8 +32,7 @@ func (d *Direct) QueueAdmin() *queueadmin.Service { return d.broker.QueueAdmin }
 // queueLogs implements [queues.Logs].
 type queueLogs struct {
 	*Appender
-	reader         *Reader
-	responseBuffer *flow.BufferLimiter
+	reader *Reader
 }
 
 func (l queueLogs) Read(
@@ -58,9 +56,4 @@ func (l queueLogs) AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis 
 		return err
 	})
 	return millis, err
-}
-
-func (l queueLogs) ReserveMemory(ctx context.Context, bytes int64) (func(), error) {
-	r := newBufferReservation(ctx, l.responseBuffer)
-	return r.Close, r.Take(ctx, min(bytes, l.responseBuffer.HostBytesMax()))
 }

@@ -19,7 +19,7 @@ const (
 	offerWaitMax = 10 * time.Millisecond
 )
 
-var errTooManyPeeks = errors.New("too many peeks")
+var errTooManyPeeks = errors.New("cannot wait at another node: this node has reached its limit on peek requests")
 
 // peekers connects a queue's waiting Receive calls with one peek loop per node. Peeks are shared
 // and are not canceled, because a node closes the connections of a host that cancels many calls.

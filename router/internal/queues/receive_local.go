@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -38,11 +40,11 @@ func (s *Service) receiveLocally(
 		return nil, err
 	}
 
-	memory := receiveMemory{logs: s.logs}
-	defer memory.release()
+	slot := readSlot{slots: s.readSlots}
+	defer slot.release()
 
-	f.ReserveMemory = memory.reserve
-	f.ReleaseMemory = memory.release
+	f.ReserveMemory = slot.acquire
+	f.ReleaseMemory = slot.release
 	f.Owner = s.NewOwner()
 	f.RecordsMax = max(1, int(req.GetMaxRecords()))
 	f.BytesMax = quotas.AtOnce(ctx, access.Reads, receiveBytesMax)
@@ -50,7 +52,7 @@ func (s *Service) receiveLocally(
 	quotas.Count(ctx, access.Reads, f.bytes)
 
 	resp, err := s.buildResponse(f.results)
-	if err = cmp.Or(err, memory.err, ctx.Err()); err != nil {
+	if err = cmp.Or(err, ctx.Err()); err != nil {
 		for _, r := range f.results {
 			s.ReleaseAll(f.Group, f.Owner, []Partition{r.Partition}, false)
 		}
@@ -59,25 +61,32 @@ func (s *Service) receiveLocally(
 	return resp, nil
 }
 
-// receiveMemory holds room for the largest possible response, while a call reads and decodes
-// records.
-type receiveMemory struct {
-	logs Logs
-	free func() // nil if no room is held
-	err  error
+// newReadSlots limits the Receive calls that read and decode records at one time, so that the
+// largest batches fit into bytesMax. Reserving that much in the response buffer for every small
+// record would make the appends and reads of the same host fail.
+func newReadSlots(bytesMax int) *semaphore.Weighted {
+	return semaphore.NewWeighted(int64(max(2, bytesMax/recordbatch.InflatedBytesMax)))
 }
 
-func (m *receiveMemory) reserve(ctx context.Context) error {
-	if m.free == nil {
-		m.free, m.err = m.logs.ReserveMemory(ctx, recordbatch.InflatedBytesMax)
+// readSlot is one call's use of Service.readSlots.
+type readSlot struct {
+	slots  *semaphore.Weighted
+	isHeld bool
+}
+
+// acquire fails only if ctx ends.
+func (s *readSlot) acquire(ctx context.Context) (err error) {
+	if !s.isHeld {
+		err = s.slots.Acquire(ctx, 1)
+		s.isHeld = err == nil
 	}
-	return m.err
+	return err
 }
 
-func (m *receiveMemory) release() {
-	if m.free != nil {
-		m.free()
-		m.free = nil
+func (s *readSlot) release() {
+	if s.isHeld {
+		s.slots.Release(1)
+		s.isHeld = false
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -32,8 +34,6 @@ type Logs interface {
 	// AppendTime returns when the first record at or after an offset was appended, or 0 if there is
 	// none.
 	AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error)
-	// ReserveMemory waits for room in the node's response buffer.
-	ReserveMemory(ctx context.Context, bytes int64) (release func(), err error)
 	AppendOnce(context.Context, *multiraftv1.AppendOnceRequest) (*multiraftv1.AppendOnceResponse, error)
 }
 
@@ -45,6 +45,7 @@ type Service struct {
 	lastOwner   atomic.Uint64
 	remotePeeks atomic.Int64
 	inflated    inflatedCache
+	readSlots   *semaphore.Weighted
 
 	mu     sync.Mutex
 	queues map[string]*localQueue
@@ -52,7 +53,12 @@ type Service struct {
 
 // New returns the Service of a node. The caller must call Run.
 func New(d *operation.Deps, logs Logs) *Service {
-	return &Service{deps: d, logs: logs, queues: map[string]*localQueue{}}
+	return &Service{
+		deps:      d,
+		logs:      logs,
+		readSlots: newReadSlots(d.Config.ResponseBufferBytesMax),
+		queues:    map[string]*localQueue{},
+	}
 }
 
 // NewOwner returns a new holder of locks.
