@@ -95,6 +95,7 @@ func TestQueueCreateAlterDelete(t *testing.T) {
 
 		f.want("topic create u --partitions 1", 0)
 		f.want("queue alter q --add-topic u --backoff 2s --reset-config share.delivery.count.limit", 0)
+		f.want("queue alter q --attempts 3 --reset-config share.delivery.count.limit", 1, "both sets and resets")
 		f.want("queue describe q", 0, "ATTEMPTS 5 BACKOFF 2 seconds")
 		f.want("queue reset q --to end", 2, "several topics")
 		f.want("queue alter q --remove-topic t,typo", 0, `no existing topic named "typo"`)

@@ -37,6 +37,9 @@ func validateAlteration(meta *metadata.State, a alteration) (none share.Config, 
 		if err := share.CheckConfigName(name); err != nil {
 			return none, reason.InvalidField("remove_settings", "%v", err)
 		}
+		if _, isSet := a.GetSettings()[name]; isSet {
+			return none, reason.InvalidField("remove_settings", "the request both sets and resets %s", name)
+		}
 	}
 
 	g, _ := meta.ShareGroup(a.GetGroup())

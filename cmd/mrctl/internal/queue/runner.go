@@ -99,10 +99,16 @@ func (r *jobRunner) run(ctx context.Context, job client.Job) error {
 	case code == exitReject:
 		return fmt.Errorf("%w: %w", client.ErrRejectJob, err)
 	case cmd.Process == nil, (code == exitNotExecutable || code == exitNotFound) && r.isCommandAtFault(job):
-		return fmt.Errorf("%w, because %s or a program that it needs cannot start: %w; "+
-			"a script needs a first line such as #!/bin/sh, and LF line endings", client.ErrStopWork, r.args[0], err)
+		return fmt.Errorf("%w, because %w", client.ErrStopWork, r.startError(err))
+	case code == exitNotExecutable, code == exitNotFound:
+		return r.startError(err)
 	}
 	return err
+}
+
+func (r *jobRunner) startError(cause error) error {
+	return fmt.Errorf("%s or a program that it needs cannot start: %w; "+
+		"a script needs a first line such as #!/bin/sh, and LF line endings", r.args[0], cause)
 }
 
 // isCommandAtFault reports whether exit code 126 or 127 should stop the worker. That takes two

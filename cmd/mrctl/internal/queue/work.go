@@ -37,10 +37,11 @@ MULTIRAFT_JOB_OFFSET and MULTIRAFT_JOB_ATTEMPT. A record can be delivered more t
 
 Exit code 0 accepts the record, and 65 rejects it without further attempts. Any other
 result is a failed attempt. If the command cannot start, mrctl returns the record to the
-queue and exits.
+queue and exits. It also does so if two records end with exit code 126 or 127 before any
+job has succeeded.
 
-On SIGTERM or Ctrl-C, mrctl waits up to --shutdown-timeout for the running commands. It
-then kills them, and returns their records without counting the attempt.`,
+On SIGTERM, SIGHUP or Ctrl-C, mrctl waits up to --shutdown-timeout for the running
+commands. It then kills them, and returns their records without counting the attempt.`,
 		Example: cli.FormatExamples(
 			"mrctl queue work mailer --parallel 8 -- ./send.sh",
 			"mrctl queue work videos --job-timeout 4h --stdin json -- python3 encode.py",
