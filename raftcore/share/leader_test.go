@@ -180,6 +180,22 @@ func TestLeaderLockLimit(t *testing.T) {
 	f.want(f.fetch(2, 30_000).Deliveries, "[{{20000 30000} 1}]")
 }
 
+func TestLeaderLockLimitWithSeparateLocks(t *testing.T) {
+	testkit.SkipUnlessLong(t, "each of 20,000 fetches scans all locks")
+
+	const locks = 20_000
+
+	f := newFixture(t, locks+1)
+	f.sub.Settings.LocksMax = locks
+	for owner := range Owner(locks) {
+		f.want(len(f.fetch(owner+1, 1).Deliveries), 1)
+	}
+	f.want(f.fetch(1, 1).HasAvailable, false)
+
+	f.want(f.acknowledge(locks, ack(locks-1, locks, Accept)), nil)
+	f.want(f.fetch(1, 2).Deliveries, "[{{20000 20001} 1}]")
+}
+
 func TestLeaderRangeLimitDeliversOnlyRetries(t *testing.T) {
 	f := newFixture(t, 2*UnfinishedRangesMax+1)
 	ranges := everyOther(UnfinishedRangesMax, Range{Attempts: 1, RetryMillis: f.wall + 1})
