@@ -150,7 +150,7 @@ type ReplicaConfig struct {
 	// All replicas of a Raft group need the same value, because it affects the maximum entry size.
 	TurnMessagesMax int
 	// ShortEntriesBytesMax is the size of the largest append that a follower accepts while its disk
-	// is nearly full. The default is 4 KiB.
+	// is nearly full. Entries with only share group commands are exempt. The default is 4 KiB.
 	ShortEntriesBytesMax int
 	// Raft limits the data in flight between members.
 	Raft raftcore.Limits

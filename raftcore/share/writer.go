@@ -18,7 +18,7 @@ func (w *write) finish(err error) {
 }
 
 // writer proposes changes in order, with one small command in flight. That merges concurrent
-// acknowledgements, and keeps them within what a follower accepts on a nearly full disk.
+// acknowledgements.
 type writer struct {
 	host       Host
 	queue      []*write

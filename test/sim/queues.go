@@ -123,7 +123,8 @@ func (sc *queueScenario) healOrRecover() {
 }
 
 // drain checks that every record becomes finished or dead, in some simulations on full disks. A
-// real node starts no delivery on a critical disk. The workers here do, to produce acknowledgements.
+// real node starts no delivery on a critical disk. The workers here do, to produce
+// acknowledgements.
 func (sc *queueScenario) drain() {
 	sim := sc.sim
 	sc.queues.Drain()
