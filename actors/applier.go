@@ -59,10 +59,12 @@ func (a *applier) apply(m *raftpb.Message) {
 
 	a.disk.pendingWrites++
 	a.submitWrite(w)
-	a.linearizableReads.completeAppliedReads()
+
+	// OnApplied comes first, because a reader of the metadata relies on the Router having it.
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.stateMachine)
 	}
+	a.linearizableReads.completeAppliedReads()
 }
 
 // tailForReaders returns the records of the last of the applied entries, or nil if the partition

@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/registry"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -150,5 +151,30 @@ func TestRegistryRefusesRetention(t *testing.T) {
 		must(t, f.setPolicy("compact"))
 		f.through(1).registerAbove("a", 1000)
 		f.wantGuarded()
+	})
+}
+
+// The registry relies on this read to learn of a promotion.
+func TestListMirrorsShowsAcknowledgedChanges(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		ctx := access.ContextWithCaller(t.Context(), access.Caller{Node: 1})
+		source := &multiraftv1.MirrorSource{ClusterId: "source", TopicId: make([]byte, 16)}
+		topic := client.NewTopic{Name: registry.Topic, Partitions: 1, Replicas: 1}
+		must(t, f.admin.Mirrors().CreateTopic(ctx, topic, source))
+
+		mirrors := multiraftv1.NewMirrorServiceClient(f.Nodes[1].grpcServices.Inside())
+		cuts := []*multiraftv1.MirrorCut{{TopicId: f.topicID(), Offsets: []int64{0}}}
+		for range 2000 {
+			_, err := mirrors.PromoteMirrors(ctx, &multiraftv1.PromoteMirrorsRequest{Cuts: cuts})
+			must(t, err)
+
+			list, err := mirrors.ListMirrors(ctx, &multiraftv1.ListMirrorsRequest{})
+			if err != nil || !list.GetTopics()[0].GetPromoted() {
+				t.Fatalf("ListMirrors() = %v, %v, want a promoted topic", list.GetTopics(), err)
+			}
+
+			_, err = mirrors.StartMirror(ctx, &multiraftv1.StartMirrorRequest{TopicId: f.topicID(), Source: source})
+			must(t, err)
+		}
 	})
 }

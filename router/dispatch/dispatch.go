@@ -13,6 +13,11 @@ import (
 
 func (r *Router) deliverToReplicas(ctx actor.Context, items []Routed) {
 	for _, it := range items {
+		if b, ok := it.Msg.(Barrier); ok {
+			close(b)
+			continue
+		}
+
 		h, ok := r.replicasByGroup[it.Group]
 		if !ok {
 			actors.FailRequest(it.Msg, ErrNotHosted)

@@ -36,6 +36,10 @@ type PeerProcessExited struct{ Node raftcore.NodeID }
 // client stream.
 type DispatchBatch struct{ Items []Routed }
 
+// Barrier is a Routed message that the Router closes instead of delivering. By then, the routing
+// table has all metadata that the Router received earlier. A stopped Router does not close it.
+type Barrier chan struct{}
+
 // Routed is a message addressed to the local replica of a Raft group. Msg is a request from package
 // actors, such as *Propose, *ReadEndOffset, *WaitReadableRequest or *CancelWaitReadable. If the
 // Raft group has no local replica, the request fails with ErrNotHosted.

@@ -66,8 +66,7 @@ func (s *NodeAdmin) awaitEarlierCommands(ctx context.Context, h *dispatch.Hosted
 			"cannot remove a node yet: the metadata Raft group has not committed its earlier commands; retry shortly")
 	}
 
-	_, err := s.deps.Proposer.LinearizableLogBounds(ctx, false, raftcore.MetadataGroup)
-	return err
+	return s.deps.Proposer.AwaitCurrentMetadata(ctx)
 }
 
 // RemoveNode permanently removes a node from the cluster.

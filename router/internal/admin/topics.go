@@ -243,8 +243,7 @@ func (s *TopicAdmin) ListTopics(
 	if req.GetRequireLeader() {
 		return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
 			func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTopicsResponse, error) {
-				_, err := s.deps.Proposer.LinearizableLogBounds(ctx, false, raftcore.MetadataGroup)
-				if err != nil {
+				if err := s.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
 					return nil, err
 				}
 

@@ -64,7 +64,7 @@ func (s *Service) ListMirrors(
 ) (*multiraftv1.ListMirrorsResponse, error) {
 	return ServeAtLeader(ctx, s.deps, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListMirrorsResponse, error) {
-			if _, err := s.deps.Proposer.LinearizableLogBounds(ctx, false, raftcore.MetadataGroup); err != nil {
+			if err := s.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
 				return nil, err
 			}
 			return s.buildStatus(), nil

@@ -83,3 +83,24 @@ func (s *Proposer) LinearizableLogBounds(
 	s.cfg.Counters.ReadEnd.Observe(time.Since(began).Nanoseconds())
 	return all, nil
 }
+
+// AwaitCurrentMetadata waits until the routing table has every metadata change that was committed
+// before the call. This node must lead the metadata Raft group.
+func (s *Proposer) AwaitCurrentMetadata(ctx context.Context) error {
+	if _, err := s.LinearizableLogBounds(ctx, false, raftcore.MetadataGroup); err != nil {
+		return err
+	}
+
+	// The replica has applied the changes, but they can still be in the Router's mailbox.
+	published := make(dispatch.Barrier)
+	s.backend.Dispatch(dispatch.Routed{Group: raftcore.MetadataGroup, Msg: published})
+
+	select {
+	case <-published:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-s.callTracker.DrainEndedCtx.Done():
+		return flow.ErrStopping()
+	}
+}
