@@ -1,8 +1,8 @@
 package registryapi
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -148,10 +148,8 @@ func (s *Service) findID(ctx context.Context, id int) (state snapshot, v *regist
 		state = current
 		return s.readableSchema(ctx, current, id)
 	})
-	if registry.IsNotFound(err) && (metadata.IsFollowing(state.topic) || len(state.topic.GetPartitions()) > 1) {
-		// A consumer stops after a 404, but a mirror can copy a record before its schema.
-		err = unavailable(fmt.Errorf(
-			"schema %d is not here, but topic _schemas is a mirror or has several partitions", id))
+	if registry.IsNotFound(err) && state.topic != nil {
+		err = cmp.Or(retry(ctx, func() error { return s.topic.checkComplete(ctx, state.topic, id) }), err)
 	}
 	return state, v, err
 }

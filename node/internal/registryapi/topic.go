@@ -3,6 +3,7 @@ package registryapi
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -151,6 +152,30 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 	return w
 }
 
+// currentMirror asks the metadata leader for the topic's mirror, which is nil if there is none.
+func (c *topicClient) currentMirror(ctx context.Context) (*multiraftv1.MirroredTopic, error) {
+	if !c.Version().Has(raftcore.FeatureMirror) {
+		return nil, nil
+	}
+
+	resp, err := multiraftv1.NewMirrorServiceClient(c.Conn).ListMirrors(ctx, &multiraftv1.ListMirrorsRequest{})
+	return findTopic(resp.GetTopics()), err
+}
+
+// checkComplete returns an error if a schema that is missing from t may still exist. A consumer
+// stops after a 404, but a mirror can copy a record before its schema.
+func (c *topicClient) checkComplete(ctx context.Context, t *metav1.Topic, missingID int) error {
+	ctx, cancel := c.beginAttempt(ctx)
+	defer cancel()
+
+	mirror, err := c.currentMirror(ctx)
+	if metadata.IsFollowing(t) || mirror != nil && !mirror.GetPromoted() || len(t.GetPartitions()) > 1 {
+		return unavailable(fmt.Errorf(
+			"schema %d is not here, but topic _schemas is a mirror or has several partitions", missingID))
+	}
+	return err
+}
+
 // checkWritable returns an error unless the built-in registry may write to t, which may be nil.
 func (c *topicClient) checkWritable(ctx context.Context, t *metav1.Topic) error {
 	if v := c.Version(); !v.Has(raftcore.FeatureConditionalAppend) {
@@ -163,8 +188,7 @@ func (c *topicClient) checkWritable(ctx context.Context, t *metav1.Topic) error 
 	defer cancel()
 
 	// Ask the metadata leader, because a node that has missed a promotion would not skip IDs.
-	mirrors, err := multiraftv1.NewMirrorServiceClient(c.Conn).ListMirrors(ctx, &multiraftv1.ListMirrorsRequest{})
-	switch mirror := findTopic(mirrors.GetTopics()); {
+	switch mirror, err := c.currentMirror(ctx); {
 	case err != nil:
 		return err
 	case mirror != nil && !mirror.GetPromoted():
