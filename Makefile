@@ -55,10 +55,10 @@ NODE_EXAMPLES := ^Example(Start|Consumer|Transactor|Client_CreateUser|Client_App
 test test-integration: export GOGC ?= 400
 
 test: ## run the unit tests and a few cluster tests with fixed seeds; needs only Go (under 90 seconds; ARGS='-run X -v')
-	$(TEST) -short -skip '$(NODE_EXAMPLES)' -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim $(PRODUCT)
+	test/tools/keep-binaries '$(SLOWEST) ./test/sim $(PRODUCT)' $(TEST) -short -skip '$(NODE_EXAMPLES)' -p 3 -parallel 4 $(ARGS)
 
-test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (2 minutes)
-	$(TEST) -p 3 -parallel 4 $(ARGS) $(SLOWEST) ./test/sim/... ./...
+test-integration: ## run the tests of all packages, with all cluster tests and more random rounds; needs only Go (5 minutes)
+	test/tools/keep-binaries '$(SLOWEST) ./test/sim/... ./...' $(TEST) -p 3 -parallel 4 $(ARGS)
 
 lint: lint-format lint-code lint-api lint-proto lint-cross ## check formatting, vet, staticcheck, import rules, API and protobuf compatibility, cross-compilation
 	@echo "lint: clean"
