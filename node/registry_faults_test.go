@@ -16,7 +16,6 @@ import (
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -132,25 +131,19 @@ func TestRegistryWithStaleMetadata(t *testing.T) {
 
 func TestRegistryWaitsForNodeToCatchUp(t *testing.T) {
 	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
-		view, err := store.NewMem().View()
-		must(t, err)
-		empty, err := metadata.Open(view, []byte("m"))
-		must(t, err)
-		must(t, view.Close())
-
 		caughtUpAt := time.Now().Add(500 * time.Millisecond)
 		isCaughtUp := func() bool { return time.Now().After(caughtUpAt) }
 
 		c := f.withFaults(func(cfg *registryapi.Config) {
 			cfg.Gate = access.NewGate(access.Config{
-				Meta:     empty.State,
+				Meta:     metadata.EmptyState,
 				Informed: isCaughtUp,
 				CaughtUp: isCaughtUp,
 			})
 		})
 
 		anonymous := access.ContextWithCaller(t.Context(), access.Caller{})
-		_, err = c.franz().RegisterSchema(anonymous, "a", namedSchema("a"), -1, -1)
+		_, err := c.franz().RegisterSchema(anonymous, "a", namedSchema("a"), -1, -1)
 		must(t, err)
 	})
 }

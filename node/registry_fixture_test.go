@@ -25,6 +25,10 @@ type registryFixture struct {
 }
 
 func withRegistry(t *testing.T, size int, test func(*testing.T, *registryFixture), options ...func(*Config)) {
+	if size > 1 {
+		testkit.Integration(t)
+	}
+
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) { test(t, startRegistry(t, size, options...)) })
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // backupCorruptor modifies the files of a backup to corrupt it.
@@ -325,6 +326,7 @@ func replaceFirst(old, with string) func(b []byte) []byte {
 }
 
 func TestCorruptBackupIsNotRestored(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	from := newFixtureWithRecords(t)
 	to := newFixture(t)
@@ -367,6 +369,7 @@ func TestVerifyListsEveryCorruptFile(t *testing.T) {
 
 // Verify detects a flipped bit in any byte of a segment file or of the manifest.
 func TestVerifyDetectsBitFlips(t *testing.T) {
+	testkit.Integration(t)
 	t.Parallel()
 	r := newFixture(t)
 	r.cluster.CreateTopic("a", 1)

@@ -85,6 +85,8 @@ func TestSeedsViolateNoInvariant(t *testing.T) {
 // first seedsMax seeds. Without these events, the simulator's compaction checks would pass
 // trivially.
 func TestSeedsExerciseCompaction(t *testing.T) {
+	testkit.Integration(t)
+
 	const seedsMax = 30
 	missing := []faultKind{
 		compactionRunCompleted, recordSuperseded, tombstoneExpired, topicFullyCompacted, cleanupSettingsAltered,
@@ -133,6 +135,8 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 // first seedsMax seeds. If no replica moved, the simulator's rebalancing checks would pass
 // trivially. The quick test suite requires only the frequent events.
 func TestSeedsExerciseRebalancing(t *testing.T) {
+	testkit.Integration(t)
+
 	const seedsMax = 60
 	var missing []faultKind
 	for e := range testkit.QuickOrLong(rebalancing.MetadataVotersMoved+1, rebalancing.EventKindCount) {

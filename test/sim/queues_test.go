@@ -11,6 +11,8 @@ import (
 // TestQueueSeedsReachEveryEvent checks that every queued.Event occurs in the first seeds.
 // Without these events, the checks of queues would pass trivially.
 func TestQueueSeedsReachEveryEvent(t *testing.T) {
+	testkit.Integration(t)
+
 	const seedsMax = 100
 	var missing []faultKind
 	for e := range queued.EventKindCount {

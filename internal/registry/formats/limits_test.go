@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // series joins copies of a pattern, in which § counts from 1 and ¶ counts from 0.
@@ -24,6 +25,8 @@ func nest(depth int, opening, closing string) string {
 }
 
 func TestLimitsOnLargeSchemas(t *testing.T) {
+	testkit.Integration(t)
+
 	const first = `[{"type":"record","name":"R0","fields":[]},`
 	const doubling = `{"type":"record","name":"R§","fields":[{"name":"a","type":"R¶","default":{}},
 		{"name":"b","type":"R¶","default":{}}]}`
