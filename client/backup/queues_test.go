@@ -115,3 +115,40 @@ func FuzzQueueRanges(f *testing.F) {
 		}
 	})
 }
+
+func TestIsPartlyRestored(t *testing.T) {
+	rangesAt := func(offsets ...int64) (ranges []*multiraftv1.QueueRange) {
+		for _, o := range offsets {
+			ranges = append(ranges, &multiraftv1.QueueRange{FirstOffset: o, EndOffset: o + 1})
+		}
+		return ranges
+	}
+
+	saved := &multiraftv1.RestoreQueuePartitionRequest{EndOffset: 100, Ranges: rangesAt(50, 51, 80)}
+	for _, c := range []struct {
+		name          string
+		logStart, end int64
+		unfinished    []int64
+		want          bool
+	}{
+		{"topic added", 0, 50, nil, true},
+		{"interrupted", 0, 80, []int64{50, 51}, true},
+		{"complete", 0, 100, []int64{50, 51, 80}, false},
+		{"replay with equal counts", 0, 80, []int64{60, 70}, false},
+		{"replay with equal ranges", 0, 70, []int64{50, 51}, false},
+		{"reset after retention", 85, 90, nil, false},
+	} {
+		current := &multiraftv1.DescribeQueuePartitionResponse{
+			Ranges: rangesAt(c.unfinished...),
+			Partition: &multiraftv1.QueuePartition{
+				LogStart:      c.logStart,
+				EndOffset:     c.end,
+				HighWatermark: 100,
+				Waiting:       100 - c.end + int64(len(c.unfinished)),
+			},
+		}
+		if got := isPartlyRestored(current, saved); got != c.want {
+			t.Errorf("isPartlyRestored(%s) = %t, want %t", c.name, got, c.want)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -24,6 +25,7 @@ type queueRestorer struct {
 	*restoreRun
 	// existing holds the cluster's queues by name, without the topics that this run has added.
 	existing map[string]*multiraftv1.Queue
+	noteMu   sync.Mutex // serializes the calls of options.Note
 }
 
 func (r *restoreRun) restoreQueues(ctx context.Context, restored []Restored) error {
@@ -74,7 +76,7 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	}
 
 	for _, step := range []func(context.Context, *multiraftv1.RestoreQueuePartitionRequest) error{
-		s.applyIfUnused, s.compareDeliveryState,
+		s.applyOrResume, s.compareDeliveryState,
 	} {
 		err := forEachParallel(ctx, concurrentPartitionsMax, len(states), func(ctx context.Context, i int) error {
 			ctx, cancel := withTimeout(ctx, s.options.Timeout)
@@ -209,10 +211,10 @@ func firstUnfinishedOrDead(state *multiraftv1.RestoreQueuePartitionRequest) int6
 	return state.GetEndOffset()
 }
 
-// applyIfUnused applies the saved state if this run has added the topic, or if an interrupted run
+// applyOrResume applies the saved state if this run has added the topic, or if an interrupted run
 // has applied only a part of that state. A repeated restore would otherwise undo a reset or a
 // retry, and skip their jobs.
-func (s *queueRestorer) applyIfUnused(ctx context.Context, state *multiraftv1.RestoreQueuePartitionRequest) error {
+func (s *queueRestorer) applyOrResume(ctx context.Context, state *multiraftv1.RestoreQueuePartitionRequest) error {
 	isRestoredTopic := func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == state.GetTopicId() }
 	if slices.ContainsFunc(s.existing[state.GetGroup()].GetTopics(), isRestoredTopic) {
 		resp, err := s.client.Queues().DescribePartition(ctx, state.GetGroup(), state.GetTopicId(),
@@ -221,18 +223,50 @@ func (s *queueRestorer) applyIfUnused(ctx context.Context, state *multiraftv1.Re
 			return err
 		}
 
-		current := resp.GetPartition()
-		end := current.GetEndOffset()
-		if end < firstUnfinishedOrDead(state) || end >= state.GetEndOffset() || !matchesUpTo(current, state, end) {
+		if !isPartlyRestored(resp, state) {
 			return nil // compareDeliveryState reports any difference
 		}
 
-		// A reset to the first unfinished or dead record looks the same, so tell the user.
+		// Print a note, because a reset to the first unfinished or dead record looks the same.
+		s.noteMu.Lock()
 		s.options.Note(fmt.Sprintf("queue %q: applying the backup's delivery state to partition %d from offset %d",
-			state.GetGroup(), state.GetPartition(), end))
+			state.GetGroup(), state.GetPartition(), resp.GetPartition().GetEndOffset()))
+		s.noteMu.Unlock()
 	}
 
 	return s.client.Queues().RestorePartition(ctx, state)
+}
+
+// isPartlyRestored reports whether a partition has the saved state up to the boundary of a range,
+// and no state after it.
+func isPartlyRestored(
+	got *multiraftv1.DescribeQueuePartitionResponse, want *multiraftv1.RestoreQueuePartitionRequest,
+) bool {
+	p := got.GetPartition()
+	applied := offsetSpan{p.GetLogStart(), p.GetEndOffset()}
+	isAtBoundary := applied.end == max(firstUnfinishedOrDead(want), applied.first) ||
+		slices.ContainsFunc(want.GetRanges(), func(r *multiraftv1.QueueRange) bool {
+			return r.GetFirstOffset() == applied.end || r.GetEndOffset() == applied.end
+		})
+
+	// Dead records are only counted, because they may have moved to the dead-letter topic.
+	return isAtBoundary && applied.end < want.GetEndOffset() && matchesUpTo(p, want, applied.end) &&
+		slices.Equal(unfinishedSpans(got.GetRanges(), applied), unfinishedSpans(want.GetRanges(), applied))
+}
+
+// unfinishedSpans returns the unfinished offsets within a span, and merges adjacent ranges.
+func unfinishedSpans(ranges []*multiraftv1.QueueRange, within offsetSpan) (spans []offsetSpan) {
+	for _, r := range ranges {
+		span := offsetSpan{max(r.GetFirstOffset(), within.first), min(r.GetEndOffset(), within.end)}
+		switch last := len(spans) - 1; {
+		case span.first >= span.end || r.GetCause() != multiraftv1.DeadCause_DEAD_CAUSE_UNSPECIFIED:
+		case last >= 0 && spans[last].end == span.first:
+			spans[last].end = span.end
+		default:
+			spans = append(spans, span)
+		}
+	}
+	return spans
 }
 
 // compareDeliveryState counts the unfinished and dead records. Some are missing if, for example, a
