@@ -29,7 +29,8 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 			t.Errorf("memoryBudgetFor(%d MiB) = %+v, want every buffer to fit the largest message", size, b)
 		}
 
-		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + b.unreadResponseBytesMax +
+		// The reads of queue workers can use as much memory as the response buffer.
+		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + 2*b.unreadResponseBytesMax +
 			2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.sharedEntryCacheBytes
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {
 			t.Errorf("buffers of memoryBudgetFor(%d MiB) total %d MiB, want at most %d", size, held/mib, most/mib)

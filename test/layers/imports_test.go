@@ -181,7 +181,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "router/internal/queues",
 		allowedImports: "actors router/access router/dispatch router/internal/clienterr router/internal/operation " +
-			"router/internal/routing router/reason raftcore/... proto/...",
+			"router/internal/flow router/internal/routing router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/queueadmin",

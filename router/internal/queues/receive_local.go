@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 )
 
 // receiveLocally serves Receive from the partitions that this node leads.
@@ -65,6 +66,7 @@ func (s *Service) receiveLocally(
 // largest batches fit into bytesMax. Reserving that much in the response buffer for every small
 // record would make the appends and reads of the same host fail.
 func newReadSlots(bytesMax int) *semaphore.Weighted {
+	bytesMax = cmp.Or(bytesMax, flow.ResponseBufferBytesMax)
 	return semaphore.NewWeighted(int64(max(2, bytesMax/recordbatch.InflatedBytesMax)))
 }
 
