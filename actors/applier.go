@@ -60,7 +60,7 @@ func (a *applier) apply(m *raftpb.Message) {
 	a.disk.pendingWrites++
 	a.submitWrite(w)
 
-	// OnApplied comes first, because a reader of the metadata relies on the Router having it.
+	// New metadata must be in the Router's mailbox before a linearizable read completes.
 	if a.cfg.OnApplied != nil {
 		a.cfg.OnApplied(a.stateMachine)
 	}

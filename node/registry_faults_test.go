@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -126,6 +127,11 @@ func TestRegistryWithStaleMetadata(t *testing.T) {
 		id := f.through(1).registerAbove("b", 1000)
 		f.through(1).run(`GET /schemas/ids/1 => 404 40403`)
 		beforeDeletion.run(fmt.Sprintf(`GET /schemas/ids/%d => 503 50001`, id))
+
+		beforeMirror := f.withFaults(freeze)
+		source := &multiraftv1.MirrorSource{ClusterId: "source", TopicId: make([]byte, 16)}
+		must(t, f.admin.Mirrors().Start(t.Context(), f.topicID(), source))
+		beforeMirror.run(`GET /schemas/ids/1 => 503 is a mirror`)
 	})
 }
 

@@ -133,7 +133,7 @@ func TestSeedsExerciseTransactions(t *testing.T) {
 
 // TestSeedsExerciseRebalancing checks that every rebalancing.Event occurs in at least one of the
 // first seedsMax seeds. If no replica moved, the simulator's rebalancing checks would pass
-// trivially. The quick test suite requires only the frequent events.
+// trivially. Without TEST_LONG, it requires only the frequent events.
 func TestSeedsExerciseRebalancing(t *testing.T) {
 	testkit.Integration(t)
 
