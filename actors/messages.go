@@ -15,7 +15,7 @@ import (
 // Messages to a Replica.
 
 // Propose asks the replica to replicate one payload, which the sender has validated. Reply is
-// called exactly once, on the replica's goroutine.
+// called exactly once, on the replica's goroutine. The sender may then reuse the payload's memory.
 type Propose struct {
 	// Command is the payload for a partition. Other Raft groups take Payload, which is stored as it is.
 	Command partition.Command

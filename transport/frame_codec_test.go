@@ -87,7 +87,7 @@ func TestFrameCodecHandlesCommonFields(t *testing.T) {
 	}
 
 	want := mustMarshal(t, frameRequest(f))
-	if got := encodeFrame(mustMarshal(t, f.Header), f).Materialize(); !bytes.Equal(got, want) {
+	if got := encodeFrame(poisoningPool{}, mustMarshal(t, f.Header), f).Materialize(); !bytes.Equal(got, want) {
 		t.Errorf("encodeFrame() = %x, want %x", got, want)
 	}
 
@@ -108,7 +108,7 @@ func TestFrameCodecHandlesCommonFields(t *testing.T) {
 func TestEncodeFrameRefersToLargeEntries(t *testing.T) {
 	f := frameWithCommonFields()
 	large := f.Envelopes[1].Entries[1].Data
-	parts := encodeFrame(nil, f)
+	parts := encodeFrame(poisoningPool{}, nil, f)
 	if len(parts) != 3 || &parts[1].ReadOnlyData()[0] != &large[0] {
 		t.Errorf("encodeFrame() returned %d parts, want 3 with the large entry's own data in the middle", len(parts))
 	}
@@ -218,7 +218,7 @@ func checkFrameRoundTrip(t *testing.T, f *raftv1.Frame) {
 	}
 
 	header := mustMarshal(t, f.Header)
-	encoded := encodeFrame(header, f)
+	encoded := encodeFrame(poisoningPool{}, header, f)
 	if encoded == nil {
 		return
 	}

@@ -5,7 +5,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
-	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
 // encodeFrame encodes an ExchangeRequest that holds f, with the already encoded header in place of
@@ -14,7 +13,7 @@ import (
 // The result refers to the data of large entries instead of copying it, so f's entries must never
 // change afterward. encodeFrame returns nil if f has a rare field, and the caller must then use
 // package proto.
-func encodeFrame(header []byte, f *raftv1.Frame) mem.BufferSlice {
+func encodeFrame(pool mem.BufferPool, header []byte, f *raftv1.Frame) mem.BufferSlice {
 	if hasRareField(f) {
 		return nil
 	}
@@ -23,10 +22,10 @@ func encodeFrame(header []byte, f *raftv1.Frame) mem.BufferSlice {
 	referencedEntries, referencedBytes := countReferencedEntries(f)
 	copiedBytes := messageFieldSize(size) - referencedBytes
 
-	pooled := packing.BufferPool().Get(max(copiedBytes, frameBufferBytesMin))
+	pooled := pool.Get(max(copiedBytes, frameBufferBytesMin))
 	*pooled = (*pooled)[:copiedBytes]
 	w := frameWriter{
-		buffer: mem.NewBuffer(pooled, packing.BufferPool()),
+		buffer: mem.NewBuffer(pooled, pool),
 		copied: (*pooled)[:0:copiedBytes],
 		parts:  make(mem.BufferSlice, 0, 2*referencedEntries+1),
 	}

@@ -8,6 +8,7 @@ import (
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/transport/guard"
+	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
 // frameSender sends frames on an Exchange stream. It encodes them with encodeFrame if possible.
@@ -27,7 +28,7 @@ func newFrameSender(stream exchangeClient, header *raftv1.Header) (*frameSender,
 
 // send sends f with the stream's header. The caller may reuse f afterward, but not its entries.
 func (s *frameSender) send(f *raftv1.Frame) error {
-	if encoded := encodeFrame(s.encodedHeader, f); encoded != nil {
+	if encoded := encodeFrame(packing.BufferPool(), s.encodedHeader, f); encoded != nil {
 		return s.stream.SendMsg(encoded)
 	}
 

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/mem"
+
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
@@ -43,6 +45,10 @@ type NetworkFaults struct {
 // time.AfterFunc, it can connect real nodes. Every frame is encoded and decoded as in a Transport,
 // so that nodes share no memory.
 type InprocNetwork struct {
+	// OnCorruptFrame is called if a frame cannot be decoded, which means that the codec has a bug.
+	// The default panics. It may be replaced before the network is used.
+	OnCorruptFrame func(error)
+
 	schedule func(delay time.Duration, f func())
 	rand     func(n uint64) uint64
 	counters Counters
@@ -90,7 +96,7 @@ type inprocConn struct {
 	// inFlightFrameQueue holds the frames in flight when reordering is off. Each scheduled
 	// delivery takes the oldest frame from this queue, so frames arrive in order despite random
 	// delays.
-	inFlightFrameQueue fifo[[]byte]
+	inFlightFrameQueue fifo[mem.BufferSlice]
 	inFlightFrameCount int
 	// lastSentSeq is the sequence number of the last frame sent, and highestArrivedSeq the highest
 	// sequence number that has arrived.
@@ -98,7 +104,7 @@ type inprocConn struct {
 	// framesAwaitingReceiver holds the frames that have arrived but were not passed to the Receiver
 	// yet. deliveryInProgress is true while a goroutine is passing them to the Receiver; only one
 	// goroutine at a time may do so.
-	framesAwaitingReceiver fifo[[]byte]
+	framesAwaitingReceiver fifo[mem.BufferSlice]
 	deliveryInProgress     bool
 	decoder                inprocDecoder // used only by that goroutine
 }
@@ -106,6 +112,7 @@ type inprocConn struct {
 // NewInprocNetwork returns a network with no nodes and no faults.
 func NewInprocNetwork(schedule func(delay time.Duration, f func()), rand func(n uint64) uint64) *InprocNetwork {
 	return &InprocNetwork{
+		OnCorruptFrame:         func(err error) { panic(err) },
 		schedule:               schedule,
 		rand:                   rand,
 		outboxLimits:           OutboxLimits{}.withDefaults(),
@@ -351,7 +358,7 @@ func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 type frameDelivery struct {
 	from  uint64
 	conn  *inprocConn
-	frame []byte
+	frame mem.BufferSlice
 	seq   uint64
 	delay time.Duration
 }
@@ -370,12 +377,13 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 		copies = 2
 	}
 
-	bytes := mustEncodeFrame(f)
-	n.counters.BytesSent.Add(uint64(len(bytes) * copies))
+	encoded := mustEncodeFrame(f)
+	n.counters.BytesSent.Add(uint64(encoded.Len() * copies))
 	c.lastSentSeq++
 	for i := range copies {
 		late := n.faults.LongDelayPerMille
 		if i > 0 {
+			encoded.Ref()
 			late = max(late, n.faults.DelayedDuplicatePerMille)
 		}
 
@@ -385,9 +393,9 @@ func (n *InprocNetwork) applyFrameFaults(to []frameDelivery, c *inprocConn, f *r
 		}
 
 		if n.faults.AllowReordering {
-			a.frame = bytes
+			a.frame = encoded
 		} else {
-			c.inFlightFrameQueue.push(bytes)
+			c.inFlightFrameQueue.push(encoded)
 		}
 
 		c.inFlightFrameCount++
@@ -433,9 +441,14 @@ func (n *InprocNetwork) handleFrameArrival(a frameDelivery) {
 	c.deliveryInProgress = false
 }
 
-func (n *InprocNetwork) deliverFrameToReceiver(from uint64, c *inprocConn, b []byte) {
-	f := c.decoder.mustDecode(b)
-	n.counters.BytesReceived.Add(uint64(len(b)))
+func (n *InprocNetwork) deliverFrameToReceiver(from uint64, c *inprocConn, b mem.BufferSlice) {
+	n.counters.BytesReceived.Add(uint64(b.Len()))
+	f, err := c.decoder.decode(b)
+	if err != nil {
+		n.OnCorruptFrame(err)
+		return
+	}
+
 	n.counters.countReceivedFrame(f)
 	c.to.receiver.Frame(from, f)
 }

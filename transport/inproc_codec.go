@@ -10,15 +10,25 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 )
 
-// mustEncodeFrame returns the bytes that a frameSender would send for f.
-func mustEncodeFrame(f *raftv1.Frame) []byte {
-	encoded := encodeFrame(mustEncodeMessage(f.GetHeader()), f)
-	if encoded == nil {
-		return mustEncodeMessage(&raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}})
-	}
-	defer encoded.Free()
+// poisoningPool is a mem.BufferPool that overwrites each returned buffer, as the next user of a real
+// pool would. Unlike a sync.Pool, it behaves the same in every run.
+type poisoningPool struct{}
 
-	return encoded.Materialize()
+// Get implements mem.BufferPool.
+func (poisoningPool) Get(length int) *[]byte { return new(make([]byte, length)) }
+
+// Put implements mem.BufferPool.
+func (poisoningPool) Put(buf *[]byte) { clear((*buf)[:cap(*buf)]) }
+
+// mustEncodeFrame returns the buffers that a frameSender would pass to gRPC for f. gRPC reads them
+// some time after the send, and the simulated network reads them when the frame arrives.
+func mustEncodeFrame(f *raftv1.Frame) mem.BufferSlice {
+	if encoded := encodeFrame(poisoningPool{}, mustEncodeMessage(f.GetHeader()), f); encoded != nil {
+		return encoded
+	}
+
+	request := &raftv1.ExchangeRequest{Message: &raftv1.ExchangeRequest_Frame{Frame: f}}
+	return mem.BufferSlice{mem.SliceBuffer(mustEncodeMessage(request))}
 }
 
 func mustEncodeMessage(m proto.Message) []byte {
@@ -36,16 +46,22 @@ type inprocDecoder struct {
 	receiveBuffer []byte
 }
 
-func (d *inprocDecoder) mustDecode(encoded []byte) *raftv1.Frame {
-	d.receiveBuffer = append(d.receiveBuffer[:0], encoded...)
+// decode decodes a frame and frees its buffers.
+func (d *inprocDecoder) decode(encoded mem.BufferSlice) (*raftv1.Frame, error) {
+	d.receiveBuffer = d.receiveBuffer[:0]
+	for _, part := range encoded {
+		d.receiveBuffer = append(d.receiveBuffer, part.ReadOnlyData()...)
+	}
+	encoded.Free()
+
 	f := d.frames.decode(mem.BufferSlice{mem.SliceBuffer(d.receiveBuffer)}, math.MaxInt)
 	if f != nil {
-		return f
+		return f, nil
 	}
 
 	var request raftv1.ExchangeRequest
 	if err := proto.Unmarshal(d.receiveBuffer, &request); err != nil {
-		panic(fmt.Sprintf("transport: cannot decode a frame that was just encoded: %v", err))
+		return nil, fmt.Errorf("transport: cannot decode a frame: %w", err)
 	}
-	return request.GetFrame()
+	return request.GetFrame(), nil
 }

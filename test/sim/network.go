@@ -26,11 +26,14 @@ type network struct {
 }
 
 func newNetwork(sim *simulation) network {
+	inproc := transport.NewInprocNetwork(sim.eventLoop.scheduleAfter, func(n uint64) uint64 {
+		return sim.rnd.Uint64N(n)
+	})
+	inproc.OnCorruptFrame = func(err error) { sim.failf("a frame is corrupt", "%v", err) }
+
 	return network{
 		sim: sim, blockCountByLink: map[[2]uint64]int{}, reconnectCountByLink: map[[2]uint64]int{},
-		inProcessTransport: transport.NewInprocNetwork(sim.eventLoop.scheduleAfter, func(n uint64) uint64 {
-			return sim.rnd.Uint64N(n)
-		}),
+		inProcessTransport: inproc,
 	}
 }
 

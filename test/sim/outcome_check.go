@@ -64,6 +64,7 @@ func newOutcomeChecker(sim *simulation) outcomeChecker {
 
 // dispatchRequest passes a client's request to the node's replica of Raft group g.
 func (n *node) dispatchRequest(g raftcore.GroupID, msg any) {
+	overwriteBatchOnReply(msg)
 	n.sim.outcomeChecker.watch(n, g, msg)
 	n.routerCore.Dispatch(dispatch.Routed{Group: g, Msg: msg})
 }
