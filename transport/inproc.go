@@ -85,7 +85,8 @@ type inprocOutboundQueue struct {
 	nodes          nodePair
 	from           *InprocEndpoint
 	outbox         *Outbox
-	conn           *inprocConn // nil while disconnected
+	conn           *inprocConn  // nil while disconnected
+	frame          raftv1.Frame // reused, as in a sendQueue
 	flushScheduled bool
 }
 
@@ -335,8 +336,8 @@ func (n *InprocNetwork) flushOutboundQueue(p *inprocOutboundQueue) {
 	}
 
 	var arrivals []frameDelivery
-	for f := p.outbox.TakeFrame(
-		n.outboxLimits.FrameTargetBytes); f != nil; f = p.outbox.TakeFrame(n.outboxLimits.FrameTargetBytes) {
+	for f := &p.frame; p.outbox.HasFrameToSend(); resetFrame(f) {
+		p.outbox.fillFrame(f, n.outboxLimits.FrameTargetBytes)
 		f.Header = p.from.identity.header()
 		n.counters.countSentFrame(f)
 		arrivals = n.applyFrameFaults(arrivals, p.conn, f)

@@ -53,6 +53,7 @@ func (d *inprocDecoder) decode(encoded mem.BufferSlice) (*raftv1.Frame, error) {
 		d.receiveBuffer = append(d.receiveBuffer, part.ReadOnlyData()...)
 	}
 	encoded.Free()
+	defer clear(d.receiveBuffer)
 
 	f := d.frames.decode(mem.BufferSlice{mem.SliceBuffer(d.receiveBuffer)}, math.MaxInt)
 	if f != nil {
