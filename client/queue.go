@@ -42,6 +42,9 @@ func (q Queues) Alter(ctx context.Context, req *multiraftv1.AlterQueueRequest) (
 }
 
 // Reset discards a queue's delivery state in one topic, and starts again at the given position.
+//
+// If req.TimeMs is -1 and a response is lost, Reset returns [OutcomeUnknown] instead of retrying.
+// A second reset to the current time would skip the records appended since the first.
 func (q Queues) Reset(ctx context.Context, req *multiraftv1.ResetQueueRequest) error {
 	_, err := callQueueService(ctx, q, "reset queue "+req.GetGroup(), multiraftv1.QueueServiceClient.ResetQueue, req)
 	return err
@@ -129,9 +132,11 @@ func callQueueService[Req, Resp any](
 		timeout += time.Duration(receive.GetWaitMs()) * time.Millisecond
 	}
 
+	reset, isReset := any(req).(*multiraftv1.ResetQueueRequest)
 	err = q.rpc.callWithRetries(ctx, unaryRequest{
 		operationName:   op,
 		attemptTimeout:  timeout,
+		atMostOnce:      isReset && reset.GetTimeMs() == -1,
 		changesState:    true,
 		waitsForCluster: q.waitsForCluster,
 		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {

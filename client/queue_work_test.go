@@ -288,6 +288,33 @@ func TestWorkSurvivesLostAcceptResponse(t *testing.T) {
 	})
 }
 
+func TestResetToNowKeepsJobsAfterLostResponse(t *testing.T) {
+	withWorkFixture(t, 1, "ok ok", func(t *testing.T, f *workFixture) {
+		var isLost atomic.Bool
+		f.afterCall(func(reply any) error {
+			if _, ok := reply.(*multiraftv1.ResetQueueResponse); !ok || isLost.Swap(true) {
+				return nil
+			}
+
+			testkit.AdvanceClock(t, 100*time.Millisecond)
+			f.append("ok")
+			testkit.AdvanceClock(t, 100*time.Millisecond)
+			return status.Error(codes.Unavailable, "connection reset")
+		})
+
+		c, err := client.Open(f.config)
+		testkit.Must(t, err)
+		defer c.Close()
+
+		testkit.AdvanceClock(t, time.Second)
+		err = c.Queues().Reset(t.Context(), &multiraftv1.ResetQueueRequest{Group: "q", Topic: "t", TimeMs: -1})
+		if !errors.Is(err, client.OutcomeUnknown) {
+			t.Errorf("Reset() = %v, want OutcomeUnknown", err)
+		}
+		f.awaitCounts(queueCounts{waiting: 1})
+	})
+}
+
 // The worker knows only the address of the leader that stops. Without a free slot, it accepts late.
 // With one, it receives its own job again, and must renew the new lock instead of running the job
 // twice.
