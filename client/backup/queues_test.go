@@ -137,6 +137,7 @@ func TestIsPartlyRestored(t *testing.T) {
 		{"replay with equal counts", 0, 80, []int64{60, 70}, false},
 		{"replay with equal ranges", 0, 70, []int64{50, 51}, false},
 		{"reset after retention", 85, 90, nil, false},
+		{"topic added after retention", 60, 60, nil, true},
 	} {
 		current := &multiraftv1.DescribeQueuePartitionResponse{
 			Ranges: rangesAt(c.unfinished...),
@@ -147,6 +148,38 @@ func TestIsPartlyRestored(t *testing.T) {
 				Waiting:       100 - c.end + int64(len(c.unfinished)),
 			},
 		}
+		if got := isPartlyRestored(current, saved); got != c.want {
+			t.Errorf("isPartlyRestored(%s) = %t, want %t", c.name, got, c.want)
+		}
+	}
+}
+
+// The partition has merged two unfinished ranges, and has moved a dead record to the dead-letter topic.
+func TestIsPartlyRestoredWithChangedRanges(t *testing.T) {
+	for _, c := range []struct {
+		name                   string
+		savedEnd, deadLettered int64
+		want                   bool
+	}{
+		{"interrupted", 100, 1, true},
+		{"complete", 61, 1, false},
+		{"dead record accepted", 100, 0, false},
+	} {
+		saved := &multiraftv1.RestoreQueuePartitionRequest{EndOffset: c.savedEnd, Ranges: []*multiraftv1.QueueRange{
+			{FirstOffset: 50, EndOffset: 51},
+			{FirstOffset: 51, EndOffset: 52},
+			{FirstOffset: 60, EndOffset: 61, Cause: multiraftv1.DeadCause_DEAD_CAUSE_REJECTED},
+		}}
+		current := &multiraftv1.DescribeQueuePartitionResponse{
+			Ranges: []*multiraftv1.QueueRange{{FirstOffset: 50, EndOffset: 52}},
+			Partition: &multiraftv1.QueuePartition{
+				EndOffset:     61,
+				HighWatermark: 100,
+				Waiting:       41,
+				DeadLettered:  c.deadLettered,
+			},
+		}
+
 		if got := isPartlyRestored(current, saved); got != c.want {
 			t.Errorf("isPartlyRestored(%s) = %t, want %t", c.name, got, c.want)
 		}

@@ -227,7 +227,7 @@ func (s *queueRestorer) applyOrResume(ctx context.Context, state *multiraftv1.Re
 			return nil // compareDeliveryState reports any difference
 		}
 
-		// Print a note, because a reset to the first unfinished or dead record looks the same.
+		// Print a note, because a reset can leave the same state.
 		s.noteMu.Lock()
 		s.options.Note(fmt.Sprintf("queue %q: applying the backup's delivery state to partition %d from offset %d",
 			state.GetGroup(), state.GetPartition(), resp.GetPartition().GetEndOffset()))

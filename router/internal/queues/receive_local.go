@@ -92,7 +92,8 @@ func (s *readSlot) release() {
 	}
 }
 
-// buildResponse reports a partition's error only if no other partition has records.
+// buildResponse reports a partition's fetch error only if no other partition has records. A batch
+// that cannot be decoded fails the whole response.
 func (s *Service) buildResponse(results []Fetched) (*multiraftv1.ReceiveResponse, error) {
 	resp := new(multiraftv1.ReceiveResponse)
 	var failure error
