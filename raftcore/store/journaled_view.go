@@ -13,6 +13,10 @@ type journaledView struct {
 	kv           *JournaledKV
 	segmentPin   *journal.SegmentPin
 	scanValueBuf []byte // reused by Scan for values read from the journal
+
+	// prefetchedSpans holds the results of the latest prefetch by key, so that AppendValue need not
+	// search the index again. They stay valid because a view never changes.
+	prefetchedSpans map[string]journal.ValueSpan
 }
 
 // Get implements View.
@@ -29,6 +33,10 @@ func (v *journaledView) Get(key []byte) ([]byte, error) {
 
 // AppendValue implements ValueAppender.
 func (v *journaledView) AppendValue(dst, key []byte) ([]byte, error) {
+	if s, ok := v.prefetchedSpans[string(key)]; ok {
+		return v.readJournalValue(dst, key, s)
+	}
+
 	value, err := v.View.Get(key)
 	if err != nil {
 		return dst, err
@@ -62,9 +70,11 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 
 // prefetch implements prefetcher.
 func (v *journaledView) prefetch(lo, hi []byte, bytesMax int) error {
-	return v.View.Scan(lo, hi, false, func(_, value []byte) bool {
+	v.prefetchedSpans = map[string]journal.ValueSpan{}
+	return v.View.Scan(lo, hi, false, func(key, value []byte) bool {
 		if s, ok := decodeJournalPointer(value); ok {
 			v.kv.journal.Prefetch(s)
+			v.prefetchedSpans[string(key)] = s
 			bytesMax -= int(s.Length)
 		}
 		return bytesMax > 0
