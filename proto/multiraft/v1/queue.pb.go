@@ -643,7 +643,8 @@ type ResetQueueRequest struct {
 	// Topic name. If the queue does not read the topic yet, it starts to.
 	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	// First offset to deliver, by partition. Other partitions do not change. An offset outside the log
-	// means the nearest end of the log.
+	// means the nearest end of the log at the time when the queue next uses the partition. To skip
+	// only the existing records, pass the high watermark.
 	Offsets map[uint32]int64 `protobuf:"bytes,3,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// If offsets is empty, all partitions start at the first record that was appended at or after this
 	// time, in Unix milliseconds. 0 means the start of the log, and -1 the current time.
