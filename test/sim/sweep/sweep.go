@@ -72,8 +72,8 @@ const progressInterval = 30 * time.Second
 // information.
 const failedSeedsMax = 20
 
-// runWorkers distributes the seeds to workers and passes each result to onResult, one at a time,
-// until it returns false.
+// runWorkers distributes the seeds to workers and passes each result to onResult, one at a time.
+// Once that returns false, the workers only finish and report their current seeds.
 func runWorkers(o Options, onResult func(Result) bool) error {
 	seeds := make(chan uint64)
 	results := make(chan Result)
@@ -102,7 +102,7 @@ func runWorkers(o Options, onResult func(Result) bool) error {
 
 	stopped := false
 	for r := range results {
-		if !stopped && !onResult(r) {
+		if !onResult(r) && !stopped {
 			stopped = true
 			close(stop)
 		}
