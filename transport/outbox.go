@@ -73,7 +73,7 @@ func (f QueueOutcome) String() string { return queueOutcomeNames[f] }
 func (f QueueOutcome) Dropped() bool { return f >= NotConnected }
 
 // Outbox queues the messages for one peer and batches them into frames. It has no lock, goroutine,
-// clock or randomness, so its owner must serialize the calls. TakeFrame fills a frame in this
+// clock or randomness, so its owner must serialize the calls. fillFrame fills a frame in this
 // order:
 //
 //  1. Heartbeats and heartbeat responses. Only the newest of each is kept for each Raft group and
@@ -285,29 +285,18 @@ func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 	}
 }
 
-// HasFrameToSend reports whether TakeFrame would return a frame.
+// HasFrameToSend reports whether the peer is connected and messages are queued.
 func (o *Outbox) HasFrameToSend() bool {
 	return o.state == linkUp &&
 		(o.nodeReport != nil ||
 			o.heartbeats.len()+o.controlMessages.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len() > 0)
 }
 
-// TakeFrame removes about maxBytes of queued messages and returns them as one frame, whose header
-// the caller must set. It returns nil if nothing is queued or the peer is not connected.
+// fillFrame moves about maxBytes of queued messages to the empty frame f, whose header the caller
+// must set. HasFrameToSend must be true.
 //
 // The frame can exceed maxBytes, because it always takes the first message that is ready in each of
 // the Outbox's internal queues. Config.FrameBytesMax allows for that excess.
-func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
-	if !o.HasFrameToSend() {
-		return nil
-	}
-
-	f := &raftv1.Frame{}
-	o.fillFrame(f, maxBytes)
-	return f
-}
-
-// fillFrame moves about maxBytes of queued messages to the empty frame f.
 func (o *Outbox) fillFrame(f *raftv1.Frame, maxBytes int) {
 	left := maxBytes
 	var unused []raftv1.GroupHeartbeat

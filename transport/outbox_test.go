@@ -395,3 +395,14 @@ func TestFifoCompactionKeepsOrder(t *testing.T) {
 			q.len(), cap(q.items), 2*(next-taken)+4*fifoCompactionThreshold+fifoRetainedCapacityMax)
 	}
 }
+
+// TakeFrame returns the next frame, or nil if there is none to send.
+func (o *Outbox) TakeFrame(maxBytes int) *raftv1.Frame {
+	if !o.HasFrameToSend() {
+		return nil
+	}
+
+	f := &raftv1.Frame{}
+	o.fillFrame(f, maxBytes)
+	return f
+}
