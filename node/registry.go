@@ -23,9 +23,18 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 }
 
 func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {
-	handler := p.authenticateAPI(registryapi.Reject, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	authenticated := p.authenticateAPI(registryapi.Reject, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.schemaRegistry.ServeHTTP(w, r)
 	}))
+
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !p.actorsStarted.Load() || len(p.core.Table().Meta.Nodes()) == 0 {
+			// Without its metadata, the node cannot even check a password. Close the connection,
+			// because franz-go does not try its next URL after an error status.
+			panic(http.ErrAbortHandler)
+		}
+		authenticated(w, r)
+	})
 
 	mux.Handle(registryapi.PathPrefix, handler)
 	mux.Handle(registryapi.PathPrefix+"/", handler)

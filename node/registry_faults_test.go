@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +19,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -133,6 +136,47 @@ func TestRegistryWithStaleMetadata(t *testing.T) {
 		must(t, f.admin.Mirrors().Start(t.Context(), f.topicID(), source))
 		beforeMirror.run(`GET /schemas/ids/1 => 503 is a mirror`)
 	})
+}
+
+func TestRegistryClientSkipsStartingNode(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		// Run only the steps of Start that precede opening the store.
+		starting := newNode()
+		starting.cfg = f.Nodes[1].cfg
+
+		var err error
+		starting.httpListener, err = starting.cfg.listen("127.0.0.1:0")
+		must(t, err)
+		must(t, starting.serveHTTP(t.Context()))
+		defer func() { must(t, starting.Close()) }()
+
+		c := f.through(1)
+		c.urls = []string{"http://" + starting.httpListener.Addr().String() + "/registry", c.urls[0]}
+		c.registerAbove("a", 0)
+	})
+}
+
+// pausedDispatcher never runs an actor.
+type pausedDispatcher struct{}
+
+func (pausedDispatcher) Schedule(func()) {}
+func (pausedDispatcher) Throughput() int { return 1 }
+
+// A node that has not loaded its metadata knows no users, so it would reject valid passwords.
+func TestRegistryClosesConnectionWithoutMetadata(t *testing.T) {
+	n := newNode()
+	n.core = Assemble(store.Node{NodeID: 1}, Parts{KV: store.NewMem(), Dispatcher: pausedDispatcher{}})
+	n.actorsStarted.Store(true)
+
+	mux := http.NewServeMux()
+	n.registerSchemaRegistry(mux)
+
+	defer func() {
+		if got := recover(); got != http.ErrAbortHandler {
+			t.Errorf("the handler's panic = %v, want http.ErrAbortHandler", got)
+		}
+	}()
+	mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/registry/subjects", nil))
 }
 
 func TestRegistryWaitsForNodeToCatchUp(t *testing.T) {
