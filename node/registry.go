@@ -23,9 +23,8 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 }
 
 func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {
-	authenticated := p.authenticateAPI(registryapi.Reject, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p.schemaRegistry.ServeHTTP(w, r)
-	}))
+	serve := func(w http.ResponseWriter, r *http.Request) { p.schemaRegistry.ServeHTTP(w, r) }
+	authenticated := p.authenticateAPI(registryapi.Reject, http.HandlerFunc(serve))
 
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !p.actorsStarted.Load() || len(p.core.Table().Meta.Nodes()) == 0 {

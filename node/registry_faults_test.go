@@ -104,6 +104,10 @@ func TestRegistryWithNodesDown(t *testing.T) {
 		// Node 3 has missed the creation of the topic.
 		f.Stop(2)
 		f.StartWithoutWaiting(3)
+		testkit.Eventually(t, "node 3 has loaded its metadata", func() bool {
+			return len(f.Nodes[3].core.Table().Meta.Nodes()) > 0
+		})
+
 		f.through(3).run(`GET /schemas/ids/1 => 503 50001`)
 		f.Start(1, 2)
 		f.through(3).run(`GET /schemas/ids/1 => 200 {$int}`)
