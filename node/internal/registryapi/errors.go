@@ -27,15 +27,23 @@ var (
 // retry repeats attempt until it returns nil or a permanent error, or ctx ends. Its error is always
 // a *registry.Error.
 func retry(ctx context.Context, attempt func() error) error {
+	var cause error
 	for backoff := backoffMin; ; backoff = min(2*backoff, backoffMax) {
 		err := classifyError(attempt())
-		if err == nil || registry.CodeOf(err) != 0 {
+		switch code := registry.CodeOf(err); {
+		case err == nil:
+			return nil
+		case cause != nil && ctx.Err() != nil && (code == 0 || code == registry.Unavailable):
+			// The deadline interrupted this attempt, so its error would hide the cause.
+			return unavailable(cause)
+		case code != 0:
 			return err
 		}
 
+		cause = err
 		select {
 		case <-ctx.Done():
-			return unavailable(err)
+			return unavailable(cause)
 		case <-time.After(backoff/2 + rand.N(backoff/2)):
 		}
 	}
