@@ -14,16 +14,17 @@ type Version uint32
 const (
 	// Version2 stands for the builds from before cluster versions were introduced. Those builds
 	// mark their data directories as storage format 1.
-	Version2 Version = 2
-	Version3 Version = 3
-	Version4 Version = 4
-	Version5 Version = 5
-	Version6 Version = 6
-	Version7 Version = 7
-	Version8 Version = 8
-	Version9 Version = 9
+	Version2  Version = 2
+	Version3  Version = 3
+	Version4  Version = 4
+	Version5  Version = 5
+	Version6  Version = 6
+	Version7  Version = 7
+	Version8  Version = 8
+	Version9  Version = 9
+	Version10 Version = 10
 	// LatestSupportedVersion is the latest version that this build supports.
-	LatestSupportedVersion = Version9
+	LatestSupportedVersion = Version10
 )
 
 // Feature is a change to a log, a state machine, a stored value or a message that an earlier build
@@ -155,6 +156,13 @@ const (
 	FeatureMirror = Feature(Version9)
 	// FeatureShareGroups adds share groups to the metadata, and their delivery state to partitions.
 	FeatureShareGroups = Feature(Version9)
+
+	// FeatureSpaceAccounting stores a summary of each journal segment, and the deletions that are not
+	// yet counted against the summaries. An earlier build would let them go stale.
+	FeatureSpaceAccounting = Feature(Version10)
+	// FeatureResumableSnapshots lets a replica keep a partly received snapshot across leader changes
+	// and restarts. An earlier build expects every transfer to contain the whole snapshot.
+	FeatureResumableSnapshots = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.
