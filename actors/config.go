@@ -63,6 +63,9 @@ type ReplicaConfig struct {
 	OpenMachine func(v store.View, prefix []byte) (Machine, error)
 	Writer      *actor.PID // the LogWriter actor
 	Sender      Sender
+	// Background runs a job that may wait for the disk on another goroutine. It must not block. If it
+	// is nil, the caller runs the job itself.
+	Background func(job func())
 	// Snapshots sends snapshots to other nodes. If it is nil, none can be sent.
 	Snapshots SnapshotSender
 	Clock     Clock

@@ -4,6 +4,8 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 )
 
 // host is the replica, as seen by the components of a replicaKind. They have no other access to
@@ -29,6 +31,8 @@ type host interface {
 	// keyGeneration selects the replica's current keys in the store.
 	keyGeneration() uint64
 	recordCorruption(error)
+	// readInBackground calls read on another goroutine, and then done in the replica's actor.
+	readInBackground(p diskbudget.Priority, read func(store.View) error, done func(error))
 
 	pid() *actor.PID
 	send(to *actor.PID, msg any)

@@ -153,7 +153,7 @@ func wakeModeOf(msg any) wakeMode {
 	case Request:
 		return m.wakeMode()
 	case mailboxDrained, ticksPending, loopIterationRequest, *CancelWaitReadable, *LeaderQuiesced, *FollowerLagNotice,
-		*CommitUpdatesWanted, *PeerUnreachable, *NodeSuspectedDown, *NodeReachable,
+		*CommitUpdatesWanted, *PeerUnreachable, *NodeSuspectedDown, *NodeReachable, *backgroundReadDone,
 		actor.AutoReceiveMessage, actor.SystemMessage:
 		return staysQuiesced
 	}

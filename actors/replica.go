@@ -75,6 +75,8 @@ func (r *Replica) Receive(ctx actor.Context) {
 		m.deliver(r)
 	case *WriteCompleted:
 		r.onWriteCompleted(m)
+	case *backgroundReadDone:
+		r.onBackgroundReadDone(m)
 	case *CancelWaitReadable:
 		r.readWaiters.cancelWaiter(m.ID)
 	case *snapshotTransferEnded:

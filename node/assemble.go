@@ -33,6 +33,8 @@ type Parts struct {
 	// partition replicas. Disk, if set, replaces it for the actor that writes the Raft log, so a
 	// slow Disk dispatcher simulates a slow disk.
 	Dispatcher, Partitions, Disk actor.Dispatcher
+	// Background runs the reads that may wait for the disk. See [actors.ReplicaConfig].
+	Background func(job func())
 	// Raise is called before the node starts to use a new cluster version (the version of the
 	// storage and replication formats). It must prevent older builds, which do not support that
 	// version, from opening the node's data or connecting as peers. Raise may be nil.
@@ -90,6 +92,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 			Log:            p.KV,
 			Clock:          p.Clock,
 			Snapshots:      p.Snapshots,
+			Background:     p.Background,
 			Space:          p.Space,
 			Tracing:        p.Tracing,
 			ElectionTicks:  ticksPerElectionTimeout,
@@ -151,6 +154,7 @@ func (n *Node) actorDependencies() Parts {
 		Dispatcher:   run,
 		Partitions:   partitions,
 		Disk:         disk,
+		Background:   n.backgroundReads.Go,
 		OnFailure:    n.onStoreFailure,
 		Raise:        n.raiseClusterVersion,
 		Logger:       n.cfg.Logger,

@@ -76,6 +76,7 @@ func (n *Node) stopActors() error {
 		return nil
 	}
 	defer n.actorGoroutines.Close()
+	defer n.backgroundReads.Wait()
 	return n.core.Stop()
 }
 

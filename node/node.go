@@ -58,6 +58,7 @@ type Node struct {
 	peerListener     net.Listener
 	tracer           *tracing.Tracer
 	actorGoroutines  workers.GoroutineCache // goroutines that run the actors
+	backgroundReads  sync.WaitGroup         // reads that the actors have started on other goroutines
 	grpcServer       *api.Server
 	clock            systemClock
 	kafkaServer      *kafka.Server

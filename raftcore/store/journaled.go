@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
@@ -37,7 +38,8 @@ type JournaledKV struct {
 	index     indexBuffer
 	journal   *journal.Journal
 	counters  *Counters
-	diskSpace DiskSpace // may be nil
+	diskSpace DiskSpace          // may be nil
+	budget    *diskbudget.Budget // may be nil
 	// hasOtherLinks reports whether a segment's file has another hard link, as in the safety copy of
 	// a recovery. Copying such a segment would free nothing. It may be nil.
 	hasOtherLinks func(segment uint32) bool
@@ -76,6 +78,8 @@ type JournalOptions struct {
 	Counters *Counters
 	// DiskSpace, if not nil, makes garbage collection adapt to the free disk space.
 	DiskSpace DiskSpace
+	// Budget, if not nil, limits the disk work of maintenance and of background views.
+	Budget *diskbudget.Budget
 	// OnTornTail, if not nil, is called on opening if the journal was not closed cleanly. end is
 	// the position at which its valid frames end.
 	OnTornTail func(end journal.Position)
@@ -88,6 +92,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 		counters:  o.Counters,
 		onFatal:   o.OnFatal,
 		diskSpace: o.DiskSpace,
+		budget:    o.Budget,
 	}
 	if k.counters == nil {
 		k.counters = new(Counters)

@@ -12,11 +12,13 @@ type journaledView struct {
 	View
 	kv           *JournaledKV
 	segmentPin   *journal.SegmentPin
-	scanValueBuf []byte // reused by Scan for values read from the journal
+	scanValueBuf []byte                  // reused by Scan for values read from the journal
+	budgeted     *journal.BudgetedReader // set by BackgroundView
 
 	// prefetchedSpans holds the results of the latest prefetch by key, so that AppendValue need not
 	// search the index again. They stay valid because a view never changes.
 	prefetchedSpans map[string]journal.ValueSpan
+	prefetchEnd     []byte // end of the key range of the latest prefetch
 }
 
 // Get implements View.
@@ -26,7 +28,7 @@ func (v *journaledView) Get(key []byte) ([]byte, error) {
 		return nil, err
 	}
 	if s, ok := decodeJournalPointer(value); ok {
-		return v.readJournalValue(nil, key, s)
+		return v.readJournalValue(nil, key, s, nil)
 	}
 	return value, nil
 }
@@ -34,7 +36,7 @@ func (v *journaledView) Get(key []byte) ([]byte, error) {
 // AppendValue implements ValueAppender.
 func (v *journaledView) AppendValue(dst, key []byte) ([]byte, error) {
 	if s, ok := v.prefetchedSpans[string(key)]; ok {
-		return v.readJournalValue(dst, key, s)
+		return v.readJournalValue(dst, key, s, v.prefetchEnd)
 	}
 
 	value, err := v.View.Get(key)
@@ -42,13 +44,18 @@ func (v *journaledView) AppendValue(dst, key []byte) ([]byte, error) {
 		return dst, err
 	}
 	if s, ok := decodeJournalPointer(value); ok {
-		return v.readJournalValue(dst, key, s)
+		return v.readJournalValue(dst, key, s, nil)
 	}
 	return append(dst, value...), nil
 }
 
 // Scan implements View.
 func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
+	readAheadEnd := hi
+	if reverse {
+		readAheadEnd = nil
+	}
+
 	var fault error
 	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
 		if bytes.Equal(key, replayPositionKey) {
@@ -56,7 +63,7 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 		}
 
 		if s, ok := decodeJournalPointer(value); ok {
-			v.scanValueBuf, fault = v.readJournalValue(v.scanValueBuf[:0], key, s)
+			v.scanValueBuf, fault = v.readJournalValue(v.scanValueBuf[:0], key, s, readAheadEnd)
 			if fault != nil {
 				return false
 			}
@@ -68,12 +75,16 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 	return errors.Join(err, fault)
 }
 
-// prefetch implements prefetcher.
+// prefetch implements prefetcher. A background view loads the values only after a cache miss, and
+// within its budget.
 func (v *journaledView) prefetch(lo, hi []byte, bytesMax int) error {
 	v.prefetchedSpans = map[string]journal.ValueSpan{}
+	v.prefetchEnd = hi
 	return v.View.Scan(lo, hi, false, func(key, value []byte) bool {
 		if s, ok := decodeJournalPointer(value); ok {
-			v.kv.journal.Prefetch(s)
+			if v.budgeted == nil {
+				v.kv.journal.Prefetch(s)
+			}
 			v.prefetchedSpans[string(key)] = s
 			bytesMax -= int(s.Length)
 		}
@@ -81,8 +92,14 @@ func (v *journaledView) prefetch(lo, hi []byte, bytesMax int) error {
 	})
 }
 
-func (v *journaledView) readJournalValue(dst, key []byte, s journal.ValueSpan) ([]byte, error) {
-	dst, err := v.kv.journal.ReadValueInto(dst, s)
+// readJournalValue appends the value of key to dst. A background view may read ahead up to the key hi.
+func (v *journaledView) readJournalValue(dst, key []byte, s journal.ValueSpan, hi []byte) ([]byte, error) {
+	var err error
+	if v.budgeted != nil {
+		dst, err = v.budgeted.ReadValueInto(dst, s, v.spansBetween(key, hi))
+	} else {
+		dst, err = v.kv.journal.ReadValueInto(dst, s)
+	}
 	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 

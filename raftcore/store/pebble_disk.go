@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
@@ -95,6 +96,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			Counters:     o.Counters,
 			OnTornTail:   onCut,
 			DiskSpace:    o.DiskSpace,
+			Budget:       diskbudget.New(),
 		})
 		if err == nil {
 			k.hasOtherLinks = segments.hasOtherLinks

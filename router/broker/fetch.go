@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
@@ -211,7 +212,7 @@ func (r *readCursor) trimToEndOffset(c *partition.Chunk) error {
 // withStoreView calls f with a read view of the store. If f returns a corruption error,
 // withStoreView also notifies the replica.
 func (r *readCursor) withStoreView(f func(v store.View, prefix []byte, generation uint64) error) error {
-	v, err := r.reader.deps.Backend.View()
+	v, err := store.BackgroundView(r.reader.deps.Backend, diskbudget.Consumer)
 	if err != nil {
 		return err
 	}

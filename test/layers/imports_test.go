@@ -38,10 +38,11 @@ var importRules = []importRule{
 	{packagePattern: "raftcore", allowedImports: "proto/...", allowedTestImports: "raftcore/..."},
 	{packagePattern: "raftcore/diskspace", allowedImports: ""},
 	{packagePattern: "raftcore/measure", allowedImports: ""},
-	{packagePattern: "raftcore/store", allowedImports: "raftcore raftcore/measure raftcore/store/journal proto/..."},
+	{packagePattern: "raftcore/store", allowedImports: "raftcore raftcore/measure raftcore/store/... proto/..."},
+	{packagePattern: "raftcore/store/diskbudget", allowedImports: ""},
 	// The journal (append-only files of Raft entries) must not depend on the store's key format or
 	// on Raft groups.
-	{packagePattern: "raftcore/store/journal", allowedImports: ""},
+	{packagePattern: "raftcore/store/journal", allowedImports: "raftcore/store/diskbudget"},
 	{packagePattern: "raftcore/transaction", allowedImports: "raftcore raftcore/store proto/..."},
 	{packagePattern: "raftcore/share", allowedImports: "raftcore raftcore/store proto/recordbatch"},
 	{

@@ -1,0 +1,56 @@
+package actors
+
+import (
+	"errors"
+
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
+)
+
+// backgroundReadDone returns the result of a background read to the replica that started it.
+type backgroundReadDone struct {
+	incarnation uint64
+	done        func(error)
+	err         error
+	panicValue  any
+}
+
+// readInBackground calls read on another goroutine, and then done in the replica's actor, unless the
+// replica has stopped or failed. read must not use the replica's state. done does not wake a
+// quiesced replica, so the caller should report pending work meanwhile.
+//
+// Unlike the replica's other methods, readInBackground may be called from any goroutine.
+func (m *sharedState) readInBackground(p diskbudget.Priority, read func(store.View) error, done func(error)) {
+	job := func() {
+		result := &backgroundReadDone{incarnation: m.cfg.Incarnation, done: done}
+		defer func() {
+			result.panicValue = recover() // a panic must stop this replica, not the process
+			m.rootContext.Send(m.selfPID, result)
+		}()
+
+		v, err := store.BackgroundView(m.cfg.Log, p)
+		if err != nil {
+			result.err = err
+			return
+		}
+		defer func() { result.err = errors.Join(result.err, v.Close()) }()
+
+		result.err = read(v)
+	}
+
+	if m.cfg.Background == nil {
+		job()
+		return
+	}
+	m.cfg.Background(job)
+}
+
+func (m *sharedState) onBackgroundReadDone(result *backgroundReadDone) {
+	if result.incarnation != m.cfg.Incarnation || m.fatalErr != nil {
+		return
+	}
+	if result.panicValue != nil {
+		panic(result.panicValue)
+	}
+	result.done(result.err)
+}

@@ -1,0 +1,144 @@
+package diskbudget
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// bytesPerUnit is the transfer size that counts as much as one disk operation. It is roughly the
+	// throughput of a cloud volume divided by its IOPS.
+	bytesPerUnit = 32 << 10
+	// The smallest window takes under 3 ms on a volume with 3,000 IOPS and 125 MB/s.
+	windowUnitsMin = 8
+	windowUnitsMax = 128
+	// The window shrinks after each step that takes longer than stepTimeTarget.
+	stepTimeTarget = 4 * time.Millisecond
+
+	// StepBytes is the size of a transfer that fits in the smallest window.
+	StepBytes = windowUnitsMin * bytesPerUnit
+)
+
+// Priority selects a share of the budget. Every priority has a share, so none is starved.
+type Priority uint8
+
+// The priorities.
+const (
+	Urgent   Priority = iota // restores a quorum or frees a full disk
+	Normal                   // catch-up, replica moves, garbage collection and compaction
+	Consumer                 // reads of uncached records for clients
+	Idle                     // the scrub
+	priorityCount
+)
+
+// chargePerUnit is inversely proportional to each priority's share.
+var chargePerUnit = [priorityCount]uint64{Urgent: 1, Normal: 4, Consumer: 4, Idle: 32}
+
+// Cost is the disk work of one step.
+type Cost struct{ Ops, Bytes int }
+
+func (c Cost) units() int { return max(1, c.Ops, (c.Bytes+bytesPerUnit-1)/bytesPerUnit) }
+
+// Budget schedules the background work of one disk by start-time fair queuing. It is safe for
+// concurrent use. A nil Budget sets no limit.
+type Budget struct {
+	mu            sync.Mutex
+	windowUnits   int
+	inFlightUnits int
+	virtualTime   uint64 // start time of the latest step
+	queues        [priorityCount]stepQueue
+}
+
+type stepQueue struct {
+	steps     []waitingStep
+	nextStart uint64 // virtual time at which the first of steps is due
+}
+
+type waitingStep struct {
+	units    int
+	admitted chan struct{}
+}
+
+// New returns the budget for one disk.
+func New() *Budget { return &Budget{windowUnits: windowUnitsMin} }
+
+// Do waits for room in the window, and then runs step. A step that exceeds the window runs alone.
+// The caller must not hold a lock that writes need, and step must not call Do.
+func (b *Budget) Do(p Priority, c Cost, step func() error) error {
+	if b == nil {
+		return step()
+	}
+
+	<-b.enqueue(p, c.units())
+	defer b.finish(c.units(), time.Now())
+	return step()
+}
+
+// StepLimit returns the largest cost that a caller should currently combine into one step.
+func (b *Budget) StepLimit() Cost {
+	units := windowUnitsMin
+	if b != nil {
+		b.mu.Lock()
+		units = max(units, b.windowUnits/2)
+		b.mu.Unlock()
+	}
+	return Cost{Ops: units, Bytes: units * bytesPerUnit}
+}
+
+func (b *Budget) enqueue(p Priority, units int) <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	admitted := make(chan struct{})
+	q := &b.queues[p]
+	q.nextStart = max(q.nextStart, b.virtualTime) // an unused share is not saved up
+	q.steps = append(q.steps, waitingStep{units, admitted})
+	b.admitSteps()
+	return admitted
+}
+
+func (b *Budget) finish(units int, began time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	switch {
+	case time.Since(began) > stepTimeTarget:
+		b.windowUnits = max(windowUnitsMin, b.windowUnits*3/4)
+	case 3*b.inFlightUnits >= b.windowUnits: // a mostly unused window does not show the disk's speed
+		b.windowUnits = min(windowUnitsMax, b.windowUnits+1)
+	}
+
+	b.inFlightUnits -= units
+	b.admitSteps()
+}
+
+func (b *Budget) admitSteps() {
+	for {
+		p, ok := b.nextPriority()
+		if !ok {
+			return
+		}
+
+		q := &b.queues[p]
+		step := q.steps[0]
+		if b.inFlightUnits > 0 && b.inFlightUnits+step.units > b.windowUnits {
+			return
+		}
+
+		q.steps = q.steps[1:]
+		b.virtualTime = q.nextStart
+		q.nextStart += uint64(step.units) * chargePerUnit[p]
+		b.inFlightUnits += step.units
+		close(step.admitted)
+	}
+}
+
+// nextPriority returns the priority whose waiting step is due first.
+func (b *Budget) nextPriority() (next Priority, ok bool) {
+	for p := range priorityCount {
+		if q := &b.queues[p]; len(q.steps) > 0 && (!ok || q.nextStart < b.queues[next].nextStart) {
+			next, ok = p, true
+		}
+	}
+	return next, ok
+}

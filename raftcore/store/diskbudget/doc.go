@@ -1,0 +1,10 @@
+// Package diskbudget limits the disk work that competes with client writes: catch-up, replica moves,
+// garbage collection, compaction, the scrub, and consumers of uncached records.
+//
+// An fsync waits for the requests that are ahead of it in the disk's queue, so a Budget limits the
+// work in flight instead of its rate. The limit is a window, which grows while steps finish quickly
+// and shrinks when they do not. Background work can thus use the idle capacity of any disk without
+// tuning, and backs off when client writes keep the disk busy.
+//
+// Client writes and cached reads never pass through the budget.
+package diskbudget
