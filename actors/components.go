@@ -28,9 +28,10 @@ type replicaComponent interface {
 //     progress.
 //   - The components of the replica's kind are last. Their commands are proposed in the same event
 //     loop iteration.
-func (r *Replica) components() [12]replicaComponent {
+func (r *Replica) components() [14]replicaComponent {
 	return [...]replicaComponent{
 		&r.disk, &r.campaigner, &r.proposer, &r.leaderTransfer, &r.linearizableReads, &r.readWaiters,
-		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.raftRPCs, r.kind,
+		&r.membershipChanger, &r.followerLag, &r.outgoingSnapshots, &r.snapshotReceiver, &r.raftRPCs,
+		&r.catchUp, &r.applyLoader, r.kind,
 	}
 }

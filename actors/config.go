@@ -157,6 +157,9 @@ type ReplicaConfig struct {
 	ShortEntriesBytesMax int
 	// Raft limits the data in flight between members.
 	Raft raftcore.Limits
+	// CatchUp is the budget that the node's replicas share for reading entries that are not cached. If
+	// it is nil, the replica has its own.
+	CatchUp *CatchUpBudget
 	// Keep limits how many applied entries stay in the Raft log. If Keep is zero, the log is
 	// truncated only when the state machine deletes records.
 	Keep           Keep
@@ -185,6 +188,9 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	}
 	if c.RetentionTicks == 0 {
 		c.RetentionTicks = retentionCheckTicksDefault
+	}
+	if c.CatchUp == nil {
+		c.CatchUp = new(CatchUpBudget)
 	}
 
 	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, messagesPerIterationMax)

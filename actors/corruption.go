@@ -1,11 +1,7 @@
 package actors
 
 import (
-	"errors"
 	"fmt"
-
-	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -79,68 +75,6 @@ func (r *Replica) stopAfterDiskRollback() {
 		return
 	}
 	panic(&store.CorruptionError{Group: r.cfg.Group, File: "log", Err: ErrAckedEntriesLost})
-}
-
-// raftStorage implements raft.Storage. It hides read errors for corrupt applied entries, because
-// etcd/raft panics on every storage error except ErrCompacted.
-//
-// Raft reads applied entries only to send them to followers. raftStorage reports a corrupt entry as
-// compacted. When Raft then asks for a snapshot, raftStorage reports it as unavailable. The
-// follower waits until the entry is repaired, and the other members continue.
-type raftStorage struct {
-	*store.Log
-	replicaState *sharedState
-	disk         *diskWriteTracker
-
-	lastReadCorrupt bool // the latest read hit a corrupt entry
-}
-
-// toRaftError converts the error from a failed read of entry i into the error to return to
-// etcd/raft.
-func (l *raftStorage) toRaftError(i uint64, err error) error {
-	damage := store.AsCorruptionError(l.replicaState.cfg.Group, err)
-	// While writes are pending, a missing entry may simply not be on disk yet, so it is not
-	// corruption. Raft can ask for such an entry after a vote message has advanced the commit
-	// index.
-	if damage == nil || errors.Is(err, store.ErrEntryMissing) && l.disk.pendingWrites > 0 {
-		return err
-	}
-	if l.replicaState.raftCore == nil || raftcore.Index(i) > l.replicaState.raftCore.Status().Applied {
-		panic(damage)
-	}
-
-	l.replicaState.recordCorruption(damage)
-	l.lastReadCorrupt = true
-	return raft.ErrCompacted
-}
-
-// Entries implements raft.Storage. If the range contains a corrupt entry, Entries returns the
-// entries that precede it, if there are any.
-func (l *raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	entries, err := l.Log.Entries(lo, hi, maxSize)
-	if err == nil || len(entries) > 0 && errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrEntryMissing) {
-		return entries, nil
-	}
-	return nil, l.toRaftError(lo+uint64(len(entries)), err)
-}
-
-// Term implements raft.Storage.
-func (l *raftStorage) Term(i uint64) (uint64, error) {
-	term, err := l.Log.Term(i)
-	if err != nil {
-		return 0, l.toRaftError(i, err)
-	}
-	return term, nil
-}
-
-// Snapshot implements raft.Storage. While a log entry is corrupt, it reports that no snapshot is
-// available. A snapshot contains the whole log, so sending it would fail at that entry.
-func (l *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
-	if l.lastReadCorrupt || l.replicaState.repairStatus().State != NoRepair {
-		l.lastReadCorrupt = false
-		return nil, raft.ErrSnapshotTemporarilyUnavailable
-	}
-	return l.Log.Snapshot()
 }
 
 // Mark publishes a Status for a replica that is marked as corrupt on disk and will never run again.

@@ -20,6 +20,8 @@
 //
 //	proposer                  batches proposals and completes them on commit
 //	applier                   applies committed entries and truncates the Raft log
+//	applyLoader               reads uncached entries for the applier in the background
+//	catchUpSender             reads uncached entries for lagging followers in the background
 //	readIndexQueue            serves linearizable reads with ReadIndex
 //	readWaiters               holds long polls that wait for the next record
 //	diskWriteTracker          submits writes to the LogWriter and detects disk stalls

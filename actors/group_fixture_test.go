@@ -95,6 +95,8 @@ type testNode struct {
 	startCount      uint64
 	versionGate     Gate
 	space           Space
+	slowStore       slowStore
+	catchUpBudget   CatchUpBudget
 	// dropsIncoming, if set, selects the Raft messages that do not reach this node.
 	dropsIncoming func(*raftv1.Envelope) bool
 }
@@ -162,6 +164,7 @@ func (m *testNode) start() {
 	m.startCount++
 	m.publishedStatus = &Board{}
 	m.ticks = &TickCount{}
+	m.slowStore.Log = m.kv
 	opts := []actor.PropsOption{
 		actor.WithDispatcher(m.group.dispatcher),
 		actor.WithGuardian(NewStopAndReportSupervisor(func(_ *actor.PID, reason any) {
@@ -181,7 +184,9 @@ func (m *testNode) start() {
 		Node:        m.id,
 		Start:       m.startCount,
 		Incarnation: m.startCount,
-		Log:         m.kv,
+		Log:         &m.slowStore,
+		Background:  m.slowStore.runOrHold,
+		CatchUp:     &m.catchUpBudget,
 		Writer:      m.logWriterPID,
 		Sender:      m,
 		Snapshots:   m,

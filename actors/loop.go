@@ -14,6 +14,7 @@ import (
 //  2. A leadership transfer, because proposals wait for it to end.
 //  3. Proposals and reads, so that one Raft Ready covers them all.
 //  4. Raft's output (processRaftReady), which goes to the disk, the peers and the state machine.
+//     Then the stored entries that were loaded for lagging followers.
 //  5. Snapshots and unary RPCs. processRaftReady runs again after each one, so that Raft's response
 //     can be matched to the request.
 //  6. Quiescing a follower, now that all earlier work is stored or in progress.
@@ -31,6 +32,10 @@ func (r *Replica) runLoopIteration() {
 	r.proposer.proposeQueued()
 	r.linearizableReads.startReadBatch()
 	r.processRaftReady(nil)
+	if r.catchUp.advance() {
+		r.processRaftReady(nil)
+	}
+
 	r.runCommandCallbacks()
 	r.installSnapshots()
 	r.stepRaftRPCs()
@@ -77,7 +82,7 @@ func (r *Replica) processPendingTicks() {
 	if n > 0 {
 		r.quiescence.allowQuiescing()
 		r.releaseTail()
-		r.log.EvictCacheUpTo(r.membershipChanger.highestIndexToEvictFromCache())
+		r.log.EvictCacheUpTo(r.catchUp.highestIndexToEvict())
 	}
 }
 
@@ -129,7 +134,9 @@ func (r *Replica) hasPendingWork() bool {
 // answered reports whether Raft produced such a response.
 func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 	for {
+		r.storage.isBuildingReady = true
 		eff, ok := r.raftCore.Effects()
+		r.storage.isBuildingReady = false
 		if !ok {
 			return answered
 		}
@@ -168,6 +175,11 @@ func (r *Replica) processRaftReady(u *RaftRPC) (answered bool) {
 
 		r.linearizableReads.confirmReadBatches(eff.ReadStates)
 		r.updateLeadership()
+
+		// Raft has a Ready for as long as committed entries are waiting to be loaded.
+		if r.applyLoader.isLoading() && len(eff.Messages) == 0 && eff.StorageAppend == nil {
+			return answered
+		}
 	}
 }
 
@@ -183,7 +195,7 @@ func (r *Replica) sendRaftMessage(m *raftpb.Message) {
 		r.outgoingSnapshots.startSnapshotTransfer(m)
 		return
 	}
-	if r.replicationFilter.shouldDrop(m) {
+	if r.replicationFilter.shouldDrop(m) || r.catchUp.isRepeatedEmptyAppend(m) {
 		return
 	}
 
@@ -230,6 +242,7 @@ func (r *Replica) updateLeadership() {
 	r.metrics.proposalsAwaitingLogWrite = 0
 	r.leaderTerm = leading
 	r.replicationFilter.onLeadershipChanged()
+	r.catchUp.onLeadershipChanged()
 	r.proposer.awaitingVoterClocks = false
 	r.proposer.ticksAwaitingVoterClocks = 0
 	r.quiescence.mustTickBeforeQuiescing = true

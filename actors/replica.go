@@ -24,6 +24,9 @@ type Replica struct {
 	readWaiters       readWaiters
 	disk              diskWriteTracker
 	applier           applier
+	applyLoader       applyLoader
+	catchUp           catchUpSender
+	storage           raftStorage
 	campaigner        campaigner
 	leaderTransfer    leaderTransfer
 	membershipChanger membershipChanger
@@ -192,6 +195,10 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		traces:            &r.traces,
 	}
 
+	r.applyLoader.sharedState = m
+	r.catchUp = catchUpSender{sharedState: m, storage: &r.storage, membershipChanger: &r.membershipChanger}
+	r.storage = raftStorage{replicaState: m, disk: &r.disk, catchUp: &r.catchUp, applyLoader: &r.applyLoader}
+
 	r.campaigner.sharedState = m
 	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
 	r.membershipChanger = membershipChanger{
@@ -216,6 +223,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 		return err
 	}
 
+	r.storage.Log = r.log
 	r.log.SetCacheBudget(r.cfg.Recent)
 	if err := r.openStateMachine(); err != nil {
 		return err
@@ -226,7 +234,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 	r.raftCore, err = raftcore.New(raftcore.Config{
 		Group:               r.cfg.Group,
 		SelfID:              r.log.Replica(),
-		Storage:             &raftStorage{Log: r.log, replicaState: &r.sharedState, disk: &r.disk},
+		Storage:             &r.storage,
 		AppliedIndex:        r.appliedState.AppliedIndex,
 		ElectionTicks:       r.cfg.ElectionTicks,
 		Members:             r.appliedState.Members,

@@ -48,14 +48,12 @@ func (r *Recent) adjustUsage(bytes int) (excessBytes int) {
 func (l *Log) SetCacheBudget(budget *Recent) { l.cache.sharedBudget = budget }
 
 // EvictCacheUpTo evicts the cached entries up to index i. Call it once all replicas have those
-// entries and this replica has applied them. The term of entry i is remembered, because the next
-// MsgApp needs it.
+// entries and this replica has applied them.
 func (l *Log) EvictCacheUpTo(i raftcore.Index) {
 	next := l.lastIndex + 1
 	if first := l.cache.firstIndex(next); i < first || i >= next {
 		return
 	}
-	l.cachedEntryTerm = raftcore.Position{Index: i, Term: l.cache.entriesInRange(i, i+1, next)[0].GetTerm()}
 	l.cache.dropUpTo(i, next)
 }
 

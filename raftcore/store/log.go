@@ -40,10 +40,9 @@ type Log struct {
 	cache         entryCache
 	// isHardStateUnwritten is set while hardState has a commit index that is in no batch yet.
 	isHardStateUnwritten bool
-	// cachedEntryTerm holds the index and term of one entry that is not in the cache, so that
-	// repeated Term calls for that entry do not read the store.
-	cachedEntryTerm raftcore.Position
-	stagedSnapshot  *StagedSnapshot // the snapshot being received, or nil
+	terms                knownTerms
+	cachedEntryTerm      raftcore.Position
+	stagedSnapshot       *StagedSnapshot // the snapshot being received, or nil
 	// hasPartialSnapshot is true if the store held a partly received snapshot when the log was
 	// opened.
 	hasPartialSnapshot bool
@@ -105,6 +104,7 @@ func (l *Log) loadFromView(v View) error {
 
 func (l *Log) setKeyGeneration(gen uint64) {
 	l.pendingDeletions = pendingDeletions{}
+	l.terms = nil
 	l.keyGeneration = gen
 	l.appliedStateKey = generationDataKey(l.group, gen, keyKindAppliedState)
 	l.entryKeyPrefix = generationDataKey(l.group, gen, keyKindEntry)
@@ -210,14 +210,8 @@ func (l *Log) StateMachineKeyPrefix() []byte { return l.stateMachineKeyPrefix }
 // before changing it.
 func (l *Log) AppliedState() *State { return &l.appliedState }
 
-// DropCache frees all cached entries, for example when the Raft group is quiesced. The term of the
-// last entry is remembered, because every election needs it.
-func (l *Log) DropCache() {
-	if n := len(l.cache.ents); n > 0 {
-		l.cachedEntryTerm = raftcore.Position{Index: l.lastIndex, Term: l.cache.ents[n-1].GetTerm()}
-	}
-	l.cache.dropAll()
-}
+// DropCache frees all cached entries, for example when the Raft group is quiesced.
+func (l *Log) DropCache() { l.cache.dropAll() }
 
 // InitialState implements raft.Storage. The commit index is at least the applied index.
 func (l *Log) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
@@ -232,41 +226,6 @@ func (l *Log) FirstIndex() (uint64, error) {
 
 // LastIndex implements raft.Storage.
 func (l *Log) LastIndex() (uint64, error) { return uint64(l.lastIndex), nil }
-
-// Term implements raft.Storage.
-func (l *Log) Term(i uint64) (uint64, error) {
-	at := raftcore.Index(i)
-	switch {
-	case at < l.appliedState.LastTruncated.Index:
-		return 0, raft.ErrCompacted
-	case at > l.lastIndex:
-		return 0, raft.ErrUnavailable
-	case at == l.appliedState.LastTruncated.Index:
-		return l.appliedState.LastTruncated.Term, nil
-	case at >= l.cache.firstIndex(l.lastIndex+1):
-		return l.cache.entriesInRange(at, at+1, l.lastIndex+1)[0].GetTerm(), nil
-	case at == l.cachedEntryTerm.Index:
-		return l.cachedEntryTerm.Term, nil
-	}
-
-	term := uint64(0)
-	err := l.scanEntries(at, at+1, func(value []byte) (bool, error) {
-		var err error
-		_, term, _, err = parseStoredEntry(value)
-		return false, err
-	})
-	if at == l.appliedState.AppliedIndex && errors.Is(err, ErrDamaged) && !errors.Is(err, ErrEntryMissing) {
-		// The last applied entry is corrupt, but the applied state holds a second copy of its term.
-		// Use that copy, so that the corruption does not prevent an idle replica from opening.
-		term = l.appliedState.AppliedTerm
-		err = nil
-	}
-
-	if err == nil {
-		l.cachedEntryTerm = raftcore.Position{Index: at, Term: term}
-	}
-	return term, err
-}
 
 // Entries implements raft.Storage. Recent entries come from the cache without copying. Older
 // entries are read from the store and are not added to the cache. A lagging follower therefore
@@ -309,54 +268,19 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 // readStoredEntries reads the entries [lo, hi) from the store, up to maxBytes but at least one
 // entry, and returns them with their total size.
 func (l *Log) readStoredEntries(lo, hi raftcore.Index, maxBytes uint64) (ents []*raftpb.Entry, size uint64, err error) {
-	err = l.scanEntries(lo, hi, func(value []byte) (bool, error) {
-		e, err := decodeEntry(lo+raftcore.Index(len(ents)), value)
-		if err != nil {
-			return false, err
-		}
-
-		n := entryProtoSize(e)
-		if len(ents) > 0 && size+n > maxBytes {
-			return false, nil
-		}
-
-		ents = append(ents, e)
-		size = size + n
-		return true, nil
+	err = l.withView(func(v View) (err error) {
+		ents, err = l.EntryRange(lo, hi).Load(v, maxBytes)
+		return err
 	})
 
-	if len(ents) > 0 {
-		tail := ents[len(ents)-1]
-		l.cachedEntryTerm = raftcore.Position{Index: raftcore.Index(tail.GetIndex()), Term: tail.GetTerm()}
-	}
+	ents, size = limitEntriesToBytes(ents, maxBytes)
 	return ents, size, err
 }
 
-// scanEntries calls f with the stored value of each entry in [lo, hi) until f returns false. A
-// missing entry is an error.
-func (l *Log) scanEntries(lo, hi raftcore.Index, f func(value []byte) (bool, error)) error {
+func (l *Log) withView(f func(View) error) error {
 	v, err := l.kv.View()
 	if err != nil {
 		return err
 	}
-
-	next, more := lo, true
-	var fault error
-	err = v.Scan(l.entryKeyAt(lo), l.entryKeyAt(hi), false, func(key, value []byte) bool {
-		i, err := l.parseEntryIndex(key)
-		if err != nil || i != next {
-			fault = err
-			return false
-		}
-		next++
-		more, fault = f(value)
-		return more && fault == nil
-	})
-
-	err = errors.Join(err, fault, v.Close())
-	if err == nil && more && next < hi {
-		err = fmt.Errorf("%w: the log of Raft group %d ends at index %d, but entry %d is not stored",
-			ErrEntryMissing, l.group, l.lastIndex, next)
-	}
-	return err
+	return errors.Join(f(v), v.Close())
 }

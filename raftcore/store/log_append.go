@@ -87,12 +87,11 @@ func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 
 	if first <= l.lastIndex {
 		b.DeleteRange(l.entryKeyAt(first), entryKeysUpperBound(l.entryKeyPrefix))
-		if l.cachedEntryTerm.Index >= first {
-			l.cachedEntryTerm = raftcore.Position{}
-		}
+		l.terms.dropFrom(first)
 	}
 
 	l.addEntriesToBatch(b, ents)
+	l.RecordTerms(ents)
 	l.cache.appendEntries(ents, l.lastIndex+1)
 	l.lastIndex = first + raftcore.Index(len(ents)) - 1
 }
@@ -143,6 +142,7 @@ func (l *Log) PutAppliedStateKeepingEntries(b *Batch, s State, entries RetainedE
 	l.deleteUnneededEntries(b, s.LastTruncated.Index, entries)
 	if s.LastTruncated.Index > old.LastTruncated.Index {
 		l.cache.dropUpTo(s.LastTruncated.Index, l.lastIndex+1)
+		l.terms.dropRunsBefore(s.LastTruncated.Index)
 	}
 
 	b.Require(s.ClusterVersion)

@@ -34,6 +34,9 @@ func StartCore(cfg Config) *Core {
 	}
 
 	cfg.Replica.Backlog, cfg.Writer.Backlog = backlog, backlog
+	if cfg.Replica.CatchUp == nil {
+		cfg.Replica.CatchUp = new(actors.CatchUpBudget)
+	}
 	if cfg.OpenMachine == nil {
 		cfg.OpenMachine = cfg.openBuiltInStateMachine
 	}

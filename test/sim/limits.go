@@ -32,6 +32,7 @@ type loweredLimits struct {
 	indexRowsPerReadMax     int // rows of the store's index that one read may scan
 	concurrentSnapshotsMax  int // concurrent outgoing snapshots per node
 	peerSendDelayMillis     int // how long messages for a peer are buffered before they are sent
+	catchUpWindowBytes      int
 	raftLimits              raftcore.Limits
 	controllerLimits        actors.PlanLimits
 	nodeLimits              dispatch.Limits
@@ -103,5 +104,6 @@ func randomLimits(seed uint64) (l loweredLimits) {
 	lower(&l.concurrentSnapshotsMax, 1, 1)
 	lower(&l.peerSendDelayMillis, 1, 30)
 	lower(&l.nodeLimits.LeadsToldMax, 1, 2)
+	lower(&l.catchUpWindowBytes, 4000, 16_000)
 	return l
 }

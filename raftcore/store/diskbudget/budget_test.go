@@ -1,0 +1,98 @@
+package diskbudget
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// queuedDisk serves requests in arrival order, on the fake clock.
+type queuedDisk struct {
+	latency, timePerOp time.Duration
+
+	mu        sync.Mutex
+	busyUntil time.Time
+	opsDone   [priorityCount]int
+}
+
+func (d *queuedDisk) serve(ops int) time.Duration {
+	d.mu.Lock()
+	queued := max(0, time.Until(d.busyUntil)) + time.Duration(ops)*d.timePerOp
+	d.busyUntil = time.Now().Add(queued)
+	d.mu.Unlock()
+
+	<-time.After(max(queued, d.latency))
+	return max(queued, d.latency)
+}
+
+// runFor runs one worker per priority in workers, beside a client that writes every 10 ms. It
+// returns the slowest write.
+func (d *queuedDisk) runFor(t *testing.T, duration time.Duration, b *Budget, workers []Priority) (slowest time.Duration) {
+	end := time.Now().Add(duration)
+	var running sync.WaitGroup
+	defer running.Wait()
+
+	for _, p := range workers {
+		running.Go(func() {
+			for time.Now().Before(end) {
+				if err := d.runStep(b, p); err != nil {
+					t.Errorf("Do() = %v, want nil", err)
+				}
+			}
+		})
+	}
+
+	for time.Now().Before(end) {
+		<-time.After(10 * time.Millisecond)
+		slowest = max(slowest, d.serve(1))
+	}
+	return slowest
+}
+
+func (d *queuedDisk) runStep(b *Budget, p Priority) error {
+	cost := b.StepLimit()
+	return b.Do(p, cost, func() error {
+		d.serve(cost.Ops)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.opsDone[p] += cost.Ops
+		return nil
+	})
+}
+
+func TestBudgetAdaptsToTheDisk(t *testing.T) {
+	for _, c := range []struct {
+		iops    int
+		latency time.Duration
+	}{{3000, time.Millisecond}, {64_000, time.Millisecond}, {500_000, 100 * time.Microsecond}} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &queuedDisk{latency: c.latency, timePerOp: time.Second / time.Duration(c.iops)}
+			slowest := d.runFor(t, time.Second, New(), make([]Priority, 32))
+
+			if slowest > 2*stepTimeTarget || d.opsDone[Urgent] < c.iops*8/10 {
+				t.Errorf("%d IOPS: a write waited %v beside %d other operations, want at most %v and 80%% of the IOPS",
+					c.iops, slowest, d.opsDone[Urgent], 2*stepTimeTarget)
+			}
+		})
+	}
+}
+
+// The shares do not depend on the number of workers.
+func TestBudgetStarvesNoPriority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		workers := []Priority{Urgent, Urgent, Urgent, Normal, Idle}
+		for range 30 {
+			workers = append(workers, Consumer)
+		}
+
+		d := &queuedDisk{timePerOp: time.Second / 3000}
+		d.runFor(t, 5*time.Second, New(), workers)
+
+		ops := d.opsDone
+		if ops[Urgent] < 3*ops[Normal] || ops[Normal] < ops[Consumer]*3/4 || ops[Idle] < ops[Normal]/10 ||
+			ops[Idle] > ops[Normal]/6 {
+			t.Errorf("operations by priority = %v, want a ratio of about 32:8:8:1", ops)
+		}
+	})
+}

@@ -1,0 +1,30 @@
+package store
+
+import "testing"
+
+// Raft looks for a conflict one index at a time, in either direction.
+func TestTermWalkReadsFewEntries(t *testing.T) {
+	const entriesPerTerm, terms, last = 1000, 3, 3001
+	kv := NewMem()
+	bootstrapGroup(t, kv)
+	l := openLog(t, kv, 0)
+	for n := range uint64(terms) {
+		commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2+n*entriesPerTerm, 2+n, entriesPerTerm, 8)...), true)
+	}
+
+	for _, walk := range []struct{ from, step int }{{2, 1}, {last, -1}} {
+		l := openLog(t, kv, 0)
+		before := kv.Counters().ViewsOpened.Load()
+		for i := walk.from; 2 <= i && i <= last; i += walk.step {
+			want := uint64(2 + (i-2)/entriesPerTerm)
+			if got, err := l.Term(uint64(i)); got != want || err != nil {
+				t.Fatalf("Term(%d) = %d, %v, want %d", i, got, err, want)
+			}
+		}
+
+		// Finding the end of a term takes 12 halvings, with at most two reads each.
+		if reads := kv.Counters().ViewsOpened.Load() - before; reads > 24*terms {
+			t.Errorf("a walk from index %d read %d entries, want at most %d", walk.from, reads, 24*terms)
+		}
+	}
+}
