@@ -28,8 +28,8 @@ func (d *queuedDisk) serve(ops int) time.Duration {
 
 // runFor runs one worker per priority in workers, beside a client that writes every 10 ms. It
 // returns the slowest write.
-func (d *queuedDisk) runFor(t *testing.T, duration time.Duration, b *Budget, workers []Priority) (slowest time.Duration) {
-	end := time.Now().Add(duration)
+func (d *queuedDisk) runFor(t *testing.T, span time.Duration, b *Budget, workers []Priority) (slowest time.Duration) {
+	end := time.Now().Add(span)
 	var running sync.WaitGroup
 	defer running.Wait()
 
