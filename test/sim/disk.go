@@ -26,6 +26,9 @@ type disk struct {
 	node        *node
 	incarnation int
 
+	cache     blockCache
+	busyUntil time.Duration // when the disk has served the reads so far
+
 	commitsUntilError  int // countdown to a write error; -1 once that error has been injected
 	readsUntilError    int
 	commitsUntilCrash  int // the node loses power during the commit that brings this to 0
@@ -107,6 +110,7 @@ func (d *disk) Commit(b *store.Batch, sync bool) error {
 		return errNodeDown
 	}
 
+	d.cache.addWrites(b)
 	d.checkWritesWereBatched(b, sync)
 	d.node.corruptValues.checkLastCopyNotDeleted(b)
 	d.node.corruptValues.clearOverwrittenCorruption(b)
@@ -149,7 +153,7 @@ func (d *disk) scheduleAfterLatency(f func()) {
 		d.stalledWrites = append(d.stalledWrites, f)
 		return
 	}
-	sim.eventLoop.scheduleAfter(d.nextWriteLatency(), func() { d.dispatcher.Schedule(f) })
+	sim.eventLoop.scheduleAfter(d.queueDelay()+d.nextWriteLatency(), func() { d.dispatcher.Schedule(f) })
 }
 
 // nextWriteLatency returns the simulated disk delay before the node's log writer runs again. In the
@@ -268,7 +272,7 @@ func (n *node) openJournal() {
 }
 
 func (j *journaledDisk) open() {
-	kv, err := store.OpenJournaled(store.MemIndex{MemKV: j.indexStore}, store.JournalOptions{
+	kv, err := store.OpenJournaled(meteredIndex{store.MemIndex{MemKV: j.indexStore}, j.node}, store.JournalOptions{
 		SegmentDir: j.fileSystem, SegmentBytes: journalSegmentBytes, LargeValueBytesMin: journaledValueBytesMin,
 		DiskSpace: j.node.diskSpace,
 	})
@@ -288,7 +292,7 @@ func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 		j.fileWriteCountByCommit, j.journalEndByCommit, j.syncedFileWriteCount = nil, nil, j.fileSystem.WriteCount()
 	}
 	if err == nil && !j.sim.schedulesJournalGC && j.rnd.IntN(8) == 0 {
-		err = j.runRandomBackgroundTask()
+		j.node.runAs(diskReader{}, func() { err = j.runRandomBackgroundTask() })
 	}
 	if err != nil {
 		j.sim.failf("journal", "%v", err)
@@ -354,7 +358,7 @@ func (n *node) diskView() (store.View, error) {
 	if n.journaledDisk != nil {
 		return n.journaledDisk.kv.View()
 	}
-	return n.memStore.View()
+	return n.meteredViewOf(n.memStore)
 }
 
 // commitToDisk writes b to the node's memStore, and to its journaledDisk if it has one.

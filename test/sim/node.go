@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/asynkron/protoactor-go/actor"
+
 	"github.com/multiraftd/multiraftd/actors"
 	nodes "github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/proto/lineage"
@@ -42,6 +44,7 @@ type node struct {
 	authorizer     *gates.Gate
 	transportLink  *transport.InprocEndpoint
 	disk           *disk
+	reader         diskReader
 	storedIdentity store.Node
 	lastStatus     map[raftcore.GroupID]*actors.Status // each replica's status at the last check
 	// statusSourceByRaftGroup holds, for each Raft group, the actors.Board on which the replica
@@ -136,6 +139,7 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 		c.OpenMachine = n.openOldBuildStateMachine
 	}
 
+	c.Props = append(c.Props, actor.WithReceiverMiddleware(n.disk.meterActor))
 	r := &c.Replica
 	r.CacheBytes = sim.config.entryCacheBytes
 	r.ChunkBytes = s.chunkBytes
@@ -207,6 +211,7 @@ func (n *node) start() {
 	n.disk = &disk{
 		node:         n,
 		incarnation:  n.incarnation,
+		cache:        newBlockCache(n.sim.seed),
 		healthySince: n.sim.eventLoop.now,
 		dispatcher:   n.newActorDispatcher(),
 	}
@@ -235,6 +240,7 @@ func (n *node) start() {
 		Dispatcher:     mailboxDispatcher{n, n.incarnation},
 		Partitions:     n.disk.dispatcher,
 		Disk:           diskDispatcher{n, n.incarnation},
+		Background:     n.disk.runInBackground,
 		OnFailure:      n.fatalErrorHandler(n.incarnation),
 		Controller:     n.sim.joinAndDrainDriver.controllerConfig(),
 		MetadataKeep:   n.sim.config.snapshots.metadataLogRetention,

@@ -149,6 +149,7 @@ func newSimulation(seed uint64, logLine func(string)) *simulation {
 // newSimulationWithoutNodes returns a simulation without nodes. It replaces crypto/rand.Reader, so
 // a process can run only one simulation at a time.
 func newSimulationWithoutNodes(seed uint64, logLine func(string)) *simulation {
+	endUnfinishedJobs()
 	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 2))}
 	sim := &simulation{seed: seed, rnd: rand.New(rand.NewPCG(seed, 1)), writeLogLine: logLine, traceHash: fnvOffset}
 	sim.eventLoop = eventLoop{sim: sim}
