@@ -22,6 +22,8 @@ type applier struct {
 
 	appliedEntrySizes appliedEntrySizes
 	truncationDelay   truncationDelay
+
+	isSearchingDeadEntries bool
 }
 
 // apply applies committed entries and replies to their proposals. It sends the state machine's

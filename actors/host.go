@@ -31,8 +31,8 @@ type host interface {
 	// keyGeneration selects the replica's current keys in the store.
 	keyGeneration() uint64
 	recordCorruption(error)
-	// readInBackground calls read on another goroutine, and then done in the replica's actor.
-	readInBackground(p diskbudget.Priority, read func(store.View) error, done func(error))
+	// searchInBackground calls read on another goroutine, and then done in the replica's actor.
+	searchInBackground(p diskbudget.Priority, read func(store.View) error, done func(error))
 
 	pid() *actor.PID
 	send(to *actor.PID, msg any)

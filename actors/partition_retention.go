@@ -33,6 +33,7 @@ type retentionEnforcer struct {
 	ticksUntilRetentionCheck int
 	oldestRecord             partition.Oldest // the oldest record at the latest check
 	truncationInFlight       bool
+	isSearching              bool // a retentionSearch is running; the Raft group may quiesce meanwhile
 }
 
 // advanceTicks proposes to delete old records if retention requires it. Only the leader decides,
@@ -46,18 +47,53 @@ func (r *retentionEnforcer) advanceTicks(ticks int) {
 	}
 
 	r.ticksUntilRetentionCheck = r.cfg.RetentionTicks
+	if r.termAsLeader() == 0 || r.truncationInFlight || r.isSearching || r.cfg.Retention == (partition.Retention{}) {
+		return
+	}
+
+	start, end := r.records.Bounds()
+	keep, now := r.effectiveRetention()
+	known := r.oldestRecord.Offset == start && r.oldestRecord.TimeMillis != math.MaxInt64
+	if start == end || known && !keep.Due(r.oldestRecord, r.records.Bytes(), now) {
+		r.proposeTruncation(partition.Truncation{}, false)
+		return
+	}
+
+	r.startSearch(&retentionSearch{
+		group:      r.cfg.Group,
+		generation: r.keyGeneration(),
+		logStart:   start,
+		bytes:      r.records.Bytes(),
+		keep:       keep,
+		nowMillis:  now,
+	})
+}
+
+// startSearch runs s in the background, because the oldest records are rarely cached. It discards
+// the result if the leader or the policy has changed meanwhile.
+func (r *retentionEnforcer) startSearch(s *retentionSearch) {
+	term, policy := r.termAsLeader(), r.cfg.Retention
+	r.isSearching = true
+
+	r.searchInBackground(r.cfg.Space.ReclaimPriority(), s.run, func(err error) {
+		r.isSearching = false
+		switch {
+		case r.termAsLeader() != term || r.cfg.Retention != policy:
+			r.ticksUntilRetentionCheck = 0
+		case err != nil:
+			r.recordCorruption(err)
+			r.cfg.Logger.Error("cannot enforce retention on the partition", "group", r.cfg.Group, "err", err)
+		default:
+			r.oldestRecord = s.oldest
+			r.proposeTruncation(s.truncation, s.isDue)
+		}
+	})
+}
+
+// proposeTruncation proposes t if ok is set. Otherwise it may propose to delete the Raft entries
+// before the oldest record.
+func (r *retentionEnforcer) proposeTruncation(t partition.Truncation, ok bool) {
 	records := r.records
-	if r.termAsLeader() == 0 || r.truncationInFlight || r.cfg.Retention == (partition.Retention{}) {
-		return
-	}
-
-	t, ok, err := r.buildTruncationIfDue(records)
-	if err != nil {
-		r.recordCorruption(err)
-		r.cfg.Logger.Error("cannot enforce retention on the partition", "group", r.cfg.Group, "err", err)
-		return
-	}
-
 	if ok && !r.settingsChecker.checkOrRequestConfirmation() {
 		return
 	}
@@ -81,42 +117,34 @@ func (r *retentionEnforcer) hasPendingWork() bool { return r.truncationInFlight 
 
 func (r *retentionEnforcer) shutdown() {}
 
-// buildTruncationIfDue returns the command that deletes the records which exceed the retention
-// limits, if there are any. It reads the store only if the cached oldestRecord is out of date or
-// exceeds the limits.
-func (r *retentionEnforcer) buildTruncationIfDue(
-	records RecordStateMachine,
-) (t partition.Truncation, ok bool, err error) {
-	start, _ := records.Bounds()
-	keep, now := r.effectiveRetention()
-	known := r.oldestRecord.Offset == start && r.oldestRecord.TimeMillis != math.MaxInt64
-	if known && !keep.Due(r.oldestRecord, records.Bytes(), now) {
-		return t, false, nil
+// retentionSearch finds the records that exceed a retention policy. It shares no memory with the
+// replica.
+type retentionSearch struct {
+	group      raftcore.GroupID
+	generation uint64
+	logStart   raftcore.Offset
+	bytes      int64
+	keep       partition.Retention
+	nowMillis  int64
+
+	// run sets these fields. truncation is valid if isDue is set.
+	oldest     partition.Oldest
+	truncation partition.Truncation
+	isDue      bool
+}
+
+func (s *retentionSearch) run(v store.View) (err error) {
+	prefix := store.StateMachineKeyPrefix(s.group, s.generation)
+	entries := partition.NewRaftEntrySource(v, s.group, s.generation)
+	s.oldest, err = partition.LoadOldestRecord(v, prefix, entries)
+
+	// If the offsets differ, the store and the replica are a truncation apart.
+	if err != nil || s.oldest.Offset != s.logStart || !s.keep.Due(s.oldest, s.bytes, s.nowMillis) {
+		return err
 	}
 
-	v, err := r.cfg.Log.View()
-	if err != nil {
-		return t, false, err
-	}
-	defer func() {
-		if closeErr := v.Close(); err == nil {
-			err = closeErr
-		}
-	}()
-
-	prefix := store.StateMachineKeyPrefix(r.cfg.Group, r.keyGeneration())
-	entries := partition.NewRaftEntrySource(v, r.cfg.Group, r.keyGeneration())
-	r.oldestRecord, err = partition.LoadOldestRecord(v, prefix, entries)
-	if err != nil {
-		return t, false, err
-	}
-
-	if r.oldestRecord.Offset != start || !keep.Due(r.oldestRecord, records.Bytes(), now) {
-		// Either no record is due for deletion, or the store still holds records from before the
-		// log start offset, because the previous truncation has not been written yet.
-		return t, false, nil
-	}
-	return keep.Truncation(v, prefix, entries, now)
+	s.truncation, s.isDue, err = s.keep.Truncation(v, prefix, entries, s.nowMillis)
+	return err
 }
 
 // effectiveRetention returns the retention policy to enforce, and the current time. It disables

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 )
 
 var errShareCommandInvalid = errors.New("the partition rejected a change of a queue's delivery state")
@@ -158,21 +159,20 @@ func (h shareHost) ReadableEnd(committedOnly bool) raftcore.Offset {
 	return bounds.HighWatermark
 }
 
-func (h shareHost) OffsetAtTime(millis int64) (raftcore.Offset, error) {
+func (h shareHost) FindOffsetAtTime(millis int64, done func(raftcore.Offset, error)) {
 	// The store can lack the latest applied records.
 	if millis > h.machine.LogTimeMillis() {
-		return h.Log().End, nil
+		done(h.Log().End, nil)
+		return
 	}
 
-	v, err := h.cfg.Log.View()
-	if err != nil {
-		return 0, err
-	}
-
-	prefix := store.StateMachineKeyPrefix(h.cfg.Group, h.keyGeneration())
-	entries := partition.NewRaftEntrySource(v, h.cfg.Group, h.keyGeneration())
-	offset, err := partition.OffsetAtAppendTime(v, prefix, entries, millis)
-	return offset, errors.Join(err, v.Close())
+	group, generation := h.cfg.Group, h.keyGeneration()
+	var offset raftcore.Offset
+	h.searchInBackground(diskbudget.Consumer, func(v store.View) (err error) {
+		entries := partition.NewRaftEntrySource(v, group, generation)
+		offset, err = partition.OffsetAtAppendTime(v, store.StateMachineKeyPrefix(group, generation), entries, millis)
+		return err
+	}, func(err error) { done(offset, err) })
 }
 
 func (h shareHost) WallMillis() int64 {

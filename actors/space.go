@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 )
 
 // SpaceLevel classifies the free space on a node's disk.
@@ -89,6 +90,14 @@ func (s *Space) Level() SpaceLevel {
 		return DiskSpaceEnough
 	}
 	return SpaceLevel(s.level.Load())
+}
+
+// ReclaimPriority returns the disk budget's priority for reads that lead to freeing space.
+func (s *Space) ReclaimPriority() diskbudget.Priority {
+	if s.IsScarce() {
+		return diskbudget.Urgent
+	}
+	return diskbudget.Normal
 }
 
 // IsScarce reports whether the disk is so full that the node must free space eagerly.

@@ -41,7 +41,8 @@ type Limits struct {
 
 // Config holds the dependencies of a cleaner.
 type Config struct {
-	Log actors.Log
+	Log   actors.Log
+	Space *actors.Space
 	// DiskRoom returns how many bytes compaction may temporarily add to each replica of a partition.
 	DiskRoom       func(leader *actors.Board) int64
 	Limits         Limits
@@ -337,7 +338,7 @@ func (c *cleaner) failJob(ctx actor.Context, job queuedJob, err error) {
 // the view. The cleaner never keeps a view open, because an open view prevents the key-value store
 // from freeing disk space.
 func (c *cleaner) withPartitionView(job *actors.CompactionJob, f func(*compaction.Source) error) error {
-	v, err := c.cfg.Log.View()
+	v, err := store.BackgroundView(c.cfg.Log, c.cfg.Space.ReclaimPriority())
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 )
 
 // Limits on the repair of corrupt log entries.
@@ -20,6 +21,9 @@ const (
 	// repairsInFlightMax limits the log entries that have been requested from peers and not yet
 	// received.
 	repairsInFlightMax = 8
+	// entryReadsPerStepMax limits the entries that the repairer reads for one purpose before it takes
+	// its next message. A peer's frames count against a memory limit while they wait in the mailbox.
+	entryReadsPerStepMax = 2
 	// retriesPerTickMax limits how many failed requests for log entries are retried in one tick.
 	retriesPerTickMax = 32
 	// corruptEntriesMax limits how many corrupt entries a node tracks. Entries beyond the limit are
@@ -37,6 +41,15 @@ type RepairRequest struct {
 	CorruptEntry store.EntryRef
 	Corruption   *store.CorruptionError
 }
+
+// The repairer sends these messages to itself, to continue after entryReadsPerStepMax reads.
+type (
+	continueScan struct {
+		request *RepairRequest
+		next    store.EntryRef
+	}
+	continueRequests struct{}
+)
 
 // Config holds the dependencies of a Repairer.
 type Config struct {
@@ -110,30 +123,49 @@ func Props(cfg Config, opts ...actor.PropsOption) *actor.Props {
 func (r *repairer) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *RepairRequest:
-		r.enqueueCorruptEntries(m)
+		r.enqueueCorruptEntries(ctx, m, m.CorruptEntry)
 		r.sendRepairStatus(ctx, m.CorruptEntry.Group)
+	case continueScan:
+		r.enqueueCorruptEntries(ctx, m.request, m.next)
+	case continueRequests:
 	case *actors.InboundMessages:
-		if m.OnProcessed != nil {
-			defer m.OnProcessed()
-		}
-
-		for _, e := range m.Envelopes {
-			if e.GetType() == raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST {
-				r.sendEntryCopiesToPeer(m.From, e)
-			} else {
-				r.handleEntryResponse(ctx, m.From, e)
-			}
-		}
+		r.handlePeerMessages(ctx, m)
 	case *actors.ClockTick:
 		r.tick(ctx)
 	default:
 		return
 	}
 
-	for len(r.entriesToRequest) > 0 && len(r.inFlightRequests) < repairsInFlightMax {
+	for n := 0; len(r.entriesToRequest) > 0 && len(r.inFlightRequests) < repairsInFlightMax; n++ {
+		if n == entryReadsPerStepMax {
+			ctx.Send(ctx.Self(), continueRequests{})
+			return
+		}
+
 		next := r.entriesToRequest[0]
 		r.entriesToRequest = r.entriesToRequest[1:]
 		r.requestEntryFromPeers(ctx, next)
+	}
+}
+
+func (r *repairer) handlePeerMessages(ctx actor.Context, m *actors.InboundMessages) {
+	reads := 0
+	for i, e := range m.Envelopes {
+		switch {
+		case e.GetType() != raftv1.MessageType_MESSAGE_TYPE_ENTRY_REQUEST:
+			r.handleEntryResponse(ctx, m.From, e)
+		case reads == entryReadsPerStepMax:
+			rest := &actors.InboundMessages{From: m.From, Envelopes: m.Envelopes[i:], OnProcessed: m.OnProcessed}
+			ctx.Send(ctx.Self(), rest)
+			return
+		default:
+			reads++
+			r.sendEntryCopiesToPeer(m.From, e)
+		}
+	}
+
+	if m.OnProcessed != nil {
+		m.OnProcessed()
 	}
 }
 
@@ -142,8 +174,13 @@ func (r *repairer) Receive(ctx actor.Context) {
 //
 // It stops at corruptEntriesMax entries, but always queues at least one entry per Raft group,
 // because the replica may be waiting for the repair.
-func (r *repairer) enqueueCorruptEntries(m *RepairRequest) {
-	for ref := m.CorruptEntry; !r.corruptEntries[ref]; ref.Index++ {
+func (r *repairer) enqueueCorruptEntries(ctx actor.Context, m *RepairRequest, from store.EntryRef) {
+	for ref := from; !r.corruptEntries[ref]; ref.Index++ {
+		if ref.Index == from.Index+entryReadsPerStepMax {
+			ctx.Send(ctx.Self(), continueScan{m, ref})
+			return
+		}
+
 		g := r.progressByGroup[ref.Group]
 		if g != nil && len(r.corruptEntries) >= corruptEntriesMax {
 			return
@@ -181,9 +218,9 @@ func (r *repairer) isCorrupt(ref store.EntryRef) (corrupt bool, err error) {
 }
 
 // withStoreView calls f with a point-in-time view of the key-value store. It logs and returns any
-// error.
+// error. The reads are urgent, because a quorum may need the replica that waits for the repair.
 func (r *repairer) withStoreView(g raftcore.GroupID, f func(store.View) error) error {
-	v, err := r.cfg.Log.View()
+	v, err := store.BackgroundView(r.cfg.Log, diskbudget.Urgent)
 	if err == nil {
 		err = errors.Join(f(v), v.Close())
 	}

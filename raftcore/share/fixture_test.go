@@ -26,6 +26,9 @@ type fixture struct {
 	isConfirmed  bool
 	notified     int
 
+	delaysSearch bool
+	finishSearch func(raftcore.Offset, error)
+
 	command []byte
 	done    func(error)
 }
@@ -48,14 +51,20 @@ func (f *fixture) Propose(command []byte, done func(error)) {
 	f.command, f.done = command, done
 }
 
-func (f *fixture) NotifyAvailable()                            { f.notified++ }
-func (f *fixture) ConfirmSubscription(uint64) bool             { return f.isConfirmed }
-func (f *fixture) AppliedIndex() raftcore.Index                { return f.index }
-func (f *fixture) Log() Span                                   { return f.log }
-func (f *fixture) ReadableEnd(bool) raftcore.Offset            { return f.log.End }
-func (f *fixture) OffsetAtTime(int64) (raftcore.Offset, error) { return f.log.End, nil }
-func (f *fixture) WallMillis() int64                           { return f.wall }
-func (f *fixture) SteadyMillis() int64                         { return f.steady }
+func (f *fixture) NotifyAvailable()                 { f.notified++ }
+func (f *fixture) ConfirmSubscription(uint64) bool  { return f.isConfirmed }
+func (f *fixture) AppliedIndex() raftcore.Index     { return f.index }
+func (f *fixture) Log() Span                        { return f.log }
+func (f *fixture) ReadableEnd(bool) raftcore.Offset { return f.log.End }
+func (f *fixture) WallMillis() int64                { return f.wall }
+func (f *fixture) SteadyMillis() int64              { return f.steady }
+
+func (f *fixture) FindOffsetAtTime(_ int64, done func(raftcore.Offset, error)) {
+	f.finishSearch = done
+	if !f.delaysSearch {
+		done(f.log.End, nil)
+	}
+}
 
 func (f *fixture) want(got, want any) {
 	f.t.Helper()

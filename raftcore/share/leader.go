@@ -22,8 +22,9 @@ type Host interface {
 	// Log returns the applied offsets, and ReadableEnd the end of those that a fetch can read.
 	Log() Span
 	ReadableEnd(committedOnly bool) raftcore.Offset
-	// OffsetAtTime returns an offset at or before the first record appended since the given time.
-	OffsetAtTime(millis int64) (raftcore.Offset, error)
+	// FindOffsetAtTime calls done with an offset at or before the first record appended since the
+	// given time. It may do so before it returns, and need not do so once the Leader is closed.
+	FindOffsetAtTime(millis int64, done func(raftcore.Offset, error))
 
 	// WallMillis returns the Unix time, for retries. SteadyMillis returns monotonic time, for
 	// locks.
@@ -100,14 +101,20 @@ func (l *Leader) ExpireLocks() {
 // Drop deletes the state of a subscription. If that fails, the subscription stays in the State.
 func (l *Leader) Drop(id uint64) {
 	l.writer.add(id, []change{{op: opDrop}}, func(err error) {
-		if err == nil {
+		if g := l.groups[id]; g != nil && err == nil {
 			delete(l.groups, id)
+			g.endSearch(ErrDropped)
 		}
 	})
 }
 
 // Close fails the queued requests. The Host must still complete the command in flight.
-func (l *Leader) Close(err error) { l.writer.close(err) }
+func (l *Leader) Close(err error) {
+	l.writer.close(err)
+	for _, id := range slices.Sorted(maps.Keys(l.groups)) {
+		l.groups[id].endSearch(err)
+	}
+}
 
 func (l *Leader) nextSequence() uint64 {
 	l.lastSequence++
@@ -125,6 +132,9 @@ type groupLeader struct {
 	// While isStarting is set, there are no holds and no request is served. No change of an old
 	// epoch can therefore follow the command that starts a new one.
 	isStarting bool
+	// isSearching is set while a start waits for its offset. afterSearch holds the requests meanwhile.
+	isSearching bool
+	afterSearch []func(error)
 	// startErr is the error of the last start, which the next request reports.
 	startErr        error
 	isCappingDelays bool
@@ -140,13 +150,19 @@ func (g *groupLeader) write(changes []change, done func(error)) {
 // serveAfterWrites serves r again once the changes queued so far are applied.
 func (g *groupLeader) serveAfterWrites(r Request) {
 	subscription := g.subscription
-	g.write(nil, func(err error) {
+	serve := func(err error) {
 		if err != nil {
 			r.Fail(err)
 			return
 		}
 		g.leader.Serve(subscription, r)
-	})
+	}
+
+	if g.isSearching {
+		g.afterSearch = append(g.afterSearch, serve)
+		return
+	}
+	g.write(nil, serve)
 }
 
 func (g *groupLeader) serveAfterStart(r Request) {
@@ -154,7 +170,7 @@ func (g *groupLeader) serveAfterStart(r Request) {
 	err := g.startErr
 	g.startErr = nil
 	if err == nil && !g.isStarting {
-		err = g.start()
+		g.start()
 	}
 
 	switch {
@@ -167,24 +183,50 @@ func (g *groupLeader) serveAfterStart(r Request) {
 	}
 }
 
-func (g *groupLeader) start() (err error) {
-	c := change{op: opStart, epoch: g.subscription.Epoch}
-	c.First = g.subscription.StartOffset
-	if c.First < 0 {
-		c.First, err = g.host.OffsetAtTime(g.subscription.StartMillis)
-		if err != nil {
-			return err
-		}
-	}
-
+func (g *groupLeader) start() {
 	g.isStarting = true
 	g.holds = nil
-	g.write([]change{c}, func(err error) {
-		g.isStarting = false
-		g.startErr = err
-		g.host.NotifyAvailable()
+
+	c := change{op: opStart, epoch: g.subscription.Epoch}
+	c.First = g.subscription.StartOffset
+	if c.First >= 0 {
+		g.write([]change{c}, g.endStart)
+		return
+	}
+
+	g.isSearching = true
+	g.host.FindOffsetAtTime(g.subscription.StartMillis, func(first raftcore.Offset, err error) {
+		switch {
+		case !g.isSearching: // the subscription was dropped, or the Leader closed
+		case err != nil:
+			g.endStart(err)
+		default:
+			c.First = first
+			g.write([]change{c}, g.endStart)
+		}
+		g.endSearch(err)
 	})
-	return nil
+}
+
+// endSearch fails the held requests with err, or else queues them behind the start command.
+func (g *groupLeader) endSearch(err error) {
+	held := g.afterSearch
+	g.afterSearch = nil
+	g.isSearching = false
+
+	for _, serve := range held {
+		if err != nil {
+			serve(err)
+			continue
+		}
+		g.write(nil, serve)
+	}
+}
+
+func (g *groupLeader) endStart(err error) {
+	g.isStarting = false
+	g.startErr = err
+	g.host.NotifyAvailable()
 }
 
 func (g *groupLeader) newTicket() Ticket {

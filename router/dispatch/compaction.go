@@ -18,6 +18,7 @@ func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.Compaction
 	if r.logCleaner == nil {
 		cfg := cleaner.Config{
 			Log:            r.cfg.Replica.Log,
+			Space:          r.cfg.Replica.Space,
 			DiskRoom:       r.compactionRoom,
 			Limits:         r.cfg.Cleaner,
 			TicksPerMinute: cmp.Or(r.cfg.Replica.MinuteTicks, actors.TicksPerMinuteDefault),

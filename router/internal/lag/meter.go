@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -154,7 +155,7 @@ func (m *lagQueryEvaluator) measureLagFromOffset(
 // deleted.
 func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartition, err error) {
 	if m.storeView == nil {
-		m.storeView, err = m.localNode.View()
+		m.storeView, err = store.BackgroundView(m.localNode, diskbudget.Consumer)
 		if err != nil {
 			return nil, err
 		}
