@@ -21,7 +21,11 @@ type backgroundReadDone struct {
 //
 // Unlike the replica's other methods, readInBackground may be called from any goroutine.
 func (m *sharedState) readInBackground(p diskbudget.Priority, read func(store.View) error, done func(error)) {
-	job := func() {
+	m.runInBackground(m.newReadJob(p, read, done))
+}
+
+func (m *sharedState) newReadJob(p diskbudget.Priority, read func(store.View) error, done func(error)) func() {
+	return func() {
 		result := &backgroundReadDone{incarnation: m.cfg.Incarnation, done: done}
 		defer func() {
 			result.panicValue = recover() // a panic must stop this replica, not the process
@@ -37,7 +41,9 @@ func (m *sharedState) readInBackground(p diskbudget.Priority, read func(store.Vi
 
 		result.err = read(v)
 	}
+}
 
+func (m *sharedState) runInBackground(job func()) {
 	if m.cfg.Background == nil {
 		job()
 		return

@@ -160,6 +160,8 @@ type ReplicaConfig struct {
 	// CatchUp is the budget that the node's replicas share for reading entries that are not cached. If
 	// it is nil, the replica has its own.
 	CatchUp *CatchUpBudget
+	// Searches limits the index searches of all replicas on the node. It may be nil.
+	Searches *SearchQueue
 	// Keep limits how many applied entries stay in the Raft log. If Keep is zero, the log is
 	// truncated only when the state machine deletes records.
 	Keep           Keep

@@ -62,5 +62,12 @@ func (q *SearchQueue) takeNext() func() {
 // searchInBackground is readInBackground for reads of the index. It skips the search if the replica
 // stops while the search is queued, so that a long queue does not delay the node's shutdown.
 func (m *sharedState) searchInBackground(p diskbudget.Priority, read func(store.View) error, done func(error)) {
-	m.readInBackground(p, read, done)
+	job := m.newReadJob(p, read, done)
+	m.runInBackground(func() {
+		m.cfg.Searches.run(func() {
+			if !m.cfg.Board.Stopped() {
+				job()
+			}
+		})
+	})
 }

@@ -91,7 +91,6 @@ func TestRepairerScansInSteps(t *testing.T) {
 	f := newFixture(t)
 	first := store.EntryRef{Group: testGroup, KeyGeneration: 1, Index: 1}
 	f.deliver(t, &RepairRequest{CorruptEntry: first, Corruption: new(store.CorruptionError)})
-	f.deliver(t, &RepairRequest{CorruptEntry: first, Corruption: new(store.CorruptionError)})
 
 	if got := len(f.repairer.pendingRetries); got != entryCount {
 		t.Errorf("%d entries wait for a peer, want %d", got, entryCount)

@@ -34,6 +34,7 @@ func StartCore(cfg Config) *Core {
 	}
 
 	cfg.Replica.Backlog, cfg.Writer.Backlog = backlog, backlog
+	cfg.Replica.Searches = new(actors.SearchQueue)
 	if cfg.Replica.CatchUp == nil {
 		cfg.Replica.CatchUp = new(actors.CatchUpBudget)
 	}

@@ -100,7 +100,7 @@ func (r *diskReader) countUncachedRead(key []byte) {
 // isKnownCallSite reports whether the read comes from code that still reads in its actor.
 func isKnownCallSite() bool {
 	site := productCallSite()
-	return slices.ContainsFunc([]string{"raftStorage", "snapshotReceiver", "findDeadEntries"},
+	return slices.ContainsFunc([]string{"Log).Term", "snapshotReceiver", "findDeadEntries"},
 		func(name string) bool { return strings.Contains(site, name) })
 }
 
