@@ -23,6 +23,7 @@
 //	order      ready mailboxes run one at a time, in random order
 //	network    transport.InprocNetwork loses, duplicates, delays and reorders real frames, and cuts links
 //	disks      store.MemKV keeps only a random prefix of the unsynced commits in a crash
+//	reads      a small cache; a background job is a coroutine that waits for each uncached read
 //	space      each disk has a capacity, and its use is the real size of the node's store
 //	elections  crypto/rand.Reader, the source of etcd/raft's timeouts, is replaced
 //	limits     queues, commits, entries, frames and reads get limits low enough to be reached
@@ -60,6 +61,7 @@
 //	                     every mailbox run
 //	durability.go        votes and acknowledgements are fsynced before they leave a node
 //	log_writer_check.go  a busy log writer does not delay elections
+//	disk_reads.go        an actor makes only a few uncached reads per message
 //	clocks.go            entry timestamps agree with the clocks that the leader knew
 //	retention.go         records are removed only when retention allows it in true time, or a
 //	                     client deletes them; deleted records are gone when acknowledged
