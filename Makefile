@@ -73,7 +73,9 @@ lint-code: deps
 
 # Checks that the public Go packages are still compatible with every earlier release.
 lint-api: deps
-	test/tools/api
+	go -C test/tools test ./apicheck
+	go -C test/tools build -o $(CURDIR)/bin/ ./apicheck
+	bin/apicheck
 
 # Regenerates the protobuf code and image.binpb (see gen) in a temporary directory, and compares
 # them with the files in proto/. This check needs no git and overwrites nothing.
@@ -262,7 +264,7 @@ $(HELM):
 	fi
 
 # The scenarios mostly wait, so more of them run at a time than there are CPUs.
-test-kubernetes: build bin/kubernetes $(HELM) $(if $(SHORT),,bin/v8/multiraftd bin/v8/chart) ## test the Helm chart on a real Kubernetes control plane (root; 10 minutes; SHORT=1 for one scenario; ARGS='-run X -artifacts')
+test-kubernetes: build bin/kubernetes $(HELM) $(if $(SHORT),,bin/v9/multiraftd bin/v9/chart) ## test the Helm chart on a real Kubernetes control plane (root; 10 minutes; SHORT=1 for one scenario; ARGS='-run X -artifacts')
 	@[ "$$(id -u)" = 0 ] || { echo "test-kubernetes needs root, to run containers as other users" >&2; exit 1; }
 	@test/tools/need unshare=util-linux ip=iproute2
 	go -C test/tools/kubernetes vet ./...
@@ -351,7 +353,7 @@ bin/avro: test/tools/avro/pom.xml
 	@rm -rf $@
 	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@ && touch $@
 
-test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
+test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd bin/v9/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/compat/upgrade $(ARGS)
 
 # The commit of each earlier release, named after its cluster version. The rule below builds these
@@ -359,6 +361,7 @@ test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd ## upg
 v2 := 7d1c418
 v7 := aa49b17
 v8 := 8f61bb0e
+v9 := fd01f1b5
 bin/v%/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
 bin/v%/multiraftd: deps
 	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; mkdir -p $(@D); \
@@ -403,7 +406,7 @@ fuzz: deps ## run every fuzz target for TIME (default 30s)
 hostile: ## flood a cluster at full size and check its memory use (ARGS='-run TestFloods/pings')
 	TEST_LONG=1 HOSTILE_FULL=1 go test -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node
 
-chaos: build ## run failure scenarios on real processes (35 minutes; ARGS='-h', or ARGS='rolling groups')
+chaos: build ## run failure scenarios on real processes (50 minutes; ARGS='-h', or ARGS='rolling groups')
 	@go build -o bin/ ./test/chaos ./test/chaos/flood
 	@go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec bin/chaos $(ARGS)

@@ -37,6 +37,11 @@ type CompactionJob struct {
 	Policy    compaction.Policy // the replica cancels the job if the policy changes
 	NowMillis int64             // the time from the voters' clocks when the job was created
 
+	// Voters holds the voters at the time when the job was created.
+	//
+	// Deprecated: Use Board, which stays current.
+	Voters []raftcore.NodeID
+
 	canceled, finished, failed atomic.Bool
 	recheckAtMillis            atomic.Int64
 }
@@ -170,6 +175,7 @@ func (c *compactionScheduler) advanceTicks(ticks int) {
 		Board:     c.cfg.Board,
 		Policy:    c.cfg.Compaction,
 		NowMillis: now.Millis,
+		Voters:    c.cfg.Board.Load().Voters,
 	}
 
 	c.uncompactedBytesAtJobStart = s.RowBytes

@@ -25,8 +25,8 @@ type Shown struct {
 // Caller authenticates a client as a node, or as a user by password or certificate. If the login
 // fails, or if the client has no credentials and the cluster requires authentication, it returns an
 // anonymous caller and the error.
-func (s *Services) Caller(credentials Shown) (access.Caller, error) {
-	caller, err := authInterceptor{s.serviceDeps}.verifyCredentials(credentials)
+func (s *serviceDeps) Caller(credentials Shown) (access.Caller, error) {
+	caller, err := authInterceptor{s}.verifyCredentials(credentials)
 	if err == nil {
 		err = s.toRPCErrorOrNil(s.cfg.Gate.CheckAuthenticated(access.ContextWithCaller(context.Background(), caller)))
 	}

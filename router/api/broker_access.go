@@ -36,14 +36,14 @@ func (s *Services) Direct(requestBytesMax int) *Direct {
 }
 
 // Admitted returns the number and total size of the proposals in flight on this node.
-func (s *Services) Admitted() (items, bytes int64) { return s.broker.Admission.InFlight() }
+func (s *serviceDeps) Admitted() (items, bytes int64) { return s.broker.Admission.InFlight() }
 
 // RackCounters returns the counters of bytes read by gRPC clients in this node's rack and in other
 // racks.
 func (s *Services) RackCounters() *broker.RackCounters { return &s.broker.Reader.RackCounters }
 
 // HeldBytes returns the total size of the responses that clients have not read yet.
-func (s *Services) HeldBytes() int64 { return s.broker.ResponseBuffer.Usage().ReservedBytes }
+func (s *serviceDeps) HeldBytes() int64 { return s.broker.ResponseBuffer.Usage().ReservedBytes }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates, by
 // consumer group and topic. The node monitors a limited number of consumer groups. skippedGroups is
@@ -61,17 +61,17 @@ func (s *Services) MirrorStatus() *multiraftv1.ListMirrorsResponse {
 func (s *Services) QueueReport() QueueReport { return s.broker.QueueAdmin.LocalReport() }
 
 // Replicas returns the status of this node's replicas, ordered by Raft group.
-func (s *Services) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
+func (s *serviceDeps) Replicas(ctx context.Context) []*multiraftv1.ReplicaStatus {
 	return s.broker.StatusReporter.LocalReplicaStatuses(ctx)
 }
 
 // Replica returns the detailed status of this node's replica of g, or nil if there is none.
-func (s *Services) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
+func (s *serviceDeps) Replica(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
 	return s.broker.StatusReporter.LocalReplicaStatus(ctx, g)
 }
 
 // Standing returns a status summary of g (leader, offsets and size) from this node's replica.
-func (s *Services) Standing(g raftcore.GroupID) (Standing, bool) {
+func (s *serviceDeps) Standing(g raftcore.GroupID) (Standing, bool) {
 	return s.broker.StatusReporter.RaftGroupSummary(g)
 }
 
@@ -82,12 +82,12 @@ func (s *Services) OldestTransaction(g raftcore.GroupID) *multiraftv1.OldestTran
 }
 
 // StandingHere returns the status summary of each replica on this node, ordered by Raft group.
-func (s *Services) StandingHere() []Standing {
+func (s *serviceDeps) StandingHere() []Standing {
 	return s.broker.StatusReporter.LocalRaftGroupSummaries()
 }
 
 // Survey returns the status of every live node and the status summary of every Raft group. It does
 // not check permissions: the caller must filter what it shows.
-func (s *Services) Survey(ctx context.Context) *Survey {
+func (s *serviceDeps) Survey(ctx context.Context) *Survey {
 	return s.broker.StatusReporter.QueryAllNodes(withRequestOrigin(ctx))
 }

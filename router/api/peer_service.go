@@ -148,17 +148,7 @@ type SnapshotChunkReceiver struct{ Core *dispatch.Core }
 func (c SnapshotChunkReceiver) OnSnapshotChunk(
 	from uint64, req *raftv1.InstallSnapshotRequest, reply func(*raftv1.InstallSnapshotResponse, error),
 ) {
-	group := raftcore.GroupID(req.GetHeader().GetGroupId())
-	c.Core.Dispatch(dispatch.Routed{
-		Group: group,
-		Msg:   &actors.RaftRPC{From: raftcore.NodeID(from), Snapshot: req, Reply: snapshotChunkReplyFunc(reply)},
+	c.Core.SnapshotChunk(from, req, func(resp *raftv1.InstallSnapshotResponse, err error) {
+		reply(resp, toPeerStatusError(err))
 	})
-}
-
-// snapshotChunkReplyFunc adapts the reply callback of OnSnapshotChunk to actors.RaftRPCReply.
-type snapshotChunkReplyFunc func(*raftv1.InstallSnapshotResponse, error)
-
-// OnRPCResponse implements actors.RaftRPCReply.
-func (f snapshotChunkReplyFunc) OnRPCResponse(a actors.RaftRPCResponse) {
-	f(a.Snapshot, toPeerStatusError(a.Err))
 }

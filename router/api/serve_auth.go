@@ -83,7 +83,7 @@ func (s *serviceDeps) authorizer(ctx context.Context) *rpcs.Authorizer {
 
 // MayOverview returns nil if the caller in ctx may describe the cluster, all topics and all
 // consumer groups.
-func (s *Services) MayOverview(ctx context.Context) error {
+func (s *serviceDeps) MayOverview(ctx context.Context) error {
 	return s.authorizer(ctx).AuthorizeDescribeAll()
 }
 

@@ -99,16 +99,16 @@ type ServicesConfig struct {
 type Services struct {
 	*serviceDeps
 	unimplementedServers
-	logService
-
-	closeOnce sync.Once
+	*logService
 }
 
-// serviceDeps holds the dependencies that all handlers and interceptors of a node share.
+// serviceDeps holds the dependencies that all handlers and interceptors of a node share. Its
+// exported methods are public API, also on a Services value that is not a pointer.
 type serviceDeps struct {
 	cfg       *ServicesConfig
 	broker    *broker.Broker
 	forwarder *forwarder
+	closeOnce sync.Once
 }
 
 // callBroker runs a broker operation for a unary call and converts its error to a gRPC status.
@@ -178,12 +178,12 @@ func NewServices(cfg ServicesConfig) *Services {
 		LagMeasurementInterval:    cfg.LagInterval,
 	})
 
-	return &Services{serviceDeps: s, logService: logService{serviceDeps: s}}
+	return &Services{serviceDeps: s, logService: &logService{serviceDeps: s}}
 }
 
 // Close rejects new calls and waits briefly for the calls in flight. Calls that remain fail with
 // OUTCOME_UNKNOWN. Close is idempotent.
-func (s *Services) Close() {
+func (s *serviceDeps) Close() {
 	s.closeOnce.Do(func() {
 		s.broker.Close()
 		s.forwarder.conns.close()
