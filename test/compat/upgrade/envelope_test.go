@@ -20,7 +20,7 @@ import (
 // Until the upgrade is finalized, this build writes commands that the earlier release can read after
 // a rollback. Afterwards it adds envelopes to the same log, which stays readable across a restart.
 func TestLogHoldsBothCommandForms(t *testing.T) {
-	for _, from := range oldReleases {
+	for _, from := range releasesWithout(raftcore.FeatureCommandEnvelope) {
 		t.Run(from.binDirName(), func(t *testing.T) {
 			cfg := localcluster.Config{Dir: t.TempDir(), Nodes: 3}
 			testLogHoldsBothCommandForms(startOldRelease(t, from, cfg, 2*time.Minute))

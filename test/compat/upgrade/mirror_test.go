@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -80,7 +81,7 @@ func (r *upgradeCluster) verifyMirrorIsRejected(stage, properties string, nodes 
 }
 
 func TestMirrorRequiresFinalize(t *testing.T) {
-	for _, from := range oldReleases {
+	for _, from := range releasesWithout(raftcore.FeatureMirror) {
 		t.Run(from.binDirName(), func(t *testing.T) {
 			source, properties := startMirrorSource(t)
 			r := startOldRelease(t, from, localcluster.Config{Dir: t.TempDir(), Nodes: 3}, mirrorTestTimeout)

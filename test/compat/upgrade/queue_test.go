@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -58,7 +59,7 @@ func (r *upgradeCluster) consumeJobs(want ...string) {
 }
 
 func TestQueuesRequireFinalize(t *testing.T) {
-	for _, from := range oldReleases {
+	for _, from := range releasesWithout(raftcore.FeatureShareGroups) {
 		t.Run(from.binDirName(), func(t *testing.T) {
 			r := startOldRelease(t, from, localcluster.Config{Dir: t.TempDir(), Nodes: 3}, 3*time.Minute)
 			r.runMrctl("", "topic", "create", "jobs", "--partitions", "1", "--replicas", "3")

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -42,6 +43,14 @@ var oldReleases = []release{
 	{2, "A-NEWER-MULTIRAFTD-WROTE-THIS"},
 	{7, "a later build is needed"},
 	{8, "a later build is needed"},
+	{9, "a later build is needed"},
+}
+
+// releasesWithout returns the earlier releases that lack a feature.
+func releasesWithout(f raftcore.Feature) []release {
+	return slices.DeleteFunc(slices.Clone(oldReleases), func(r release) bool {
+		return raftcore.Version(r.clusterVersion).Has(f)
+	})
 }
 
 // forEachOldRelease runs test once for each earlier multiraftd release, on a cluster bootstrapped
@@ -268,8 +277,8 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 	r.verifyIPRangeACLIsRejected()
 	r.runMrctl("", "cluster", "finalize")
 	r.createAndVerifyTopic()
-	if v := r.clusterVersion(); v < 9 {
-		t.Errorf("cluster version after finalizing = %d, want at least 9", v)
+	if v := r.clusterVersion(); v != uint32(raftcore.LatestSupportedVersion) {
+		t.Errorf("cluster version after finalizing = %d, want %d", v, raftcore.LatestSupportedVersion)
 	}
 
 	verifyRangeACLInactive()
