@@ -16,7 +16,7 @@ import (
 // PlanLimits limits the actions that the cluster controller takes in one planning round. Remaining
 // work waits for later rounds. A zero field selects the default.
 type PlanLimits struct {
-	TargetsOpen int // concurrent replica moves, each of which sends a snapshot; default 8
+	TargetsOpen int // concurrent replica moves in the cluster; default 2 per live node, and at least 8
 	Commands    int // metadata commands per round; default 32
 	// Confirmations limits the metadata commands per round that confirm the deletion of a replica.
 	// These commands do not count toward the Commands limit. The default is 256.

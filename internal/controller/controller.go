@@ -18,7 +18,6 @@ import (
 // Limits of the controller. actors.PlanLimits can override the limits on one planning round.
 const (
 	plansPerElectionTimeout       = 2
-	concurrentMovesMax            = 8
 	commandsPerPlanMax            = 32
 	replicaDeletionAcksPerPlanMax = 256
 	leaderTransfersPerPlanMax     = 32
@@ -40,7 +39,7 @@ const (
 
 func withDefaultLimits(l actors.PlanLimits) actors.PlanLimits {
 	return actors.PlanLimits{
-		TargetsOpen:   cmp.Or(l.TargetsOpen, concurrentMovesMax),
+		TargetsOpen:   l.TargetsOpen, // newMoveSlots derives the default from the size of the cluster
 		Commands:      cmp.Or(l.Commands, commandsPerPlanMax),
 		Confirmations: cmp.Or(l.Confirmations, replicaDeletionAcksPerPlanMax),
 		Transfers:     cmp.Or(l.Transfers, leaderTransfersPerPlanMax),

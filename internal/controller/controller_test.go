@@ -91,16 +91,8 @@ func TestPlanLimitsConcurrentMoves(t *testing.T) {
 	r.drainNode(1)
 	r.tick(400)
 
-	open := 0
-	r.metadataStateMachine.State().Groups(func(g metadata.Group) bool {
-		if g.Moving {
-			open++
-		}
-		return true
-	})
-
-	if open != concurrentMovesMax {
-		t.Fatalf("drain started %d concurrent replica moves, want %d", open, concurrentMovesMax)
+	if open := r.countOpenMoves(); open != movesPerNodeMax {
+		t.Fatalf("drain started %d concurrent replica moves, want %d", open, movesPerNodeMax)
 	}
 }
 

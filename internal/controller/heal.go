@@ -101,6 +101,14 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 			continue
 		}
 
+		if !g.Moving {
+			copying := []raftcore.NodeID{report.leaderNode, m.Node}
+			if h.moveSlots.isAnyNodeBusy(copying, 0) {
+				continue
+			}
+			h.moveSlots.take(copying)
+		}
+
 		h.metadataCommands = append(h.metadataCommands, &metav1.Command{Command: &metav1.Command_ReplaceReplica{
 			ReplaceReplica: &metav1.ReplaceReplica{
 				GroupId:   uint64(g.ID),

@@ -12,7 +12,7 @@ import (
 // count toward the limit on concurrent replica moves.
 func TestLeaderlessPartitionsDoNotBlockMoves(t *testing.T) {
 	r := newTestCluster(t, 80, "", "", "", "")
-	r.createTopic("one", 4*(concurrentMovesMax+1), 1)
+	r.createTopic("one", 4*(movesPerNodeMax+1), 1)
 	groups := r.createTopic("three", 4, 3)
 	r.tick(40)
 	r.ticksSinceLastMessage[4] = 1

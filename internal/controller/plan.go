@@ -33,9 +33,7 @@ type sharedPlannerState struct {
 	// replicasPerNode holds how many replicas each node will have once all replica moves in
 	// progress have completed.
 	replicasPerNode map[raftcore.NodeID]int
-	// movesInProgressCount counts the Raft groups whose replicas are moving. A Raft group without a
-	// leader and a stalled move are not counted, because they transfer no data.
-	movesInProgressCount    int
+	moveSlots
 	unmovableReplicasByNode map[raftcore.NodeID]*unmovableReplicas
 	metadataCommands        []*metav1.Command
 	leaderTransfers         []LeaderTransferRequest
@@ -71,12 +69,13 @@ func newPlanningRound(c *controller) *planningRound {
 	p.replicasPerNode = map[raftcore.NodeID]int{}
 	p.unmovableReplicasByNode = map[raftcore.NodeID]*unmovableReplicas{}
 	p.spaceShortagesBySource = map[raftcore.NodeID]spaceShortage{}
+	p.moveSlots = c.newMoveSlots()
 	p.racks = metadata.NewRackLayout(p.clusterMetadata.Nodes())
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {
 		voters := g.Current
 		if g.Moving {
 			if c.leaderReport(g.ID) != nil && !c.isMoveStalled(g) {
-				p.movesInProgressCount++
+				p.moveSlots.take(c.copyingNodes(g, g.Open.Nodes()))
 			}
 			voters = g.Open.Voters
 			if g.Open.Automatic() {
@@ -195,11 +194,7 @@ func hasTargetMembership(report *groupLeaderReport, t metadata.Target) bool {
 // leader is on a draining node, it transfers the leadership first. A Raft group without a leader
 // cannot be moved.
 func (p *planningRound) planNewReplicaMove(g metadata.Group) {
-	if p.movesInProgressCount >= p.controller.cfg.Plan.TargetsOpen {
-		return
-	}
-	if p.replaceCorruptReplica(g, g.Current) {
-		p.movesInProgressCount++
+	if p.moveSlots.isClusterBusy(0) || p.replaceCorruptReplica(g, g.Current) {
 		return
 	}
 
@@ -213,12 +208,30 @@ func (p *planningRound) planNewReplicaMove(g metadata.Group) {
 
 	next, changed := p.replaceEvictedReplicas(g, g.Current)
 	next, resized := p.resizeReplicaSet(g, next)
+
+	// The move waits for a busy node. Choosing another destination would unbalance the cluster.
+	copying := p.controller.copyingNodes(g, next)
+	if p.moveSlots.isAnyNodeBusy(copying, 0) {
+		p.revertReplicaCounts(g, next)
+		return
+	}
+
 	if p.moveLeaderOffDrainingNode(g) || !changed && !resized || p.controller.leaderReport(g.ID) == nil {
 		return
 	}
 
-	p.movesInProgressCount++
+	p.moveSlots.take(copying)
 	p.setTargetReplicas(g.ID, next, false)
+}
+
+// revertReplicaCounts removes from replicasPerNode a move of g to next that does not start.
+func (p *planningRound) revertReplicaCounts(g metadata.Group, next []raftcore.NodeID) {
+	for _, m := range g.Current {
+		p.replicasPerNode[m.Node]++
+	}
+	for _, n := range next {
+		p.replicasPerNode[n]--
+	}
 }
 
 // moveLeaderOffDrainingNode requests a leadership transfer if the leader of g is on a draining

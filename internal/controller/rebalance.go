@@ -145,8 +145,7 @@ func (r *rebalancePlanner) startPlannedMoves() {
 	visited := map[raftcore.GroupID]bool{}
 
 	for i, m := range state.plannedMoves {
-		if r.movesInProgressCount >= max(1, limits.TargetsOpen-movesReservedForFailedNodes) ||
-			len(r.metadataCommands) >= limits.Commands {
+		if r.moveSlots.isClusterBusy(movesReservedForFailedNodes) || len(r.metadataCommands) >= limits.Commands {
 			waiting = append(waiting, state.plannedMoves[i:]...)
 			break
 		}
@@ -185,8 +184,13 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	}
 
 	nodes[at] = m.To
+	copying := r.controller.copyingNodes(g, nodes)
+	if r.moveSlots.isAnyNodeBusy(copying, movesReservedForFailedNodes) {
+		return false
+	}
+
 	r.setTargetReplicas(g.ID, nodes, false).Reason = m.Reason
-	r.movesInProgressCount++
+	r.moveSlots.take(copying)
 	r.replicasPerNode[m.From]--
 	r.replicasPerNode[m.To]++
 	r.runningMoves = append(r.runningMoves, m)

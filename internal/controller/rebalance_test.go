@@ -194,15 +194,15 @@ func TestRebalancingLimitsMovesAndCancelsStalled(t *testing.T) {
 	r.tick(50)
 
 	running := r.healthFindings.Rebalancing.Load().Running
-	if len(running) != concurrentMovesMax-movesReservedForFailedNodes {
+	if len(running) != 6*clusterMovesPerLiveNode-movesReservedForFailedNodes {
 		t.Fatalf("running rebalancing moves = %+v, want %d moves",
-			running, concurrentMovesMax-movesReservedForFailedNodes)
+			running, 6*clusterMovesPerLiveNode-movesReservedForFailedNodes)
 	}
 
-	r.wantReplicaCounts(22, 22, 22, 2, 2, 2)
+	r.wantReplicaCounts(21, 20, 21, 3, 4, 3)
 	r.ticksSinceLastMessage[6] = nodeDownAfterElectionTimeouts * testElectionTicks
 	r.tick(20)
-	r.wantReplicaCounts(22, 22, 24, 2, 2, 0)
+	r.wantReplicaCounts(21, 20, 24, 3, 4, 0)
 	if completed := r.healthFindings.Rebalancing.Load().CompletedMoves; completed != 0 {
 		t.Errorf("CompletedMoves after stalled moves were canceled = %d, want 0", completed)
 	}

@@ -249,7 +249,7 @@ func TestSpaceLossCancelsManualMove(t *testing.T) {
 // Moves that add a replica stay open when their destination fills up. They must block neither
 // leader balancing nor other moves.
 func TestSpaceStalledMovesBlockNothing(t *testing.T) {
-	d := newDiskCluster(t, concurrentMovesMax+4, "c")
+	d := newDiskCluster(t, movesPerNodeMax+4, "c")
 	d.capacity[4] = 100 * gib
 	d.blockReplicaMoves = true
 	d.raiseReplicationFactor()
@@ -257,7 +257,7 @@ func TestSpaceStalledMovesBlockNothing(t *testing.T) {
 
 	d.capacity[4] = 0
 	d.tick(200)
-	d.wantAssigned(4, concurrentMovesMax)
+	d.wantAssigned(4, movesPerNodeMax)
 	d.wantFinding("disk space: 12 ")
 	if d.countLoggedActions("transfer") == 0 {
 		t.Errorf("actions = %v, want leadership transfers", d.controllerActionLog)
@@ -265,7 +265,7 @@ func TestSpaceStalledMovesBlockNothing(t *testing.T) {
 
 	d.joinNodes("c")
 	d.capacity[5] = 11 * gib
-	d.sizes[d.partitions[concurrentMovesMax]] = 1
+	d.sizes[d.partitions[movesPerNodeMax]] = 1
 	d.tick(20)
 	d.wantAssigned(5, 1)
 }

@@ -34,7 +34,7 @@ func (p *planningRound) abandonFullDestination(g metadata.Group) bool {
 		command := p.setTargetReplicas(g.ID, next, true)
 		command.ExpectedTargetId = g.Open.ID
 		command.Ordered = g.Pinned // keeps the partition pinned
-		p.movesInProgressCount++
+		p.moveSlots.take(c.copyingNodes(g, next))
 
 		return true
 	}
@@ -68,7 +68,7 @@ func (p *planningRound) mayRedirectRebuild(g metadata.Group, m metadata.Member) 
 	r := c.space.refusals[raftGroupNodeKey{g.ID, m.Node}]
 	keepsRefusing := r.lastTick == c.nowTicks && r.lastTick-r.firstTick >= c.cfg.MinuteTicks
 
-	return keepsRefusing && !g.Pinned && p.movesInProgressCount < c.cfg.Plan.TargetsOpen
+	return keepsRefusing && !g.Pinned && !p.moveSlots.isClusterBusy(0)
 }
 
 // healthiestSource returns the node that is most worth keeping among those that g is moving away
