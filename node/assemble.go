@@ -173,6 +173,7 @@ func (n *Node) actorDependencies() Parts {
 		Adjust: func(c *dispatch.Config) {
 			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
 			c.MessageLosses = func() uint64 { return countMessageLosses(n.peerTransport.Counters()) }
+			c.TakeControlLoss = n.peerTransport.TakeControlLoss
 			c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
 			c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)
 			c.Cleaner.KeyMapBytes = n.memoryBudget.compactionKeyMapBytes

@@ -41,6 +41,8 @@ type peer struct {
 	skipBackoffSignal chan struct{}
 	connected         atomic.Bool
 	everConnected     atomic.Bool // true after the first successful handshake
+	// mayHaveLostControls is set by each new connection and each dropped control message.
+	mayHaveLostControls atomic.Bool
 	// dialedHost is the host at which this node last reached the peer, and inboundHost is the host
 	// from which the peer last connected. Each is nil until then.
 	dialedHost, inboundHost atomic.Pointer[string]
@@ -201,6 +203,7 @@ func (p *peer) admitHandshake(h *raftv1.Handshake) error {
 
 func (p *peer) markConnected() {
 	p.queue.markConnected()
+	p.mayHaveLostControls.Store(true)
 	p.connected.Store(true)
 	p.everConnected.Store(true)
 	p.t.counters.ConnectionsOpened.Add(1)

@@ -189,7 +189,12 @@ func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 		t.counters.countControlMessageOutcome(UnknownPeer)
 		return
 	}
-	t.counters.countControlMessageOutcome(p.queue.addControlMessage(c))
+
+	outcome := p.queue.addControlMessage(c)
+	t.counters.countControlMessageOutcome(outcome)
+	if outcome.Dropped() {
+		p.mayHaveLostControls.Store(true)
+	}
 }
 
 // SendNodeReport queues this node's status report for the given peer, replacing any queued report.

@@ -57,6 +57,9 @@ type Config struct {
 	// the node seldom repeats what it has already sent. If MessageLosses is nil, the node assumes
 	// that messages are lost all the time.
 	MessageLosses func() uint64
+	// TakeControlLoss reports whether a control message to one node may have been lost since the last
+	// call for that node. If it is nil, a change of MessageLosses counts as a loss for every node.
+	TakeControlLoss func(node uint64) bool
 	// InformedMax is how long the local metadata counts as current after the metadata leader last
 	// confirmed it. If it is 0, the node does not request periodic confirmation.
 	InformedMax time.Duration

@@ -23,10 +23,11 @@
 // Every node knows the leader of every group without asking, because thousands of clients look for
 // leaders when a node dies. Status reports go only to the metadata leader and are too large to
 // broadcast. So each node announces a new leadership to all others in a small message, and repeats
-// its announcements in rotation because messages can be lost (leaders.go).
+// its announcements in rotation because messages can be lost (leaders.go). Each peer has its own
+// rotation, so a peer that fails or returns causes no repetition to the others.
 //
-// Announcements and the reports of unchanged leaders are repeated at full rate only after a change
-// or a possible loss (Config.MessageLosses). An idle node sends little more than its heartbeats.
+// Announcements and the reports of unchanged leaders are repeated at full rate only after a
+// possible loss (Config.MessageLosses). An idle node sends little more than its heartbeats.
 //
 // A message to a stopped actor becomes a dead letter and its request fails, so every request
 // completes.

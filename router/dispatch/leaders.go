@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"maps"
+	"sort"
 	"sync"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
@@ -18,8 +19,8 @@ const (
 	repeatedAnnouncementsMax  = 50 // limit on announcements that are repeated in case they were lost
 )
 
-// idleRepeatElectionTimeouts is the interval between repeated announcements while no leadership
-// changes and no message is known to be lost.
+// idleRepeatElectionTimeouts is the interval between repeated announcements while no message is
+// known to be lost.
 const idleRepeatElectionTimeouts = 5
 
 // Leader identifies the leader of a Raft group and its term. Node is 0 if there is no known leader.
@@ -85,30 +86,30 @@ func (t *Tables) Leader(g raftcore.GroupID) Leader {
 	return l
 }
 
-// sentLeaderAnnouncement records the Raft term and the announcement round in which a replica's
-// leadership was last announced to the other nodes.
+// sentLeaderAnnouncement records what the node last announced about a replica's leadership.
 type sentLeaderAnnouncement struct {
-	term              uint64
-	outsideISR        uint64 // see actors.Standing
-	announcementRound int
+	term       uint64
+	outsideISR uint64 // see actors.Standing
 }
 
 // leaderAnnouncer announces to all other nodes which Raft groups this node leads.
 type leaderAnnouncer struct {
 	*routerState
-	liveness          *livenessTracker
-	peerRestartCounts map[raftcore.NodeID]uint64 // each peer's restart count at the last announcement
-	// Incrementing announcementRound makes the node announce all its leaderships again.
-	announcementRound int
-	lastAnnounceTick  int // tick of the last announcement
-	// reannounceCursor is the index in groupIDs of the last Raft group whose announcement was
-	// repeated.
-	reannounceCursor int
-	// groupsLeftToRepeat counts the Raft groups that the rotation must still cover before it slows
-	// down.
-	groupsLeftToRepeat int
-	lastRepeatTick     int
-	lastGroupIDChanges int // value of groupIDChanges at the latest call
+	liveness         *livenessTracker
+	rotations        map[raftcore.NodeID]*announcementRotation
+	lastAnnounceTick int
+}
+
+// announcementRotation repeats this node's announcements to one peer, in the order of the Raft group
+// IDs. Its position is an ID, so added and deleted replicas do not make it skip a Raft group.
+type announcementRotation struct {
+	lastGroup raftcore.GroupID
+	// pending counts the announcements that the rotation must still repeat before it slows down.
+	pending int
+	// urgent counts those of them that are sent at the rate of new ones, because the peer has returned.
+	urgent           int
+	lastRepeatTick   int
+	peerRestartCount uint64
 }
 
 // announceLeaderships sends every peer the Raft groups of which this node has just become the
@@ -119,43 +120,98 @@ func (l *leaderAnnouncer) announceLeaderships(messagesMayBeLost bool) {
 		return
 	}
 
-	l.reannounceIfPeerRecovered()
+	leaders := l.refreshReplicaStatusCache().leaderReplicas
+	if len(leaders) > 0 && leaders[0].Group == raftcore.MetadataGroup {
+		leaders = leaders[1:]
+	}
+
 	var news []*raftv1.Control
-	for _, h := range l.takeUnannounced(l.refreshReplicaStatusCache().leaderReplicas, l.cfg.Limits.LeadsToldMax) {
+	for _, h := range l.takeUnannounced(leaders, l.cfg.Limits.LeadsToldMax) {
 		news = append(news, newLeaderAnnouncementMessage(h.Hosted, h.term))
 	}
 
-	mayHaveSkipped := l.checkForShiftedRotation()
-	if messagesMayBeLost || mayHaveSkipped || len(news) > 0 {
-		// Repeat every announcement at least once in a later call.
-		l.groupsLeftToRepeat = len(l.groupIDs) + repeatedAnnouncementsMax
-	}
-
-	if l.isRepeatDue() {
-		news = l.appendRepeatedAnnouncements(news)
-	}
-
 	for _, n := range l.meta.Nodes() {
+		id := raftcore.NodeID(n.GetNodeId())
+		if id == l.cfg.Replica.Node {
+			continue
+		}
+
 		for _, c := range news {
-			if id := raftcore.NodeID(n.GetNodeId()); id != l.cfg.Replica.Node {
-				l.cfg.Sender.SendControl(id, c)
-			}
+			l.cfg.Sender.SendControl(id, c)
+		}
+
+		rotation := l.rotations[id]
+		if rotation == nil {
+			rotation = &announcementRotation{pending: len(leaders)}
+			l.rotations[id] = rotation
+		}
+
+		rotation.allowForNewLeaders(len(news), len(leaders))
+		l.restartRotationIfMissed(id, len(leaders), messagesMayBeLost)
+		for _, h := range rotation.advance(leaders, l.countDueRepeats(rotation, len(news))) {
+			l.cfg.Sender.SendControl(id, newLeaderAnnouncementMessage(h.Hosted, h.term))
+			rotation.lastRepeatTick = l.liveness.currentTick
 		}
 	}
+
+	l.lastAnnounceTick = l.liveness.currentTick
+	maps.DeleteFunc(l.rotations, func(id raftcore.NodeID, _ *announcementRotation) bool {
+		_, isMember := l.meta.Node(id)
+		return !isMember
+	})
 }
 
-// checkForShiftedRotation reports whether replicas were added or deleted since the last call, during
-// a rotation. That shifts groupIDs, so the rotation may skip some Raft groups.
-func (l *leaderAnnouncer) checkForShiftedRotation() bool {
-	hasChanged := l.groupIDChanges != l.lastGroupIDChanges
-	l.lastGroupIDChanges = l.groupIDChanges
+// restartRotationIfMissed schedules all announcements again for a peer that may have missed one.
+func (l *leaderAnnouncer) restartRotationIfMissed(peer raftcore.NodeID, leaderCount int, messagesMayBeLost bool) {
+	if l.cfg.TakeControlLoss != nil {
+		messagesMayBeLost = l.cfg.TakeControlLoss(uint64(peer))
+	}
 
-	return hasChanged && l.groupsLeftToRepeat > 0
+	rotation := l.rotations[peer]
+	restartCount := l.liveness.peerRestartCounts[peer]
+	hasReturned := restartCount != rotation.peerRestartCount || l.liveness.recoveredAtTick[peer] > l.lastAnnounceTick
+	rotation.peerRestartCount = restartCount
+
+	if hasReturned {
+		rotation.urgent = leaderCount
+	}
+	if hasReturned || messagesMayBeLost {
+		rotation.pending = leaderCount
+	}
 }
 
-func (l *leaderAnnouncer) isRepeatDue() bool {
-	idleTicks := l.liveness.currentTick - l.lastRepeatTick
-	return l.groupsLeftToRepeat > 0 || idleTicks >= idleRepeatElectionTimeouts*l.electionTimeoutTicks()
+func (l *leaderAnnouncer) countDueRepeats(r *announcementRotation, newsCount int) int {
+	idleTicks := l.liveness.currentTick - r.lastRepeatTick
+	if r.pending == 0 && idleTicks < idleRepeatElectionTimeouts*l.electionTimeoutTicks() {
+		return 0
+	}
+	return max(repeatedAnnouncementsMax, min(r.urgent, l.cfg.Limits.LeadsToldMax-newsCount))
+}
+
+// allowForNewLeaders lengthens a pass in progress, because new leaderships take places in it.
+func (r *announcementRotation) allowForNewLeaders(added, total int) {
+	if r.pending > 0 {
+		r.pending = min(r.pending+added, total)
+	}
+}
+
+// advance returns the next leaders in the rotation, at most limit and each at most once.
+func (r *announcementRotation) advance(leaders []leaderReplica, limit int) (taken []leaderReplica) {
+	r.pending = max(0, r.pending-limit)
+	r.urgent = max(0, r.urgent-limit)
+
+	first := sort.Search(len(leaders), func(i int) bool { return leaders[i].Group > r.lastGroup })
+	if limit >= len(leaders) {
+		// A full send queue drops the last messages, so a fixed order would always lose the same ones.
+		first++
+	}
+
+	for i := range min(limit, len(leaders)) {
+		h := leaders[(first+i)%len(leaders)]
+		taken = append(taken, h)
+		r.lastGroup = h.Group
+	}
+	return taken
 }
 
 // takeUnannounced returns up to limit leaders whose last announcement is stale, and marks them as
@@ -168,8 +224,8 @@ func (l *leaderAnnouncer) takeUnannounced(leaders []leaderReplica, limit int) (t
 			}
 
 			last := h.lastLeaderAnnouncement
-			now := sentLeaderAnnouncement{h.term, h.outsideISR, l.announcementRound}
-			if last == now || h.Group == raftcore.MetadataGroup || newTermsOnly && last.term == now.term {
+			now := sentLeaderAnnouncement{h.term, h.outsideISR}
+			if last == now || newTermsOnly && last.term == now.term {
 				continue
 			}
 
@@ -178,49 +234,6 @@ func (l *leaderAnnouncer) takeUnannounced(leaders []leaderReplica, limit int) (t
 		}
 	}
 	return taken
-}
-
-// reannounceIfPeerRecovered makes the node announce all its leaderships again if a peer has started
-// or come back since the last call. That peer may have missed earlier announcements.
-func (l *leaderAnnouncer) reannounceIfPeerRecovered() {
-	missed := false
-	for _, n := range l.meta.Nodes() {
-		id := raftcore.NodeID(n.GetNodeId())
-		start := l.liveness.peerRestartCounts[id]
-		if start != l.peerRestartCounts[id] || l.liveness.recoveredAtTick[id] > l.lastAnnounceTick {
-			l.peerRestartCounts[id] = start
-			missed = true
-		}
-	}
-
-	l.lastAnnounceTick = l.liveness.currentTick
-	if missed {
-		l.announcementRound++
-	}
-}
-
-// appendRepeatedAnnouncements announces some of this node's leaderships again, in case the earlier
-// announcements were lost. Each call covers the next repeatedAnnouncementsMax local Raft groups.
-//
-// Each call starts at a different Raft group. A full send queue drops the last messages, so a fixed
-// order would always lose the same announcements.
-func (l *leaderAnnouncer) appendRepeatedAnnouncements(announcements []*raftv1.Control) []*raftv1.Control {
-	l.lastRepeatTick = l.liveness.currentTick
-	l.groupsLeftToRepeat = max(0, l.groupsLeftToRepeat-repeatedAnnouncementsMax)
-
-	if len(l.groupIDs) <= repeatedAnnouncementsMax {
-		l.reannounceCursor++
-	}
-
-	for range min(repeatedAnnouncementsMax, len(l.groupIDs)) {
-		l.reannounceCursor = (l.reannounceCursor + 1) % len(l.groupIDs)
-		if g := l.groupIDs[l.reannounceCursor]; leaderTermOrZero(l.replicasByGroup[g]) != 0 {
-			announcements = append(announcements,
-				newLeaderAnnouncementMessage(l.replicasByGroup[g], leaderTermOrZero(l.replicasByGroup[g])))
-		}
-	}
-
-	return announcements
 }
 
 func newLeaderAnnouncementMessage(h *Hosted, term uint64) *raftv1.Control {

@@ -1,10 +1,10 @@
 package dispatch
 
 import (
+	"slices"
 	"testing"
 
-	"github.com/asynkron/protoactor-go/actor"
-
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -39,20 +39,16 @@ func TestLeadershipAnnouncedAndRepeated(t *testing.T) {
 			len(told), groups)
 	}
 
-	// The second round only repeats earlier announcements, up to repeatedAnnouncementsMax of them.
-	// It may have one fewer, because the metadata Raft group takes a place in the rotation but is
-	// never announced.
-	if told := r.countLeaderAnnouncements(turn); len(told) > repeatedAnnouncementsMax ||
-		len(told) < repeatedAnnouncementsMax-1 {
-		t.Errorf("announced leadership of %d groups in the second round, want %d or one fewer",
-			len(told), repeatedAnnouncementsMax)
+	if told := r.countLeaderAnnouncements(turn); len(told) != 0 {
+		t.Errorf("announced leadership of %d groups in the second round, want none", len(told))
 	}
 
-	r.messageLosses++
+	r.lossyNode = 2
 	if told := r.countLeaderAnnouncements(4 * turn); groups != 3*repeatedAnnouncementsMax || len(told) != groups {
 		t.Errorf("announced %d groups again in the 4 rounds after a loss, want all", len(told))
 	}
 
+	r.lossyNode = 0
 	r.core.Frame(2, newFrame(2, 2).Frame)
 	if told := r.countLeaderAnnouncements(turn); len(told) != groups {
 		t.Errorf("announced %d groups to a restarted node, want all", len(told))
@@ -142,26 +138,59 @@ func TestNewLeaderAnnouncedBeforeISRChange(t *testing.T) {
 	}
 }
 
-// Replacing a replica shifts the rotation, although the number of replicas stays the same.
-func TestRotationNoticesReplacedReplica(t *testing.T) {
-	l := leaderAnnouncer{routerState: &routerState{
-		replicasByGroup: map[raftcore.GroupID]*Hosted{},
-		replicasByPID:   map[string]*Hosted{},
-	}}
-
-	old := &Hosted{Group: 2, PID: actor.NewPID("", "old")}
-	l.registerReplica(old)
-	if l.checkForShiftedRotation() {
-		t.Error("checkForShiftedRotation() without a rotation = true, want false")
+func TestRotationSurvivesReplacedReplica(t *testing.T) {
+	leadersOf := func(groups ...raftcore.GroupID) (leaders []leaderReplica) {
+		for _, g := range groups {
+			leaders = append(leaders, leaderReplica{Hosted: &Hosted{Group: g}})
+		}
+		return leaders
 	}
 
-	l.groupsLeftToRepeat = 1
-	l.unregisterReplica(old)
-	l.registerReplica(&Hosted{Group: 3, PID: actor.NewPID("", "new")})
-	if !l.checkForShiftedRotation() {
-		t.Error("checkForShiftedRotation() after a replica was replaced = false, want true")
+	rotation := announcementRotation{pending: 3}
+	rotation.advance(leadersOf(2, 4, 6), 1)
+	rotation.allowForNewLeaders(1, 3)
+
+	var got []raftcore.GroupID
+	for rotation.pending > 0 {
+		got = append(got, rotation.advance(leadersOf(4, 5, 6), 1)[0].Group)
 	}
-	if l.checkForShiftedRotation() {
-		t.Error("checkForShiftedRotation() without a further change = true, want false")
+	if !slices.Equal(got, []raftcore.GroupID{4, 5, 6}) {
+		t.Errorf("rest of the pass after group 5 replaced group 2 = %v, want [4 5 6]", got)
 	}
+}
+
+func TestAnnouncementsRepeatOnlyToAffectedPeer(t *testing.T) {
+	r := newCoreFixture(t)
+	const groups = 3 * repeatedAnnouncementsMax
+	r.addSecondNode(t)
+	r.createTopic("t", 2*groups) // half of the partitions are placed on node 2
+	r.tick(4 * electionTimeoutTicksDefault)
+
+	r.proposeCommand(&metav1.Command{
+		Command: &metav1.Command_JoinNode{JoinNode: &metav1.JoinNode{Node: &metav1.Node{StoreId: "u"}}},
+	})
+	r.tick(electionTimeoutTicksDefault)
+
+	sent := map[raftcore.NodeID]int{}
+	r.onControl = func(to raftcore.NodeID, c *raftv1.Control) {
+		if c.GetKind() == raftv1.Control_KIND_LEADS {
+			sent[to]++
+		}
+	}
+
+	wantOnlyNode2 := func(event string) {
+		t.Helper()
+		r.tick(electionTimeoutTicksDefault)
+		if sent[2] < groups || sent[3] != 0 {
+			t.Errorf("announcements by node after %s = %v, want all %d for node 2 only", event, sent, groups)
+		}
+		clear(sent)
+	}
+
+	r.core.Frame(2, newFrame(2, 2).Frame)
+	wantOnlyNode2("a restart")
+
+	r.lossyNode = 2
+	r.messageLosses++
+	wantOnlyNode2("a loss")
 }

@@ -61,9 +61,9 @@ func newRouter(cfg Config) *Router {
 	r.statusReporter = statusReporter{routerState: &r.routerState, liveness: &r.liveness}
 	r.metadataChecker = newMetadataFreshnessChecker(&r.routerState, &r.liveness)
 	r.leaderAnnouncer = leaderAnnouncer{
-		routerState:       &r.routerState,
-		liveness:          &r.liveness,
-		peerRestartCounts: map[raftcore.NodeID]uint64{},
+		routerState: &r.routerState,
+		liveness:    &r.liveness,
+		rotations:   map[raftcore.NodeID]*announcementRotation{},
 	}
 	return r
 }

@@ -34,7 +34,9 @@ type coreFixture struct {
 	quiescenceEnabled   bool
 	clusterVersionGate  *actors.Gate // sets the cluster version; nil means version 2
 	commitBytesMax      int          // bytes per commit; 0 means the default
-	messageLosses       uint64       // the result of Config.MessageLosses
+	onControl           func(raftcore.NodeID, *raftv1.Control)
+	lossyNode           uint64 // the node for which Config.TakeControlLoss returns true
+	messageLosses       uint64 // the result of Config.MessageLosses
 
 	wallMillis, monotonicMillis int64 // wall and monotonic clock readings, in milliseconds
 }
@@ -61,7 +63,10 @@ func (r *coreFixture) SendReport(_ raftcore.NodeID, rep *raftv1.NodeReport) {
 	r.sentReports = append(r.sentReports, rep)
 }
 
-func (r *coreFixture) SendControl(_ raftcore.NodeID, c *raftv1.Control) {
+func (r *coreFixture) SendControl(to raftcore.NodeID, c *raftv1.Control) {
+	if r.onControl != nil {
+		r.onControl(to, c)
+	}
 	r.sentControlMessages = append(r.sentControlMessages, c)
 }
 
@@ -131,7 +136,8 @@ func (r *coreFixture) spawnCore() {
 			Logger:    cmp.Or(r.logger, slog.New(slog.DiscardHandler)),
 		},
 		Sender: r, Tables: NewTables(), Counters: &r.counters,
-		MessageLosses: func() uint64 { return r.messageLosses },
+		MessageLosses:   func() uint64 { return r.messageLosses },
+		TakeControlLoss: func(node uint64) bool { return node == r.lossyNode },
 		Writer: actors.LogWriterConfig{
 			OnFailure:      func(err error) { r.fatalErrors = append(r.fatalErrors, err) },
 			Counters:       &actors.Counters{},

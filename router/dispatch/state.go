@@ -25,7 +25,6 @@ type routerState struct {
 
 	replicasByGroup map[raftcore.GroupID]*Hosted
 	groupIDs        []raftcore.GroupID // the keys of replicasByGroup, ascending
-	groupIDChanges  int                // number of insertions into and deletions from groupIDs
 	replicasByPID   map[string]*Hosted
 	// diskFullReportTicksLeft maps each peer that has reported a full disk to the number of ticks
 	// until that report expires.
@@ -44,7 +43,6 @@ type routerState struct {
 func (r *routerState) registerReplica(h *Hosted) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); !ok {
 		r.groupIDs = slices.Insert(r.groupIDs, i, h.Group)
-		r.groupIDChanges++
 	}
 	r.replicasByGroup[h.Group] = h
 	r.replicasByPID[h.PID.Id] = h
@@ -56,7 +54,6 @@ func (r *routerState) registerReplica(h *Hosted) {
 func (r *routerState) unregisterReplica(h *Hosted) {
 	if i, ok := slices.BinarySearch(r.groupIDs, h.Group); ok {
 		r.groupIDs = slices.Delete(r.groupIDs, i, i+1)
-		r.groupIDChanges++
 	}
 	delete(r.replicasByGroup, h.Group)
 	delete(r.replicasByPID, h.PID.Id)

@@ -1,9 +1,6 @@
 package dispatch
 
-import (
-	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/raftcore"
-)
+import "github.com/multiraftd/multiraftd/actors"
 
 // replicaStatusCache caches three lists of local replicas: the leaders, the failed replicas and the
 // corrupt replicas. Each list is sorted by Raft group ID. The Router needs these lists several
@@ -58,12 +55,4 @@ func (r *routerState) refreshReplicaStatusCache() *replicaStatusCache {
 	clear(c.leaderReplicas[len(c.leaderReplicas):cap(c.leaderReplicas)])
 	clear(c.failedReplicas[len(c.failedReplicas):cap(c.failedReplicas)])
 	return c
-}
-
-// leaderTermOrZero returns the term in which h leads its partition, or 0 if it does not lead one.
-func leaderTermOrZero(h *Hosted) uint64 {
-	if h.Group == raftcore.MetadataGroup {
-		return 0
-	}
-	return h.Board.Load().Standing().Leads
 }
