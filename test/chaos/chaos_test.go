@@ -73,6 +73,7 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 		growPartitions:           1,
 		idleMeasurementDuration:  1,
 		floodDuration:            1,
+		coldDuration:             1,
 		spaceDuration:            1,
 		floodKinds:               floodKinds,
 	}

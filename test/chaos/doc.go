@@ -19,6 +19,10 @@
 //   - space: The same cluster runs on small disks for ten minutes (-space-time). Each round starts
 //     at 60% full, and combines a rack outage, compaction, a drain and rebalancing. No disk may get
 //     so full that writes stop. Requires root.
+//   - cold: Three nodes run on cloud volumes for ten minutes (-cold-time), with ten times more data
+//     than their caches hold. A follower returns, records expire, a consumer replays topics, and a
+//     node is replaced. Apart from failovers, there may be no election, and no write may wait a
+//     second. It prints a line for each phase. Requires root and /dev/fuse.
 //   - snapshot: A follower stays down until the log that it needs is truncated, and catches up
 //     through InstallSnapshot. A proxy between it and its peers first leaves the stream alone, then
 //     cuts it at random points, then flips bits in it.
@@ -63,7 +67,7 @@
 // for all. Where a few records are enough, mrctl appends and reads them.
 //
 // The command uses only the binaries' command lines and imports no product code. Its Kafka clients
-// are franz-go. It sets no thresholds on timings, except in zones and space, because all
+// are franz-go. It sets no thresholds on timings, except in zones, space and cold, because all
 // processes share the CPUs and the disk of one machine. Results go to stdout and progress to
 // stderr. Data and logs are kept after a failure or with -keep.
 package main

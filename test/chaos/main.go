@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
 )
 
 // scenarioTimeMax limits the duration of one scenario, so that a hang becomes a failure. The limit
@@ -32,6 +34,8 @@ var scenarios = []scenario{
 	{"zones", "6 nodes in 3 racks; one rack is replaced and returns, then each rack is killed in turn",
 		runZonesScenario},
 	{spaceScenarioName, "compaction, rack outages, drains and rebalancing on small disks", runSpaceScenario},
+	{coldScenarioName, "catch-up, expiry, a replay and a replacement on cloud volumes, with uncached data",
+		runColdScenario},
 	{"snapshot", "a follower that was down too long catches up by snapshot, also with a cut stream and flipped bits",
 		runSnapshotScenario},
 	{"controller",
@@ -79,11 +83,14 @@ type options struct {
 	idleMeasurementDuration  time.Duration // how long to measure the CPU use of an idle cluster
 	floodDuration            time.Duration // how long each kind of flood lasts
 	spaceDuration            time.Duration // how long the space scenario starts new rounds
+	coldDuration             time.Duration // minimum duration of the phases of the cold scenario
 	floodNiceLevel           int           // nice value of the flood process
 	floodKinds               []string
 }
 
 func main() {
+	cloudvolume.ServeIfChild()
+
 	if what := os.Getenv(consumerProcessEnvVar); what != "" {
 		if err := runConsumerProcess(what); err != nil {
 			fmt.Fprintln(os.Stderr, "chaos: a member of the group:", err)
@@ -112,6 +119,7 @@ func main() {
 		"how long to measure what many groups cost while nothing happens")
 	flag.DurationVar(&o.floodDuration, "flooding", 5*time.Second, "how long each kind of flood lasts")
 	flag.DurationVar(&o.spaceDuration, "space-time", 10*time.Minute, "how long the space scenario starts new rounds")
+	flag.DurationVar(&o.coldDuration, "cold-time", 10*time.Minute, "how long the phases of the cold scenario last")
 	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19,
 		"priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
 
@@ -143,7 +151,7 @@ func main() {
 func (o *options) validate() error {
 	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faultCount < 1 ||
 		o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 ||
-		o.spaceDuration <= 0 {
+		o.spaceDuration <= 0 || o.coldDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 
@@ -214,8 +222,11 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 
 	scale := max(1, float64(o.faultCount)/faultCountDefault, float64(o.growPartitions)/growPartitionsDefault)
 	timeout := time.Duration(scale * float64(scenarioTimeMax))
-	if s.name == spaceScenarioName {
+	switch s.name {
+	case spaceScenarioName:
 		timeout += o.spaceDuration
+	case coldScenarioName:
+		timeout += o.coldDuration + coldExtraTimeMax
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)

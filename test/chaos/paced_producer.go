@@ -1,10 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -37,19 +38,26 @@ type latencySample struct {
 	latency time.Duration
 }
 
-func newPacedProducer(addrs []string, topic string, partitions int) (*pacedProducer, error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(topic),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(pacedLinger))
+func newPacedProducer(addrs []string, topic string, partitions int, overrides ...kgo.Opt) (*pacedProducer, error) {
+	defaults := []kgo.Opt{
+		kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(pacedLinger),
+	}
+
+	cl, err := kgo.NewClient(append(defaults, overrides...)...)
 	if err != nil {
 		return nil, fmt.Errorf("creating a Kafka client: %w", err)
 	}
 
 	p := &pacedProducer{client: cl, topic: topic, partitions: partitions}
-	for range pacedRecordBytes/8 - 1 {
-		p.padding = binary.BigEndian.AppendUint64(p.padding, rand.Uint64())
-	}
+	p.setRecordBytes(pacedRecordBytes)
 	return p, nil
+}
+
+// setRecordBytes must be called before the first record is sent.
+func (p *pacedProducer) setRecordBytes(size int) {
+	p.padding = make([]byte, size-8)
+	rand.Read(p.padding)
 }
 
 func (p *pacedProducer) value(n int) []byte {
@@ -118,27 +126,44 @@ func (p *pacedProducer) flush(ctx context.Context) error {
 // sends one more record to each partition. Without that record, it could stop reading just before a
 // duplicate at the end of a partition.
 func (p *pacedProducer) verify(ctx context.Context) error {
+	return p.verifyFrom(ctx, make([]int, p.partitions))
+}
+
+// verifyFrom is like verify for partitions whose logs start at the given offsets.
+func (p *pacedProducer) verifyFrom(ctx context.Context, logStarts []int) error {
 	if err := p.sendToEachPartition(ctx, 1); err != nil {
 		return err
 	}
+	return p.readAndCheck(ctx, p.client, logStarts, p.sentRecords)
+}
 
-	p.client.AddConsumeTopics(p.topic)
-	nextOffsets := make([]int, p.partitions)
-	for read := 0; read < p.sentRecords; {
-		fetches := p.client.PollFetches(ctx)
+// readAndCheck consumes the topic until it has checked every record with a number below end. It
+// advances nextOffsets, which must hold the start offset of each partition.
+func (p *pacedProducer) readAndCheck(ctx context.Context, consumer *kgo.Client, nextOffsets []int, end int) error {
+	unread := end
+	for _, deleted := range nextOffsets {
+		unread -= deleted
+	}
+
+	consumer.AddConsumeTopics(p.topic)
+	for unread > 0 {
+		fetches := consumer.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("read %d of %d acknowledged records: %w", read, p.sentRecords, err)
+			return fmt.Errorf("%d of %d acknowledged records are unread: %w", unread, end, err)
 		}
 
 		for r := range fetches.RecordsAll() {
 			offset := nextOffsets[r.Partition]
 			want := offset*p.partitions + int(r.Partition)
-			if r.Offset != int64(offset) || !slices.Equal(r.Value, p.value(want)) {
+			if r.Offset != int64(offset) || !bytes.Equal(r.Value, p.value(want)) {
 				return fmt.Errorf("partition %d has %.8x at offset %d, want record %#x at offset %d",
 					r.Partition, r.Value, r.Offset, want, offset)
 			}
+
 			nextOffsets[r.Partition]++
-			read++
+			if want < end {
+				unread--
+			}
 		}
 	}
 
@@ -148,21 +173,33 @@ func (p *pacedProducer) verify(ctx context.Context) error {
 // formatLatency returns the latency quantiles of the records that were scheduled to be sent in the
 // given period.
 func (p *pacedProducer) formatLatency(from, to time.Time) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	var latencies []time.Duration
-	for _, s := range p.samples {
-		if !s.dueAt.Before(from) && s.dueAt.Before(to) {
-			latencies = append(latencies, s.latency)
-		}
-	}
-
+	latencies := p.latencies(from, to)
 	if len(latencies) == 0 {
 		return "no records"
 	}
 
 	slices.Sort(latencies)
-	millis := func(percent int) float64 { return latencies[(len(latencies)*percent-1)/100].Seconds() * 1000 }
+	millis := func(percent int) float64 { return percentile(latencies, percent).Seconds() * 1000 }
 	return fmt.Sprintf("p50 %.1f ms, p99 %.1f ms, max %.0f ms", millis(50), millis(99), millis(100))
+}
+
+// latencies returns the latency of each completed record that was due in the given period.
+func (p *pacedProducer) latencies(from, to time.Time) (latencies []time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, s := range p.samples {
+		if !s.dueAt.Before(from) && s.dueAt.Before(to) {
+			latencies = append(latencies, s.latency)
+		}
+	}
+	return latencies
+}
+
+// percentile returns 0 if there are no latencies.
+func percentile(sorted []time.Duration, percent int) time.Duration {
+	if len(sorted) == 0 {
+		return 0
+	}
+	return sorted[(len(sorted)*percent-1)/100]
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -320,30 +318,16 @@ func (c *smallDiskCluster) waitRebalanced(ctx context.Context) error {
 	})
 }
 
-var diskFullCountPattern = regexp.MustCompile(`multiraft_router_appends_failed_total\{reason="disk_full"\} (\S+)`)
-
 // checkNoDiskFullErrors checks the nodes' counters of rejected appends, because a Kafka client
 // retries such appends silently. All nodes must be running.
 func (c *smallDiskCluster) checkNoDiskFullErrors(ctx context.Context) error {
 	for _, id := range nodesOutsideRack("") {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.HTTPAddr(id)+"/metrics", nil)
+		count, err := c.sumMetric(ctx, failedAppendsPrefix+"disk_full", id)
 		if err != nil {
 			return err
 		}
-
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			return err
-		}
-
-		page, err := io.ReadAll(resp.Body)
-		if err := errors.Join(err, resp.Body.Close()); err != nil {
-			return fmt.Errorf("reading the metrics of node %d: %w", id, err)
-		}
-
-		count := diskFullCountPattern.FindSubmatch(page)
-		if count == nil || string(count[1]) != "0" {
-			return fmt.Errorf("node %d's count of DISK_FULL errors is %q, want 0", id, count)
+		if count != 0 {
+			return fmt.Errorf("node %d's count of DISK_FULL errors is %v, want 0", id, count)
 		}
 	}
 	return nil

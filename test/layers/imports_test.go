@@ -412,6 +412,7 @@ var importRules = []importRule{
 	{packagePattern: "test/testkit/memnet", allowedImports: ""},
 	{packagePattern: "test/testkit/nodes", allowedImports: "client node raftcore raftcore/store test/testkit"},
 	// A store that simulates corruption.
+	{packagePattern: "test/testkit/cloudvolume", allowedImports: ""},
 	{packagePattern: "test/testkit/rot", allowedImports: "raftcore raftcore/store"},
 	{packagePattern: "test/sim/planted", allowedImports: ""},
 	// The history checker imports no product code, so that a product bug cannot also hide in the
@@ -448,7 +449,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "test/bench/internal/...",
 		allowedImports: "test/bench/internal/harness test/testkit/apachekafka test/testkit/localcluster " +
-			"cmd/mrbench/load",
+			"test/testkit/cloudvolume cmd/mrbench/load",
 	},
 	{packagePattern: "test/testkit/apachekafka", allowedImports: "test/testkit/localcluster"},
 	{packagePattern: "test/kafka/survival", allowedImports: "test/testkit/apachekafka test/testkit/localcluster"},
@@ -486,6 +487,6 @@ var importRules = []importRule{
 	{packagePattern: "test/e2e/console/browser", allowedImports: ""},
 	{packagePattern: "test/deploy/packages", allowedImports: ""}, // tests the release packages by installing them
 	{packagePattern: "test/chaos/flood", allowedImports: "proto/... transport/guard/guardtest"},
-	{packagePattern: "test/chaos", allowedImports: "test/testkit/localcluster"},
+	{packagePattern: "test/chaos", allowedImports: "test/testkit/cloudvolume test/testkit/localcluster"},
 	{packagePattern: "test/e2e/objectstore", allowedImports: "", allowedTestImports: "test/testkit/localcluster"},
 }

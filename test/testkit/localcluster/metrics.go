@@ -11,6 +11,7 @@ import (
 )
 
 // Metrics returns the counters and gauges of the given nodes by name, summed over nodes and labels.
+// A metric with the label "reason" also has a sum for each reason, named "NAME/REASON".
 func (c *Cluster) Metrics(ctx context.Context, ids ...int) (map[string]float64, error) {
 	sums := make(map[string]float64)
 	for _, id := range ids {
@@ -44,7 +45,14 @@ func sumMetricSamples(text io.Reader, sums map[string]float64) error {
 	families, err := parser.TextToMetricFamilies(text)
 	for name, f := range families { // The order does not matter, because each name has its own sum.
 		for _, m := range f.GetMetric() {
-			sums[name] += m.GetCounter().GetValue() + m.GetGauge().GetValue() + m.GetUntyped().GetValue()
+			value := m.GetCounter().GetValue() + m.GetGauge().GetValue() + m.GetUntyped().GetValue()
+			sums[name] += value
+
+			for _, label := range m.GetLabel() {
+				if label.GetName() == "reason" {
+					sums[name+"/"+label.GetValue()] += value
+				}
+			}
 		}
 	}
 	return err

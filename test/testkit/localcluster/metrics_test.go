@@ -16,8 +16,8 @@ func TestMetricSamplesAreSummedByName(t *testing.T) {
 		}
 	}
 
-	if sums["a_total"] != 6 || sums["b_total"] != 2000 {
-		t.Errorf("sumMetricSamples gave %v, want a_total:6 and b_total:2000", sums)
+	if sums["a_total"] != 6 || sums["a_total/z"] != 4 || sums["b_total"] != 2000 {
+		t.Errorf("sumMetricSamples gave %v, want a_total:6, a_total/z:4 and b_total:2000", sums)
 	}
 	if err := sumMetricSamples(strings.NewReader("a_total many\n"), sums); err == nil {
 		t.Error("sumMetricSamples succeeded on a non-numeric value, want an error")
