@@ -25,7 +25,7 @@ func TestMemKVCountsStoredBytes(t *testing.T) {
 	}
 }
 
-// Only the next collection drops a segment that was copied, so it must run even on an idle store.
+// Only the next collection publishes the remaining garbage, so it must run even on an idle store.
 func TestGCRunsAgainAfterCopyingSegment(t *testing.T) {
 	kv := newJournaledFixture(t, 1).kv
 	commitKeyValues(t, kv, true, "key", string(make([]byte, 7000)))

@@ -42,6 +42,22 @@ var roundTripByRecordType = map[string]func(value []byte) (again []byte, err err
 		}
 		return append(appendEntryHeader(nil, e), e.GetData()...), nil
 	},
+	"pending deletion": func(value []byte) ([]byte, error) {
+		r, err := decodePendingDeletion(value)
+		return encodePendingDeletion(r), err
+	},
+	"segment usage": func(value []byte) ([]byte, error) {
+		u, err := decodeSegmentUsage(value)
+		return u.encode(), err
+	},
+	"ledger state": func(value []byte) ([]byte, error) {
+		s, err := decodeLedgerState(value)
+		return s.encode(), err
+	},
+	"scrub cursor": func(value []byte) ([]byte, error) {
+		c, err := decodeScrubCursor(value)
+		return c.encode(), err
+	},
 	"node": func(value []byte) ([]byte, error) { return roundTripNodeRecord(keyKindNode, value) },
 	"starts": func(value []byte) ([]byte, error) {
 		again, err := roundTripNodeRecord(keyKindBootIDs, value)
@@ -140,6 +156,8 @@ func FuzzStoredValue(f *testing.F) {
 		state.encode(), versioned.encode(), identity.encode(), gone.encode(),
 		append(appendEntryHeader(nil, e), e.GetData()...), encodeHardState(1<<40, 2, 300),
 		node.Ops()[0].Value, node.Ops()[1].Value, node.Ops()[2].Value, {}, {valueEncodingVersion, math.MaxUint8},
+		encodePendingDeletion(summaryRange(1)), segmentUsage{1: 500, 7: 0}.encode(),
+		ledgerState{3, keySpaceEnd}.encode(), scrubCursor{1 << 33, 4, []byte("key")}.encode(),
 	} {
 		for i := range names {
 			f.Add(uint8(i), value)

@@ -49,17 +49,23 @@ type JournaledKV struct {
 	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool
 
-	// writeMu serializes commits and the writes of garbage collection. It guards the next three
+	// writeMu serializes commits and the writes of garbage collection. It guards the next four
 	// fields.
 	writeMu              sync.Mutex
 	encoder              frameEncoder
 	indexBatchBuilder    indexBatchBuilder
 	bytesSinceIndexFlush uint64
+	watchedCopies        []valueCopy // see rewrite
+
+	rewriteMu sync.Mutex  // serializes the users of watchedCopies; commits do not need it
+	stepBytes int         // size of one read or write of maintenance
+	isClosing atomic.Bool // makes maintenance stop at its next step
+	ledger    spaceLedger
 
 	deleteCommitCount atomic.Uint64
 	lastGCScan        gcScanResult // only the goroutine that calls CollectGarbage may use it
 	fruitlessGCScans  int          // like lastGCScan; see fruitlessGCScansMax
-	scrubCursor       []byte       // key at which the next Scrub resumes; used only by Scrub
+	scrubCursor       scrubCursor  // used only by Scrub
 	onCorruption      atomic.Pointer[func(*CorruptionError)]
 }
 
@@ -93,6 +99,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 		onFatal:   o.OnFatal,
 		diskSpace: o.DiskSpace,
 		budget:    o.Budget,
+		stepBytes: maintenanceStepBytes(o.SegmentBytes),
 	}
 	if k.counters == nil {
 		k.counters = new(Counters)
@@ -102,6 +109,9 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	k.indexBatchBuilder.largeValueBytesMin = k.encoder.largeValueBytesMin
 	from, err := LoadReplayPosition(index)
 	if err == nil {
+		err = k.withIndexView(k.loadMaintenanceState)
+	}
+	if err == nil {
 		k.journal, err = journal.Open(
 			journal.Options{FS: o.SegmentDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail},
 			from, k.replayFrame)
@@ -109,6 +119,9 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 
 	if err == nil {
 		err = k.index.applyBufferedOps()
+	}
+	if err == nil {
+		err = k.startLedgerIfAllowed()
 	}
 
 	switch {
@@ -119,6 +132,14 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	}
 
 	return k, err
+}
+
+// loadMaintenanceState must run before replay, so that replayed commits reach the ledger.
+func (k *JournaledKV) loadMaintenanceState(index View) error {
+	k.ledger.index = &k.index
+	err := errors.Join(k.ledger.load(index), k.scrubCursor.load(index))
+	k.indexBatchBuilder.recorder.isEnabled = k.ledger.isStarted.Load()
+	return err
 }
 
 // replayFrame applies one journal frame to the index. Replaying frames twice is harmless, because
@@ -175,10 +196,7 @@ func (k *JournaledKV) appendAndMaybeSync(b *Batch, sync bool) error {
 	if err := k.appendToJournalAndIndex(b); err != nil || !sync {
 		return err
 	}
-	if err := k.journal.Sync(); err != nil {
-		return k.markFailed("sync the journal: %w", err)
-	}
-	return nil
+	return k.syncJournal()
 }
 
 // appendToJournalAndIndex writes b to the journal and then to the index. In the index, each large
@@ -194,6 +212,7 @@ func (k *JournaledKV) appendToJournalAndIndex(b *Batch) error {
 	}
 
 	k.encoder.releaseBuffers()
+	markSupersededCopies(k.watchedCopies, b)
 	k.indexBatchBuilder.buildFromCommit(b, spans, k.journal.EndPosition())
 	k.bytesSinceIndexFlush += uint64(min(b.Bytes(), k.indexBatchBuilder.batch.Bytes()+journal.ReplayReadBufferBytes))
 	if err := k.index.bufferCommit(&k.indexBatchBuilder.batch); err != nil {

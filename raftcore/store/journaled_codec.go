@@ -20,7 +20,7 @@ const (
 )
 
 // replayPositionKey is the index key that stores the journal position at which crash recovery
-// starts to replay. The key is internal, so View.Scan skips it.
+// starts to replay. It is the prefix of all internal keys, which View.Scan skips.
 var replayPositionKey = nodeRecordKey('J')
 
 // These operation kinds appear only in journal frames (a frame stores one commit). Both mean Set,
@@ -112,6 +112,7 @@ type indexBatchBuilder struct {
 	largeValueBytesMin int
 	batch              Batch
 	encodedPointers    []byte
+	recorder           ledgerRecorder
 }
 
 func (p *indexBatchBuilder) reset(valueCount int) {
@@ -134,6 +135,8 @@ func (p *indexBatchBuilder) buildFromCommit(b *Batch, spans []journal.ValueSpan,
 		}
 		p.batch.add(*op)
 	}
+
+	p.recorder.record(&p.batch, end)
 	p.setReplayPosition(end)
 }
 
@@ -162,6 +165,7 @@ func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 			ErrDamaged, f.EndPosition)
 	}
 
+	p.recorder.record(&p.batch, f.EndPosition)
 	p.setReplayPosition(f.EndPosition)
 	return nil
 }

@@ -1,29 +1,27 @@
 package store
 
 import (
-	"bytes"
-	"cmp"
+	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-const (
-	// valueOverheadBytes approximates what the journal stores with a value, besides its key.
-	valueOverheadBytes = 16
-	// relocateBatchBytesMax limits the bytes that garbage collection copies in one commit, because
-	// other commits wait meanwhile.
-	relocateBatchBytesMax = 1 << 20
-)
+// segmentsPerIndexScanMax limits the segments whose live values one scan of the whole index collects
+// in memory.
+const segmentsPerIndexScanMax = 32
 
-// gcScanResult is the result of one garbage collection scan of the index.
+// gcScanResult is the state of the journal that one garbage collection found.
 type gcScanResult struct {
 	deleteCommitCount  uint64
 	activeSegment      uint32 // the segment that was being appended to during the scan
-	liveBytesBySegment map[uint32]int64
-	// hasSparseSegment is true if some segment holds little live data. Freeing that segment takes
-	// two more scans: one to copy its live values out, and one to drop it.
+	liveBytesBySegment segmentUsage
+	// hasSparseSegment is true if the next collection may find a segment to copy, even if nothing is
+	// committed meanwhile.
 	hasSparseSegment bool
+	// hasBacklog is true if the collection reached a limit before it finished its work.
+	hasBacklog bool
 	// garbageBytes is the deleted data in the segments that are worth copying on a full disk.
 	garbageBytes int64
 	journalBytes int64 // size of the journal after the collection
@@ -44,11 +42,18 @@ func (k *JournaledKV) Flush() error {
 	k.bytesSinceIndexFlush = 0
 	k.writeMu.Unlock()
 
-	if err := k.journal.Sync(); err != nil {
-		return k.markFailed("sync the journal: %w", err)
+	if err := k.syncJournal(); err != nil {
+		return err
 	}
 	if err := k.index.Flush(); err != nil {
 		return k.markFailed("flush the journal index: %w", err)
+	}
+	return nil
+}
+
+func (k *JournaledKV) syncJournal() error {
+	if err := k.journal.Sync(); err != nil {
+		return k.markFailed("sync the journal: %w", err)
 	}
 	return nil
 }
@@ -76,7 +81,7 @@ func (k *JournaledKV) DeleteDroppedSegments() error {
 
 // MayHaveGarbage reports whether anything has changed that might let CollectGarbage reclaim space.
 func (k *JournaledKV) MayHaveGarbage() bool {
-	return k.lastGCScan.hasSparseSegment || k.hasNewDeletes() ||
+	return k.lastGCScan.hasSparseSegment || k.lastGCScan.hasBacklog || k.hasNewDeletes() ||
 		k.journal.EndPosition().Segment() != k.lastGCScan.activeSegment
 }
 
@@ -85,24 +90,69 @@ func (k *JournaledKV) hasNewDeletes() bool {
 	return k.deleteCommitCount.Load() != k.lastGCScan.deleteCommitCount
 }
 
-// CollectGarbage garbage collects the journal. It scans the whole index and drops the segments that
-// hold no live values. It also copies the live values of mostly empty segments to the end of the
-// journal. The fuller the disk is, the more segments it copies (journaled_gc_policy.go).
+// CollectGarbage drops the journal segments that hold no live values. It also copies the live values
+// of mostly empty segments to the end of the journal, and drops those too. The fuller the disk is,
+// the more segments it copies (journaled_gc_policy.go). It scans the whole index unless the store has
+// a complete spaceLedger.
 //
-// CollectGarbage calls throttle after each commit of copied values, with the number of bytes
-// copied. If throttle returns false, copying stops. Only one goroutine at a time may call
-// CollectGarbage.
-func (k *JournaledKV) CollectGarbage(throttle func(bytes int) bool) error {
+// CollectGarbage calls proceed after each copied segment, with the number of bytes copied. If proceed
+// returns false, copying stops. Only one goroutine at a time may call CollectGarbage.
+func (k *JournaledKV) CollectGarbage(proceed func(bytes int) bool) error {
+	if err := k.convertToLedger(1); err != nil {
+		return err
+	}
+
 	scan, err := k.beginGCScan()
 	if err != nil {
 		return err
 	}
 
-	sparse, err := k.dropUnusedSegments(scan)
-	if err != nil {
+	if err := k.countLiveBytes(&scan); err != nil {
 		return err
 	}
-	return k.reclaimSegmentSpace(sparse, throttle)
+	return k.freeSegments(scan, proceed)
+}
+
+func (k *JournaledKV) gcJob() maintenanceJob { return maintenanceJob{k, k.gcPriority} }
+
+// convertToLedger starts the ledger if possible, and continues to add the older values to it.
+func (k *JournaledKV) convertToLedger(stepsMax int) error {
+	err := k.startLedgerIfAllowed()
+	if err == nil {
+		// A step adds up to about stepBytes to the index, which must not fill the disk.
+		_, writeBytesMax := k.gcLimits()
+		err = k.ledger.convert(k.gcJob(), int(min(int64(stepsMax), writeBytesMax/int64(k.stepBytes))))
+	}
+	return k.failUnlessClosed("summarize the journal segments", err)
+}
+
+// startLedgerIfAllowed starts the ledger once the storage format rules out older builds, which would
+// write values that are in no summary.
+func (k *JournaledKV) startLedgerIfAllowed() error {
+	if k.ledger.isStarted.Load() {
+		return nil
+	}
+
+	var format uint32
+	err := k.withIndexView(func(v View) (err error) {
+		format, err = loadFormatVersion(v)
+		return err
+	})
+	if err != nil || !raftcore.Version(format).Has(raftcore.FeatureSpaceAccounting) {
+		return err
+	}
+
+	k.writeMu.Lock()
+	defer k.writeMu.Unlock()
+
+	end := k.journal.EndPosition()
+	state := ledgerState{firstUncountedSegment: end.Segment()}
+	if end == journal.PositionAt(1, 0) { // a new journal has nothing to convert
+		state.conversionCursor = keySpaceEnd
+	}
+
+	k.indexBatchBuilder.recorder.isEnabled = true
+	return k.ledger.commitState(new(Batch), state)
 }
 
 // beginGCScan flushes the index, so that crash recovery replays no segment before the active one.
@@ -121,30 +171,6 @@ func (k *JournaledKV) beginGCScan() (gcScanResult, error) {
 	return scan, k.Flush()
 }
 
-// dropUnusedSegments scans the index and marks the journal segments without live values for
-// deletion. seen is the result of beginGCScan. It returns the sparse (mostly empty) segments. The
-// caller should copy their live values to the end of the journal, so that they can be deleted later.
-func (k *JournaledKV) dropUnusedSegments(seen gcScanResult) (sparse []uint32, err error) {
-	seen.liveBytesBySegment, err = k.liveBytesBySegment()
-	if err != nil {
-		return nil, k.markFailed("read the journal index: %w", err)
-	}
-
-	// Fsync the journal before dropping segments. Otherwise a crash could undo the commits that
-	// deleted those segments' values, and the values would be needed again.
-	if err := k.journal.Sync(); err != nil {
-		return nil, k.markFailed("sync the journal: %w", err)
-	}
-
-	dead, sparse := k.findReclaimableSegments(&seen)
-	k.lastGCScan = seen
-	k.journal.Drop(dead...)
-	if k.diskSpace != nil {
-		k.diskSpace.SetGarbageBytes(uint64(seen.garbageBytes))
-	}
-	return sparse, nil
-}
-
 // advanceReplayPosition makes crash recovery start at the current end of the journal. It stores
 // that position in the index and returns it.
 //
@@ -161,119 +187,104 @@ func (k *JournaledKV) advanceReplayPosition() (journal.Position, error) {
 	return end, nil
 }
 
-// reclaimSegmentSpace frees disk space in two steps. It deletes the journal segments that are
-// marked for deletion, and then copies the live values out of the sparse (mostly empty) segments.
-// Deleting comes first, because copying needs free disk space.
-func (k *JournaledKV) reclaimSegmentSpace(sparse []uint32, throttle func(bytes int) bool) error {
+// countLiveBytes completes the result of beginGCScan.
+func (k *JournaledKV) countLiveBytes(scan *gcScanResult) (err error) {
+	if k.ledger.isComplete.Load() {
+		scan.hasBacklog, err = k.ledger.update(k.gcJob(), k.journal.EndPosition())
+		scan.liveBytesBySegment = maps.Clone(k.ledger.liveBytes)
+	} else {
+		scan.liveBytesBySegment = segmentUsage{}
+		err = k.gcJob().eachPointer(scan.liveBytesBySegment.addValue)
+	}
+	return k.failUnlessClosed("read the journal index", err)
+}
+
+// freeSegments frees the dead segments first, because copying the others needs free disk space.
+func (k *JournaledKV) freeSegments(scan gcScanResult, proceed func(bytes int) bool) error {
 	if err := k.DeleteDroppedSegments(); err != nil {
 		return err
 	}
+
+	dead, toCopy := k.findReclaimableSegments(&scan)
+	k.lastGCScan = scan
+	if k.diskSpace != nil {
+		k.diskSpace.SetGarbageBytes(uint64(scan.garbageBytes))
+	}
+
+	err := k.dropDeadSegments(dead)
+	if err == nil {
+		err = k.relocateSegments(toCopy, proceed)
+	}
+	if err == nil && k.ledger.isComplete.Load() {
+		err = k.ledger.deleteUnusedSummaries(k.gcJob(), k.journal.HasSegment)
+	}
+
 	k.lastGCScan.journalBytes = k.journal.Bytes()
-	return k.relocateLiveValues(sparse, throttle)
+	return k.failUnlessClosed("free the disk space of old Raft log segment files", err)
 }
 
-// liveBytesBySegment returns the number of bytes in each segment that the index still references.
-func (k *JournaledKV) liveBytesBySegment() (map[uint32]int64, error) {
-	live := map[uint32]int64{}
-	return live, k.eachJournalPointer(func(key []byte, s journal.ValueSpan) {
-		live[s.Position.Segment()] += int64(s.Length) + int64(len(key)) + valueOverheadBytes
-	})
-}
-
-// eachJournalPointer calls f for each key whose value is stored in the journal.
-func (k *JournaledKV) eachJournalPointer(f func(key []byte, s journal.ValueSpan)) error {
-	v, err := k.index.View()
-	if err != nil {
-		return err
+// dropDeadSegments drops segments in which no live bytes were counted. A scan of the whole index
+// proves that a segment is unused. A count from the ledger does not, so it is verified first.
+func (k *JournaledKV) dropDeadSegments(segments []uint32) error {
+	if !k.ledger.isComplete.Load() {
+		return k.dropSegments(segments...)
 	}
 
-	return closeView(v, scanSmallValues(v, func(key, value []byte) bool {
-		if s, ok := decodeJournalPointer(value); ok {
-			f(key, s)
+	for _, segment := range segments {
+		live, err := k.gcJob().findLiveValues(segment)
+		switch {
+		case err != nil:
+		case len(live[segment]) == 0:
+			err = k.dropSegments(segment)
+		default:
+			err = k.ledger.correctLiveBytes(segment, live[segment])
 		}
-		return true
-	}))
-}
 
-// smallValueScanner is a View whose scan can skip large values without reading them. Large values
-// are normally in the journal. But a store that predates its journal still has old ones in the
-// index, and reading them would slow down garbage collection.
-type smallValueScanner interface {
-	scanSmallValues(bytesMax int, f func(key, value []byte) bool) error
-}
-
-func scanSmallValues(v View, f func(key, value []byte) bool) error {
-	if s, ok := v.(smallValueScanner); ok {
-		return s.scanSmallValues(journalPointerBytes, f)
-	}
-	return v.Scan(nil, bytes.Repeat([]byte{0xff}, entryKeyBytes+1), false, f)
-}
-
-// valueToRelocate identifies a live value that garbage collection will copy to the end of the
-// journal.
-type valueToRelocate struct {
-	key  []byte
-	span journal.ValueSpan
-}
-
-// relocateLiveValues copies the live values of the given segments to the end of the journal. It
-// finishes one segment before it starts the next. If it stops early, the next CollectGarbage can
-// still drop the finished segments.
-func (k *JournaledKV) relocateLiveValues(segmentIDs []uint32, throttle func(int) bool) error {
-	if len(segmentIDs) == 0 {
-		return nil
-	}
-
-	var live []valueToRelocate
-	err := k.eachJournalPointer(func(key []byte, s journal.ValueSpan) {
-		if _, ok := slices.BinarySearch(segmentIDs, s.Position.Segment()); ok {
-			live = append(live, valueToRelocate{slices.Clone(key), s})
-		}
-	})
-	if err != nil {
-		return k.markFailed("read the journal index: %w", err)
-	}
-
-	slices.SortFunc(live, func(a, b valueToRelocate) int { return cmp.Compare(a.span.Position, b.span.Position) })
-	for len(live) > 0 {
-		n, copied, err := k.relocateBatch(live)
 		if err != nil {
 			return err
 		}
-		live = live[n:]
-		if !throttle(copied) {
-			break
-		}
 	}
-
 	return nil
 }
 
-// relocateBatch copies values from the front of live to the end of the journal, as many as fit in
-// one commit. It returns the number of values processed and the number of bytes copied.
-//
-// It skips values that were deleted or overwritten since the index scan. It leaves a corrupt value
-// in place, so that its replica detects the corruption.
-func (k *JournaledKV) relocateBatch(live []valueToRelocate) (n, copied int, err error) {
-	k.writeMu.Lock()
-	defer k.writeMu.Unlock()
-
-	v, err := k.newView()
-	if err != nil {
-		return 0, 0, k.markFailed("read the journal index: %w", err)
+// relocateSegments copies the live values out of each segment in turn, and then drops it.
+func (k *JournaledKV) relocateSegments(segments []uint32, proceed func(bytes int) bool) error {
+	segmentsPerSearch := segmentsPerIndexScanMax
+	if k.ledger.isComplete.Load() {
+		segmentsPerSearch = 1
 	}
 
-	b := new(Batch)
-	for ; n < len(live) && b.Bytes() < relocateBatchBytesMax && err == nil; n++ {
-		err = v.copyLiveValue(b, live[n])
+	for part := range slices.Chunk(segments, segmentsPerSearch) {
+		live, err := k.gcJob().findLiveValues(part...)
+		if err != nil {
+			return err
+		}
+
+		for _, segment := range part {
+			copiedBytes, isVacated, err := k.gcJob().relocate(live[segment])
+			if err == nil && isVacated {
+				err = k.dropSegments(segment)
+			}
+			if err != nil {
+				return err
+			}
+
+			if !proceed(copiedBytes) {
+				k.lastGCScan.hasBacklog = true
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// dropSegments drops segments to which the index no longer points. It fsyncs the journal first,
+// because a crash could otherwise undo the commits that removed the last pointers.
+func (k *JournaledKV) dropSegments(segments ...uint32) error {
+	if err := k.syncJournal(); err != nil {
+		return err
 	}
 
-	if err := closeView(v, err); err != nil {
-		return n, 0, k.markFailed(
-			"cannot copy the remaining data out of an old Raft log segment file to free disk space: %w", err)
-	}
-	if len(b.Ops()) == 0 {
-		return n, 0, nil
-	}
-	return n, b.Bytes(), k.appendAndMaybeSync(b, true)
+	k.journal.Drop(segments...)
+	return k.DeleteDroppedSegments()
 }

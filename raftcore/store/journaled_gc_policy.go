@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
@@ -66,14 +67,21 @@ func (k *JournaledKV) gcLimits() (garbageBytesMax, copyBytesMax int64) {
 	return int64(spare / toleratedGarbageDivisor), int64(k.diskSpace.BytesUntilNextLevel() / 2)
 }
 
+// gcPriority is Urgent if the garbage is at least as large as the disk's spare space.
+func (k *JournaledKV) gcPriority() diskbudget.Priority {
+	garbageMax, _ := k.gcLimits()
+	if k.lastGCScan.garbageBytes/toleratedGarbageDivisor >= garbageMax {
+		return diskbudget.Urgent
+	}
+	return diskbudget.Normal
+}
+
 // findReclaimableSegments finds the journal segments that garbage collection can free. The dead
 // segments hold no live values. Those in toCopy can be freed once their live values are copied.
 // Both lists are in ascending order.
 func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy []uint32) {
 	var candidates []journal.SegmentInfo
-	pinnedBytes := k.journal.Bytes()
 	for _, s := range k.journal.Segments() {
-		pinnedBytes -= s.SizeBytes
 		switch live := scan.liveBytesBySegment[s.ID]; {
 		case s.ID >= scan.activeSegment:
 		case live == 0:
@@ -85,7 +93,7 @@ func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy 
 	}
 
 	// While a view keeps dropped segments on the disk, as during a snapshot, copying frees nothing.
-	if pinnedBytes > 0 {
+	if pinnedBytes := k.journal.DroppedBytes(); pinnedBytes > 0 {
 		scan.garbageBytes += pinnedBytes
 		scan.hasSparseSegment = true
 	} else {
@@ -135,7 +143,7 @@ func (k *JournaledKV) chooseSegmentsToCopy(scan *gcScanResult, candidates []jour
 		}
 
 		ids = append(ids, s.ID)
-		scan.hasSparseSegment = true // the copy empties the segment, and the next scan drops it
+		scan.hasSparseSegment = true // the next collection publishes the remaining garbage
 		garbage -= s.SizeBytes - live
 		copyBytesLeft -= live
 	}

@@ -2,22 +2,51 @@ package store
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
+	"math"
 	"syscall"
 
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// Scrub verifies a limited number of bytes per call. It counts each journal value and each index
-// key as at least this many bytes, to account for the fixed cost of a disk read and of an iterator
-// step.
+// These minimums account for the fixed cost of opening a segment and of an iterator step.
 const (
-	scrubCostPerValueBytesMin = 4 << 10
-	scrubCostPerKeyBytesMin   = 512
+	scrubCostPerSegmentBytesMin = 4 << 10
+	scrubCostPerKeyBytesMin     = 512
 )
 
-// keySpaceEnd sorts after all keys.
-var keySpaceEnd = bytes.Repeat([]byte{0xff}, dataKeyBytes)
+// scrubCursor is the progress of the scrub. A store with a spaceLedger keeps it in the index.
+type scrubCursor struct {
+	nextFrame journal.Position
+	// lastSegment ends the pass, which would never end if it followed a fast-growing journal. It is
+	// 0 between passes.
+	lastSegment uint32
+	nextKey     []byte // the index has its own pass
+}
+
+func (c scrubCursor) encode() []byte {
+	value := binary.AppendUvarint(newBufferWithVersion(64), uint64(c.nextFrame))
+	return appendLengthPrefixed(binary.AppendUvarint(value, uint64(c.lastSegment)), c.nextKey)
+}
+
+func decodeScrubCursor(value []byte) (scrubCursor, error) {
+	d := newDecoder("scrub cursor", value)
+	c := scrubCursor{journal.Position(d.readUvarint()), uint32(d.readUvarintUpTo(math.MaxUint32)), d.readBytes()}
+	return c, d.err()
+}
+
+func (c *scrubCursor) load(index View) error {
+	value, err := index.Get(internalKey(internalKindScrubCursor, ""))
+	if errors.Is(err, ErrNotFound) {
+		return nil
+	}
+	if err == nil {
+		*c, err = decodeScrubCursor(value)
+	}
+	return err
+}
 
 // OnCorruption implements CorruptionNotifier.
 func (k *JournaledKV) OnCorruption(f func(*CorruptionError)) { k.onCorruption.Store(&f) }
@@ -44,73 +73,100 @@ func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error
 	return d
 }
 
-// Restore implements ValueRestorer. It writes the intact value to the end of the journal.
-func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
-	k.mu.RLock()
-	defer k.mu.RUnlock()
-
-	if err := k.checkUsable(); err != nil {
-		return false, err
+// Scrub verifies about bytesMax bytes of the journal in file order, and a part of the index. It
+// reports corrupt live values to the OnCorruption callback. Each call resumes where the previous one
+// stopped, and the next Flush makes that position durable. Only one goroutine at a time may call it.
+func (k *JournaledKV) Scrub(bytesMax int) error {
+	job := maintenanceJob{k, func() diskbudget.Priority { return diskbudget.Idle }}
+	before := k.scrubCursor.encode()
+	err := k.scrubCursor.scrubJournal(job, bytesMax)
+	if err == nil {
+		err = k.scrubCursor.scrubIndex(job, bytesMax)
 	}
 
-	k.writeMu.Lock()
-	defer k.writeMu.Unlock()
-
-	v, err := k.index.View()
-	if err != nil {
-		return false, k.markFailed("read the journal index: %w", err)
+	// The ledger starts when the storage format allows internal keys.
+	if after := k.scrubCursor.encode(); err == nil && k.ledger.isStarted.Load() && !bytes.Equal(before, after) {
+		b := new(Batch)
+		b.Set(internalKey(internalKindScrubCursor, ""), after)
+		err = k.index.bufferCommit(b)
 	}
-
-	pointer, err := v.Get(key)
-	if errors.Is(err, ErrNotFound) {
-		return false, v.Close()
-	}
-
-	s, inJournal := decodeJournalPointer(pointer)
-	if err := closeView(v, err); err != nil || !inJournal || !s.MatchesLengthAndChecksum(value) {
-		return false, err
-	}
-
-	b := new(Batch)
-	b.Set(key, value)
-	err = k.appendAndMaybeSync(b, true)
-	return err == nil, err
+	return k.failUnlessClosed("scan the journal for corruption", err)
 }
 
-// Scrub verifies the checksums of about bytesMax bytes of values, and reports corrupt ones to the
-// OnCorruption callback. Each call resumes where the previous one stopped, and starts over after
-// the last key. Only one goroutine at a time may call it.
-func (k *JournaledKV) Scrub(bytesMax int) error {
-	v, err := k.newView()
-	if err != nil {
-		return k.markFailed("read the journal index: %w", err)
+func (c *scrubCursor) scrubJournal(job maintenanceJob, bytesLeft int) error {
+	files := job.kv.journal
+	if c.lastSegment == 0 {
+		c.lastSegment = files.EndPosition().Segment()
 	}
 
-	read, done := 0, true
-	var buf []byte
-	var fault error
-	err = v.View.Scan(k.scrubCursor, keySpaceEnd, false, func(key, value []byte) bool {
-		if s, ok := decodeJournalPointer(value); ok {
-			buf, fault = v.readValueForMaintenance(buf[:0], key, s)
-			if errors.Is(fault, ErrDamaged) {
-				fault = nil // already reported to the OnCorruption callback
-			}
-			read += max(len(buf), scrubCostPerValueBytesMin)
+	for bytesLeft > 0 {
+		s, ok := files.FirstSegmentFrom(c.nextFrame.Segment())
+		if !ok || s.ID > c.lastSegment {
+			c.nextFrame, c.lastSegment = 0, 0
+			return nil
 		}
 
-		read += max(len(key)+len(value), scrubCostPerKeyBytesMin)
-		done = read < bytesMax && fault == nil
-		if !done {
-			k.scrubCursor = append(append(k.scrubCursor[:0], key...), 0)
+		start := max(c.nextFrame, journal.PositionAt(s.ID, 0)).Offset()
+		next, err := files.VerifyFrames(s, start, bytesLeft, job.pacing())
+		if errors.Is(err, journal.ErrDamaged) || errors.Is(err, syscall.EIO) {
+			next, err = s.SizeBytes, job.verifyLiveValues(s.ID)
 		}
-		return done
-	})
+		if err != nil {
+			return err
+		}
 
-	if done {
-		k.scrubCursor = nil
-	}
-	if err := closeView(v, errors.Join(err, fault)); err != nil {
-		return k.markFailed("scan the journal for corruption: %w", err)
+		bytesLeft -= max(int(next-start), scrubCostPerSegmentBytesMin)
+		c.nextFrame = journal.PositionAt(s.ID, next)
+		if next >= s.SizeBytes {
+			c.nextFrame = journal.PositionAt(s.ID+1, 0)
+		}
 	}
 	return nil
+}
+
+// verifyLiveValues reports the corrupt live values of a segment. It finds them through the index,
+// because the frame headers may be corrupt too.
+func (j maintenanceJob) verifyLiveValues(segment uint32) error {
+	if !j.kv.journal.HasSegment(segment) { // dropped while it was being read
+		return nil
+	}
+
+	live, err := j.findLiveValues(segment)
+	if err != nil {
+		return err
+	}
+	return j.readValues(live[segment], func(valueRef, []byte) error { return nil })
+}
+
+// scrubIndex reads the next keys, which makes the index verify their checksums. It also reports the
+// values that a pass over the files cannot find, because their segment is missing or truncated.
+func (c *scrubCursor) scrubIndex(job maintenanceJob, bytesLeft int) error {
+	var suspects []valueRef
+	var segment journal.SegmentInfo
+	var next []byte
+	err := job.readIndex(func(v View) error {
+		return v.Scan(c.nextKey, keySpaceEnd, false, func(key, value []byte) bool {
+			if bytesLeft <= 0 {
+				next = bytes.Clone(key)
+				return false
+			}
+
+			bytesLeft -= max(len(key)+len(value), scrubCostPerKeyBytesMin)
+			s, isPointer := decodeJournalPointer(value)
+			if isPointer && !segment.Contains(s) {
+				segment, _ = job.kv.journal.FirstSegmentFrom(s.Position.Segment())
+			}
+			if isPointer && !segment.Contains(s) {
+				suspects = append(suspects, valueRef{bytes.Clone(key), s})
+			}
+			return true
+		})
+	})
+
+	for i := 0; i < len(suspects) && err == nil; i++ {
+		_, err = job.readIfLive(suspects[i])
+	}
+
+	c.nextKey = next
+	return err
 }

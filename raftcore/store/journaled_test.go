@@ -151,8 +151,6 @@ func TestGCKeepsOpenViewsReadable(t *testing.T) {
 	b.DeleteRange([]byte("k092"), []byte("k100"))
 	must(t, r.kv.Commit(b, true))
 
-	// Freeing the space takes four collections: (1) drop the unused segments, (2) find the two
-	// values that are still live, (3) copy those values, (4) drop their old segments.
 	for range 4 {
 		must(t, r.kv.CollectGarbage(func(int) bool { return true }))
 	}
@@ -290,7 +288,7 @@ func TestScrubLimitsKeysPerCall(t *testing.T) {
 	}
 
 	must(t, r.kv.Scrub(10*scrubCostPerKeyBytesMin))
-	if at := string(r.kv.scrubCursor); at < "k08" || at > "k10" {
+	if at := string(r.kv.scrubCursor.nextKey); at < "k08" || at > "k10" {
 		t.Errorf("scrub cursor after ten steps = %q, want k08 to k10", at)
 	}
 	must(t, r.kv.Close())
@@ -319,18 +317,15 @@ func TestGCDoesNotCopyChangedValues(t *testing.T) {
 	r := newJournaledFixture(t, 1)
 	commitKeyValues(t, r.kv, true, "a", strings.Repeat("old", 300), "b", strings.Repeat("old", 300), "c",
 		strings.Repeat("kept", 300))
-	var live []valueToRelocate
-	must(t, r.kv.eachJournalPointer(func(key []byte, s journal.ValueSpan) {
-		live = append(live, valueToRelocate{slices.Clone(key), s})
-	}))
+	live, err := r.kv.gcJob().findLiveValues(1)
+	must(t, err)
 	commitKeyValues(t, r.kv, false, "a", strings.Repeat("new", 300))
 
 	b := new(Batch)
 	b.Delete([]byte("b"))
 	must(t, r.kv.Commit(b, false))
-	if n, copied, err := r.kv.relocateBatch(live); n != 3 || copied < 1200 || copied > 1210 || err != nil {
-		t.Fatalf("relocateBatch() = %d values checked, %d bytes copied, %v, want 3 values and 1200 to 1210 bytes",
-			n, copied, err)
+	if _, isVacated, err := r.kv.gcJob().relocate(live[1]); len(live[1]) != 3 || !isVacated || err != nil {
+		t.Fatalf("relocate(%d values) = %t, %v, want 3 values and true", len(live[1]), isVacated, err)
 	}
 
 	wantDump(t, dumpAll(t, r.kv), "a="+strings.Repeat("new", 300), "c="+strings.Repeat("kept", 300))

@@ -58,7 +58,7 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 
 	var fault error
 	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
-		if bytes.Equal(key, replayPositionKey) {
+		if bytes.HasPrefix(key, replayPositionKey) {
 			return true
 		}
 
@@ -123,27 +123,4 @@ func (v *journaledView) Close() error {
 	v.kv.journal.Unpin(v.segmentPin)
 	v.scanValueBuf = nil
 	return v.View.Close()
-}
-
-// copyLiveValue moves the value that m identifies to the end of the journal, by adding a write of
-// the same value to b. It skips a value that is corrupt, overwritten or deleted.
-func (v *journaledView) copyLiveValue(b *Batch, m valueToRelocate) error {
-	value, err := v.View.Get(m.key)
-	if errors.Is(err, ErrNotFound) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if s, ok := decodeJournalPointer(value); !ok || s != m.span {
-		return nil
-	}
-
-	value, err = v.readValueForMaintenance(nil, m.key, m.span)
-	if errors.Is(err, ErrDamaged) {
-		return nil
-	}
-
-	b.Set(m.key, value)
-	return err
 }

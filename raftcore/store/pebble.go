@@ -400,19 +400,17 @@ func (v *pebbleView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error)
 }
 
 // scanSmallValues implements smallValueScanner.
-func (v *pebbleView) scanSmallValues(bytesMax int, f func(key, value []byte) bool) error {
-	it, err := v.snapshot.NewIter(nil)
+func (v *pebbleView) scanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error {
+	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return err
 	}
 
 	for ok := it.First(); ok; ok = it.Next() {
-		lazy := it.LazyValue()
-		if lazy.Len() > bytesMax {
-			continue
+		var value []byte
+		if lazy := it.LazyValue(); lazy.Len() <= bytesMax {
+			value, err = it.ValueAndErr()
 		}
-
-		value, err := it.ValueAndErr()
 		if err != nil {
 			return errors.Join(err, it.Close())
 		}

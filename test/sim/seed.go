@@ -1,10 +1,13 @@
 package main
 
-import "github.com/multiraftd/multiraftd/test/sim/sweep"
+import (
+	"github.com/multiraftd/multiraftd/test/sim/journaled"
+	"github.com/multiraftd/multiraftd/test/sim/sweep"
+)
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
 // disaster recovery, maintenance, transactions, rack failures, small disks, node replacement,
-// latency, mirroring, the schema registry and queues.
+// latency, mirroring, the schema registry, queues and journal garbage collection.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -41,10 +44,17 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	if r.Violation == "" && seedRunsQueueScenario(seed) {
 		mergeResult(&r, runQueueScenario(seed, logLine))
 	}
+	if r.Violation == "" && seedRunsJournalScenario(seed) {
+		if _, err := journaled.Run(seed); err != nil {
+			r.Violation = "journal garbage collection: " + err.Error()
+		}
+	}
 
 	r.TraceHash = traceHash
 	return r
 }
+
+func seedRunsJournalScenario(seed uint64) bool { return seed%3 == 0 }
 
 // mergeResult adds to r the result of another simulation of the same seed.
 func mergeResult(r *sweep.Result, o sweep.Result) {

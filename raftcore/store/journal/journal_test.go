@@ -281,15 +281,15 @@ func TestOpenFilesAreLimited(t *testing.T) {
 
 	for _, c := range all {
 		v, err := j.ReadValueInto([]byte("a "), c.spans[0])
-		if err != nil || string(v) != "a value" || j.openFileCount > openFilesMax {
+		if err != nil || string(v) != "a value" || j.openSegments.Len() > openFilesMax {
 			t.Fatalf("ReadValueInto() = %q, %v with %d open files, want \"a value\" with at most %d",
-				v, err, j.openFileCount, openFilesMax)
+				v, err, j.openSegments.Len(), openFilesMax)
 		}
 	}
 
 	must(t, j.Close())
-	if j.openFileCount != 0 {
-		t.Fatalf("%d files are open after Close(), want 0", j.openFileCount)
+	if j.openSegments.Len() != 0 {
+		t.Fatalf("%d files are open after Close(), want 0", j.openSegments.Len())
 	}
 }
 

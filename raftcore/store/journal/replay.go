@@ -73,7 +73,7 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 	r := &segmentReader{file: s.file, segmentID: s.id, fileSize: s.sizeBytes.Load()}
 	synced := start // the journal was fsynced at least up to the start of the replay
 	if isLast {
-		synced, err = r.findSyncedPosition(start)
+		synced, err = r.findSyncedPosition(s.file, start)
 		if err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (j *Journal) valueChecksumsMatch(f *Frame) (bool, error) {
 
 // segmentReader is a buffered reader of the frames in one segment.
 type segmentReader struct {
-	file         File
+	file         io.ReaderAt
 	segmentID    uint32
 	fileSize     int64
 	bufOffset    int64 // file offset of buf[0]
@@ -209,12 +209,12 @@ func (r *segmentReader) walkFrames(
 //
 // findSyncedPosition fsyncs the file first, because after a process crash, readable data may exist
 // only in the page cache.
-func (r *segmentReader) findSyncedPosition(start Position) (synced Position, err error) {
-	if err := r.file.Sync(); err != nil {
+func (r *segmentReader) findSyncedPosition(file File, start Position) (synced Position, err error) {
+	if err := file.Sync(); err != nil {
 		return 0, err
 	}
 
-	if f, ok := r.file.(CacheDropper); ok {
+	if f, ok := file.(CacheDropper); ok {
 		if err := f.DropCache(); err != nil {
 			return 0, err
 		}

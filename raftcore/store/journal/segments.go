@@ -1,6 +1,8 @@
 package journal
 
 import (
+	"cmp"
+	"container/list"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,22 +20,29 @@ const openFilesMax = 256
 type segment struct {
 	id          uint32
 	sizeBytes   atomic.Int64
-	file        File   // nil while closed
-	refCount    int    // number of users; the file stays open while there are any
-	lastUseTick uint64 // value of segmentRegistry.useTick at the last use, for LRU eviction
+	isDropped   atomic.Bool
+	file        File          // nil while closed
+	refCount    int           // number of users; the file stays open while there are any
+	openElement *list.Element // position in segmentRegistry.openSegments; nil while closed
 }
 
 // segmentRegistry tracks the segment files of a journal, their open descriptors and the pins on
-// them.
+// them. Every read needs its lock, so it opens, closes and lists files outside the lock.
 type segmentRegistry struct {
 	fs FS
 
-	mu            sync.Mutex
-	byID          map[uint32]*segment
-	useTick       uint64
-	openFileCount int
-	oldestPin     *SegmentPin
-	newestPin     *SegmentPin
+	mu   sync.Mutex
+	byID map[uint32]*segment
+	// ordered is in ascending order, and up to half of it may be dropped segments. Its elements are
+	// never overwritten, so a copy of the slice can be read without the lock.
+	ordered      []*segment
+	droppedCount int       // dropped segments in ordered
+	openSegments list.List // the segments whose file is open, most recently used first
+	growing      *segment  // the segment that was created last
+	closedBytes  int64     // size of all other segments
+	droppedBytes int64     // size of the segments that are dropped but not yet deleted
+	oldestPin    *SegmentPin
+	newestPin    *SegmentPin
 }
 
 // SegmentPin keeps segment files readable, even if Drop is called for them after the pin was taken.
@@ -48,7 +57,9 @@ type SegmentPin struct {
 
 func newSegmentRegistry(fs FS) segmentRegistry {
 	first := new(SegmentPin)
-	return segmentRegistry{fs: fs, byID: map[uint32]*segment{}, oldestPin: first, newestPin: first}
+	return segmentRegistry{
+		fs: fs, byID: map[uint32]*segment{}, growing: new(segment), oldestPin: first, newestPin: first,
+	}
 }
 
 // discoverSegments registers the segments in the directory and returns their numbers in ascending
@@ -70,10 +81,14 @@ func (s *segmentRegistry) discoverSegments() ([]uint32, error) {
 		found := &segment{id: uint32(id)}
 		found.sizeBytes.Store(bytes)
 		s.byID[found.id] = found
+		s.closedBytes += bytes
 		ids = append(ids, found.id)
 	}
 
 	slices.Sort(ids)
+	for _, id := range ids {
+		s.ordered = append(s.ordered, s.byID[id])
+	}
 	return ids, nil
 }
 
@@ -81,8 +96,12 @@ func (s *segmentRegistry) discoverSegments() ([]uint32, error) {
 // segment.
 func (s *segmentRegistry) createSegment(id uint32) (*segment, error) {
 	s.mu.Lock()
-	s.byID[id] = &segment{id: id}
+	s.closedBytes += s.growing.sizeBytes.Load()
+	s.growing = &segment{id: id}
+	s.byID[id] = s.growing
+	s.ordered = append(s.ordered, s.growing)
 	s.mu.Unlock()
+
 	created, err := s.acquireSegment(id)
 	if err != nil {
 		return nil, err
@@ -93,32 +112,58 @@ func (s *segmentRegistry) createSegment(id uint32) (*segment, error) {
 // acquireSegment opens a segment's file if necessary and returns the segment. The file stays open
 // until the caller passes the segment to releaseSegment.
 func (s *segmentRegistry) acquireSegment(id uint32) (*segment, error) {
+	found, isOpen := s.referenceSegment(id)
+	if found == nil {
+		return nil, missingSegmentError(id)
+	}
+	if isOpen {
+		return found, nil
+	}
+
+	file, err := s.fs.Open(SegmentFileName(id))
+	if err == nil {
+		err = closeFiles(s.attachFile(found, file))
+	}
+	if err != nil {
+		s.releaseSegment(found)
+		return nil, err
+	}
+	return found, nil
+}
+
+func missingSegmentError(id uint32) error {
+	return fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, SegmentFileName(id))
+}
+
+func (s *segmentRegistry) referenceSegment(id uint32) (found *segment, isOpen bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	found := s.byID[id]
+	found = s.byID[id]
 	if found == nil {
-		return nil, fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, SegmentFileName(id))
+		return nil, false
 	}
 
-	if found.file == nil {
-		if err := s.evictIdleFile(); err != nil {
-			return nil, err
-		}
-
-		file, err := s.fs.Open(SegmentFileName(id))
-		if err != nil {
-			return nil, err
-		}
-
-		found.file = file
-		s.openFileCount++
-	}
-
-	s.useTick++
 	found.refCount++
-	found.lastUseTick = s.useTick
-	return found, nil
+	if found.file != nil {
+		s.openSegments.MoveToFront(found.openElement)
+	}
+	return found, found.file != nil
+}
+
+// attachFile makes file the open file of seg, unless another goroutine was faster. It returns a file
+// that the caller must close, or nil.
+func (s *segmentRegistry) attachFile(seg *segment, file File) (surplus File) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if seg.file != nil {
+		return file
+	}
+
+	seg.file = file
+	seg.openElement = s.openSegments.PushFront(seg)
+	return s.evictIdleFile()
 }
 
 func (s *segmentRegistry) releaseSegment(seg *segment) {
@@ -127,31 +172,34 @@ func (s *segmentRegistry) releaseSegment(seg *segment) {
 	seg.refCount--
 }
 
-// evictIdleFile closes the least recently used idle file if openFilesMax files are open.
-func (s *segmentRegistry) evictIdleFile() error {
-	if s.openFileCount < openFilesMax {
-		return nil
-	}
-
-	var idle *segment
-	for _, candidate := range s.byID { // map order does not matter: lastUseTick is unique
-		if candidate.file != nil && candidate.refCount == 0 &&
-			(idle == nil || candidate.lastUseTick < idle.lastUseTick) {
-			idle = candidate
+// evictIdleFile detaches the least recently used idle file if more than openFilesMax are open.
+func (s *segmentRegistry) evictIdleFile() File {
+	for e := s.openSegments.Back(); e != nil && s.openSegments.Len() > openFilesMax; e = e.Prev() {
+		if seg := e.Value.(*segment); seg.refCount == 0 {
+			return s.detachFile(seg)
 		}
 	}
-
-	return s.closeFile(idle)
+	return nil
 }
 
-func (s *segmentRegistry) closeFile(seg *segment) error {
-	if seg == nil || seg.file == nil {
-		return nil
-	}
+// detachFile returns the file of seg, which the caller must close, or nil if it is not open.
+func (s *segmentRegistry) detachFile(seg *segment) File {
 	file := seg.file
-	seg.file = nil
-	s.openFileCount--
-	return file.Close()
+	if file != nil {
+		s.openSegments.Remove(seg.openElement)
+		seg.file = nil
+		seg.openElement = nil
+	}
+	return file
+}
+
+func closeFiles(files ...File) (err error) {
+	for _, file := range files {
+		if file != nil {
+			err = errors.Join(err, file.Close())
+		}
+	}
+	return err
 }
 
 // SegmentInfo holds the number and size of a segment.
@@ -160,35 +208,60 @@ type SegmentInfo struct {
 	SizeBytes int64
 }
 
-// Segments returns the segments that have not been dropped, in ascending order.
-func (s *segmentRegistry) Segments() []SegmentInfo {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	list := make([]SegmentInfo, 0, len(s.byID))
-	for id, segment := range s.byID { // map order does not matter: list is sorted below
-		list = append(list, SegmentInfo{id, segment.sizeBytes.Load()})
-	}
-	slices.SortFunc(list, func(a, b SegmentInfo) int { return int(a.ID) - int(b.ID) })
-	return slices.DeleteFunc(list, func(l SegmentInfo) bool { return s.isDropped(l.ID) })
+// Contains reports whether the whole value lies within the segment.
+func (s SegmentInfo) Contains(v ValueSpan) bool {
+	return v.Position.Segment() == s.ID && v.Position.Offset()+int64(v.Length) <= s.SizeBytes
 }
 
-func (s *segmentRegistry) isDropped(id uint32) bool {
-	for p := s.oldestPin; p != nil; p = p.newerPin {
-		if slices.Contains(p.droppedSegments, id) {
-			return true
+// Segments returns the segments that have not been dropped, in ascending order.
+func (s *segmentRegistry) Segments() []SegmentInfo {
+	ordered := s.orderedSegments()
+	infos := make([]SegmentInfo, 0, len(ordered))
+	for _, seg := range ordered {
+		if !seg.isDropped.Load() {
+			infos = append(infos, SegmentInfo{seg.id, seg.sizeBytes.Load()})
 		}
 	}
-	return false
+	return infos
+}
+
+// FirstSegmentFrom returns the first segment with at least the given number that is not dropped.
+func (s *segmentRegistry) FirstSegmentFrom(id uint32) (SegmentInfo, bool) {
+	ordered := s.orderedSegments()
+	i, _ := slices.BinarySearchFunc(ordered, id, func(seg *segment, id uint32) int { return cmp.Compare(seg.id, id) })
+	for _, seg := range ordered[i:] {
+		if !seg.isDropped.Load() {
+			return SegmentInfo{seg.id, seg.sizeBytes.Load()}, true
+		}
+	}
+	return SegmentInfo{}, false
+}
+
+func (s *segmentRegistry) orderedSegments() []*segment {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ordered
+}
+
+// HasSegment reports whether a segment exists and has not been dropped.
+func (s *segmentRegistry) HasSegment(id uint32) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byID[id] != nil && !s.byID[id].isDropped.Load()
 }
 
 // Bytes returns the total size of the segments, including dropped ones that are not yet deleted.
-func (s *segmentRegistry) Bytes() (sum int64) {
+func (s *segmentRegistry) Bytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, segment := range s.byID { // map order does not affect the sum
-		sum += segment.sizeBytes.Load()
-	}
-	return sum
+	return s.closedBytes + s.growing.sizeBytes.Load()
+}
+
+// DroppedBytes returns the size of the segments that are dropped but not yet deleted.
+func (s *segmentRegistry) DroppedBytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.droppedBytes
 }
 
 // Pin prevents the current segments from being deleted until Unpin is called.
@@ -214,6 +287,18 @@ func (s *segmentRegistry) Drop(ids ...uint32) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	for _, id := range ids {
+		s.byID[id].isDropped.Store(true)
+		s.droppedBytes += s.byID[id].sizeBytes.Load()
+	}
+
+	s.droppedCount += len(ids)
+	if s.droppedCount > len(s.ordered)/2 {
+		s.ordered = slices.DeleteFunc(slices.Clone(s.ordered), func(seg *segment) bool { return seg.isDropped.Load() })
+		s.droppedCount = 0
+	}
+
 	s.newestPin.droppedSegments = append(s.newestPin.droppedSegments, ids...)
 	s.newestPin.newerPin = new(SegmentPin)
 	s.newestPin = s.newestPin.newerPin
@@ -229,16 +314,17 @@ func (s *segmentRegistry) BlocksDeletion(p *SegmentPin) bool {
 // DeleteDropped deletes the files of dropped segments that are no longer pinned. Deleting gigabytes
 // can take seconds, so it does not hold the lock that reads and appends need.
 func (s *segmentRegistry) DeleteDropped() error {
-	ids, err := s.unregisterDroppedSegments()
+	ids, files := s.unregisterDroppedSegments()
+	err := closeFiles(files...)
 	for i := 0; i < len(ids) && err == nil; i++ {
 		err = s.fs.Remove(SegmentFileName(ids[i]))
 	}
 	return err
 }
 
-// unregisterDroppedSegments closes and unregisters the dropped segments that are no longer pinned,
-// and returns their numbers.
-func (s *segmentRegistry) unregisterDroppedSegments() (ids []uint32, err error) {
+// unregisterDroppedSegments unregisters the dropped segments that are no longer pinned, and returns
+// their numbers and the files to close.
+func (s *segmentRegistry) unregisterDroppedSegments() (ids []uint32, files []File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -247,18 +333,21 @@ func (s *segmentRegistry) unregisterDroppedSegments() (ids []uint32, err error) 
 	}
 
 	for _, id := range ids {
-		err = errors.Join(err, s.closeFile(s.byID[id]))
+		seg := s.byID[id]
+		files = append(files, s.detachFile(seg))
+		s.closedBytes -= seg.sizeBytes.Load()
+		s.droppedBytes -= seg.sizeBytes.Load()
 		delete(s.byID, id)
 	}
-	return ids, err
+	return ids, files
 }
 
-func (s *segmentRegistry) closeAllFiles() error {
+func (s *segmentRegistry) closeAllFiles() (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var errs []error
-	for _, segment := range s.byID { // the order of closing does not matter
-		errs = append(errs, s.closeFile(segment))
+
+	for s.openSegments.Len() > 0 {
+		err = errors.Join(err, s.detachFile(s.openSegments.Front().Value.(*segment)).Close())
 	}
-	return errors.Join(errs...)
+	return err
 }

@@ -1,0 +1,252 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+const (
+	keptGroup, secondKeptGroup, expiringGroup, oldGroup raftcore.GroupID = 1, 2, 3, 4
+
+	countedSegmentBytes = 1 << 20
+)
+
+// countedStore is an in-memory JournaledKV that records its reads.
+type countedStore struct {
+	*JournaledKV
+	t        *testing.T
+	files    *journal.MemFS
+	memIndex *MemKV
+
+	keysRead    int
+	fileReads   []string // file name and offset, in a form that sorts
+	corruptKeys []string
+}
+
+type countedIndex struct {
+	MemIndex
+	store *countedStore
+}
+
+func (i countedIndex) View() (View, error) {
+	v, err := i.MemIndex.View()
+	return countedIndexView{v, i.store}, err
+}
+
+type countedIndexView struct {
+	View
+	store *countedStore
+}
+
+func (v countedIndexView) Get(key []byte) ([]byte, error) {
+	v.store.keysRead++
+	return v.View.Get(key)
+}
+
+func (v countedIndexView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
+	v.store.keysRead++
+	return v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
+		v.store.keysRead++
+		return f(key, value)
+	})
+}
+
+type countedSegmentDir struct {
+	journal.FS
+	store *countedStore
+}
+
+func (d countedSegmentDir) Open(name string) (journal.File, error) {
+	f, err := d.FS.Open(name)
+	return countedSegment{f, name, d.store}, err
+}
+
+type countedSegment struct {
+	journal.File
+	name  string
+	store *countedStore
+}
+
+func (f countedSegment) ReadAt(p []byte, at int64) (int, error) {
+	f.store.fileReads = append(f.store.fileReads, fmt.Sprintf("%s@%09d", f.name, at))
+	return f.File.ReadAt(p, at)
+}
+
+func newCountedStore(t *testing.T, format raftcore.Version) *countedStore {
+	s := &countedStore{t: t, files: journal.NewMemFS(), memIndex: NewMem()}
+	commitFormat(t, s.memIndex, format)
+	s.restart()
+	must(t, s.Flush())
+	return s
+}
+
+func commitFormat(t testing.TB, kv KV, format raftcore.Version) {
+	b := new(Batch)
+	PutFormatVersion(b, format)
+	must(t, kv.Commit(b, true))
+}
+
+// restart reopens the store without its unflushed index writes, and resets the counts.
+func (s *countedStore) restart() {
+	s.memIndex = s.memIndex.Crash(nil)
+	kv, err := OpenJournaled(countedIndex{MemIndex{s.memIndex}, s}, JournalOptions{
+		SegmentDir: countedSegmentDir{s.files, s}, SegmentBytes: countedSegmentBytes, LargeValueBytesMin: 32,
+	})
+	must(s.t, err)
+
+	kv.OnCorruption(func(e *CorruptionError) { s.corruptKeys = append(s.corruptKeys, string(e.Key)) })
+	s.JournaledKV, s.keysRead, s.fileReads = kv, 0, nil
+}
+
+func entryKeyOf(g raftcore.GroupID, i int) []byte { return EntryRef{g, 1, raftcore.Index(i)}.key() }
+
+// writeMixedEntries interleaves two logs of 100-byte entries with one of 2,000-byte entries.
+func (s *countedStore) writeMixedEntries(count int) {
+	for i := range count {
+		b := new(Batch)
+		b.Set(entryKeyOf(keptGroup, i), make([]byte, 100))
+		b.Set(entryKeyOf(secondKeptGroup, i), make([]byte, 100))
+		b.Set(entryKeyOf(expiringGroup, i), make([]byte, 2000))
+		must(s.t, s.Commit(b, true))
+	}
+}
+
+func (s *countedStore) spanOf(g raftcore.GroupID, i int) (span journal.ValueSpan) {
+	must(s.t, s.withIndexView(func(v View) (err error) {
+		span, _, err = loadJournalPointer(v, entryKeyOf(g, i))
+		return err
+	}))
+	return span
+}
+
+func (s *countedStore) corrupt(at journal.Position) {
+	must(s.t, s.files.FlipBit(journal.SegmentFileName(at.Segment()), at.Offset(), 0))
+}
+
+func collectThreeTimes(t testing.TB, kv *JournaledKV) {
+	for range 3 {
+		must(t, kv.CollectGarbage(func(int) bool { return true }))
+	}
+}
+
+// deleteAndCollect deletes Raft groups, and returns the number of bytes that this frees.
+func deleteAndCollect(t testing.TB, kv *JournaledKV, groups ...raftcore.GroupID) int64 {
+	before := kv.journal.Bytes()
+	b := new(Batch)
+	for _, g := range groups {
+		b.DeleteRange(groupDataRange(g))
+	}
+
+	must(t, kv.Commit(b, true))
+	collectThreeTimes(t, kv)
+	return before - kv.journal.Bytes()
+}
+
+// writeOldEntries fills the index with pointers to tiny values.
+func writeOldEntries(t testing.TB, kv KV, g raftcore.GroupID, thousands int) {
+	for i := range thousands {
+		b := new(Batch)
+		for n := range 1000 {
+			b.Set(entryKeyOf(g, 1000*i+n), []byte{journalPointerTag, byte(i), byte(n)})
+		}
+		must(t, kv.Commit(b, false))
+	}
+}
+
+var (
+	formatWithLedger    = raftcore.FeatureSpaceAccounting.Version()
+	formatWithoutLedger = formatWithLedger - 1
+)
+
+func TestGCCostIsIndependentOfIndexSize(t *testing.T) {
+	t.Parallel()
+	keysReadToFree := func(oldThousands int) int {
+		s := newCountedStore(t, formatWithLedger)
+		writeOldEntries(t, s, oldGroup, oldThousands)
+		s.restart()
+		s.writeMixedEntries(500)
+		if s.keysRead > 0 || len(s.fileReads) > 0 {
+			t.Errorf("commits read %d keys and the files %v, want nothing", s.keysRead, s.fileReads)
+		}
+
+		collectThreeTimes(t, s.JournaledKV)
+		s.restart()
+		if freed := deleteAndCollect(t, s.JournaledKV, expiringGroup); freed < 500*2000 {
+			t.Errorf("deleting 1,000,000 bytes freed %d, want all of them", freed)
+		}
+		return s.keysRead
+	}
+
+	if small, large := keysReadToFree(3), keysReadToFree(30); large > small*11/10 {
+		t.Errorf("freeing read %d keys, and %d with ten times the index, want at most 10%% more", small, large)
+	}
+}
+
+func TestGCReadsInFileOrderWritesInKeyOrder(t *testing.T) {
+	t.Parallel()
+	for _, format := range []raftcore.Version{formatWithoutLedger, formatWithLedger} {
+		s := newCountedStore(t, format)
+		s.writeMixedEntries(400)
+		s.restart()
+		deleteAndCollect(t, s.JournaledKV, expiringGroup)
+
+		if len(s.fileReads) > stepsPerSegmentMin || !slices.IsSorted(s.fileReads) {
+			t.Errorf("format %d: copying 800 values read %v, want a few ascending reads", format, s.fileReads)
+		}
+		if distance := s.spanOf(keptGroup, 399).Position - s.spanOf(keptGroup, 0).Position; distance != 399*100 {
+			t.Errorf("format %d: 399 copied entries of 100 bytes span %d bytes, want no gaps", format, distance)
+		}
+	}
+}
+
+func TestGCKeepsSegmentUntilValueIsRestored(t *testing.T) {
+	t.Parallel()
+	s := newCountedStore(t, formatWithLedger)
+	s.writeMixedEntries(10)
+	s.restart()
+	s.corrupt(s.spanOf(keptGroup, 5).Position)
+
+	key := entryKeyOf(keptGroup, 5)
+	deleteAndCollect(t, s.JournaledKV, expiringGroup)
+	if !s.journal.HasSegment(1) || !slices.Equal(slices.Compact(s.corruptKeys), []string{string(key)}) {
+		t.Fatalf("segments %v and corrupt keys %q, want segment 1 and %q", s.journal.Segments(), s.corruptKeys, key)
+	}
+
+	isRestored, err := s.Restore(key, make([]byte, 100))
+	must(t, err)
+	collectThreeTimes(t, s.JournaledKV)
+	if !isRestored || s.journal.HasSegment(1) {
+		t.Errorf("Restore() = %t, then segments %v, want true and no segment 1", isRestored, s.journal.Segments())
+	}
+}
+
+func TestLedgerConversionResumes(t *testing.T) {
+	t.Parallel()
+	s := newCountedStore(t, formatWithoutLedger)
+	writeOldEntries(t, s, oldGroup, 5)
+	commitFormat(t, s, formatWithLedger)
+
+	s.diskSpace = &journalDisk{kv: s.JournaledKV, totalBytes: uint64(s.journal.Bytes())}
+	must(t, s.convertToLedger(conversionStepsMax))
+	if at := s.ledger.state.conversionCursor; len(at) > 0 {
+		t.Fatalf("the conversion reached %q on a full disk, want it paused", at)
+	}
+
+	for range 3 { // each step covers 2,048 keys
+		must(t, s.Flush())
+		s.restart()
+		if s.ledger.isComplete.Load() {
+			t.Fatal("the conversion ended early, want three steps")
+		}
+		must(t, s.convertToLedger(1))
+	}
+
+	if at := s.ledger.state.conversionCursor; !bytes.Equal(at, keySpaceEnd) {
+		t.Errorf("the conversion is at %q after three steps with restarts, want it complete", at)
+	}
+}

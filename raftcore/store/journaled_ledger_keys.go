@@ -1,0 +1,201 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+// The kinds of internal index keys. Each follows replayPositionKey, which hides it from views.
+const (
+	internalKindLedgerState     byte = 'T' // holds a ledgerState
+	internalKindSummary         byte = 'S' // then a segment and a key block; no value
+	internalKindPendingDeletion byte = 'P' // then a journal position and a number; holds a keyRange
+	internalKindBlockUsage      byte = 'B' // then a key block; holds a segmentUsage
+	internalKindOtherValue      byte = 'O' // then the key of a journal value that is no log entry; no value
+	internalKindSegmentUsage    byte = 'C' // then a segment; holds the segmentUsage of that segment
+	internalKindScrubCursor     byte = 'V' // holds a scrubCursor
+
+	internalKeyPrefixBytes = 3
+	segmentKeyBytes        = internalKeyPrefixBytes + 4
+)
+
+// entriesPerKeyBlock is part of the storage format. Larger blocks would need fewer internal keys,
+// but each lookup would read more of the index.
+const entriesPerKeyBlock = 64
+
+// keySpaceEnd sorts after all keys.
+var keySpaceEnd = bytes.Repeat([]byte{0xff}, entryKeyBytes+1)
+
+// keyBlock is the unit of space accounting: entriesPerKeyBlock consecutive entries of one log, or
+// any other single key. Its value is its first key.
+type keyBlock string
+
+func keyBlockOf(key []byte) keyBlock { return keyBlock(appendKeyBlock(nil, key)) }
+
+func appendKeyBlock(dst, key []byte) []byte {
+	dst = append(dst, key...)
+	if isLogEntryKey(key) {
+		dst[len(dst)-1] &^= entriesPerKeyBlock - 1
+	}
+	return dst
+}
+
+func isLogEntryKey(key []byte) bool {
+	return len(key) == entryKeyBytes && key[0] == keySpaceData && key[dataKeyBytes-1] == keyKindEntry
+}
+
+// eachPointer calls f for each key of the block whose value is in the journal.
+func (b keyBlock) eachPointer(index View, f func(key []byte, s journal.ValueSpan)) error {
+	last := []byte(b)
+	if isLogEntryKey(last) {
+		last[len(last)-1] |= entriesPerKeyBlock - 1
+	}
+
+	return scanSmallValues(index, []byte(b), keySuccessor(last), func(key, value []byte) bool {
+		if s, ok := decodeJournalPointer(value); ok && len(key) == len(b) {
+			f(key, s)
+		}
+		return true
+	})
+}
+
+// keySuccessor returns the first possible key after key, in a new slice.
+func keySuccessor(key []byte) []byte { return append(slices.Clip(key), 0) }
+
+func internalKey[T ~string | ~[]byte](kind byte, suffix T) []byte {
+	key := make([]byte, 0, segmentKeyBytes+max(len(suffix), entryKeyBytes))
+	return append(append(append(key, replayPositionKey...), kind), suffix...)
+}
+
+func internalKeyRange(kind byte) keyRange {
+	return keyRange{internalKey(kind, ""), internalKey(kind+1, "")}
+}
+
+func segmentKey(kind byte, segment uint32) []byte {
+	return binary.BigEndian.AppendUint32(internalKey(kind, ""), segment)
+}
+
+func summaryKey(segment uint32, b keyBlock) []byte {
+	return append(segmentKey(internalKindSummary, segment), b...)
+}
+
+func summaryRange(segment uint32) keyRange {
+	return keyRange{summaryKey(segment, ""), summaryKey(segment+1, "")}
+}
+
+func pendingDeletionKey(frameEnd journal.Position, opNumber int) []byte {
+	key := binary.BigEndian.AppendUint64(internalKey(internalKindPendingDeletion, ""), uint64(frameEnd))
+	return binary.BigEndian.AppendUint32(key, uint32(opNumber))
+}
+
+func encodePendingDeletion(r keyRange) []byte {
+	return appendLengthPrefixed(appendLengthPrefixed(newBufferWithVersion(3+len(r.lo)+len(r.hi)), r.lo), r.hi)
+}
+
+func decodePendingDeletion(value []byte) (keyRange, error) {
+	d := newDecoder("pending deletion", value)
+	r := keyRange{d.readBytes(), d.readBytes()}
+	return r, d.err()
+}
+
+// segmentUsage holds live bytes by segment.
+type segmentUsage map[uint32]int64
+
+// valueOverheadBytes approximates what the journal stores with a value, besides its key.
+const valueOverheadBytes = 16
+
+func (u segmentUsage) addValue(key []byte, s journal.ValueSpan) {
+	u[s.Position.Segment()] += int64(s.Length) + int64(len(key)) + valueOverheadBytes
+}
+
+func (u segmentUsage) segments() []uint32 { return slices.Sorted(maps.Keys(u)) }
+
+func (u segmentUsage) encode() []byte {
+	value := newBufferWithVersion(1 + 8*len(u))
+	for _, segment := range u.segments() {
+		value = binary.AppendUvarint(binary.AppendUvarint(value, uint64(segment)), uint64(u[segment]))
+	}
+	return value
+}
+
+func decodeSegmentUsage(value []byte) (segmentUsage, error) {
+	d := newDecoder("segment usage", value)
+	u := segmentUsage{}
+	for previous := uint32(0); !d.invalid && len(d.remaining) > 0; {
+		segment := uint32(d.readUvarintUpTo(math.MaxUint32))
+		u[segment] = int64(d.readUvarintUpTo(math.MaxInt64))
+		d.invalid = d.invalid || segment <= previous
+		previous = segment
+	}
+	return u, d.err()
+}
+
+// ledgerState is the progress of a spaceLedger. Commits add ledger keys once it is stored.
+type ledgerState struct {
+	firstUncountedSegment uint32
+	// conversionCursor is the first key that may point to the journal without being in a summary.
+	// It is keySpaceEnd once the summaries are complete.
+	conversionCursor []byte
+}
+
+func (s ledgerState) encode() []byte {
+	value := binary.AppendUvarint(newBufferWithVersion(64), uint64(s.firstUncountedSegment))
+	return appendLengthPrefixed(value, s.conversionCursor)
+}
+
+func decodeLedgerState(value []byte) (ledgerState, error) {
+	d := newDecoder("space accounting", value)
+	s := ledgerState{uint32(d.readUvarintUpTo(math.MaxUint32)), d.readBytes()}
+	return s, d.err()
+}
+
+// ledgerRecorder adds summary keys and pending deletions to the index batch of a commit. It reads
+// nothing, and replay derives the same keys from the commit's frame.
+type ledgerRecorder struct {
+	isEnabled        bool
+	segment          uint32
+	summarizedBlocks map[keyBlock]bool // the blocks that are known to be in the summary of segment
+	blockBuf         []byte
+}
+
+// record adds the ledger keys for the operations in b, whose frame ends at frameEnd.
+func (r *ledgerRecorder) record(b *Batch, frameEnd journal.Position) {
+	if !r.isEnabled {
+		return
+	}
+
+	if r.segment != frameEnd.Segment() {
+		r.segment = frameEnd.Segment()
+		r.summarizedBlocks = map[keyBlock]bool{}
+	}
+
+	ops := b.Ops()
+	for i := range ops {
+		switch op := &ops[i]; {
+		case op.Kind == DeleteRange:
+			b.Set(pendingDeletionKey(frameEnd, i), encodePendingDeletion(keyRange{op.Key, op.Value}))
+		case op.Kind == Delete && isLogEntryKey(op.Key):
+			b.Set(pendingDeletionKey(frameEnd, i), encodePendingDeletion(keyRange{op.Key, keySuccessor(op.Key)}))
+		case op.Kind == Set:
+			if _, isPointer := decodeJournalPointer(op.Value); isPointer {
+				r.summarize(b, op.Key)
+			}
+		}
+	}
+}
+
+func (r *ledgerRecorder) summarize(b *Batch, key []byte) {
+	r.blockBuf = appendKeyBlock(r.blockBuf[:0], key)
+	if r.summarizedBlocks[keyBlock(r.blockBuf)] {
+		return
+	}
+
+	block := keyBlock(r.blockBuf)
+	r.summarizedBlocks[block] = true
+	b.Set(summaryKey(r.segment, block), nil)
+}

@@ -1,0 +1,292 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+const (
+	// stepsPerSegmentMin shrinks the steps of maintenance if segments are small, as in the simulator.
+	stepsPerSegmentMin = 8
+	// A step reads one index key for every stepBytesPerKey bytes that it could read from the journal.
+	stepBytesPerKey = 64
+	// Reading over a gap of 1/readGapDivisor of a step costs about as much as another disk operation.
+	readGapDivisor = 8
+)
+
+// indexStepCost is small because a step reads the index serially, and mostly from a cache.
+var indexStepCost = diskbudget.Cost{Ops: 2}
+
+// maintenanceJob does the disk work of garbage collection or the scrub in small steps, each within
+// the disk budget. It holds no view and no lock between steps.
+//
+// The steps need no common view, because a closed segment only loses pointers. A value that a search
+// misses has been deleted or overwritten.
+type maintenanceJob struct {
+	kv       *JournaledKV
+	priority func() diskbudget.Priority
+}
+
+func maintenanceStepBytes(segmentBytes int64) int {
+	return int(min(diskbudget.StepBytes, cmp.Or(segmentBytes/stepsPerSegmentMin, diskbudget.StepBytes)))
+}
+
+func (j maintenanceJob) keysPerStep() int   { return max(2, j.kv.stepBytes/stepBytesPerKey) }
+func (j maintenanceJob) blocksPerStep() int { return max(2, j.keysPerStep()/(2*entriesPerKeyBlock)) }
+
+// run runs one step. It returns ErrClosed if the store is about to be closed.
+func (j maintenanceJob) run(cost diskbudget.Cost, step func() error) error {
+	if j.kv.isClosing.Load() {
+		return ErrClosed
+	}
+	return j.kv.budget.Do(j.priority(), cost, step)
+}
+
+// transfer runs a step that reads or writes the given number of contiguous bytes.
+func (j maintenanceJob) transfer(bytes int, step func() error) error {
+	return j.run(diskbudget.Cost{Ops: 1, Bytes: bytes}, step)
+}
+
+func (j maintenanceJob) readIndex(step func(View) error) error {
+	return j.run(indexStepCost, func() error { return j.kv.withIndexView(step) })
+}
+
+func (k *JournaledKV) withIndexView(read func(View) error) error {
+	v, err := k.index.View()
+	if err != nil {
+		return err
+	}
+	return closeView(v, read(v))
+}
+
+// failUnlessClosed makes an error of maintenance a failure of the store.
+func (k *JournaledKV) failUnlessClosed(operation string, err error) error {
+	if err == nil || errors.Is(err, ErrClosed) {
+		return err
+	}
+	return k.markFailed("%s: %w", operation, err)
+}
+
+// valueRef identifies one version of a value in the journal.
+type valueRef struct {
+	key  []byte
+	span journal.ValueSpan
+}
+
+func (r valueRef) end() journal.Position { return r.span.Position + journal.Position(r.span.Length) }
+
+// isLive reports whether the index still points to the value.
+func (r valueRef) isLive(index View) (bool, error) {
+	s, ok, err := loadJournalPointer(index, r.key)
+	return ok && s == r.span, err
+}
+
+func loadJournalPointer(index View, key []byte) (s journal.ValueSpan, ok bool, err error) {
+	value, err := index.Get(key)
+	if errors.Is(err, ErrNotFound) {
+		return s, false, nil
+	}
+
+	s, ok = decodeJournalPointer(value)
+	return s, ok, err
+}
+
+// findLiveValues returns the live values of the given segments, in file order. Without complete
+// summaries, it has to scan the whole index.
+func (j maintenanceJob) findLiveValues(segments ...uint32) (map[uint32][]valueRef, error) {
+	found := make(map[uint32][]valueRef, len(segments))
+	for _, segment := range segments {
+		found[segment] = nil
+	}
+
+	collect := func(key []byte, s journal.ValueSpan) {
+		if values, isWanted := found[s.Position.Segment()]; isWanted {
+			found[s.Position.Segment()] = append(values, valueRef{bytes.Clone(key), s})
+		}
+	}
+
+	var err error
+	if j.kv.ledger.isComplete.Load() {
+		for i := 0; i < len(segments) && err == nil; i++ {
+			err = j.eachPointerInto(segments[i], collect)
+		}
+	} else {
+		err = j.eachPointer(collect)
+	}
+
+	for _, segment := range segments {
+		slices.SortFunc(found[segment], func(a, b valueRef) int {
+			return cmp.Compare(a.span.Position, b.span.Position)
+		})
+	}
+	return found, err
+}
+
+// eachPointerInto looks up the summary of a segment, and calls f for the pointers into the segment.
+func (j maintenanceJob) eachPointerInto(segment uint32, f func(key []byte, s journal.ValueSpan)) error {
+	return j.eachSummaryPart(segment, func(v View, blocks []keyBlock) (err error) {
+		for i := 0; i < len(blocks) && err == nil; i++ {
+			err = blocks[i].eachPointer(v, func(key []byte, s journal.ValueSpan) {
+				if s.Position.Segment() == segment {
+					f(key, s)
+				}
+			})
+		}
+		return err
+	})
+}
+
+// eachSummaryPart passes the key blocks in the summary of a segment to step, a few at a time.
+func (j maintenanceJob) eachSummaryPart(segment uint32, step func(View, []keyBlock) error) (err error) {
+	for rest := summaryRange(segment); !rest.isEmpty() && err == nil; {
+		err = j.readIndex(func(v View) error {
+			blocks, err := takeKeyBlocks(v, &rest, segmentKeyBytes, j.blocksPerStep())
+			if err != nil {
+				return err
+			}
+			return step(v, blocks)
+		})
+	}
+	return err
+}
+
+// takeKeyBlocks removes up to blocksMax keys from the front of r. It returns the key blocks that
+// follow their first prefixBytes.
+func takeKeyBlocks(v View, r *keyRange, prefixBytes, blocksMax int) (blocks []keyBlock, err error) {
+	if r.isEmpty() {
+		return nil, nil
+	}
+
+	next := r.hi
+	err = v.Scan(r.lo, r.hi, false, func(key, _ []byte) bool {
+		if len(blocks) == blocksMax {
+			next = bytes.Clone(key)
+			return false
+		}
+		blocks = append(blocks, keyBlock(key[prefixBytes:]))
+		return true
+	})
+
+	r.lo = next
+	return blocks, err
+}
+
+func (r keyRange) isEmpty() bool { return bytes.Compare(r.lo, r.hi) >= 0 }
+
+// eachPointer scans the whole index, and calls f for each key whose value is in the journal.
+func (j maintenanceJob) eachPointer(f func(key []byte, s journal.ValueSpan)) (err error) {
+	for next := []byte(nil); !bytes.Equal(next, keySpaceEnd) && err == nil; {
+		err = j.readIndex(func(v View) (err error) {
+			next, err = scanPointers(v, next, j.keysPerStep(), f)
+			return err
+		})
+	}
+	return err
+}
+
+// scanPointers calls f for the journal pointers among the first keysMax keys from the key lo on. It
+// returns the key at which to continue, or keySpaceEnd.
+func scanPointers(v View, lo []byte, keysMax int, f func(key []byte, s journal.ValueSpan)) ([]byte, error) {
+	next := keySpaceEnd
+	err := scanSmallValues(v, lo, keySpaceEnd, func(key, value []byte) bool {
+		if keysMax == 0 {
+			next = bytes.Clone(key)
+			return false
+		}
+
+		keysMax--
+		if s, ok := decodeJournalPointer(value); ok {
+			f(key, s)
+		}
+		return true
+	})
+	return next, err
+}
+
+// smallValueScanner is a View whose scan can pass nil for large values instead of reading them. A
+// store that predates its journal still has such values in the index.
+type smallValueScanner interface {
+	scanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error
+}
+
+func scanSmallValues(v View, lo, hi []byte, f func(key, value []byte) bool) error {
+	if s, ok := v.(smallValueScanner); ok {
+		return s.scanSmallValues(lo, hi, journalPointerBytes, f)
+	}
+	return v.Scan(lo, hi, false, f)
+}
+
+// readValues reads values of one segment, which must be in file order, and combines neighbors into
+// one read. It calls f for each intact value, whose bytes are valid only during the call. It reports
+// the corrupt ones that are still live to the OnCorruption callback.
+func (j maintenanceJob) readValues(refs []valueRef, f func(valueRef, []byte) error) error {
+	var buf []byte
+	for len(refs) > 0 {
+		run := refs[:countNeighbors(refs, j.kv.stepBytes)]
+		refs = refs[len(run):]
+		start := run[0].span.Position
+		size := int(run[len(run)-1].end() - start)
+		buf = slices.Grow(buf[:0], size)[:size]
+
+		// After an error, readIfLive finds the affected values, or returns the error again.
+		runErr := j.kv.journal.ReadInSteps(buf, start, j.pacing())
+		for _, ref := range run {
+			value := buf[ref.span.Position-start : ref.end()-start]
+
+			var err error
+			if runErr != nil || !ref.span.MatchesLengthAndChecksum(value) {
+				value, err = j.readIfLive(ref)
+			}
+			if err == nil && value != nil {
+				err = f(ref, value)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (j maintenanceJob) pacing() journal.Pacing {
+	return journal.Pacing{StepBytes: j.kv.stepBytes, Run: j.transfer}
+}
+
+// countNeighbors returns how many values at the front of refs are worth reading together.
+func countNeighbors(refs []valueRef, bytesMax int) int {
+	n := 1
+	for n < len(refs) && int(refs[n].end()-refs[0].span.Position) <= bytesMax &&
+		int(refs[n].span.Position-refs[n-1].end()) <= bytesMax/readGapDivisor {
+		n++
+	}
+	return n
+}
+
+// readIfLive reads one value. It returns nil if the value is no longer live, or if it is corrupt,
+// which it reports to the OnCorruption callback.
+func (j maintenanceJob) readIfLive(ref valueRef) (value []byte, err error) {
+	err = j.transfer(int(ref.span.Length), func() error {
+		v, err := j.kv.newView()
+		if err != nil {
+			return err
+		}
+
+		isLive, err := ref.isLive(v.View)
+		if err != nil || !isLive {
+			return closeView(v, err)
+		}
+
+		value, err = v.readValueForMaintenance(nil, ref.key, ref.span)
+		if errors.Is(err, ErrDamaged) {
+			value = nil
+			return v.Close()
+		}
+		return closeView(v, err)
+	})
+	return value, err
+}

@@ -1,0 +1,127 @@
+package store
+
+import (
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// readMeterFS counts the bytes read from the index's files and from the journal's.
+type readMeterFS struct {
+	vfs.FS
+	indexBytes, journalBytes atomic.Int64
+}
+
+func (m *readMeterFS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
+	f, err := m.FS.Open(name, o...)
+	return readMeterFile{f, &m.indexBytes}, err
+}
+
+func (m *readMeterFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+	f, err := m.FS.OpenReadWrite(name, c, o...)
+	return readMeterFile{f, &m.journalBytes}, err
+}
+
+type readMeterFile struct {
+	vfs.File
+	bytes *atomic.Int64
+}
+
+func (f readMeterFile) ReadAt(p []byte, at int64) (int, error) {
+	n, err := f.File.ReadAt(p, at)
+	f.bytes.Add(int64(n))
+	return n, err
+}
+
+// BenchmarkFreeGiB measures the reads that free 1 GiB of 16 KiB entries, which lie between permanent
+// ones, after a restart. Run it with -benchtime=1x.
+func BenchmarkFreeGiB(b *testing.B) {
+	for _, format := range []raftcore.Version{formatWithoutLedger, formatWithLedger} {
+		for _, millions := range []int{1, 10} {
+			b.Run(fmt.Sprintf("format=%d/keys=%dM", format, millions), func(b *testing.B) {
+				for range b.N {
+					measureFreeingGiB(b, format, millions)
+				}
+			})
+		}
+	}
+}
+
+func measureFreeingGiB(b *testing.B, format raftcore.Version, oldMillions int) {
+	b.StopTimer()
+	dir := b.TempDir()
+	meter := &readMeterFS{FS: vfs.Default}
+	o := PebbleOptions{Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal"), FS: meter}
+	o.setDefaults()
+
+	kv, _, err := openIndexAndJournal(o)
+	must(b, err)
+	reopen := func() {
+		collectThreeTimes(b, kv)
+		must(b, kv.Close())
+		kv, _, err = openIndexAndJournal(o)
+		must(b, err)
+	}
+
+	commitFormat(b, kv, format)
+	reopen()
+	writeOldEntries(b, kv, oldGroup, 1000*oldMillions)
+	reopen()
+
+	value := make([]byte, 16<<10)
+	for i := range 1 << 16 {
+		batch := new(Batch)
+		batch.Set(entryKeyOf(expiringGroup, i), value)
+		if i%8 == 0 {
+			batch.Set(entryKeyOf(keptGroup, i/8), value)
+		}
+		must(b, kv.Commit(batch, false))
+	}
+
+	reopen()
+	meter.indexBytes.Store(0)
+	meter.journalBytes.Store(0)
+	b.StartTimer()
+	freed := deleteAndCollect(b, kv, expiringGroup)
+	b.StopTimer()
+
+	must(b, kv.Close())
+	b.ReportMetric(float64(freed)/(1<<20), "MiB-freed")
+	b.ReportMetric(float64(meter.indexBytes.Load())/(1<<20), "index-MiB-read")
+	b.ReportMetric(float64(meter.journalBytes.Load())/(1<<20), "journal-MiB-read")
+}
+
+// BenchmarkCommitAndCount measures what space accounting adds to the index's work for a commit of
+// eight entries of 1 KiB.
+func BenchmarkCommitAndCount(b *testing.B) {
+	for _, format := range []raftcore.Version{formatWithoutLedger, formatWithLedger} {
+		b.Run(fmt.Sprint("format=", format), func(b *testing.B) {
+			dir := b.TempDir()
+			o := PebbleOptions{Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal")}
+			o.setDefaults()
+			kv, _, err := openIndexAndJournal(o)
+			must(b, err)
+			commitFormat(b, kv, format)
+			collectThreeTimes(b, kv)
+
+			value := make([]byte, 1<<10)
+			batch := new(Batch)
+			b.ResetTimer()
+			for i := range b.N {
+				batch.Reset()
+				for g := range 8 {
+					batch.Set(entryKeyOf(raftcore.GroupID(i%6*8+g), i/6), value)
+				}
+				must(b, kv.Commit(batch, false))
+			}
+
+			must(b, kv.CollectGarbage(func(int) bool { return true }))
+			must(b, kv.Close())
+		})
+	}
+}

@@ -1,0 +1,199 @@
+package journaled
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+const (
+	actionCount          = 300
+	segmentBytes         = 4 << 10
+	readsPerInterruption = 16
+)
+
+// Counts holds how often the events of a scenario happened.
+type Counts struct {
+	RemovedSegments, CopiedSegments, CommitsInMaintenance, CrashesInMaintenance int
+}
+
+type scenario struct {
+	rnd       *rand.Rand
+	workload  workload
+	counts    Counts
+	violation error
+
+	files *journal.MemFS
+	index *store.MemKV
+	kv    *store.JournaledKV // nil from a crash until the restart
+	model *store.MemKV
+	// unsyncedEnds holds the journal position after each commit that the model has not synced.
+	unsyncedEnds []journal.Position
+
+	heldView, heldModelView store.View
+
+	isInterruptible, erasesCounts bool
+}
+
+// Run runs the scenario for a seed, and returns the first violation.
+func Run(seed uint64) (Counts, error) {
+	rnd := rand.New(rand.NewPCG(seed, 41))
+	sc := &scenario{
+		rnd:          rnd,
+		workload:     workload{rnd: rnd},
+		files:        journal.NewMemFS(),
+		index:        store.NewMem(),
+		model:        store.NewMem(),
+		erasesCounts: rnd.IntN(4) == 0,
+	}
+
+	sc.restart()
+	sc.setFormat(raftcore.FeatureSpaceAccounting.Version() - 1)
+
+	upgradeAt := rnd.IntN(2) * rnd.IntN(actionCount)
+	for i := 0; i < actionCount && sc.violation == nil; i++ {
+		if i == upgradeAt {
+			sc.checkRollbackIsPossible()
+			sc.setFormat(raftcore.FeatureSpaceAccounting.Version())
+		}
+
+		sc.runRandomAction()
+		if sc.kv == nil {
+			sc.restart()
+		}
+	}
+
+	if sc.violation == nil && !sc.erasesCounts {
+		sc.checkAtRest()
+	}
+	return sc.counts, sc.violation
+}
+
+// check records the first violation, and reports whether there has been none.
+func (sc *scenario) check(err error) bool {
+	if sc.violation == nil {
+		sc.violation = err
+	}
+	return sc.violation == nil
+}
+
+func (sc *scenario) failf(format string, args ...any) { sc.check(fmt.Errorf(format, args...)) }
+
+func (sc *scenario) runRandomAction() {
+	switch n := sc.rnd.IntN(100); {
+	case n < 1:
+		sc.crash()
+	case n < 3:
+		sc.releaseView()
+		sc.heldView, sc.heldModelView = sc.viewOf(sc.kv), sc.viewOf(sc.model)
+	case n < 10:
+		sc.releaseView()
+	case n < 13:
+		sc.runInterrupted(func() error { return sc.kv.Scrub(1 + sc.rnd.IntN(4*segmentBytes)) })
+	case n < 33:
+		sc.runInterrupted(sc.collectGarbage)
+	default:
+		sc.commit(sc.workload.nextBatch(), sc.rnd.IntN(3) == 0)
+	}
+}
+
+func (sc *scenario) collectGarbage() error {
+	return sc.kv.CollectGarbage(func(int) bool {
+		sc.counts.CopiedSegments++
+		return sc.rnd.IntN(8) > 0
+	})
+}
+
+func (sc *scenario) runInterrupted(maintain func() error) {
+	sc.isInterruptible = true
+	err := maintain()
+	sc.isInterruptible = false
+
+	// After a crash, the rest of the call fails on the abandoned disk.
+	if sc.kv != nil && sc.check(err) {
+		sc.compare("after maintenance", sc.viewOf(sc.kv), sc.viewOf(sc.model))
+	}
+}
+
+// afterDiskAccess interrupts maintenance with a probability of 1/odds.
+func (sc *scenario) afterDiskAccess(odds int) {
+	if sc.kv == nil {
+		return
+	}
+	if sc.kv.IsWriteLocked() {
+		sc.failf("the store reads the disk or deletes a file while commits wait")
+		return
+	}
+	if !sc.isInterruptible || sc.rnd.IntN(odds) > 0 {
+		return
+	}
+
+	switch sc.rnd.IntN(24) {
+	case 0:
+		sc.counts.CrashesInMaintenance++
+		sc.crash()
+	case 1, 2, 3:
+		sc.check(sc.kv.Flush())
+	default:
+		sc.counts.CommitsInMaintenance++
+		sc.commit(sc.workload.nextBatch(), false)
+	}
+}
+
+func (sc *scenario) setFormat(v raftcore.Version) {
+	b := new(store.Batch)
+	store.PutFormatVersion(b, v)
+	sc.commit(b, true)
+}
+
+func (sc *scenario) commit(b *store.Batch, sync bool) {
+	sc.check(sc.kv.Commit(b, sync))
+	sc.check(sc.model.Commit(b, sync))
+
+	sc.unsyncedEnds = append(sc.unsyncedEnds, sc.kv.JournalEndPosition())
+	if sync {
+		sc.unsyncedEnds = nil
+	}
+}
+
+func (sc *scenario) crash() {
+	sc.kv, sc.heldView = nil, nil
+	sc.index = sc.index.Crash(nil)
+	sc.files = sc.files.Crash(func(_ uint64, bytes int) int { return min(bytes, sc.rnd.IntN(2*bytes+1)) })
+}
+
+func (sc *scenario) restart() {
+	if sc.erasesCounts {
+		b := new(store.Batch)
+		b.DeleteRange([]byte(segmentUsagePrefix), []byte(segmentUsagePrefix+"\xff"))
+		sc.check(sc.index.Commit(b, true))
+	}
+
+	kv, err := store.OpenJournaled(observedIndex{store.MemIndex{MemKV: sc.index}, sc}, store.JournalOptions{
+		SegmentDir: observedDir{sc.files, sc}, SegmentBytes: segmentBytes, LargeValueBytesMin: largeValueBytesMin,
+	})
+	if !sc.check(err) {
+		return
+	}
+
+	sc.kv = kv
+	kv.OnCorruption(func(e *store.CorruptionError) { sc.check(e) })
+
+	replayed, err := store.LoadReplayPosition(sc.index)
+	sc.check(err)
+	kept, _ := slices.BinarySearch(sc.unsyncedEnds, replayed+1)
+	sc.model = sc.model.Crash(func(int) int { return kept })
+	sc.unsyncedEnds = nil
+	sc.compare("after a restart", sc.viewOf(kv), sc.viewOf(sc.model))
+}
+
+func (sc *scenario) releaseView() {
+	if sc.heldView != nil {
+		sc.compare("in a held view", sc.heldView, sc.heldModelView)
+		sc.heldView = nil
+	}
+}
