@@ -17,7 +17,7 @@
 // View.
 //
 // The package does not acknowledge writes or decide which entries are committed. Only the code in
-// pebble*.go reads a clock. An open store on disk runs three goroutines besides Pebble's own; a
+// pebble*.go reads a clock. An open store on disk runs five goroutines besides Pebble's own; a
 // MemKV runs none.
 //
 // # Key layout
@@ -32,6 +32,7 @@
 //	0 K                         supported cluster version, and since when
 //	0 R                         number of the last recovery from a minority of disks
 //	0 D group                   marker of a corrupt replica
+//	0 J ...                     replay position, space accounting and scrub cursor; not in views
 //	1 group I                   replica identity: replica ID, generation, tombstone
 //	1 group H                   Raft hard state
 //	2 group generation A        applied state: index, hash, ConfState, truncated position

@@ -98,6 +98,8 @@
 //	                     drain has approved
 //	disk_space_check.go  background work never fills a disk, and dead data is freed; small_disks.go
 //	                     has the scenario
+//	journaled/           journal garbage collection changes no value and reads nothing under the
+//	                     write lock, with commits and crashes between its steps
 //	history/             the clients' responses are consistent with the final log
 //
 // # Mutations
