@@ -132,6 +132,9 @@ func (a *applier) truncateLog() bool {
 // rollback, an earlier build reads those records but never frees their space. Before an upgrade is
 // finalized, only a disk that is filling up justifies that cost.
 func (a *applier) mayTruncateEarly() bool {
+	if a.isSearchingDeadEntries {
+		return false // the log must keep the dead entries until they are found
+	}
 	return a.cfg.Gate.Version().Has(raftcore.FeatureEarlyTruncation) || a.cfg.Space.IsScarce()
 }
 
@@ -142,26 +145,6 @@ func (m *sharedState) firstStoredIndex() raftcore.Index {
 		return min(first, records.Discarded()+1)
 	}
 	return first
-}
-
-// findDeadEntries finds the replaced packs that are in the Raft log when the state machine opens.
-// A failure only wastes disk space, so the replica keeps running.
-func (a *applier) findDeadEntries(v store.View) {
-	records := a.compacted
-	if records == nil || records.Summary().Revision == 0 {
-		return
-	}
-
-	applied := store.IndexRange{First: a.appliedState.LastTruncated.Index + 1, End: a.appliedState.AppliedIndex + 1}
-	retained := records.TakeEntriesToRetain()
-	applied.First = max(applied.First, retained.AllFrom)
-
-	ranges, err := records.RangesWithoutUncompactedRecords(v, applied)
-	err = errors.Join(err, a.log.FindDeadEntries(v, retained, ranges))
-	if err != nil {
-		a.cfg.Logger.Warn("cannot find the Raft entries that compaction has replaced", "group", a.cfg.Group, "err", err)
-		a.recordCorruption(err)
-	}
 }
 
 // The leader of a compacted partition postpones Raft log truncation for a lagging member. It stops

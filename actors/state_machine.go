@@ -27,7 +27,7 @@ func (r *Replica) openStateMachine() error {
 	}
 
 	if err == nil {
-		r.applier.findDeadEntries(v)
+		r.startDeadEntrySearch()
 	}
 	return errors.Join(err, v.Close())
 }
