@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
 )
 
 const (
@@ -37,10 +39,15 @@ func (c *coldCluster) runPhase(ctx context.Context, p coldPhase) error {
 		duration = coldFailoverTime
 	}
 
+	diskBefore, err := c.volumes[1].Stats()
+	if err != nil {
+		return err
+	}
+
 	var measurements string
 	var eventEnded time.Time
 	began := time.Now()
-	err := c.load.sendWhileRunning(ctx, func() error {
+	err = c.load.sendWhileRunning(ctx, func() error {
 		measurements = c.runEvent(ctx, p)
 		eventEnded = time.Now()
 		return sleepWithContext(ctx, duration-time.Since(began))
@@ -50,6 +57,11 @@ func (c *coldCluster) runPhase(ctx context.Context, p coldPhase) error {
 	}
 
 	elapsed := time.Since(began)
+	diskAfter, err := c.volumes[1].Stats()
+	if err != nil {
+		return err
+	}
+
 	latencies := c.load.latencies(began, time.Now())
 	c.quietP99 = cmp.Or(c.quietP99, percentile(latencies, 99))
 	counts, err := c.takeCounterIncreases(ctx)
@@ -60,6 +72,7 @@ func (c *coldCluster) runPhase(ctx context.Context, p coldPhase) error {
 	line := fmt.Sprintf("%s: %-16s %4.0f s: %s, max %d ms; %d elections, %d planned transfers", coldScenarioName,
 		p.name, elapsed.Seconds(), c.formatP99(latencies), percentile(latencies, 100).Milliseconds(),
 		counts.unplannedElections(), counts.plannedTransfers())
+	line += "; node 1: " + formatDiskLoad(diskBefore, diskAfter, elapsed)
 	if measurements != "" {
 		line += fmt.Sprintf("; in the first %s: %s, %s", formatSeconds(eventEnded.Sub(began)),
 			c.formatP99(c.load.latencies(began, eventEnded)), measurements)
@@ -88,6 +101,13 @@ func (c *coldCluster) runEvent(ctx context.Context, p coldPhase) string {
 func (c *coldCluster) formatP99(sorted []time.Duration) string {
 	p99 := percentile(sorted, 99)
 	return fmt.Sprintf("p99 %.1f ms (%.1f x quiet)", p99.Seconds()*1000, float64(p99)/float64(c.quietP99))
+}
+
+func formatDiskLoad(before, after cloudvolume.Stats, elapsed time.Duration) string {
+	rate := func(count int64) float64 { return float64(count) / elapsed.Seconds() }
+	return fmt.Sprintf("%.0f reads/s (%.0f MB/s), %.0f writes/s (%.0f MB/s)",
+		rate(after.Reads-before.Reads), rate(after.ReadBytes-before.ReadBytes)/1e6,
+		rate(after.Writes-before.Writes), rate(after.WrittenBytes-before.WrittenBytes)/1e6)
 }
 
 func (c *coldCluster) checkDataSize(p coldPhase) error {
