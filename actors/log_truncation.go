@@ -84,8 +84,8 @@ func (t *appliedEntrySizes) highestTruncatableIndex(keep Keep, truncatedIndex ra
 //     many entries stay in the log.
 //   - Entries after Raft's own applied index. Raft scans them before it campaigns, and panics if
 //     they are missing.
-//   - Entries after a snapshot that is being sent, because the follower needs them next. On a
-//     nearly full disk they are truncated anyway, and the follower needs another snapshot.
+//   - Entries that a member needs during or after its snapshot, until it has caught up. Beyond
+//     heldLogBytesMax they are truncated anyway, and the member needs another snapshot.
 //   - In a compacted partition, entries that a lagging member has missed recently (see
 //     truncationDelay).
 func (a *applier) truncateLog() bool {
@@ -105,9 +105,7 @@ func (a *applier) truncateLog() bool {
 	}
 
 	to = a.keepEntriesForLaggingMember(min(to, a.raftCore.Status().Applied))
-	if floor, busy := a.outgoingSnapshots.highestTruncatableIndex(); busy && a.cfg.Space.Level() != DiskSpaceCritical {
-		to = min(to, floor)
-	}
+	to = a.keepEntriesForCopies(to)
 	if to <= a.appliedState.LastTruncated.Index {
 		return false
 	}

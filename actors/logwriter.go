@@ -17,6 +17,9 @@ const (
 	// writesPerIterationMax limits the writes collected before a commit. It is reached only if
 	// writes arrive faster than the LogWriter can dequeue them.
 	writesPerIterationMax = 1 << 18
+	// unsyncedChunkBytesMax is the amount of snapshot data that causes an fsync. Otherwise the data
+	// would pile up for the fsync of the next client write.
+	unsyncedChunkBytesMax = 512 << 10
 )
 
 // LogWriterConfig holds the dependencies and limits of a LogWriter.
@@ -60,6 +63,7 @@ type LogWriter struct {
 	queue                   []*WriteRequest
 	writesLeftFromLastBatch int // writes in queue that did not fit into the previous commit
 	queuedBytes             int // total size of the queued writes
+	unsyncedChunkBytes      int
 	batch                   store.Batch
 	failed                  bool
 }
@@ -181,6 +185,13 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 			sync = true
 			appends++
 		}
+		if _, isChunk := w.CompletionMessage.(*snapshotChunkStored); isChunk {
+			l.unsyncedChunkBytes += w.Batch.Bytes()
+		}
+	}
+
+	if sync || l.unsyncedChunkBytes >= unsyncedChunkBytesMax {
+		sync, l.unsyncedChunkBytes = true, 0
 	}
 
 	c := l.cfg.Counters

@@ -317,6 +317,7 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 				s := &outgoingSnapshot{source: &SnapshotSource{}}
 				s.source.highestTruncatableIndex.Store(uint64(c.snapshot))
 				r.replicaActor.outgoingSnapshots.transfers = []*outgoingSnapshot{s}
+				r.replicaActor.outgoingSnapshots.trackCopy(s.source.toReplica)
 			}
 
 			r.replicateFromNode2(5, encodeTestEntry(1, encodeTestBatch(1)), encodeTestEntry(2, encodeTestBatch(1)),

@@ -36,6 +36,7 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 
 	s.ticksAsLeader += ticks
 	s.updateMemberProgress()
+	s.snapshots.updateCopies(ticks, s.memberProgress)
 	s.confChangePostponed = s.leaderTerm != 0 && s.leaderTransfer.hasPendingWork()
 	if s.leaderTerm == 0 || s.confChangePostponed {
 		s.lastMembershipStep = raftcore.MembershipStep{}
@@ -107,19 +108,6 @@ func (s *membershipChanger) updateProgressOfNewLeader() {
 	} else if s.ticksAsLeader == 0 {
 		s.updateMemberProgress()
 	}
-}
-
-// highestIndexToEvictFromCache returns the highest index that can be evicted from the entry cache.
-// Entries up to that index are applied locally. On a leader, every member on a live node has also
-// stored them.
-func (s *membershipChanger) highestIndexToEvictFromCache() raftcore.Index {
-	held := s.appliedState.AppliedIndex
-	for i := range s.memberProgress {
-		if p := &s.memberProgress[i]; !s.isMemberDown(p) {
-			held = min(held, p.Match)
-		}
-	}
-	return held
 }
 
 // isMemberDown reports whether a member is inactive and its node is down, so the leader need not

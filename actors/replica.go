@@ -140,9 +140,7 @@ func (r *Replica) start(ctx actor.Context) {
 
 	r.rpcLoggingEnabled = debugEnabled(r.cfg.Logger)
 	r.disk.responseSender = heldResponseSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
-	if w := r.newWrite(); r.log.DropLeftoverData(w.Batch) {
-		r.submitWrite(w)
-	}
+	r.snapshotReceiver.recoverLeftoverData()
 	if r.cfg.Campaign {
 		r.campaigner.campaignAttemptsLeft = earlyCampaignAttemptsMax
 	}
@@ -205,7 +203,7 @@ func newReplica(cfg ReplicaConfig) *Replica {
 		sharedState: m, leaderTransfer: &r.leaderTransfer, traces: &r.traces, snapshots: &r.outgoingSnapshots,
 	}
 	r.outgoingSnapshots = outgoingSnapshots{sharedState: m, traces: &r.traces}
-	r.snapshotReceiver = snapshotReceiver{sharedState: m, traces: &r.traces}
+	r.snapshotReceiver = snapshotReceiver{sharedState: m, traces: &r.traces, raftRPCs: &r.raftRPCs}
 
 	r.raftRPCs.sharedState = m
 	r.quiescence = quiescence{sharedState: m, campaigner: &r.campaigner, membershipChanger: &r.membershipChanger}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -128,8 +129,8 @@ func (r *Replica) installSnapshots() {
 }
 
 // installSnapshot passes the MsgSnap of a fully received snapshot to Raft. If Raft accepts the
-// snapshot, the following storage append installs it. If Raft ignores it, the received data is
-// deleted.
+// snapshot, the following storage append installs it. If Raft ignores it, the transfer is
+// abandoned.
 func (r *Replica) installSnapshot(u *RaftRPC) {
 	err := r.raftCore.Step(u.From, u.raftMessage)
 	if r.rpcLoggingEnabled {
@@ -148,9 +149,9 @@ func (r *Replica) installSnapshot(u *RaftRPC) {
 	in := r.snapshotReceiver.incoming
 	if in != nil &&
 		(in.key == snapshotKeyOf(u.From, u.Snapshot) || in.key.lastIncluded.Index <= r.raftCore.Status().Commit) {
-		r.cfg.Logger.Debug("discarding a received snapshot that the replica no longer needs",
+		r.cfg.Logger.Debug("abandoning a snapshot that is no longer needed or is from an earlier term",
 			"group", r.cfg.Group, "snapshot", in.key.snapshotID, "index", in.key.lastIncluded.Index)
-		r.snapshotReceiver.discardIncomingSnapshot()
+		r.snapshotReceiver.abandonTransfer()
 	}
 }
 
@@ -172,13 +173,21 @@ func (r *Replica) onSnapshotTransferEnded(m *snapshotTransferEnded) {
 		r.outgoingSnapshots.recordRefusal(s, refusal)
 		return
 	}
+	if m.resp.GetNeedsNewerSnapshot() {
+		r.outgoingSnapshots.continueWithNewerSnapshot(s)
+		return
+	}
+
 	if m.resp != nil {
 		r.stepRaftMessage(s.node, raftcore.FromInstallSnapshotResponse(s.source.toReplica, r.log.Replica(), m.resp))
 	}
 	if !m.resp.GetSuccess() {
+		s.source.highestTruncatableIndex.Store(math.MaxUint64)
 		s.ticksUntilRetry = snapshotRetryTicks
 		return
 	}
+
+	r.outgoingSnapshots.trackCopy(s.source.toReplica).goalIndex = r.appliedState.AppliedIndex
 	r.outgoingSnapshots.reportResultToRaft(i, true)
 }
 

@@ -19,7 +19,7 @@ import (
 //  4. The store frees the space, and one of the leader's next attempts succeeds.
 
 // admitChunk checks that the disk has room for a chunk. For the first chunk, it returns a
-// reservation for the whole snapshot. If ok is false, admitChunk has responded to the request.
+// reservation for the whole snapshot. If ok is false, the request has a response or is postponed.
 func (s *snapshotReceiver) admitChunk(u *RaftRPC) (reservation *snapshotReservation, ok bool) {
 	req, in := u.Snapshot, s.incoming
 	continues := req.GetOffset() != 0 && in != nil && in.key == snapshotKeyOf(u.From, req)
@@ -54,7 +54,7 @@ func (s *snapshotReceiver) admitChunk(u *RaftRPC) (reservation *snapshotReservat
 }
 
 // reserveOrRefuse reserves space for a new snapshot, which supersedes any that is being received.
-// If there is too little space, it responds to the request and returns nil.
+// If there is too little space, it responds to the request or postpones it, and returns nil.
 func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 	req := u.Snapshot
 	s.incoming.releaseSpace()
@@ -66,14 +66,13 @@ func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 	}
 
 	// Measuring the current data takes time, so it is left until the decision depends on it.
-	oldSize, err := s.oldSize.get(s.estimateStoredBytes(), s.log.Size)
-	if err != nil && store.AsCorruptionError(s.cfg.Group, err) == nil {
-		s.oldSize = cachedSize{}
-		u.Reply.OnRPCResponse(RaftRPCResponse{Err: err})
+	if s.oldSize.isStale(s.estimateStoredBytes()) {
+		s.postpone(u)
+		s.measureOldData()
 		return nil
 	}
 
-	s.recordCorruption(err)
+	oldSize := s.oldSize.use(s.estimateStoredBytes())
 	snapshot.OldBytes = oldSize.Bytes
 
 	reservation, disk := s.cfg.Space.reserveForSnapshot(snapshot)
@@ -100,12 +99,39 @@ func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 	return nil
 }
 
+// measureOldData updates s.oldSize in the background.
+func (s *snapshotReceiver) measureOldData() {
+	var size store.StoredSize
+	group, generation := s.cfg.Group, s.log.KeyGeneration()
+	measure := func(v store.View) (err error) {
+		size, err = store.ReplicaSize(v, group, generation)
+		return err
+	}
+
+	s.readBeforeNextChunk(measure, func(err error) {
+		if err != nil && store.AsCorruptionError(group, err) == nil {
+			failRPCs(s.postponed, err)
+			s.postponed = nil
+			return
+		}
+
+		s.recordCorruption(err)
+		s.oldSize = newCachedSize(size, s.estimateStoredBytes())
+	})
+}
+
 func (s *snapshotReceiver) describeSnapshot(req *raftv1.InstallSnapshotRequest) diskspace.Snapshot {
 	isEmpty := s.appliedState.AppliedIndex == 0
 	isLow := s.cfg.Space.Level() != DiskSpaceEnough
 	isPartition := s.records != nil
 
+	var keptBytes uint64
+	if s.partial != nil && req.GetResumable() {
+		keptBytes = s.partial.Bytes()
+	}
+
 	return diskspace.Snapshot{
+		KeptBytes:   keptBytes,
 		Bytes:       req.GetStoredBytes(),
 		AddsReplica: isEmpty && !s.log.IsReplacement(),
 		Rebuilds:    isEmpty && s.log.IsReplacement(),
@@ -134,7 +160,7 @@ func (s *snapshotReceiver) dropReplacedData(committed raftcore.Position) error {
 // refuse responds that the snapshot does not fit. It deletes any partly received snapshot, and
 // makes the store free its garbage before the next attempt.
 func (s *snapshotReceiver) refuse(u *RaftRPC, missingBytes uint64, replaceable bool) {
-	if s.incoming != nil {
+	if s.incoming != nil || s.partial != nil {
 		s.discardIncomingSnapshot()
 	}
 

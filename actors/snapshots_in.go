@@ -15,7 +15,8 @@ import (
 // installed.
 type snapshotReceiver struct {
 	*sharedState
-	traces *traces
+	traces   *traces
+	raftRPCs *raftRPCQueue
 
 	incoming *incomingSnapshot // nil if no snapshot is being received
 	// readyToInstall holds the final chunk request of each snapshot that was fully received in this
@@ -23,13 +24,21 @@ type snapshotReceiver struct {
 	readyToInstall []*RaftRPC
 	// oldSize is the size of the data that a refused snapshot would replace.
 	oldSize cachedSize
+
+	// partial holds the entries of resumable snapshots, or is nil. It outlasts incoming.
+	partial          *store.PartialCopy
+	partialIdleTicks int
+
+	// While isReading is set, chunks wait in postponed for a background read.
+	isReading bool
+	postponed []*RaftRPC
 }
 
 // incomingSnapshot is a snapshot that is being received. Its data goes under a new key prefix in
 // the store, called a generation. The steps are:
 //
-//  1. Each chunk is validated and written to the new generation, without fsync. The leader may
-//     send the next chunk once this one is stored.
+//  1. Each chunk is validated and written to the new generation. The leader may send the next chunk
+//     once this one is stored.
 //  2. After the last chunk, the replica steps a MsgSnap, and Raft accepts the snapshot.
 //  3. One fsynced write switches to the new generation, stores the hard state and deletes the
 //     old keys.
@@ -108,6 +117,11 @@ func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 		return false
 	}
 
+	if s.isReading {
+		s.postpone(u)
+		return true
+	}
+
 	reservation, admitted := s.admitChunk(u)
 	if !admitted {
 		return true
@@ -156,11 +170,10 @@ func checkChunk(req *raftv1.InstallSnapshotRequest) error {
 // received.
 func (s *snapshotReceiver) startReceiving(b *store.Batch, u *RaftRPC) {
 	key := snapshotKeyOf(u.From, u.Snapshot)
-	s.incoming.failSpan(ErrSnapshotCancelled)
-	s.incoming.releaseSpace()
+	s.forgetTransfer()
 	s.incoming = &incomingSnapshot{
 		key:     key,
-		staging: s.log.StageSnapshot(b, key.lastIncluded, u.raftMessage.GetSnapshot().GetMetadata().GetConfState()),
+		staging: s.stageSnapshot(b, u, key.lastIncluded),
 	}
 	if u.Trace.Valid() {
 		s.traces.startSnapshotReceiveSpan(s.incoming, u)
@@ -177,7 +190,7 @@ func (s *snapshotReceiver) startReceiving(b *store.Batch, u *RaftRPC) {
 // chunk.
 func (in *incomingSnapshot) addChunk(b *store.Batch, req *raftv1.InstallSnapshotRequest) error {
 	in.idleTicks = 0
-	if in.staging.IsComplete() && len(req.GetData()) == 0 {
+	if in.staging.HasEnded() && len(req.GetData()) == 0 {
 		return nil
 	}
 	if err := in.staging.AddChunk(b, req.GetData(), req.GetDone()); err != nil {
@@ -193,6 +206,9 @@ func (s *snapshotReceiver) buildResumeResponse(u *RaftRPC) *raftv1.InstallSnapsh
 	resp := &raftv1.InstallSnapshotResponse{Term: s.raftCore.Status().Term}
 	if in := s.incoming; in != nil && in.key == snapshotKeyOf(u.From, u.Snapshot) {
 		resp.NextOffset = in.nextByteOffset
+	}
+	if resp.NextOffset == 0 && u.Snapshot.GetResumable() && s.partial != nil {
+		resp.KeptEntries = s.partial.KeptEntries()
 	}
 	return resp
 }
@@ -211,6 +227,10 @@ func (s *snapshotReceiver) onChunkStored(m *snapshotChunkStored) {
 	// needs a snapshot. Respond with the offset from which the leader must resend it.
 	case m.snapshot != s.incoming && s.raftCore.NeedsSnapshot(m.request.raftMessage):
 		m.request.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: s.buildResumeResponse(m.request)})
+	case !m.snapshot.staging.IsComplete() && s.raftCore.NeedsSnapshot(m.request.raftMessage):
+		resp := s.buildResumeResponse(m.request)
+		resp.NeedsNewerSnapshot = true
+		m.request.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: resp})
 	default:
 		s.readyToInstall = append(s.readyToInstall, m.request)
 	}
@@ -220,11 +240,25 @@ func (s *snapshotReceiver) onChunkStored(m *snapshotChunkStored) {
 func (s *snapshotReceiver) discardIncomingSnapshot() {
 	w := s.newWrite()
 	s.log.DropStagedSnapshot(w.Batch)
+	s.forgetTransfer()
+	s.partial = nil
+	s.cfg.Counters.SnapshotsDropped.Add(1)
+	s.submitWrite(w)
+}
+
+// abandonTransfer gives up the current transfer. It keeps the entries of a resumable snapshot.
+func (s *snapshotReceiver) abandonTransfer() {
+	if s.partial != nil && s.partial.IsUseful(s.raftCore.Status().Commit) {
+		s.forgetTransfer()
+	} else {
+		s.discardIncomingSnapshot()
+	}
+}
+
+func (s *snapshotReceiver) forgetTransfer() {
 	s.incoming.failSpan(ErrSnapshotCancelled)
 	s.incoming.releaseSpace()
 	s.incoming = nil
-	s.cfg.Counters.SnapshotsDropped.Add(1)
-	s.submitWrite(w)
 }
 
 // isFullyReceived reports whether all chunks of the snapshot with the given last index and term
@@ -233,29 +267,31 @@ func (s *snapshotReceiver) isFullyReceived(at raftcore.Position) bool {
 	return s.incoming != nil && s.incoming.staging.IsComplete() && s.incoming.key.lastIncluded == at
 }
 
-// advanceTicks drops a partly received snapshot if no chunk has arrived for a long time. The leader
-// may be down, and the data would keep using disk space.
+// advanceTicks abandons a transfer if no chunk has arrived for a long time. The leader may be down,
+// and the transfer would keep its disk space.
 func (s *snapshotReceiver) advanceTicks(ticks int) {
+	s.expirePartialCopy(ticks)
 	if s.incoming == nil {
 		return
 	}
 
 	s.incoming.idleTicks += ticks
 	if s.incoming.idleTicks >= snapshotIdleElectionTimeouts*s.cfg.ElectionTicks {
-		s.cfg.Logger.Warn("discarded a partly received snapshot: timed out waiting for the next chunk",
+		s.cfg.Logger.Warn("abandoned an incoming snapshot transfer: timed out waiting for the next chunk",
 			"group", s.cfg.Group, "snapshot", s.incoming.key.snapshotID)
-		s.discardIncomingSnapshot()
+		s.abandonTransfer()
 	}
 }
 
 func (s *snapshotReceiver) hasPendingWork() bool {
-	return s.incoming != nil || len(s.readyToInstall) > 0 || s.reloadingSnapshot
+	return s.incoming != nil || s.partial != nil || s.isReading || len(s.readyToInstall) > 0 || s.reloadingSnapshot
 }
 
 func (s *snapshotReceiver) shutdown() {
 	s.incoming.releaseSpace()
 	failRPCs(s.readyToInstall, ErrStopped)
-	s.readyToInstall = nil
+	failRPCs(s.postponed, ErrStopped)
+	s.readyToInstall, s.postponed = nil, nil
 }
 
 // onSnapshotInstalled records that the snapshot in the storage append m has replaced the Raft log.
@@ -264,7 +300,7 @@ func (s *snapshotReceiver) onSnapshotInstalled(m *raftpb.Message) {
 	at := m.GetSnapshot().GetMetadata()
 	s.traces.startSnapshotInstallSpan(s.incoming)
 	s.incoming.releaseSpace()
-	s.incoming = nil
+	s.incoming, s.partial = nil, nil
 	s.reloadingSnapshot = true
 	s.cfg.Counters.SnapshotsInstalled.Add(1)
 	s.cfg.Logger.Debug("replacing the Raft log with the received snapshot",

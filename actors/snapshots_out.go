@@ -1,7 +1,6 @@
 package actors
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
@@ -60,17 +59,22 @@ type outgoingSnapshots struct {
 	transfers      []*outgoingSnapshot
 	lastSnapshotID uint64
 	refusals       []SnapshotRefusal // shared with the published Status; never modify it
+
+	copies        []*replicaCopy
+	fallingBehind []raftcore.ReplicaID // shared with the published Status; never modify it
 }
 
 // outgoingSnapshot is a snapshot transfer to one follower.
 type outgoingSnapshot struct {
-	source            *SnapshotSource
-	node              raftcore.NodeID
-	startedAtNanos    int64 // monotonic time at which the transfer started
-	chunksAtLastCheck int64 // chunks read for sending, as of the last timeout check
-	idleTicks         int   // ticks since the last chunk
-	span              *trace.Span
-	ticksUntilRetry   int // ticks until a failed transfer is reported to Raft, which then retries
+	source             *SnapshotSource
+	request            *raftpb.Message // Raft's MsgSnap
+	needsNewerSnapshot bool            // the retry is not reported to Raft
+	node               raftcore.NodeID
+	startedAtNanos     int64 // monotonic time at which the transfer started
+	chunksAtLastCheck  int64 // chunks read for sending, as of the last timeout check
+	idleTicks          int   // ticks since the last chunk
+	span               *trace.Span
+	ticksUntilRetry    int // ticks until a failed transfer is reported to Raft, which then retries
 }
 
 // startSnapshotTransfer starts the snapshot transfer that Raft requests with the MsgSnap m. The
@@ -99,12 +103,18 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		term:        m.GetTerm(),
 		snapshotID:  o.cfg.Incarnation<<32 | o.lastSnapshotID,
 		chunkBytes:  o.cfg.ChunkBytes,
+		mayResume:   o.cfg.Gate.Version().Has(raftcore.FeatureResumableSnapshots),
 		notifyEnded: func(m *snapshotTransferEnded) { o.rootContext.Send(o.selfPID, m) },
 	}
 
 	source.highestTruncatableIndex.Store(m.GetSnapshot().GetMetadata().GetIndex())
+	if source.mayResume { // no view protects the entries
+		source.highestTruncatableIndex.Store(uint64(o.appliedState.LastTruncated.Index))
+	}
+
+	o.trackCopy(to).countedOverrun = false
 	o.describeNeed(source)
-	s := &outgoingSnapshot{source: source, node: o.nodeOf(to), startedAtNanos: o.cfg.Counters.nowNanos()}
+	s := &outgoingSnapshot{source: source, request: m, node: o.nodeOf(to), startedAtNanos: o.cfg.Counters.nowNanos()}
 	o.transfers = append(o.transfers, s)
 	if o.cfg.Tracing.Tracer != nil {
 		o.traces.startSnapshotSendSpan(s, m)
@@ -119,6 +129,14 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		return
 	}
 	o.cfg.Snapshots.SendSnapshot(s.node, source)
+}
+
+// continueWithNewerSnapshot replaces the ended transfer s after a pause. Raft keeps waiting, so the
+// log that the next transfer sends is not truncated in between.
+func (o *outgoingSnapshots) continueWithNewerSnapshot(s *outgoingSnapshot) {
+	o.dropRefusals(func(r SnapshotRefusal) bool { return r.replica == s.source.toReplica })
+	s.needsNewerSnapshot = true
+	s.ticksUntilRetry = 1
 }
 
 func (o *outgoingSnapshots) reportResultToRaft(i int, succeeded bool) {
@@ -147,7 +165,9 @@ func (o *outgoingSnapshots) advanceTicks(ticks int) {
 		s := o.transfers[i]
 		if s.ticksUntilRetry > 0 {
 			s.ticksUntilRetry -= ticks
-			if s.ticksUntilRetry <= 0 {
+			if s.ticksUntilRetry <= 0 && s.needsNewerSnapshot {
+				o.startSnapshotTransfer(s.request)
+			} else if s.ticksUntilRetry <= 0 {
 				o.reportResultToRaft(i, false)
 			}
 			continue
@@ -169,7 +189,9 @@ func (o *outgoingSnapshots) advanceTicks(ticks int) {
 	}
 }
 
-func (o *outgoingSnapshots) hasPendingWork() bool { return len(o.transfers) > 0 || len(o.refusals) > 0 }
+func (o *outgoingSnapshots) hasPendingWork() bool {
+	return len(o.transfers) > 0 || len(o.refusals) > 0 || len(o.fallingBehind) > 0
+}
 
 func (o *outgoingSnapshots) shutdown() { o.cancelTransfersOfOtherTerms(0) }
 
@@ -180,7 +202,7 @@ func (o *outgoingSnapshots) shutdown() { o.cancelTransfersOfOtherTerms(0) }
 // was elected. Raft can report the election win and request a snapshot in the same Ready. This
 // happens if a voter acknowledges a delayed heartbeat with index 0.
 func (o *outgoingSnapshots) cancelTransfersOfOtherTerms(term uint64) {
-	o.refusals = nil
+	o.refusals, o.fallingBehind = nil, nil
 	o.transfers = slices.DeleteFunc(o.transfers, func(s *outgoingSnapshot) bool {
 		if s.source.term == term {
 			return false
@@ -189,17 +211,5 @@ func (o *outgoingSnapshots) cancelTransfersOfOtherTerms(term uint64) {
 		s.failSpan(ErrSnapshotCancelled)
 		return true
 	})
-}
-
-// highestTruncatableIndex returns the index up to which the Raft log may be truncated while
-// snapshots are being sent. That is the index of the oldest of those snapshots, because its
-// follower needs the later entries next. It returns false if no snapshot is being sent.
-func (o *outgoingSnapshots) highestTruncatableIndex() (raftcore.Index, bool) {
-	if len(o.transfers) == 0 {
-		return 0, false
-	}
-	lowest := slices.MinFunc(o.transfers, func(a, b *outgoingSnapshot) int {
-		return cmp.Compare(a.source.highestTruncatableIndex.Load(), b.source.highestTruncatableIndex.Load())
-	})
-	return raftcore.Index(lowest.source.highestTruncatableIndex.Load()), true
+	o.copies = slices.DeleteFunc(o.copies, func(c *replicaCopy) bool { return o.transferTo(c.replica) == nil })
 }

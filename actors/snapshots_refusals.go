@@ -100,6 +100,7 @@ func (o *outgoingSnapshots) describeNeed(source *SnapshotSource) {
 	source.estimatedBytes = o.estimateStoredBytes()
 	source.size = o.refusalOf(source.toReplica).size
 	source.wasRefused = o.refusalOf(source.toReplica).count > 0
+	source.isUrgent.Store(o.isNeededForQuorum(source.toReplica))
 
 	// A leader that was just elected or woken does not know its followers yet. The first attempt
 	// therefore allows no special measure.
@@ -108,13 +109,21 @@ func (o *outgoingSnapshots) describeNeed(source *SnapshotSource) {
 	}
 
 	conf := o.appliedState.ConfState
+	source.neededForQuorum = source.isUrgent.Load()
 	source.othersHealthy = o.corruption == nil && o.repairStatus().State == NoRepair
 	for _, voters := range [...][]uint64{conf.GetVoters(), conf.GetVotersOutgoing()} {
 		if len(voters) > 0 && !o.replicatesToMajority(voters, o.nodeOf(source.toReplica)) {
 			source.othersHealthy = false
-			source.neededForQuorum = source.neededForQuorum || slices.Contains(voters, uint64(source.toReplica))
 		}
 	}
+}
+
+// isNeededForQuorum reports whether the Raft group cannot commit until the member has caught up.
+func (o *outgoingSnapshots) isNeededForQuorum(id raftcore.ReplicaID) bool {
+	conf := o.appliedState.ConfState
+	return slices.ContainsFunc([][]uint64{conf.GetVoters(), conf.GetVotersOutgoing()}, func(voters []uint64) bool {
+		return slices.Contains(voters, uint64(id)) && !o.replicatesToMajority(voters, o.nodeOf(id))
+	})
 }
 
 // replicatesToMajority reports whether a majority of the voters responds and needs no snapshot,
@@ -122,7 +131,7 @@ func (o *outgoingSnapshots) describeNeed(source *SnapshotSource) {
 func (o *outgoingSnapshots) replicatesToMajority(voters []uint64, without raftcore.NodeID) bool {
 	count := 0
 	for _, p := range o.raftCore.Progress() {
-		replicates := p.Replica == o.log.Replica() || p.Active && p.Match >= o.appliedState.LastTruncated.Index
+		replicates := p.Replica == o.log.Replica() || o.followsLog(p)
 		if replicates && p.Node != without && slices.Contains(voters, uint64(p.Replica)) {
 			count++
 		}

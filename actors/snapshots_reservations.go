@@ -45,8 +45,9 @@ func (s *Space) reserveForSnapshot(snapshot diskspace.Snapshot) (*snapshotReserv
 		return nil, disk
 	}
 
-	all.unwrittenBytes += snapshot.Bytes
-	return &snapshotReservation{s, snapshot.Bytes, snapshot.Floor(disk.TotalBytes)}, disk
+	missingBytes := snapshot.Bytes - min(snapshot.Bytes, snapshot.KeptBytes)
+	all.unwrittenBytes += missingBytes
+	return &snapshotReservation{s, missingBytes, snapshot.Floor(disk.TotalBytes)}, disk
 }
 
 // shortfall returns 0 if the next chunk fits. If other writes have used up the reserved space, it

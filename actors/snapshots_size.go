@@ -14,27 +14,39 @@ const (
 type cachedSize struct {
 	measured       store.StoredSize
 	estimatedBytes uint64 // at the time of the measurement
-	reusesLeft     int
+	usesLeft       int
 }
 
 // get returns the measured size plus the estimated growth since then. It falls back on the estimate
 // if the measurement is partial, which includes one that failed.
 func (c *cachedSize) get(estimatedBytes uint64, measure func() (store.StoredSize, error)) (store.StoredSize, error) {
 	var err error
-	drift := max(estimatedBytes, c.estimatedBytes) - min(estimatedBytes, c.estimatedBytes)
-	if c.reusesLeft > 0 && drift <= c.estimatedBytes/sizeDriftDivisor {
-		c.reusesLeft--
-	} else {
-		c.measured, err = measure()
-		c.estimatedBytes = estimatedBytes
-		c.reusesLeft = sizeReusesMax
+	if c.isStale(estimatedBytes) {
+		var measured store.StoredSize
+		measured, err = measure()
+		*c = newCachedSize(measured, estimatedBytes)
 	}
 
+	return c.use(estimatedBytes), err
+}
+
+func newCachedSize(measured store.StoredSize, estimatedBytes uint64) cachedSize {
+	return cachedSize{measured, estimatedBytes, 1 + sizeReusesMax}
+}
+
+func (c *cachedSize) isStale(estimatedBytes uint64) bool {
+	drift := max(estimatedBytes, c.estimatedBytes) - min(estimatedBytes, c.estimatedBytes)
+	return c.usesLeft == 0 || drift > c.estimatedBytes/sizeDriftDivisor
+}
+
+// use is like get for a measurement that is not stale.
+func (c *cachedSize) use(estimatedBytes uint64) store.StoredSize {
+	c.usesLeft--
 	size := c.measured
 	size.Bytes += estimatedBytes - min(estimatedBytes, c.estimatedBytes)
 	if size.Partial {
 		size.Bytes = max(size.Bytes, estimatedBytes)
 	}
 
-	return size, err
+	return size
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 )
 
 // SnapshotSender sends Raft snapshots to other nodes. It never blocks. It calls
@@ -28,7 +29,7 @@ func SnapshotChecksum(data []byte) uint32 { return crc32.Checksum(data, castagno
 // SnapshotSource provides the data of one outgoing snapshot to a SnapshotSender. The sender calls
 // Open, then Chunk repeatedly, then Ended, from one goroutine at a time. All chunks come from one
 // consistent view of the store, so a chunk can be read again. Open creates the view and Ended
-// closes it.
+// closes it. OpenResumable needs no long-lived view.
 type SnapshotSource struct {
 	kv                     Log
 	diskSpace              *Space
@@ -49,6 +50,10 @@ type SnapshotSource struct {
 	storeView    store.View
 	content      *store.Snapshot
 	chunkCursors []store.SnapshotCursor // store position at which each chunk starts
+
+	mayResume bool
+	resumable *resumableChunks // if not nil, it reads content, and replaces or closes storeView
+	isUrgent  atomic.Bool      // the Raft group has no quorum without the follower
 
 	// highestTruncatableIndex is the limit for Raft log truncation during this transfer. The
 	// follower needs the entries after the snapshot.
@@ -71,7 +76,23 @@ type snapshotTransferEnded struct {
 //
 // The snapshot's index and term come from the view, and can differ from those in Raft's MsgSnap.
 func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
-	view, err := s.kv.View()
+	req, err := s.openContent()
+	if err == nil {
+		s.highestTruncatableIndex.Store(req.GetLastIncludedIndex())
+		s.chunkCursors = []store.SnapshotCursor{{}}
+	}
+	return req, err
+}
+
+func (s *SnapshotSource) openView() (store.View, error) {
+	if s.isUrgent.Load() {
+		return store.BackgroundView(s.kv, diskbudget.Urgent)
+	}
+	return store.BackgroundView(s.kv, diskbudget.Normal)
+}
+
+func (s *SnapshotSource) openContent() (*raftv1.InstallSnapshotRequest, error) {
+	view, err := s.openView()
 	if err != nil {
 		return nil, err
 	}
@@ -100,8 +121,6 @@ func (s *SnapshotSource) Open() (*raftv1.InstallSnapshotRequest, error) {
 	}
 
 	at := s.content.Position()
-	s.highestTruncatableIndex.Store(uint64(at.Index))
-	s.chunkCursors = []store.SnapshotCursor{{}}
 	return &raftv1.InstallSnapshotRequest{
 		Header: &raftv1.Header{
 			GroupId:     uint64(s.group),
@@ -130,6 +149,13 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	}
 	if s.blocksFreeingSpace() {
 		return nil, false, ErrNoSpace
+	}
+
+	if s.resumable != nil {
+		data, last, err = s.resumable.read(i, s.chunkBytes)
+		s.publishResumableProgress()
+		s.chunksRead.Add(1)
+		return data, last, err
 	}
 
 	data, next, last, err := s.content.ReadChunk(s.chunkCursors[i], s.chunkBytes)

@@ -257,7 +257,13 @@ func (o *inprocSnapshotTransfer) handleReply(resp *raftv1.InstallSnapshotRespons
 	default:
 		o.mu.Lock()
 		finished, err := o.transfer.handleResponse(resp)
+		isRetrying := o.transfer.isRetrying()
 		o.mu.Unlock()
+
+		if !finished && !isRetrying {
+			o.sendNextRequest()
+			return
+		}
 		o.finishOrResume(finished, resp, err)
 	}
 }

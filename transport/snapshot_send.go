@@ -137,6 +137,9 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 		if finished {
 			return resp, err
 		}
+		if !o.transfer.isRetrying() {
+			continue
+		}
 
 		o.t.counters.SnapshotStreamsResumed.Add(1)
 		if !o.backOff() {

@@ -26,6 +26,15 @@ type SnapshotSource interface {
 	Ended(*raftv1.InstallSnapshotResponse, error)
 }
 
+// resumableSource is a SnapshotSource that can leave out the entries that the receiver has kept from
+// earlier transfers.
+type resumableSource interface {
+	// OpenResumable is called instead of Open.
+	OpenResumable() (*raftv1.InstallSnapshotRequest, error)
+	// SkipEntries is called before the first chunk is read, if the request is resumable.
+	SkipEntries(kept []uint64) error
+}
+
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // snapshotTransfer is the sender's state machine for one snapshot, which may take several gRPC
@@ -49,6 +58,10 @@ type snapshotTransfer struct {
 	// progress.
 	retriesWithoutProgress int
 	highestAckedOffset     uint64
+
+	// skipEntries is set until the receiver of a resumable snapshot has reported keptEntries.
+	skipEntries func(kept []uint64) error
+	keptEntries []uint64
 }
 
 // resumeQueryOffset is a deliberately invalid chunk offset. The receiver responds to it with the
@@ -60,9 +73,18 @@ func newSnapshotTransfer(s SnapshotSource, node *raftv1.Header) *snapshotTransfe
 }
 
 func (c *snapshotTransfer) openSource() (err error) {
-	c.requestTemplate, err = c.source.Open()
+	open := c.source.Open
+	resumable, canResume := c.source.(resumableSource)
+	if canResume {
+		open = resumable.OpenResumable
+	}
+
+	c.requestTemplate, err = open()
 	if err != nil {
 		return err
+	}
+	if canResume && c.requestTemplate.GetResumable() {
+		c.skipEntries = resumable.SkipEntries
 	}
 
 	h := c.requestTemplate.GetHeader()
@@ -88,7 +110,7 @@ func (c *snapshotTransfer) nextOffset() uint64 {
 
 // nextRequest returns the next request to send, and whether it is the last one of its stream.
 func (c *snapshotTransfer) nextRequest() (req *raftv1.InstallSnapshotRequest, last bool, err error) {
-	if c.mustQueryResumeOffset {
+	if c.mustQueryResumeOffset || c.skipEntries != nil {
 		c.mustQueryResumeOffset = false
 		return c.newRequest(resumeQueryOffset, nil, false), true, nil
 	}
@@ -131,6 +153,7 @@ func (c *snapshotTransfer) newRequest(offset uint64, data []byte, done bool) *ra
 		StoredBytes:       b.GetStoredBytes(),
 		NeededForQuorum:   b.GetNeededForQuorum(),
 		OthersHealthy:     b.GetOthersHealthy(),
+		Resumable:         b.GetResumable(),
 		Offset:            offset,
 		Data:              data,
 		Done:              done,
@@ -141,11 +164,23 @@ func (c *snapshotTransfer) newRequest(offset uint64, data []byte, done bool) *ra
 // handleResponse processes the receiver's response and reports whether the transfer is over. If it
 // is not, the next stream resumes at the offset in the response.
 func (c *snapshotTransfer) handleResponse(resp *raftv1.InstallSnapshotResponse) (finished bool, err error) {
-	if resp.GetSuccess() || resp.GetRefusal() != nil || resp.GetTerm() > c.requestTemplate.GetTerm() {
+	if resp.GetSuccess() || resp.GetRefusal() != nil || resp.GetNeedsNewerSnapshot() ||
+		resp.GetTerm() > c.requestTemplate.GetTerm() {
 		return true, nil
 	}
 
+	if skip := c.skipEntries; skip != nil {
+		c.skipEntries, c.keptEntries, c.retriesWithoutProgress = nil, resp.GetKeptEntries(), 0
+		err := skip(c.keptEntries)
+		return err != nil, err
+	}
+
 	to := resp.GetNextOffset()
+	if to == 0 && !slices.Equal(c.keptEntries, resp.GetKeptEntries()) {
+		return true, fmt.Errorf("%w: the receiver has dropped the transfer; the next one continues from its entries",
+			ErrSnapshotResumeFailed)
+	}
+
 	i := 0
 	switch at, found := slices.BinarySearch(c.chunkOffsets, to); {
 	case found:
@@ -194,6 +229,9 @@ func (c *snapshotTransfer) handleStreamError(cause error) (finished bool, err er
 	}
 	return false, nil
 }
+
+// isRetrying reports whether the next stream follows a failure, instead of the opening query.
+func (c *snapshotTransfer) isRetrying() bool { return c.retriesWithoutProgress > 0 }
 
 func (c *snapshotTransfer) recordRetryAndCheckExhausted() bool {
 	c.retriesWithoutProgress++

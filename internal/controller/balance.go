@@ -312,10 +312,11 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 	}
 
 	l.reportRefusedSnapshots(report)
+	l.reportSlowCopies(report)
 
 	id := raftcore.GroupID(report.GetGroupId())
 	for _, r := range report.GetLagging() {
-		if report.snapshotRefusal(raftcore.ReplicaID(r)) != nil {
+		if report.snapshotRefusal(raftcore.ReplicaID(r)) != nil || slices.Contains(report.GetFallingBehind(), r) {
 			continue
 		}
 

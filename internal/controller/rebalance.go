@@ -202,7 +202,7 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 // disk space, and reports whether it did. A move is not canceled once its new replica is a voter.
 func (r *rebalancePlanner) cancelStalledAutomaticMove(g metadata.Group) bool {
 	c := r.controller
-	if !g.Open.Automatic() || !c.isMoveStalled(g) {
+	if !g.Open.Automatic() || !c.isMoveStalled(g) || c.awaitsDestinationRestart(g) {
 		return false
 	}
 

@@ -28,14 +28,7 @@ func (l *leaderPlanner) reportRefusedSnapshots(report *groupLeaderReport) {
 	id := raftcore.GroupID(report.GetGroupId())
 	for _, refusal := range report.GetSnapshotRefusals() {
 		g, _ := l.clusterMetadata.Group(id)
-		node, known := g.Node(raftcore.ReplicaID(refusal.GetReplicaId()))
-		name := fmt.Sprintf("Raft group %d (topic %s, partition %d)", id, g.Topic.GetName(), g.Partition)
-		if id == raftcore.MetadataGroup {
-			node = raftcore.NodeID(refusal.GetReplicaId())
-			known = true
-			name = "the metadata Raft group"
-		}
-
+		name, node, known := describeMember(id, g, refusal.GetReplicaId())
 		if !known {
 			continue
 		}
@@ -97,4 +90,14 @@ func (s *sharedPlannerState) refusedSnapshotAdvice(
 
 	command := "mrctl partition move %s %s --to " + strings.Join(nodes, ",") + suffix
 	return action + quote.Command(command, g.Topic.GetName(), g.Partition)
+}
+
+// describeMember returns the name of a Raft group for a finding, and the node of one of its replicas.
+func describeMember(id raftcore.GroupID, g metadata.Group, replica uint64) (name string, n raftcore.NodeID, ok bool) {
+	if id == raftcore.MetadataGroup {
+		return "the metadata Raft group", raftcore.NodeID(replica), true
+	}
+
+	n, ok = g.Node(raftcore.ReplicaID(replica))
+	return fmt.Sprintf("Raft group %d (topic %s, partition %d)", id, g.Topic.GetName(), g.Partition), n, ok
 }

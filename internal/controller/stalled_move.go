@@ -15,6 +15,23 @@ func (c *controller) isMoveStalled(g metadata.Group) bool {
 	})
 }
 
+// largeMoveBytesMin is the size from which a partial copy is worth waiting for.
+const largeMoveBytesMin = 64 << 20
+
+// awaitsDestinationRestart reports whether a large move should wait for a destination that is down,
+// instead of losing its progress. The wait ends before the node's replicas would be replaced.
+func (c *controller) awaitsDestinationRestart(g metadata.Group) bool {
+	waitTicks := c.cfg.RebalanceAfterTicks / 2
+	if c.cfg.ReplaceAfterTicks > 0 {
+		waitTicks = min(waitTicks, c.cfg.ReplaceAfterTicks/2)
+	}
+
+	isLost := func(m metadata.Member) bool {
+		return c.latestClusterTick.TicksSinceLastMessage[m.Node] >= waitTicks || c.isOutOfSpace(g, m)
+	}
+	return c.replicaSize(g).Bytes >= largeMoveBytesMin && !slices.ContainsFunc(c.arrivingReplicas(g), isLost)
+}
+
 // abandonFullDestination redirects or cancels a move whose destination has run out of disk space,
 // and reports whether it did.
 func (p *planningRound) abandonFullDestination(g metadata.Group) bool {

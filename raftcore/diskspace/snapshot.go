@@ -3,6 +3,8 @@ package diskspace
 // Snapshot describes a snapshot that a replica is about to store beside its current data.
 type Snapshot struct {
 	Bytes uint64
+	// KeptBytes is the size of the part that earlier transfers have already stored.
+	KeptBytes uint64
 	// OldBytes is the size of the current data, which is deleted once the snapshot is installed.
 	OldBytes uint64
 	// AddsReplica is true if the node did not hold the Raft group's data before.
@@ -37,6 +39,7 @@ func (s Snapshot) Floor(totalBytes uint64) uint64 {
 // Shortfall returns how many more bytes must be free before the snapshot can be received. A new
 // replica follows the placement rule. A replica that only catches up may use all space above Floor.
 func (s Snapshot) Shortfall(d Disk) uint64 {
+	d.FreeBytes = add(d.FreeBytes, s.KeptBytes)
 	if s.AddsReplica && !s.Urgent {
 		return Shortfall(d.FreeBytes-min(d.FreeBytes, d.ReservedBytes), d.TotalBytes, s.Bytes)
 	}
@@ -51,7 +54,7 @@ func (s Snapshot) Shortfall(d Disk) uint64 {
 
 // FitsInPlace reports whether the snapshot would fit if the current data were deleted first.
 func (s Snapshot) FitsInPlace(d Disk) bool {
-	d.FreeBytes = add(d.FreeBytes, s.OldBytes)
+	d.FreeBytes = add(add(d.FreeBytes, s.OldBytes), s.KeptBytes)
 	staysLow := s.DiskIsLow && d.FreeBytes < ThresholdsFor(d.TotalBytes).Resume
 
 	return Snapshot{Bytes: s.Bytes, Rebuilds: s.Rebuilds, DiskIsLow: staysLow}.Shortfall(d) == 0

@@ -35,8 +35,11 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 
 	for i := range p.GroupRecoveries {
 		g := &p.GroupRecoveries[i]
-		var err error
+
+		// The recovered log may have other entries at the indexes that a partial copy holds.
+		err := store.DropPartialCopy(kv, b, g.Group)
 		switch {
+		case err != nil:
 		case g.SoleVoterNode == self.NodeID && g.RecreateEmpty:
 			p.recreateEmptyGroup(g, b)
 		case g.SoleVoterNode == self.NodeID:

@@ -43,7 +43,8 @@
 // It never includes the hard state, because a replica that copied another's vote could vote twice
 // in one term. The sender reads the snapshot from one View (snapshot.go), and the receiver writes
 // it to the next generation (staging.go). That generation has no effect until a single batch makes
-// it current and deletes the old one.
+// it current and deletes the old one. ResumableSnapshot and PartialCopy let several transfers
+// contribute to one generation, without a long-lived View.
 //
 // # Failures
 //

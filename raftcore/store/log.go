@@ -41,7 +41,6 @@ type Log struct {
 	// isHardStateUnwritten is set while hardState has a commit index that is in no batch yet.
 	isHardStateUnwritten bool
 	terms                knownTerms
-	cachedEntryTerm      raftcore.Position
 	stagedSnapshot       *StagedSnapshot // the snapshot being received, or nil
 	// hasPartialSnapshot is true if the store held a partly received snapshot when the log was
 	// opened.

@@ -3,6 +3,8 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // sizeScanBytesMax limits how much of the index is read to measure a key range. It is enough for
@@ -59,9 +61,14 @@ func (l *Log) Size() (StoredSize, error) {
 		return StoredSize{Partial: true}, err
 	}
 
-	var size StoredSize
-	lo, hi := olderGenerationsRange(l.group, l.keyGeneration+1)
+	size, err := ReplicaSize(v, l.group, l.keyGeneration)
+	return size, errors.Join(err, v.Close())
+}
+
+// ReplicaSize is like Log.Size, for a caller outside the replica's actor.
+func ReplicaSize(v View, g raftcore.GroupID, generation uint64) (size StoredSize, err error) {
+	lo, hi := olderGenerationsRange(g, generation+1)
 	err = size.addRange(v, lo, hi)
 
-	return size, errors.Join(err, v.Close())
+	return size, err
 }

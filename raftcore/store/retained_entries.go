@@ -54,7 +54,7 @@ type pendingDeletions struct {
 	deadEntryBytes int64
 	lastDeadIndex  raftcore.Index
 
-	passedBytes int64 // sum of RetainedEntries.PassedBytes since nextIndex last advanced
+	passedBytes int64 // the part of all RetainedEntries.PassedBytes that is still stored
 }
 
 func (p *pendingDeletions) add(e DeadEntry) {
@@ -93,8 +93,12 @@ func (l *Log) deleteUnneededEntries(b *Batch, lastTruncated raftcore.Index, entr
 	p.passedBytes += entries.PassedBytes
 	if last := entries.lastDeletable(lastTruncated); last >= p.nextIndex {
 		l.deleteEntriesExcept(b, p.nextIndex, last+1, entries.StillNeeded)
+
+		// The entries up to AllFrom that stay in the log keep their share of the bytes.
+		passedEnd := max(entries.AllFrom, last+1)
+		passed := entryRun{IndexRange{p.nextIndex, passedEnd}, uint64(p.passedBytes)}
 		p.nextIndex = last + 1
-		p.passedBytes = 0
+		p.passedBytes = int64(passed.part(p.nextIndex, passedEnd).bytes)
 	}
 
 	if lastTruncated == truncatedBefore {

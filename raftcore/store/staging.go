@@ -18,7 +18,7 @@ import (
 // Log's most recent StagedSnapshot is usable.
 //
 // A snapshot that is never installed is deleted by DropStagedSnapshot, by the next StageSnapshot,
-// or by DropLeftoverData after a restart.
+// or by DropLeftoverData after a restart. ResumeSnapshot and TakePartialCopy keep its entries.
 //
 // StagedSnapshot checks that the data consists of one applied state and the log that belongs to it.
 // It also checks that the data matches the position and membership that the sender announced. It
@@ -37,6 +37,8 @@ type StagedSnapshot struct {
 	lastTerm      uint64 // term of the previous entry
 	partialRecord []byte // start of a record that continues in the next chunk
 	complete      bool
+
+	resumed *resumedStaging // nil unless the snapshot is resumable
 }
 
 // StageSnapshot starts receiving the snapshot with the given position and membership. It adds to b
@@ -114,8 +116,13 @@ func newerGenerationsRange(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
 // the final chunk. AddChunk does not retain data. Any error wraps ErrInvalidSnapshot, and the
 // caller must then discard the StagedSnapshot.
 func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
-	if s.complete {
+	if s.HasEnded() {
 		return snapshotContentError("unexpected data after the end of the snapshot")
+	}
+
+	addRecord, end := s.addRecord, s.checkComplete
+	if s.resumed != nil {
+		addRecord, end = s.addResumableRecord, s.endResumable
 	}
 
 	rest := append(s.partialRecord, data...)
@@ -127,7 +134,7 @@ func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
 		if n == 0 {
 			break
 		}
-		if err := s.addRecord(b, suffix, value); err != nil {
+		if err := addRecord(b, suffix, value); err != nil {
 			return err
 		}
 		rest = rest[n:]
@@ -137,7 +144,7 @@ func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
 	if !last {
 		return nil
 	}
-	return s.checkComplete()
+	return end()
 }
 
 // parseSnapshotRecord returns the first record in data and its encoded size n, which is 0 if the
@@ -197,9 +204,13 @@ func (s *StagedSnapshot) addRecord(b *Batch, suffix, value []byte) error {
 	}
 
 	s.lastKeySuffix = bytes.Clone(suffix)
+	s.putRecord(b, suffix, value)
+	return nil
+}
+
+func (s *StagedSnapshot) putRecord(b *Batch, suffix, value []byte) {
 	key := generationDataKey(s.log.group, s.log.keyGeneration+1, suffix[0])
 	b.Set(append(key, suffix[1:]...), value)
-	return nil
 }
 
 func (s *StagedSnapshot) validateAppliedState(suffix, value []byte) error {
@@ -235,12 +246,19 @@ func (s *StagedSnapshot) validateAppliedState(suffix, value []byte) error {
 	return nil
 }
 
-func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
+func parseEntrySuffix(suffix []byte) (raftcore.Index, error) {
 	if len(suffix) != entryKeyBytes-dataKeyBytes+1 {
-		return snapshotContentError("a Raft log entry in the snapshot has the invalid key %x", suffix)
+		return 0, snapshotContentError("a Raft log entry in the snapshot has the invalid key %x", suffix)
+	}
+	return raftcore.Index(binary.BigEndian.Uint64(suffix[1:])), nil
+}
+
+func (s *StagedSnapshot) validateEntry(suffix, value []byte) error {
+	i, err := parseEntrySuffix(suffix)
+	if err != nil {
+		return err
 	}
 
-	i := raftcore.Index(binary.BigEndian.Uint64(suffix[1:]))
 	isHeld := i <= s.appliedState.LastTruncated.Index && s.appliedState.mayKeepTruncatedEntries()
 	if !isHeld && (i != s.nextEntryIndex || i > s.position.Index) {
 		return snapshotContentError(
@@ -309,7 +327,6 @@ func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 	l.appliedState = s.appliedState
 	l.lastIndex = at.Index
 	l.stagedSnapshot = nil
-	l.cachedEntryTerm = raftcore.Position{}
 	l.cache.dropAll()
 	l.dropReplacedReplicaData(b)
 }

@@ -218,6 +218,7 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		}
 	}
 
+	g.FallingBehind = replicaIDsToUint64(st.FallingBehind)
 	for _, refusal := range st.SnapshotRefusals {
 		g.SnapshotRefusals = append(g.SnapshotRefusals, refusal.Report())
 	}

@@ -82,7 +82,8 @@ var importRules = []importRule{
 	},
 	{packagePattern: "internal/mirror/convert", allowedImports: "proto/..."},
 	{packagePattern: "internal/mirror/source", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
-	{packagePattern: "internal/repairer", allowedImports: "actors raftcore raftcore/store proto/..."},
+	{packagePattern: "internal/repairer",
+		allowedImports: "actors raftcore raftcore/store raftcore/store/diskbudget proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
 	{
 		packagePattern: "transport",
@@ -428,6 +429,8 @@ var importRules = []importRule{
 	// The simulator's checks of replica rebalancing must not share code with the product's planner
 	// (raftcore/rebalance), so that they cannot have the same bug.
 	{packagePattern: "test/sim/rebalancing", allowedImports: "proto/... raftcore raftcore/metadata"},
+	{packagePattern: "test/sim/journaled", allowedImports: "raftcore raftcore/store raftcore/store/journal"},
+	{packagePattern: "test/sim/copies", allowedImports: "proto/... actors raftcore raftcore/store"},
 	// The packages under test/compat/v2 hold the state machines of an older build, which the
 	// simulator runs to test rolling upgrades.
 	{packagePattern: "test/compat/v2/partition", allowedImports: "raftcore raftcore/store proto/..."},

@@ -91,17 +91,10 @@ func (r *diskReader) countUncachedRead(key []byte) {
 		exceedsLimit = exceedsLimit || r.uncachedRows == uncachedRowsPerMessageMax+1
 	}
 
-	if n := r.disk.node; exceedsLimit && !r.mayWaitForDisk() && !isKnownCallSite() {
+	if n := r.disk.node; exceedsLimit && !r.mayWaitForDisk() {
 		n.sim.failf("an actor waits for the disk", "node %d: %T makes at least %d uncached reads for one %T: %s",
 			n.id, r.actor, r.uncachedReads, r.message, productCallSite())
 	}
-}
-
-// isKnownCallSite reports whether the read comes from code that still reads in its actor.
-func isKnownCallSite() bool {
-	site := productCallSite()
-	return slices.ContainsFunc([]string{"Log).Term", "snapshotReceiver", "findDeadEntries"},
-		func(name string) bool { return strings.Contains(site, name) })
 }
 
 func (d *disk) queueDelay() time.Duration {

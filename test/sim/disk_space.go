@@ -58,6 +58,7 @@ func (v *volume) spareBytes() uint64 {
 // publish passes the free space to the node, in place of the node's disk monitor.
 func (v *volume) publish() {
 	v.node.diskSpace.Update(v.freeBytes(), v.capacityBytes)
+	v.node.allowLossOnLowDisk()
 	v.node.sim.diskSpaceChecker.checkNotLow(v)
 }
 

@@ -5,10 +5,12 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/sim/copies"
 )
 
 // durabilityChecker checks that a node fsyncs its Raft votes and log entries before it acknowledges
@@ -20,6 +22,7 @@ type durabilityChecker struct {
 	// highestHostedReplicaID holds, per Raft group, the highest replica ID that this node has ever
 	// hosted.
 	highestHostedReplicaID map[raftcore.GroupID]raftcore.ReplicaID
+	copies                 copies.Checker
 }
 
 // checkDiskAtStart checks the logs that a node starts from. Terms must not decrease along a log or
@@ -188,11 +191,28 @@ func (dc *durabilityChecker) isReplicaAccountedFor(s store.StoredReplica, hosted
 	return deleted || ok && meta.State().Removes(raftcore.NodeID(n.id), hosted)
 }
 
+// allowLossOnLowDisk accounts for a node that deletes its paused copies to free space.
+func (n *node) allowLossOnLowDisk() {
+	if n.diskSpace.Level() != actors.DiskSpaceEnough {
+		n.durabilityChecker.copies.AllowLoss()
+	}
+}
+
+func (dc *durabilityChecker) failIfProgressLost(err error) {
+	if err != nil {
+		dc.node.sim.failf("a copy loses its progress", "on node %d: %v", dc.node.id, err)
+	}
+}
+
 // checkSnapshotResponse checks that an acknowledged snapshot is fsynced when the response is sent.
 func (dc *durabilityChecker) checkSnapshotResponse(
-	req *raftv1.InstallSnapshotRequest, resp *raftv1.InstallSnapshotResponse,
+	req *raftv1.InstallSnapshotRequest, resp *raftv1.InstallSnapshotResponse, rpcErr error,
 ) {
 	n := dc.node
+	n.allowLossOnLowDisk()
+	if rpcErr == nil {
+		dc.failIfProgressLost(dc.copies.CheckResponse(n.memStore, req, resp))
+	}
 	if !resp.GetSuccess() {
 		return
 	}

@@ -531,10 +531,11 @@ func (r traceHashingReceiver) OnSnapshotChunk(
 	r.node.sim.addToTraceHash(uint64(r.node.sim.eventLoop.now), from, r.node.id, req.GetOffset(),
 		uint64(len(req.GetData())))
 	r.node.sim.diskSpaceChecker.onSnapshotChunk(r.node, req)
+	r.node.durabilityChecker.failIfProgressLost(r.node.durabilityChecker.copies.CheckRequest(req))
 	api.SnapshotChunkReceiver{Core: r.node.routerCore}.OnSnapshotChunk(from, req,
 		func(resp *raftv1.InstallSnapshotResponse, err error) {
 			if r.node.stillRunning(r.incarnation) {
-				r.node.durabilityChecker.checkSnapshotResponse(req, resp)
+				r.node.durabilityChecker.checkSnapshotResponse(req, resp, err)
 				reply(resp, err)
 			}
 		})

@@ -1075,6 +1075,15 @@ type InstallSnapshotRequest struct {
 	// True if the leader knows of no corruption in its data, and replicates its log to a majority of
 	// the voters without the recipient's node.
 	OthersHealthy bool `protobuf:"varint,14,opt,name=others_healthy,json=othersHealthy,proto3" json:"others_healthy,omitempty"`
+	// True if the recipient keeps the entries of earlier transfers, from any leader. Requires cluster
+	// version 10. The pairs then have this order:
+	//   - "A".
+	//   - "E", followed by an 8-byte big-endian index, for each run of entries that the snapshot has
+	//     up to the truncated index. The value is the index after the run, in the same encoding.
+	//   - All "M" pairs.
+	//   - The "L" pairs, except for those that the recipient has or the leader has deleted meanwhile.
+	//   - "Z" with an empty value, unless the leader wants to send a newer snapshot first.
+	Resumable     bool `protobuf:"varint,15,opt,name=resumable,proto3" json:"resumable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1207,6 +1216,13 @@ func (x *InstallSnapshotRequest) GetOthersHealthy() bool {
 	return false
 }
 
+func (x *InstallSnapshotRequest) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
 // InstallSnapshotResponse follows figure 13 of the Raft paper. The replica responds before the last
 // chunk if the outcome is already known.
 type InstallSnapshotResponse struct {
@@ -1226,9 +1242,16 @@ type InstallSnapshotResponse struct {
 	MatchIndex uint64 `protobuf:"varint,5,opt,name=match_index,json=matchIndex,proto3" json:"match_index,omitempty"`
 	// Set if the snapshot does not fit on the replica's disk. The sender must end the transfer. Never
 	// set for a request without stored_bytes.
-	Refusal       *SnapshotRefusal `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Refusal *SnapshotRefusal `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// The entries that the replica has kept from earlier transfers, if the request is resumable and
+	// next_offset is 0. Each run is a pair: its distance from the end of the previous run (or from
+	// index 0), and its length.
+	KeptEntries []uint64 `protobuf:"varint,7,rep,packed,name=kept_entries,json=keptEntries,proto3" json:"kept_entries,omitempty"`
+	// True if a resumable transfer ended without some entries or without "Z". The replica keeps the
+	// entries, and the leader continues with a newer snapshot.
+	NeedsNewerSnapshot bool `protobuf:"varint,8,opt,name=needs_newer_snapshot,json=needsNewerSnapshot,proto3" json:"needs_newer_snapshot,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *InstallSnapshotResponse) Reset() {
@@ -1301,6 +1324,20 @@ func (x *InstallSnapshotResponse) GetRefusal() *SnapshotRefusal {
 		return x.Refusal
 	}
 	return nil
+}
+
+func (x *InstallSnapshotResponse) GetKeptEntries() []uint64 {
+	if x != nil {
+		return x.KeptEntries
+	}
+	return nil
+}
+
+func (x *InstallSnapshotResponse) GetNeedsNewerSnapshot() bool {
+	if x != nil {
+		return x.NeedsNewerSnapshot
+	}
+	return false
 }
 
 // SnapshotRefusal describes a snapshot that a replica has refused for lack of disk space.
@@ -2036,8 +2073,10 @@ type LedGroup struct {
 	ReplicaBytes uint64 `protobuf:"varint,20,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
 	// Members that have refused their snapshots for lack of disk space.
 	SnapshotRefusals []*SnapshotRefusal `protobuf:"bytes,30,rep,name=snapshot_refusals,json=snapshotRefusals,proto3" json:"snapshot_refusals,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// IDs of the replicas that do not catch up, because clients write faster than data is copied.
+	FallingBehind []uint64 `protobuf:"varint,31,rep,packed,name=falling_behind,json=fallingBehind,proto3" json:"falling_behind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LedGroup) Reset() {
@@ -2136,6 +2175,13 @@ func (x *LedGroup) GetReplicaBytes() uint64 {
 func (x *LedGroup) GetSnapshotRefusals() []*SnapshotRefusal {
 	if x != nil {
 		return x.SnapshotRefusals
+	}
+	return nil
+}
+
+func (x *LedGroup) GetFallingBehind() []uint64 {
+	if x != nil {
+		return x.FallingBehind
 	}
 	return nil
 }
@@ -2948,7 +2994,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0fvoters_outgoing\x18\x03 \x03(\x04R\x0evotersOutgoing\x12#\n" +
 	"\rlearners_next\x18\x04 \x03(\x04R\flearnersNext\x12\x1d\n" +
 	"\n" +
-	"auto_leave\x18\x05 \x01(\bR\tautoLeave\"\x8a\x04\n" +
+	"auto_leave\x18\x05 \x01(\bR\tautoLeave\"\xa8\x04\n" +
 	"\x16InstallSnapshotRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1b\n" +
@@ -2966,7 +3012,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"snapshotId\x12!\n" +
 	"\fstored_bytes\x18\f \x01(\x04R\vstoredBytes\x12*\n" +
 	"\x11needed_for_quorum\x18\r \x01(\bR\x0fneededForQuorum\x12%\n" +
-	"\x0eothers_healthy\x18\x0e \x01(\bR\rothersHealthy\"\xfa\x01\n" +
+	"\x0eothers_healthy\x18\x0e \x01(\bR\rothersHealthy\x12\x1c\n" +
+	"\tresumable\x18\x0f \x01(\bR\tresumable\"\xcf\x02\n" +
 	"\x17InstallSnapshotResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
@@ -2975,7 +3022,9 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"nextOffset\x12\x1f\n" +
 	"\vmatch_index\x18\x05 \x01(\x04R\n" +
 	"matchIndex\x12<\n" +
-	"\arefusal\x18\x06 \x01(\v2\".multiraft.raft.v1.SnapshotRefusalR\arefusal\"\x9e\x01\n" +
+	"\arefusal\x18\x06 \x01(\v2\".multiraft.raft.v1.SnapshotRefusalR\arefusal\x12!\n" +
+	"\fkept_entries\x18\a \x03(\x04R\vkeptEntries\x120\n" +
+	"\x14needs_newer_snapshot\x18\b \x01(\bR\x12needsNewerSnapshot\"\x9e\x01\n" +
 	"\x0fSnapshotRefusal\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12%\n" +
@@ -3030,7 +3079,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xec\x02\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\x93\x03\n" +
 	"\bLedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
@@ -3042,7 +3091,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05waits\x18\a \x01(\tR\x05waits\x12\x14\n" +
 	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12#\n" +
 	"\rreplica_bytes\x18\x14 \x01(\x04R\freplicaBytes\x12O\n" +
-	"\x11snapshot_refusals\x18\x1e \x03(\v2\".multiraft.raft.v1.SnapshotRefusalR\x10snapshotRefusals\"y\n" +
+	"\x11snapshot_refusals\x18\x1e \x03(\v2\".multiraft.raft.v1.SnapshotRefusalR\x10snapshotRefusals\x12%\n" +
+	"\x0efalling_behind\x18\x1f \x03(\x04R\rfallingBehind\"y\n" +
 	"\rFailedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
