@@ -38,8 +38,21 @@ func (f readMeterFile) ReadAt(p []byte, at int64) (int, error) {
 	return n, err
 }
 
+func createStoreOnDisk(b *testing.B, fs vfs.FS, format raftcore.Version) PebbleOptions {
+	dir := b.TempDir()
+	o := PebbleOptions{Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal"), FS: fs}
+	o.setDefaults()
+
+	index, err := openPebble(o)
+	must(b, err)
+	commitFormat(b, index, format)
+	must(b, index.Flush())
+	must(b, index.Close())
+	return o
+}
+
 // BenchmarkFreeGiB measures the reads that free 1 GiB of 16 KiB entries, which lie between permanent
-// ones, after a restart. Run it with -benchtime=1x.
+// ones, after a restart. They include Pebble's compactions. Run it with -benchtime=1x.
 func BenchmarkFreeGiB(b *testing.B) {
 	for _, format := range []raftcore.Version{formatWithoutLedger, formatWithLedger} {
 		for _, millions := range []int{1, 10} {
@@ -54,23 +67,18 @@ func BenchmarkFreeGiB(b *testing.B) {
 
 func measureFreeingGiB(b *testing.B, format raftcore.Version, oldMillions int) {
 	b.StopTimer()
-	dir := b.TempDir()
 	meter := &readMeterFS{FS: vfs.Default}
-	o := PebbleOptions{Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal"), FS: meter}
-	o.setDefaults()
-
-	kv, _, err := openIndexAndJournal(o)
+	o := createStoreOnDisk(b, meter, format)
+	kv, index, err := openIndexAndJournal(o)
 	must(b, err)
 	reopen := func() {
 		collectThreeTimes(b, kv)
 		must(b, kv.Close())
-		kv, _, err = openIndexAndJournal(o)
+		kv, index, err = openIndexAndJournal(o)
 		must(b, err)
 	}
 
-	commitFormat(b, kv, format)
-	reopen()
-	writeOldEntries(b, kv, oldGroup, 1000*oldMillions)
+	writeOldEntries(b, kv, secondKeptGroup, 1000*oldMillions) // between the other two in the index
 	reopen()
 
 	value := make([]byte, 16<<10)
@@ -88,6 +96,8 @@ func measureFreeingGiB(b *testing.B, format raftcore.Version, oldMillions int) {
 	meter.journalBytes.Store(0)
 	b.StartTimer()
 	freed := deleteAndCollect(b, kv, expiringGroup)
+	lo, hi := groupDataRange(expiringGroup)
+	must(b, index.compact(b.Context(), keyRange{lo, hi}))
 	b.StopTimer()
 
 	must(b, kv.Close())
@@ -101,13 +111,8 @@ func measureFreeingGiB(b *testing.B, format raftcore.Version, oldMillions int) {
 func BenchmarkCommitAndCount(b *testing.B) {
 	for _, format := range []raftcore.Version{formatWithoutLedger, formatWithLedger} {
 		b.Run(fmt.Sprint("format=", format), func(b *testing.B) {
-			dir := b.TempDir()
-			o := PebbleOptions{Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal")}
-			o.setDefaults()
-			kv, _, err := openIndexAndJournal(o)
+			kv, _, err := openIndexAndJournal(createStoreOnDisk(b, vfs.Default, format))
 			must(b, err)
-			commitFormat(b, kv, format)
-			collectThreeTimes(b, kv)
 
 			value := make([]byte, 1<<10)
 			batch := new(Batch)
