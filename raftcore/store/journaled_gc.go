@@ -8,10 +8,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// segmentsPerIndexScanMax limits the segments whose live values one scan of the whole index collects
-// in memory.
-const segmentsPerIndexScanMax = 32
-
 // gcScanResult is the state of the journal that one garbage collection found.
 type gcScanResult struct {
 	deleteCommitCount  uint64
@@ -230,17 +226,22 @@ func (k *JournaledKV) dropDeadSegments(segments []uint32) error {
 		return k.dropSegments(segments...)
 	}
 
-	for _, segment := range segments {
-		live, err := k.gcJob().findLiveValues(segment)
-		switch {
-		case err != nil:
-		case len(live[segment]) == 0:
-			err = k.dropSegments(segment)
-		default:
-			err = k.ledger.correctLiveBytes(segment, live[segment])
+	for part := range slices.Chunk(segments, segmentsPerSearchMax) {
+		live, err := k.gcJob().findLiveValues(part...)
+		if err != nil {
+			return err
 		}
 
-		if err != nil {
+		var unused []uint32
+		for _, segment := range part {
+			if len(live[segment]) == 0 {
+				unused = append(unused, segment)
+			} else if err := k.ledger.correctLiveBytes(segment, live[segment]); err != nil {
+				return err
+			}
+		}
+
+		if err := k.dropSegments(unused...); err != nil {
 			return err
 		}
 	}
@@ -249,7 +250,7 @@ func (k *JournaledKV) dropDeadSegments(segments []uint32) error {
 
 // relocateSegments copies the live values out of each segment in turn, and then drops it.
 func (k *JournaledKV) relocateSegments(segments []uint32, proceed func(bytes int) bool) error {
-	segmentsPerSearch := segmentsPerIndexScanMax
+	segmentsPerSearch := segmentsPerSearchMax
 	if k.ledger.isComplete.Load() {
 		segmentsPerSearch = 1
 	}

@@ -141,8 +141,13 @@ func (l *spaceLedger) update(job maintenanceJob, end journal.Position) (hasBackl
 
 // countNewValues counts the blocks of all segments that were written since the last call.
 func (l *spaceLedger) countNewValues(job maintenanceJob, activeSegment uint32) error {
+	var uncounted []uint32
 	for segment := l.state.firstUncountedSegment; segment <= activeSegment; segment++ {
-		err := job.eachSummaryPart(segment, func(v View, blocks []keyBlock) error {
+		uncounted = append(uncounted, segment)
+	}
+
+	for segments := range slices.Chunk(uncounted, segmentsPerSearchMax) {
+		err := job.eachDistinctSummaryPart(segments, func(v View, blocks []keyBlock) error {
 			return l.commitRecount(v, new(Batch), blocks)
 		})
 		if err != nil {
@@ -151,8 +156,12 @@ func (l *spaceLedger) countNewValues(job maintenanceJob, activeSegment uint32) e
 
 		// A segment needs a usage record even without live bytes, so that its summary is deleted.
 		b := new(Batch)
-		l.setLiveBytes(b, segment, l.liveBytes[segment])
-		if err := l.commitState(b, ledgerState{min(segment+1, activeSegment), keySpaceEnd}); err != nil {
+		for _, segment := range segments {
+			l.setLiveBytes(b, segment, l.liveBytes[segment])
+		}
+
+		next := min(slices.Max(segments)+1, activeSegment)
+		if err := l.commitState(b, ledgerState{next, keySpaceEnd}); err != nil {
 			return err
 		}
 	}

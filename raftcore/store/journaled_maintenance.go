@@ -17,6 +17,8 @@ const (
 	stepBytesPerKey = 64
 	// Reading over a gap of 1/readGapDivisor of a step costs about as much as another disk operation.
 	readGapDivisor = 8
+	// segmentsPerSearchMax limits the segments whose key blocks or live values are held in memory.
+	segmentsPerSearchMax = 32
 )
 
 // indexStepCost is small because a step reads the index serially, and mostly from a cache.
@@ -112,9 +114,12 @@ func (j maintenanceJob) findLiveValues(segments ...uint32) (map[uint32][]valueRe
 
 	var err error
 	if j.kv.ledger.isComplete.Load() {
-		for i := 0; i < len(segments) && err == nil; i++ {
-			err = j.eachPointerInto(segments[i], collect)
-		}
+		err = j.eachDistinctSummaryPart(segments, func(v View, blocks []keyBlock) (err error) {
+			for i := 0; i < len(blocks) && err == nil; i++ {
+				err = blocks[i].eachPointer(v, collect)
+			}
+			return err
+		})
 	} else {
 		err = j.eachPointer(collect)
 	}
@@ -127,18 +132,20 @@ func (j maintenanceJob) findLiveValues(segments ...uint32) (map[uint32][]valueRe
 	return found, err
 }
 
-// eachPointerInto looks up the summary of a segment, and calls f for the pointers into the segment.
-func (j maintenanceJob) eachPointerInto(segment uint32, f func(key []byte, s journal.ValueSpan)) error {
-	return j.eachSummaryPart(segment, func(v View, blocks []keyBlock) (err error) {
-		for i := 0; i < len(blocks) && err == nil; i++ {
-			err = blocks[i].eachPointer(v, func(key []byte, s journal.ValueSpan) {
-				if s.Position.Segment() == segment {
-					f(key, s)
-				}
-			})
-		}
-		return err
-	})
+// eachDistinctSummaryPart is like eachSummaryPart for several segments, and passes each key block
+// only once. With many partitions, neighboring segments have mostly the same blocks.
+func (j maintenanceJob) eachDistinctSummaryPart(segments []uint32, step func(View, []keyBlock) error) (err error) {
+	seen := map[keyBlock]bool{}
+	for i := 0; i < len(segments) && err == nil; i++ {
+		err = j.eachSummaryPart(segments[i], func(v View, blocks []keyBlock) error {
+			blocks = slices.DeleteFunc(blocks, func(b keyBlock) bool { return seen[b] })
+			for _, b := range blocks {
+				seen[b] = true
+			}
+			return step(v, blocks)
+		})
+	}
+	return err
 }
 
 // eachSummaryPart passes the key blocks in the summary of a segment to step, a few at a time.
