@@ -139,7 +139,7 @@ func TestAppendStreamBackpressure(t *testing.T) {
 		var taken sync.Map
 
 		st := &appendStream{
-			service:           &n.services.logService,
+			service:           n.services.logService,
 			grpcStream:        &nonReadingClientStream{ctx: ctx, receivedItems: &taken},
 			ctx:               ctx,
 			wakeWriter:        make(chan struct{}, 1),
@@ -227,7 +227,7 @@ func TestAppendAlwaysReleasesDecodePermit(t *testing.T) {
 
 		client := &nonReadingClientStream{ctx: ctx}
 		st := &appendStream{
-			service:           &n.services.logService,
+			service:           n.services.logService,
 			grpcStream:        client,
 			ctx:               ctx,
 			wakeWriter:        make(chan struct{}, 1),
