@@ -186,6 +186,7 @@ func (k *JournaledKV) Commit(b *Batch, sync bool) error {
 		k.writeMu.Unlock()
 	}
 
+	k.budget.RecordCommit(b.Bytes())
 	k.counters.recordCommit(b, sync, err)
 	return err
 }

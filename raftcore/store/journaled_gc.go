@@ -21,6 +21,8 @@ type gcScanResult struct {
 	// garbageBytes is the deleted data in the segments that are worth copying on a full disk.
 	garbageBytes int64
 	journalBytes int64 // size of the journal after the collection
+	// oldestPin stays the same from one collection to the next unless a segment file is deleted.
+	oldestPin *journal.SegmentPin
 }
 
 // UnflushedBytes estimates how many bytes of the journal a crash recovery would read now. It covers

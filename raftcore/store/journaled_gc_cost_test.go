@@ -250,3 +250,38 @@ func TestLedgerConversionResumes(t *testing.T) {
 		t.Errorf("the conversion is at %q after three steps with restarts, want it complete", at)
 	}
 }
+
+// Each view lasts beyond the next collection, so every collection finds a pinned segment.
+func TestGCCopiesDespiteOverlappingViews(t *testing.T) {
+	t.Parallel()
+	s := newCountedStore(t, formatWithLedger)
+	s.writeMixedEntries(400)
+	s.restart()
+	before := s.spanOf(keptGroup, 0)
+
+	var views []View
+	for round := range 5 {
+		b := new(Batch)
+		b.Set(entryKeyOf(oldGroup, round), make([]byte, countedSegmentBytes))
+		must(t, s.Commit(b, true))
+
+		b = new(Batch)
+		b.DeleteRange(groupDataRange(oldGroup))
+		b.DeleteRange(groupDataRange(expiringGroup))
+		must(t, s.Commit(b, true))
+
+		v, err := s.View()
+		must(t, err)
+		views = append(views, v)
+		must(t, s.CollectGarbage(func(int) bool { return true }))
+		if round > 0 {
+			must(t, views[round-1].Close())
+		}
+	}
+
+	if s.journal.DroppedBytes() == 0 || s.spanOf(keptGroup, 0) == before {
+		t.Errorf("%d bytes are pinned, and a live value is at %v, want some bytes, and a copy of the value at %v",
+			s.journal.DroppedBytes(), s.spanOf(keptGroup, 0).Position, before.Position)
+	}
+	must(t, views[4].Close())
+}

@@ -92,13 +92,16 @@ func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy 
 		}
 	}
 
-	// While a view keeps dropped segments on the disk, as during a snapshot, copying frees nothing.
-	if pinnedBytes := k.journal.DroppedBytes(); pinnedBytes > 0 {
-		scan.garbageBytes += pinnedBytes
-		scan.hasSparseSegment = true
-	} else {
+	// While one view keeps dropped segments on the disk, as during a snapshot, copying frees nothing.
+	// Short views, such as those of consumers, only delay the deletion.
+	pinnedBytes := k.journal.DroppedBytes()
+	scan.oldestPin = k.journal.OldestPin()
+	if pinnedBytes == 0 || scan.oldestPin != k.lastGCScan.oldestPin {
 		toCopy = k.chooseSegmentsToCopy(scan, candidates)
 	}
+
+	scan.garbageBytes += pinnedBytes
+	scan.hasSparseSegment = scan.hasSparseSegment || pinnedBytes > 0
 
 	k.fruitlessGCScans++
 	garbageMax, _ := k.gcLimits()

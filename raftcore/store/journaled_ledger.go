@@ -14,7 +14,7 @@ const (
 	// deletionStepsMax limits the pending deletions that one collection counts, so that a huge
 	// deletion frees its first segments early. It is enough for about four million entries.
 	deletionStepsMax = 2048
-	// otherValueStepsMax limits how many of the values that are no log entries one collection recounts.
+	// otherValueStepsMax limits how many values other than log entries one collection recounts.
 	otherValueStepsMax = 32
 	// conversionStepsMax limits one call of convert, because garbage collection waits meanwhile.
 	conversionStepsMax = 256
@@ -168,7 +168,7 @@ func (l *spaceLedger) countNewValues(job maintenanceJob, activeSegment uint32) e
 	return nil
 }
 
-// recountOtherValues recounts the next few journal values that are no log entries. Deleting one, or
+// recountOtherValues recounts the next few journal values other than log entries. Deleting one, or
 // overwriting it with a small value, leaves no pending deletion, because a commit cannot distinguish
 // that from the many changes of small values without reading.
 func (l *spaceLedger) recountOtherValues(job maintenanceJob) (err error) {

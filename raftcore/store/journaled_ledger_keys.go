@@ -16,7 +16,7 @@ const (
 	internalKindSummary         byte = 'S' // then a segment and a key block; no value
 	internalKindPendingDeletion byte = 'P' // then a journal position and a number; holds a keyRange
 	internalKindBlockUsage      byte = 'B' // then a key block; holds a segmentUsage
-	internalKindOtherValue      byte = 'O' // then the key of a journal value that is no log entry; no value
+	internalKindOtherValue      byte = 'O' // then the key of a journal value other than a log entry; no value
 	internalKindSegmentUsage    byte = 'C' // then a segment; holds the segmentUsage of that segment
 	internalKindScrubCursor     byte = 'V' // holds a scrubCursor
 

@@ -234,16 +234,15 @@ func scanSmallValues(v View, lo, hi []byte, f func(key, value []byte) bool) erro
 func (j maintenanceJob) readValues(refs []valueRef, f func(valueRef, []byte) error) error {
 	var buf []byte
 	for len(refs) > 0 {
-		run := refs[:countNeighbors(refs, j.kv.stepBytes)]
-		refs = refs[len(run):]
-		start := run[0].span.Position
-		size := int(run[len(run)-1].end() - start)
-		buf = slices.Grow(buf[:0], size)[:size]
+		plan := j.planRead(refs)
+		buf = slices.Grow(buf[:0], plan.bytes)[:plan.bytes]
 
 		// After an error, readIfLive finds the affected values, or returns the error again.
-		runErr := j.kv.journal.ReadInSteps(buf, start, j.pacing())
-		for _, ref := range run {
-			value := buf[ref.span.Position-start : ref.end()-start]
+		runErr := j.readPlanned(buf, plan)
+		for _, offset := range plan.valueOffsets {
+			ref := refs[0]
+			refs = refs[1:]
+			value := buf[offset:][:ref.span.Length]
 
 			var err error
 			if runErr != nil || !ref.span.MatchesLengthAndChecksum(value) {
@@ -260,8 +259,52 @@ func (j maintenanceJob) readValues(refs []valueRef, f func(valueRef, []byte) err
 	return nil
 }
 
+// readPlan describes how one step reads some values into one buffer.
+type readPlan struct {
+	ranges       []journal.ValueSpan // file ranges, without checksums
+	bytes        int                 // total length of ranges
+	valueOffsets []int               // start of each value in the buffer
+}
+
+// planRead covers as many values at the front of refs as fit into one step, but at least one.
+func (j maintenanceJob) planRead(refs []valueRef) (plan readPlan) {
+	limit := j.stepLimit()
+	for len(refs) > 0 && len(plan.ranges) < limit.Ops {
+		run := refs[:countNeighbors(refs, j.kv.stepBytes)]
+		start := run[0].span.Position
+		size := int(run[len(run)-1].end() - start)
+		if plan.bytes > 0 && plan.bytes+size > limit.Bytes {
+			break
+		}
+
+		for _, ref := range run {
+			plan.valueOffsets = append(plan.valueOffsets, plan.bytes+int(ref.span.Position-start))
+		}
+		plan.ranges = append(plan.ranges, journal.ValueSpan{Position: start, Length: uint32(size)})
+		plan.bytes += size
+		refs = refs[len(run):]
+	}
+	return plan
+}
+
+func (j maintenanceJob) readPlanned(buf []byte, plan readPlan) error {
+	if len(plan.ranges) == 1 { // a single value can exceed a step
+		return j.kv.journal.ReadInSteps(buf, plan.ranges[0].Position, j.pacing())
+	}
+
+	cost := diskbudget.Cost{Ops: len(plan.ranges), Bytes: plan.bytes}
+	return j.run(cost, func() error { return j.kv.journal.ReadTogether(buf, plan.ranges) })
+}
+
+// stepLimit returns the budget's current limit, scaled down if segments are small.
+func (j maintenanceJob) stepLimit() diskbudget.Cost {
+	limit := j.kv.budget.StepLimit(j.priority())
+	limit.Bytes = limit.Bytes * j.kv.stepBytes / diskbudget.StepBytes
+	return limit
+}
+
 func (j maintenanceJob) pacing() journal.Pacing {
-	return journal.Pacing{StepBytes: j.kv.stepBytes, Run: j.transfer}
+	return journal.Pacing{StepBytes: j.stepLimit().Bytes, Run: j.transfer}
 }
 
 // countNeighbors returns how many values at the front of refs are worth reading together.

@@ -49,8 +49,9 @@ func (j maintenanceJob) relocate(refs []valueRef) (copiedBytes int, isVacated bo
 func (j maintenanceJob) writeSortedCopies(copies []valueCopy) error {
 	slices.SortFunc(copies, func(a, b valueCopy) int { return bytes.Compare(a.key, b.key) })
 	for len(copies) > 0 {
+		bytesMax := j.stepLimit().Bytes
 		n, size := 1, len(copies[0].value)
-		for ; n < len(copies) && size+len(copies[n].value) <= j.kv.stepBytes; n++ {
+		for ; n < len(copies) && size+len(copies[n].value) <= bytesMax; n++ {
 			size += len(copies[n].value)
 		}
 

@@ -14,6 +14,9 @@ const (
 	windowUnitsMax = 128
 	// The window shrinks after each step that takes longer than stepTimeTarget.
 	stepTimeTarget = 4 * time.Millisecond
+	// commitAgeMax is how long a large commit widens the window, by at most extraUnitsMax.
+	commitAgeMax  = 500 * time.Millisecond
+	extraUnitsMax = 8 << 20 / bytesPerUnit
 
 	// StepBytes is the size of a transfer that fits in the smallest window.
 	StepBytes = windowUnitsMin * bytesPerUnit
@@ -34,6 +37,11 @@ const (
 // chargePerUnit is inversely proportional to each priority's share.
 var chargePerUnit = [priorityCount]uint64{Urgent: 1, Normal: 4, Consumer: 4, Idle: 32}
 
+// percentOfCommit is how much work a priority may add to the disk's queue beyond the window, relative
+// to a recent commit. On a saturated disk, each step waits for a whole commit, so steps of a fixed
+// size would make almost no progress.
+var percentOfCommit = [priorityCount]int{Urgent: 200, Normal: 50, Consumer: 25}
+
 // Cost is the disk work of one step.
 type Cost struct{ Ops, Bytes int }
 
@@ -47,6 +55,9 @@ type Budget struct {
 	inFlightUnits int
 	virtualTime   uint64 // start time of the latest step
 	queues        [priorityCount]stepQueue
+
+	commitUnits int // size of the largest recent commit
+	committedAt time.Time
 }
 
 type stepQueue struct {
@@ -62,7 +73,7 @@ type waitingStep struct {
 // New returns the budget for one disk.
 func New() *Budget { return &Budget{windowUnits: windowUnitsMin} }
 
-// Do waits for room in the window, and then runs step. A step that exceeds the window runs alone.
+// Do waits until step fits in the window, and then runs it. A step that exceeds the window runs alone.
 // The caller must not hold a lock that writes need, and step must not call Do.
 func (b *Budget) Do(p Priority, c Cost, step func() error) error {
 	if b == nil {
@@ -75,14 +86,35 @@ func (b *Budget) Do(p Priority, c Cost, step func() error) error {
 }
 
 // StepLimit returns the largest cost that a caller should currently combine into one step.
-func (b *Budget) StepLimit() Cost {
+func (b *Budget) StepLimit(p Priority) Cost {
 	units := windowUnitsMin
 	if b != nil {
 		b.mu.Lock()
-		units = max(units, b.windowUnits/2)
+		units = max(units, b.windowUnits/2, b.extraUnits(p))
 		b.mu.Unlock()
 	}
 	return Cost{Ops: units, Bytes: units * bytesPerUnit}
+}
+
+// RecordCommit reports the size of a write that did not pass through the budget.
+func (b *Budget) RecordCommit(bytes int) {
+	if b == nil || bytes < StepBytes {
+		return
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if units := bytes / bytesPerUnit; units >= b.commitUnits || time.Since(b.committedAt) > commitAgeMax/2 {
+		b.commitUnits = units
+		b.committedAt = time.Now()
+	}
+}
+
+func (b *Budget) extraUnits(p Priority) int {
+	if time.Since(b.committedAt) > commitAgeMax {
+		return 0
+	}
+	return min(extraUnitsMax, b.commitUnits*percentOfCommit[p]/100)
 }
 
 func (b *Budget) enqueue(p Priority, units int) <-chan struct{} {
@@ -121,7 +153,7 @@ func (b *Budget) admitSteps() {
 
 		q := &b.queues[p]
 		step := q.steps[0]
-		if b.inFlightUnits > 0 && b.inFlightUnits+step.units > b.windowUnits {
+		if b.inFlightUnits > 0 && b.inFlightUnits+step.units > b.windowUnits+b.extraUnits(p) {
 			return
 		}
 

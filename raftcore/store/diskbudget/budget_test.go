@@ -51,7 +51,7 @@ func (d *queuedDisk) runFor(t *testing.T, span time.Duration, b *Budget, workers
 }
 
 func (d *queuedDisk) runStep(b *Budget, p Priority) error {
-	cost := b.StepLimit()
+	cost := b.StepLimit(p)
 	return b.Do(p, cost, func() error {
 		d.serve(cost.Ops)
 		d.mu.Lock()
@@ -73,6 +73,30 @@ func TestBudgetAdaptsToTheDisk(t *testing.T) {
 			if slowest > 2*stepTimeTarget || d.opsDone[Urgent] < c.iops*8/10 {
 				t.Errorf("%d IOPS: a write waited %v beside %d other operations, want at most %v and 80%% of the IOPS",
 					c.iops, slowest, d.opsDone[Urgent], 2*stepTimeTarget)
+			}
+		})
+	}
+}
+
+func TestBudgetKeepsShareOfSaturatedDisk(t *testing.T) {
+	for p, wantPercent := range []int{Urgent: 60, Normal: 30, Consumer: 18} {
+		synctest.Test(t, func(t *testing.T) {
+			const iops, seconds, commitUnits = 3000, 5, 128
+			d := &queuedDisk{timePerOp: time.Second / iops}
+			b := New()
+
+			var writer sync.WaitGroup
+			writer.Go(func() {
+				for end := time.Now().Add(seconds * time.Second); time.Now().Before(end); {
+					d.serve(commitUnits)
+					b.RecordCommit(commitUnits * bytesPerUnit)
+				}
+			})
+			d.runFor(t, seconds*time.Second, b, []Priority{Priority(p)})
+			writer.Wait()
+
+			if got := 100 * d.opsDone[p] / (iops * seconds); got < wantPercent || got > wantPercent+10 {
+				t.Errorf("priority %d got %d%% of the disk, want %d%% to %d%%", p, got, wantPercent, wantPercent+10)
 			}
 		})
 	}

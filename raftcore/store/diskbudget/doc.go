@@ -4,7 +4,8 @@
 // An fsync waits for the requests that are ahead of it in the disk's queue, so a Budget limits the
 // work in flight instead of its rate. The limit is a window, which grows while steps finish quickly
 // and shrinks when they do not. Background work can thus use the idle capacity of any disk without
-// tuning, and backs off when client writes keep the disk busy.
+// tuning, and backs off when client writes keep the disk busy. While those writes are large, the
+// window grows in proportion, so that background work keeps a share of a saturated disk.
 //
 // Client writes and cached reads never pass through the budget.
 package diskbudget

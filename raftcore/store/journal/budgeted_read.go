@@ -58,7 +58,7 @@ func (r *BudgetedReader) readAt(b []byte, at Position, upcoming iter.Seq[ValueSp
 		// A cache miss makes the kernel start the read outside the budget, so ask for little.
 		n := r.journal.readCached(b[:min(len(b), diskbudget.StepBytes)], at)
 		if n == 0 {
-			limit := r.budget.StepLimit()
+			limit := r.budget.StepLimit(r.priority)
 			n = min(len(b), limit.Bytes)
 			if err := r.readStep(b[:n], at, upcoming, limit); err != nil {
 				return err

@@ -82,7 +82,7 @@ func TestBudgetedReadWaitsOnlyIfUncached(t *testing.T) {
 			}
 
 			readDuringStep := 0
-			err = budget.Do(diskbudget.Normal, budget.StepLimit(), func() error {
+			err = budget.Do(diskbudget.Normal, budget.StepLimit(diskbudget.Normal), func() error {
 				go readAll()
 				synctest.Wait()
 				readDuringStep = len(read)

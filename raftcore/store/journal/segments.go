@@ -264,6 +264,13 @@ func (s *segmentRegistry) DroppedBytes() int64 {
 	return s.droppedBytes
 }
 
+// OldestPin identifies the pin that delays the deletion of dropped segments, if there are any.
+func (s *segmentRegistry) OldestPin() *SegmentPin {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.oldestPin
+}
+
 // Pin prevents the current segments from being deleted until Unpin is called.
 func (s *segmentRegistry) Pin() *SegmentPin {
 	s.mu.Lock()

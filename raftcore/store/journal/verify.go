@@ -19,18 +19,34 @@ type Pacing struct {
 func (j *Journal) ReadInSteps(dst []byte, at Position, p Pacing) error {
 	for part := range slices.Chunk(dst, p.StepBytes) {
 		err := p.Run(len(part), func() error {
-			pin := j.Pin()
-			defer j.Unpin(pin)
-
-			if !j.HasSegment(at.Segment()) {
-				return missingSegmentError(at.Segment())
-			}
-			return j.readAtPosition(part, at)
+			return j.ReadTogether(part, []ValueSpan{{Position: at, Length: uint32(len(part))}})
 		})
 		if err != nil {
 			return err
 		}
 		at += Position(len(part))
+	}
+	return nil
+}
+
+// ReadTogether fills dst with several ranges of one segment, which the disk reads concurrently. It
+// does not verify them, and returns ErrDamaged if the segment has been dropped.
+func (j *Journal) ReadTogether(dst []byte, spans []ValueSpan) error {
+	pin := j.Pin()
+	defer j.Unpin(pin)
+
+	if segment := spans[0].Position.Segment(); !j.HasSegment(segment) {
+		return missingSegmentError(segment)
+	}
+
+	for _, s := range spans[1:] {
+		j.Prefetch(s)
+	}
+	for _, s := range spans {
+		if err := j.readAtPosition(dst[:s.Length], s.Position); err != nil {
+			return err
+		}
+		dst = dst[s.Length:]
 	}
 	return nil
 }
