@@ -243,13 +243,17 @@ func (r *readCursor) withRaftEntrySource(
 	})
 }
 
+// timeLookupSemaphore limits the concurrent lookups that decompress stored batches. They wait for the
+// disk, so they must not hold decompressSemaphore, which appends need.
+var timeLookupSemaphore = make(chan struct{}, cap(decompressSemaphore))
+
 // withDecompressionLimit calls f with a snapshot of the store and its Raft log entries. It holds a
-// slot of decompressSemaphore meanwhile, so f may decompress batches.
+// slot of timeLookupSemaphore meanwhile, so f may decompress batches.
 func (r *readCursor) withDecompressionLimit(
 	f func(v store.View, prefix []byte, src partition.RaftEntrySource) error,
 ) error {
-	decompressSemaphore <- struct{}{}
-	defer func() { <-decompressSemaphore }()
+	timeLookupSemaphore <- struct{}{}
+	defer func() { <-timeLookupSemaphore }()
 	return r.withRaftEntrySource(f)
 }
 
