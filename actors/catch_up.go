@@ -23,7 +23,7 @@ type catchUpSender struct {
 
 	followers []*laggingFollower
 	flows     []raftcore.Flow // reused buffer
-	// storedEnd is the end of the latest range that Raft asked for in vain, or 0 if no follower lags.
+	// storedEnd is the end of the latest uncached range that Raft asked for, or 0 if no follower lags.
 	// Earlier entries are in the store, and cannot change during this term.
 	storedEnd raftcore.Index
 	// offered holds loaded entries while Raft is made to send them.
@@ -49,7 +49,7 @@ type laggingFollower struct {
 	// The lag, in entries, is checked once per election timeout.
 	ticksSinceLagCheck int
 	lowestLag          raftcore.Index
-	isLosingGround     bool
+	isLagGrowing       bool
 }
 
 // takeEntries returns the prefix of the uncached entries [lo, hi) that is ready to be sent.
@@ -127,7 +127,7 @@ func (c *catchUpSender) needsLoad(flow raftcore.Flow) bool {
 func (c *catchUpSender) startLoad(f *laggingFollower, flow raftcore.Flow) {
 	if f.ticksSinceLagCheck >= c.cfg.ElectionTicks {
 		f.ticksSinceLagCheck = 0
-		f.isLosingGround = c.lagOf(flow) > f.lowestLag
+		f.isLagGrowing = c.lagOf(flow) > f.lowestLag
 		f.lowestLag = min(f.lowestLag, c.lagOf(flow))
 	}
 
@@ -137,7 +137,7 @@ func (c *catchUpSender) startLoad(f *laggingFollower, flow raftcore.Flow) {
 		priority = diskbudget.Urgent
 	}
 
-	window := catchUpWindowID{c.nodeOf(f.id), f.isUrgent || f.isLosingGround && !f.isBackingOff}
+	window := catchUpWindowID{c.nodeOf(f.id), f.isUrgent || f.isLagGrowing && !f.isBackingOff}
 	f.load = c.loadEntries(flow.Next, c.storedEnd, window, priority, f.previousBytes)
 	f.waitsForTick = f.isBackingOff
 }

@@ -18,8 +18,8 @@ const (
 )
 
 // CatchUpBudget limits the stored entries that a node's replicas have read for one peer, and that
-// the peer has not acknowledged yet. Replicas take turns. The zero value is ready to use, and is
-// safe for concurrent use.
+// the peer has not acknowledged yet. Replicas are served in order. The zero value is ready to use,
+// and is safe for concurrent use.
 type CatchUpBudget struct {
 	// WindowBytes is the limit for each peer; 0 means 2 MiB. Followers that are needed for a quorum,
 	// or whose lag does not shrink, share a second window of four times that size.
@@ -49,10 +49,10 @@ type catchUpReservation struct {
 	isGranted, isReleased bool
 }
 
-func (b *CatchUpBudget) windowBytes() int { return cmp.Or(b.WindowBytes, catchUpWindowBytesDefault) }
-
-// loadBytes returns how much a replica reads in one turn.
-func (b *CatchUpBudget) loadBytes() int { return b.windowBytes() / loadsPerWindow }
+// loadBytes returns how much a replica reads for one reservation.
+func (b *CatchUpBudget) loadBytes(id catchUpWindowID) int {
+	return b.window(id).bytesMax / loadsPerWindow
+}
 
 // reserve queues r for a window. Once r fits, or the window is empty, onGranted runs on any
 // goroutine. It must not block.
@@ -70,7 +70,7 @@ func (b *CatchUpBudget) window(id catchUpWindowID) *catchUpWindow {
 		return w
 	}
 
-	w := &catchUpWindow{budget: b, bytesMax: b.windowBytes()}
+	w := &catchUpWindow{budget: b, bytesMax: cmp.Or(b.WindowBytes, catchUpWindowBytesDefault)}
 	if id.isExpedited {
 		w.bytesMax *= expeditedWindowFactor
 	}

@@ -18,14 +18,14 @@ type entryLoad struct {
 	err     error
 }
 
-// loadEntries starts a load as soon as the window has room. A single entry can exceed the usual size
+// loadEntries starts a load as soon as it fits the window. A single entry can exceed the usual size
 // of a load, so previousBytes gives the size of the caller's previous load as an estimate.
 func (m *sharedState) loadEntries(
 	lo, hi raftcore.Index, window catchUpWindowID, p diskbudget.Priority, previousBytes int,
 ) *entryLoad {
 	load := &entryLoad{lo: lo, hi: hi}
 	stored := m.log.EntryRange(lo, hi)
-	bytes := m.cfg.CatchUp.loadBytes()
+	bytes := m.cfg.CatchUp.loadBytes(window)
 
 	read := func(v store.View) (err error) {
 		load.entries, err = stored.Load(v, uint64(bytes))

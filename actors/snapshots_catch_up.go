@@ -15,8 +15,8 @@ const (
 	heldLogBytesMin = 1 << 30
 	// copyLagCheckElectionTimeouts is the interval at which the lag after a snapshot is compared.
 	copyLagCheckElectionTimeouts = 30
-	// A copy is reported as falling behind after copySetbacksMax setbacks of the same kind.
-	copySetbacksMax = 2
+	// A copy is reported as falling behind after this many overruns, or checks with a growing lag.
+	copyDelaysMax = 2
 )
 
 // replicaCopy tracks a member on the leader, from its first snapshot transfer until it has caught up.
@@ -64,7 +64,7 @@ func findProgress(all []raftcore.Progress, id raftcore.ReplicaID) (raftcore.Prog
 	return raftcore.Progress{}, false
 }
 
-// updateCopies forgets the copies that have ended, and finds those that fall behind.
+// updateCopies removes the copies that have ended, and finds those that fall behind.
 func (o *outgoingSnapshots) updateCopies(ticks int, progress []raftcore.Progress) {
 	// A learner may have received its snapshot from an earlier leader.
 	for _, p := range progress {
@@ -89,7 +89,7 @@ func (o *outgoingSnapshots) updateCopies(ticks int, progress []raftcore.Progress
 			c.checkLag(applied-min(applied, p.Match), ticks, copyLagCheckElectionTimeouts*o.cfg.ElectionTicks)
 		}
 
-		if p.Active && !p.InSync && max(c.overruns, c.lagIncreases) >= copySetbacksMax {
+		if p.Active && !p.InSync && max(c.overruns, c.lagIncreases) >= copyDelaysMax {
 			o.fallingBehind = append(o.fallingBehind, c.replica)
 		}
 	}

@@ -118,7 +118,7 @@ func TestLogIsKeptUntilCopyHasCaughtUp(t *testing.T) {
 	g.nodes[3].dropsIncoming = dropsAppends
 	c.sendRemainingChunks()
 
-	for range copySetbacksMax*copyLagCheckElectionTimeouts + 1 {
+	for range copyDelaysMax*copyLagCheckElectionTimeouts + 1 {
 		g.propose("after")
 		g.tick(ElectionTicksDefault)
 	}
@@ -137,7 +137,7 @@ func TestCopyThatCannotEndIsReported(t *testing.T) {
 	g := newGroupAtVersion10(t)
 	g.nodes[1].space.Update(16<<20+100<<10, smallDiskBytes)
 
-	for range copySetbacksMax {
+	for range copyDelaysMax {
 		g.wantFallingBehind()
 		c, _ := g.awaitResumable()
 		g.propose(makePayloads("during", 50, 10<<10)...)
