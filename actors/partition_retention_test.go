@@ -347,6 +347,12 @@ func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 					s.LogStart, s.FirstIndex, c.first)
 			}
 
+			// The space limit for a copy depends on this count of the expired records in the log.
+			want := int64(4-c.first) * int64(len(encodeTestBatch(1)))
+			if got := r.replicaActor.log.DeadBytes(); got != want {
+				t.Errorf("DeadBytes() = %d, want %d", got, want)
+			}
+
 			r.replicaActor.outgoingSnapshots.transfers = nil
 			r.queueForReplica(loopIterationRequest{})
 			r.runUntilIdle()

@@ -243,7 +243,7 @@ func (m *StateMachine) writeEntryStateChanges(at raftcore.Position, before parti
 	if m.state.firstIndexedOffset() != before.firstIndexedOffset() {
 		m.deleteTruncatedIndexRows(b)
 	}
-	if m.state.compaction.Revision > 0 && m.state.lastDeletableRaftIndex > before.lastDeletableRaftIndex {
+	if m.state.lastDeletableRaftIndex > before.lastDeletableRaftIndex {
 		m.packs.retainedRaftEntries.PassedBytes += int64(m.state.bytesBeforeLogStart - before.bytesBeforeLogStart)
 	}
 
