@@ -55,8 +55,10 @@ func (n *node) runAs(r diskReader, f func()) {
 }
 
 // meterActor is the actor.ReceiverMiddleware that charges an actor's reads to its current message.
+// It also shows the message to the log writer's checks.
 func (d *disk) meterActor(next actor.ReceiverFunc) actor.ReceiverFunc {
 	return func(ctx actor.ReceiverContext, env *actor.MessageEnvelope) {
+		d.recordLocalAppendResponse(env.Message)
 		d.node.runAs(diskReader{disk: d, actor: ctx.Actor(), message: env.Message}, func() { next(ctx, env) })
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -180,6 +181,34 @@ func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
 func (wr *logWriterState) recordResponseAsWrite(g raftcore.GroupID) {
 	if wr.running {
 		wr.writesInCurrentRun = append(wr.writesInCurrentRun, raftGroupWrite{g, wr.commitCount, true})
+	}
+}
+
+// recordLocalAppendResponse calls recordResponseAsWrite if message is an empty write with an append
+// response that never reaches the network. A replica sends itself an append to adopt the commit
+// index from a vote message.
+func (d *disk) recordLocalAppendResponse(message any) {
+	w, ok := message.(*actors.WriteRequest)
+	if !ok || !w.Sync || len(w.Batch.Ops()) > 0 {
+		return
+	}
+
+	done, ok := w.CompletionMessage.(*actors.WriteCompleted)
+	if !ok {
+		return
+	}
+
+	table := d.node.routerCore.Table()
+	for _, g := range table.Groups() {
+		if h, ok := table.Hosted(g); !ok || !h.PID.Equal(w.Requester) {
+			continue
+		}
+
+		for _, m := range done.Responses {
+			if m.GetType().String() == "MsgAppResp" {
+				d.logWriter.recordResponseAsWrite(g)
+			}
+		}
 	}
 }
 
