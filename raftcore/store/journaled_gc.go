@@ -93,7 +93,7 @@ func (k *JournaledKV) hasNewDeletes() bool {
 // the more segments it copies (journaled_gc_policy.go). It scans the whole index unless the store has
 // a complete spaceLedger.
 //
-// CollectGarbage calls proceed after each copied segment, with the number of bytes copied. If proceed
+// CollectGarbage calls proceed after every few copied segments, with the bytes copied. If proceed
 // returns false, copying stops. Only one goroutine at a time may call CollectGarbage.
 func (k *JournaledKV) CollectGarbage(proceed func(bytes int) bool) error {
 	if err := k.convertToLedger(1); err != nil {
@@ -250,35 +250,62 @@ func (k *JournaledKV) dropDeadSegments(segments []uint32) error {
 	return nil
 }
 
-// relocateSegments copies the live values out of each segment in turn, and then drops it.
-func (k *JournaledKV) relocateSegments(segments []uint32, proceed func(bytes int) bool) error {
-	segmentsPerSearch := segmentsPerSearchMax
-	if k.ledger.isComplete.Load() {
-		segmentsPerSearch = 1
-	}
-
-	for part := range slices.Chunk(segments, segmentsPerSearch) {
-		live, err := k.gcJob().findLiveValues(part...)
-		if err != nil {
-			return err
-		}
-
-		for _, segment := range part {
-			copiedBytes, isVacated, err := k.gcJob().relocate(live[segment])
-			if err == nil && isVacated {
-				err = k.dropSegments(segment)
+// relocateSegments copies the live values out of a few segments at a time, and then drops them.
+func (k *JournaledKV) relocateSegments(segments []uint32, proceed func(bytes int) bool) (err error) {
+	var live map[uint32][]valueRef
+	for len(segments) > 0 {
+		part := segments[:k.countSegmentsForOneStep(segments)]
+		if _, isKnown := live[part[len(part)-1]]; !isKnown {
+			searched := part
+			if !k.ledger.isComplete.Load() { // each search scans the whole index
+				searched = segments[:min(len(segments), segmentsPerSearchMax)]
 			}
+
+			live, err = k.gcJob().findLiveValues(searched...)
 			if err != nil {
 				return err
 			}
-
-			if !proceed(copiedBytes) {
-				k.lastGCScan.hasBacklog = true
-				return nil
-			}
 		}
+
+		copiedBytes, err := k.vacateSegments(part, live)
+		if err != nil {
+			return err
+		}
+		if !proceed(copiedBytes) {
+			k.lastGCScan.hasBacklog = true
+			return nil
+		}
+		segments = segments[len(part):]
 	}
 	return nil
+}
+
+// countSegmentsForOneStep returns how many of the first segments fit into one step, but at least one.
+// On a busy disk, a step waits for several commits, however little it copies.
+func (k *JournaledKV) countSegmentsForOneStep(segments []uint32) int {
+	bytesLeft := int64(k.gcJob().stepLimit().Bytes)
+	for n, segment := range segments {
+		bytesLeft -= k.lastGCScan.liveBytesBySegment[segment]
+		if bytesLeft < 0 || n == segmentsPerSearchMax {
+			return max(1, n)
+		}
+	}
+	return len(segments)
+}
+
+func (k *JournaledKV) vacateSegments(segments []uint32, live map[uint32][]valueRef) (copiedBytes int, err error) {
+	var refs []valueRef
+	for _, segment := range segments {
+		refs = append(refs, live[segment]...)
+	}
+
+	copiedBytes, vacatedCounts, err := k.gcJob().relocate(refs)
+	if err != nil {
+		return copiedBytes, err
+	}
+
+	vacated := slices.DeleteFunc(slices.Clone(segments), func(s uint32) bool { return vacatedCounts[s] < len(live[s]) })
+	return copiedBytes, k.dropSegments(vacated...)
 }
 
 // dropSegments drops segments to which the index no longer points. It fsyncs the journal first,

@@ -228,7 +228,7 @@ func scanSmallValues(v View, lo, hi []byte, f func(key, value []byte) bool) erro
 	return v.Scan(lo, hi, false, f)
 }
 
-// readValues reads values of one segment, which must be in file order, and combines neighbors into
+// readValues reads journal values, which must be in file order, and combines neighbors into
 // one read. It calls f for each intact value, whose bytes are valid only during the call. It reports
 // the corrupt ones that are still live to the OnCorruption callback.
 func (j maintenanceJob) readValues(refs []valueRef, f func(valueRef, []byte) error) error {

@@ -17,10 +17,11 @@ type valueCopy struct {
 
 // relocate copies values, which must be in file order, to the end of the journal. It leaves a corrupt
 // value in place, so that its replica detects the corruption. It returns the number of bytes copied,
-// and whether the index no longer points to any of the originals.
-func (j maintenanceJob) relocate(refs []valueRef) (copiedBytes int, isVacated bool, err error) {
+// and for each segment the number of originals to which the index no longer points.
+func (j maintenanceJob) relocate(refs []valueRef) (copiedBytes int, vacatedCounts map[uint32]int, err error) {
 	var held []valueCopy
-	heldBytes, intactCount := 0, 0
+	heldBytes := 0
+	vacatedCounts = map[uint32]int{}
 	writeHeld := func() error {
 		err := j.writeSortedCopies(held)
 		copiedBytes += heldBytes
@@ -31,7 +32,7 @@ func (j maintenanceJob) relocate(refs []valueRef) (copiedBytes int, isVacated bo
 	err = j.readValues(refs, func(ref valueRef, value []byte) error {
 		held = append(held, valueCopy{valueRef: ref, value: bytes.Clone(value)})
 		heldBytes += len(value)
-		intactCount++
+		vacatedCounts[ref.span.Position.Segment()]++
 		if heldBytes < relocateSortStepsMax*j.kv.stepBytes {
 			return nil
 		}
@@ -41,7 +42,7 @@ func (j maintenanceJob) relocate(refs []valueRef) (copiedBytes int, isVacated bo
 		err = writeHeld()
 	}
 
-	return copiedBytes, intactCount == len(refs), err
+	return copiedBytes, vacatedCounts, err
 }
 
 // writeSortedCopies writes in key order, which makes each log contiguous for later reads. It fsyncs

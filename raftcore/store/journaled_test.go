@@ -324,8 +324,8 @@ func TestGCDoesNotCopyChangedValues(t *testing.T) {
 	b := new(Batch)
 	b.Delete([]byte("b"))
 	must(t, r.kv.Commit(b, false))
-	if _, isVacated, err := r.kv.gcJob().relocate(live[1]); len(live[1]) != 3 || !isVacated || err != nil {
-		t.Fatalf("relocate(%d values) = %t, %v, want 3 values and true", len(live[1]), isVacated, err)
+	if _, vacated, err := r.kv.gcJob().relocate(live[1]); len(live[1]) != 3 || vacated[1] != 3 || err != nil {
+		t.Fatalf("relocate(%d values) = %v, %v, want 3 values, all vacated", len(live[1]), vacated, err)
 	}
 
 	wantDump(t, dumpAll(t, r.kv), "a="+strings.Repeat("new", 300), "c="+strings.Repeat("kept", 300))

@@ -29,19 +29,21 @@ func (j *Journal) ReadInSteps(dst []byte, at Position, p Pacing) error {
 	return nil
 }
 
-// ReadTogether fills dst with several ranges of one segment, which the disk reads concurrently. It
-// does not verify them, and returns ErrDamaged if the segment has been dropped.
+// ReadTogether fills dst with several ranges of the journal, which the disk reads concurrently. It
+// does not verify them, and returns ErrDamaged if a segment has been dropped.
 func (j *Journal) ReadTogether(dst []byte, spans []ValueSpan) error {
 	pin := j.Pin()
 	defer j.Unpin(pin)
 
-	if segment := spans[0].Position.Segment(); !j.HasSegment(segment) {
-		return missingSegmentError(segment)
+	for i, s := range spans {
+		if segment := s.Position.Segment(); !j.HasSegment(segment) {
+			return missingSegmentError(segment)
+		}
+		if i > 0 {
+			j.Prefetch(s)
+		}
 	}
 
-	for _, s := range spans[1:] {
-		j.Prefetch(s)
-	}
 	for _, s := range spans {
 		if err := j.readAtPosition(dst[:s.Length], s.Position); err != nil {
 			return err
