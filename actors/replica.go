@@ -86,6 +86,7 @@ func (r *Replica) Receive(ctx actor.Context) {
 		r.onSnapshotTransferEnded(m)
 	case *CorruptionDetected:
 		r.recordCorruption(m.Err)
+		r.snapshotReceiver.discardIfCorrupt(m.Err)
 	case *RepairStatus:
 		r.latestRepairStatus = *m
 	case *PeerUnreachable:

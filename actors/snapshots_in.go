@@ -32,6 +32,9 @@ type snapshotReceiver struct {
 	// While isReading is set, chunks wait in postponed for a background read.
 	isReading bool
 	postponed []*RaftRPC
+
+	isVerifying      bool
+	awaitingVerifier *snapshotChunkStored // the last chunk of a complete snapshot, or nil
 }
 
 // incomingSnapshot is a snapshot that is being received. Its data goes under a new key prefix in
@@ -223,17 +226,30 @@ func (s *snapshotReceiver) onChunkStored(m *snapshotChunkStored) {
 		m.request.Reply.OnRPCResponse(RaftRPCResponse{Err: ErrStopped})
 	case !m.isLastChunk:
 		m.request.Reply.OnRPCResponse(RaftRPCResponse{})
-	// The snapshot was dropped or replaced while its last chunk was being written, but Raft still
-	// needs a snapshot. Respond with the offset from which the leader must resend it.
-	case m.snapshot != s.incoming && s.raftCore.NeedsSnapshot(m.request.raftMessage):
-		m.request.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: s.buildResumeResponse(m.request)})
-	case !m.snapshot.staging.IsComplete() && s.raftCore.NeedsSnapshot(m.request.raftMessage):
-		resp := s.buildResumeResponse(m.request)
-		resp.NeedsNewerSnapshot = true
-		m.request.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: resp})
 	default:
-		s.readyToInstall = append(s.readyToInstall, m.request)
+		s.respondToLastChunk(m)
 	}
+}
+
+func (s *snapshotReceiver) respondToLastChunk(m *snapshotChunkStored) {
+	switch {
+	case !s.raftCore.NeedsSnapshot(m.request.raftMessage):
+		s.readyToInstall = append(s.readyToInstall, m.request) // Raft produces the response
+	// The snapshot was dropped or replaced after its last chunk arrived. Respond with the offset
+	// from which the leader must resend it.
+	case m.snapshot != s.incoming:
+		m.request.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: s.buildResumeResponse(m.request)})
+	case !m.snapshot.staging.IsComplete():
+		s.requestNewerSnapshot(m.request)
+	default:
+		s.installOnceVerified(m)
+	}
+}
+
+func (s *snapshotReceiver) requestNewerSnapshot(u *RaftRPC) {
+	resp := s.buildResumeResponse(u)
+	resp.NeedsNewerSnapshot = true
+	u.Reply.OnRPCResponse(RaftRPCResponse{Snapshot: resp})
 }
 
 // discardIncomingSnapshot abandons the snapshot and deletes its staged data.
@@ -249,6 +265,7 @@ func (s *snapshotReceiver) discardIncomingSnapshot() {
 // abandonTransfer gives up the current transfer. It keeps the entries of a resumable snapshot.
 func (s *snapshotReceiver) abandonTransfer() {
 	if s.partial != nil && s.partial.IsUseful(s.raftCore.Status().Commit) {
+		s.partial.ExpireVerification()
 		s.forgetTransfer()
 	} else {
 		s.discardIncomingSnapshot()
@@ -276,6 +293,9 @@ func (s *snapshotReceiver) advanceTicks(ticks int) {
 	}
 
 	s.incoming.idleTicks += ticks
+	if s.incoming.idleTicks >= verifyWaitElectionTimeouts*s.cfg.ElectionTicks {
+		s.stopWaitingForVerifier()
+	}
 	if s.incoming.idleTicks >= snapshotIdleElectionTimeouts*s.cfg.ElectionTicks {
 		s.cfg.Logger.Warn("abandoned an incoming snapshot transfer: timed out waiting for the next chunk",
 			"group", s.cfg.Group, "snapshot", s.incoming.key.snapshotID)
@@ -284,14 +304,18 @@ func (s *snapshotReceiver) advanceTicks(ticks int) {
 }
 
 func (s *snapshotReceiver) hasPendingWork() bool {
-	return s.incoming != nil || s.partial != nil || s.isReading || len(s.readyToInstall) > 0 || s.reloadingSnapshot
+	return s.incoming != nil || s.partial != nil || s.isReading || s.isVerifying ||
+		len(s.readyToInstall) > 0 || s.reloadingSnapshot
 }
 
 func (s *snapshotReceiver) shutdown() {
 	s.incoming.releaseSpace()
 	failRPCs(s.readyToInstall, ErrStopped)
 	failRPCs(s.postponed, ErrStopped)
-	s.readyToInstall, s.postponed = nil, nil
+	if s.awaitingVerifier != nil {
+		s.awaitingVerifier.Fail(ErrStopped)
+	}
+	s.readyToInstall, s.postponed, s.awaitingVerifier = nil, nil, nil
 }
 
 // onSnapshotInstalled records that the snapshot in the storage append m has replaced the Raft log.

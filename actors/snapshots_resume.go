@@ -31,9 +31,7 @@ func (s *snapshotReceiver) loadPartialCopy(partial *store.PartialCopy) {
 	s.readBeforeNextChunk(partial.LoadMore, func(err error) {
 		switch {
 		case err != nil:
-			s.cfg.Logger.Warn("discarded a partly received snapshot that cannot be read",
-				"group", s.cfg.Group, "err", err)
-			s.discardIncomingSnapshot()
+			s.discardUnreadableCopy(err)
 		case partial.IsLoaded():
 			s.partial = partial
 		default:

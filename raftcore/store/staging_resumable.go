@@ -18,6 +18,7 @@ import (
 // The store holds no separate record of the progress. After a restart, LoadMore lists the entries.
 type PartialCopy struct {
 	entries       entrySet
+	verified      entrySet // see CopyVerifier
 	lister        entryLister
 	snapshotIndex raftcore.Index
 }
@@ -87,6 +88,7 @@ var resumableRecordOrder = []byte{
 // resumedStaging is the additional state of a StagedSnapshot that continues a PartialCopy.
 type resumedStaging struct {
 	partial *PartialCopy
+	kept    entrySet // the entries that partial had before this transfer
 	// wanted holds the entries of the snapshot. It is final once isTrimmed is set, and partial then
 	// has no other entries.
 	wanted    entrySet
@@ -107,7 +109,9 @@ func (l *Log) ResumeSnapshot(b *Batch, c *PartialCopy, at raftcore.Position, con
 	c.snapshotIndex = at.Index
 	b.DeleteRange(lo, hi)
 	b.Require(raftcore.FeatureResumableSnapshots.Version())
-	l.stagedSnapshot = &StagedSnapshot{log: l, position: at, confState: conf, resumed: &resumedStaging{partial: c}}
+
+	resumed := &resumedStaging{partial: c, kept: slices.Clone(c.entries)}
+	l.stagedSnapshot = &StagedSnapshot{log: l, position: at, confState: conf, resumed: resumed}
 	return l.stagedSnapshot
 }
 

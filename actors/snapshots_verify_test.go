@@ -1,0 +1,72 @@
+package actors
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit/rot"
+)
+
+// corruptStagedEntry makes the tenth entry of the node's staged snapshot unreadable.
+func (m *testNode) corruptStagedEntry() *rot.KV {
+	kv, staged := rot.Wrap(m.kv), 0
+	n, err := kv.CorruptMatchingValues(testGroupID, func(key []byte) bool {
+		const generationLastByte = 16
+		if !rot.IsEntryKey(key) || key[generationLastByte] != 2 {
+			return false
+		}
+		staged++
+		return staged == 10
+	})
+	if n != 1 || err != nil {
+		m.group.t.Fatalf("CorruptMatchingValues() = %d, %v, want 1", n, err)
+	}
+
+	m.slowStore.Log = kv
+	return kv
+}
+
+// The entry becomes corrupt after the receiver has reported it as kept.
+func TestCorruptCopyIsNotInstalled(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		g := newGroupAtVersion10(t)
+		m := g.nodes[3]
+		g.interruptCopy()
+		if restarts {
+			m.crash()
+		}
+
+		c, _ := g.awaitResumable()
+		m.corruptStagedEntry()
+		if resp := c.sendRemainingChunks(); resp.GetSuccess() {
+			t.Fatalf("response with a corrupt entry (restart: %t) = %v, want no success", restarts, resp)
+		}
+
+		m.slowStore.Log = m.kv
+		c, query := g.awaitResumable()
+		if resp := c.sendRemainingChunks(); len(query.GetKeptEntries()) > 0 || !resp.GetSuccess() {
+			t.Fatalf("next transfer kept %v and got %v, want nothing kept and success", query.GetKeptEntries(), resp)
+		}
+	}
+}
+
+// The scrub finds the corruption during the first transfer.
+func TestCopyReportedCorruptIsNotInstalled(t *testing.T) {
+	for _, newReport := range []func(error) any{
+		func(err error) any { return &CorruptionDetected{Err: err} },
+		func(error) any { return &RepairStatus{Group: testGroupID, State: Repairing, Generation: 2} },
+	} {
+		g := newGroupAtVersion10(t)
+		c, _ := g.awaitResumable()
+		for range (5 << 20) / snapshotChunkBytesDefault {
+			c.sendNextChunk()
+		}
+
+		kv := g.nodes[3].corruptStagedEntry()
+		kv.OnCorruption(func(err *store.CorruptionError) { g.nodes[3].queueForReplica(newReport(err)) })
+		kv.ReportAllCorruption()
+		if resp := c.sendRemainingChunks(); resp.GetSuccess() {
+			t.Fatalf("response after %T = %v, want no success", newReport(nil), resp)
+		}
+	}
+}
