@@ -15,7 +15,7 @@ const (
 	// The window shrinks after each step that takes longer than stepTimeTarget.
 	stepTimeTarget = 4 * time.Millisecond
 	// commitAgeMax is how long a large commit widens the window, by at most extraUnitsMax.
-	commitAgeMax  = 500 * time.Millisecond
+	commitAgeMax  = 2 * time.Second
 	extraUnitsMax = 8 << 20 / bytesPerUnit
 
 	// StepBytes is the size of a transfer that fits in the smallest window.
