@@ -34,6 +34,8 @@ type ReadOptions struct {
 	Prefetch func(first, last raftcore.Index) error
 	// PackSections, if set, lets a read that is smaller than a pack load only a part of the pack.
 	PackSections PackSectionSource
+	// ShouldEnd, if set, can end a read that has made progress before its next Raft entry.
+	ShouldEnd func() bool
 }
 
 // RaftEntrySource returns the log position and data of the Raft entry at index i. It must read from
@@ -146,7 +148,7 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 		}
 	}
 
-	for f.result.Next < b.compaction.PackedEnd && !f.isFull() {
+	for f.result.Next < b.compaction.PackedEnd && !f.isFull() && !f.endIfRequested(opts) {
 		if err := f.addNextCompactedEntry(v, prefix, opts); err != nil {
 			return err
 		}
@@ -166,7 +168,7 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 			}
 		}
 
-		for i := 0; i < len(rows) && !f.noMoreBatches; i++ {
+		for i := 0; i < len(rows) && !f.endIfRequested(opts); i++ {
 			if err := f.addBatchesOfIndexRow(&rows[i]); err != nil {
 				return err
 			}
@@ -248,6 +250,14 @@ type readResultBuilder struct {
 }
 
 func (f *readResultBuilder) isFull() bool { return f.noMoreBatches || f.noMoreRaftEntries }
+
+// endIfRequested applies opts.ShouldEnd, and reports whether the read has ended.
+func (f *readResultBuilder) endIfRequested(opts *ReadOptions) bool {
+	if f.hasAddedOrSkippedBatch && opts.ShouldEnd != nil && opts.ShouldEnd() {
+		f.noMoreBatches = true
+	}
+	return f.noMoreBatches
+}
 
 // addNextCompactedEntry adds the next batches of the compacted part of the log to the result. Those
 // batches are stored in Raft entries called packs, and each call reads one. If no pack is left, it

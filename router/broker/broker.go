@@ -55,10 +55,10 @@ type Broker struct {
 func New(cfg Config) *Broker {
 	d := operation.NewDeps(cfg)
 	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
-	reader := &Reader{deps: d, packLayouts: new(packLayoutCache)}
+	responseBuffer := flow.NewBufferLimiter(cfg.ResponseBufferBytesMax)
+	reader := &Reader{deps: d, packLayouts: new(packLayoutCache), responseBuffer: responseBuffer}
 
 	appender := &Appender{deps: d, validator: validator}
-	responseBuffer := flow.NewBufferLimiter(cfg.ResponseBufferBytesMax)
 	queueService := queues.New(d, queueLogs{appender, reader})
 
 	lagTracker := lag.NewTracker(cfg.LagMeasurementInterval)

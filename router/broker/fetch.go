@@ -35,6 +35,7 @@ type Reader struct {
 	RackCounters     RackCounters
 	tailCache        tailcache.Cache
 	packLayouts      *packLayoutCache // a pointer, so that Reader stays comparable
+	responseBuffer   *flow.BufferLimiter
 }
 
 // RackCounters counts the bytes that gRPC clients with a rack have read from this node's replicas.
@@ -169,6 +170,9 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 			return Records{Chunk: chunk}, nil
 		}
 	}
+
+	began := time.Now()
+	opts.ShouldEnd = func() bool { return r.reader.shouldEndRead(began) }
 
 	var c Records
 	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {

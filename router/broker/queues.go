@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+"time"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -42,6 +43,8 @@ func (l queueLogs) Read(
 	records, err := leader.readLocal(ctx, from, bytesMax)
 	return records.Chunk, records.Release, err
 }
+
+func (l queueLogs) ShouldEndRead(began time.Time) bool { return l.reader.shouldEndRead(began) }
 
 func (queueLogs) Inflate(batch []byte) ([]byte, error) {
 	decompressSemaphore <- struct{}{}

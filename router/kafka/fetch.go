@@ -73,6 +73,7 @@ type activeFetch struct {
 	bytesMin, bytesMax int
 	startedAt          time.Time
 	deadline           time.Time
+	reservedAt         time.Time // when the Fetch last reserved space in the response buffer
 	electionDeadline   time.Time // zero unless a partition is waiting for an election
 
 	results []fetchResult
@@ -500,8 +501,8 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	from := raftcore.Offset(r.partition.Offset)
 	spaceLeft := f.responseBytesMax() - f.inMemoryRecordBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	full := f.quotaThrottleTime > 0 ||
-		f.inMemoryRecordBytes > 0 && (limit == 0 || f.discardedBytes >= discardedBytesMax)
+	full := f.quotaThrottleTime > 0 || f.inMemoryRecordBytes > 0 &&
+		(limit == 0 || f.discardedBytes >= discardedBytesMax || f.broker.ShouldEndRead(f.reservedAt))
 	if full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
 		r.setOffsetBounds(bounds.LogStart, bounds.LastStable, bounds.HighWatermark)
@@ -513,6 +514,7 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 		if err := f.conn.reserveResponseBytes(ctx, fetchReservationBytes); err != nil {
 			return err // the connection has closed
 		}
+		f.reservedAt = time.Now()
 	}
 
 	records, err := replica.Read(ctx, from, limit)

@@ -104,6 +104,13 @@ func (o *BufferLimiter) Usage() BufferUsage {
 	}
 }
 
+// HasWaiters reports whether a call is waiting for buffer space.
+func (o *BufferLimiter) HasWaiters() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.waitingHosts) > 0
+}
+
 // HostBytesMax returns how many bytes the clients of one host may reserve in total.
 func (o *BufferLimiter) HostBytesMax() int64 { return o.hostBytesMax }
 

@@ -72,6 +72,7 @@ type fetcher struct {
 	isForReceive bool
 
 	fetchRound
+	readingSince time.Time // when the read of the first records began
 }
 
 // fetchRound is the result of one pass over the partitions.
@@ -260,7 +261,8 @@ func (f *fetcher) readAndSettle(ctx context.Context, h *dispatch.Hosted, t *targ
 
 	f.bytes += c.Bytes
 	f.mustRespond = true
-	f.isFull = res.IsLastAttempt || f.records >= f.RecordsMax || f.bytes >= f.BytesMax
+	f.isFull = res.IsLastAttempt || f.records >= f.RecordsMax || f.bytes >= f.BytesMax ||
+		f.service.logs.ShouldEndRead(f.readingSince)
 	f.results = append(f.results, Fetched{
 		Partition: t.Partition,
 		Batches:   c.Batches,
@@ -279,6 +281,10 @@ func (f *fetcher) read(
 		f.mustRespond = true
 		f.isFull = true
 		return share.Collected{}, nil
+	}
+
+	if f.records == 0 {
+		f.readingSince = time.Now()
 	}
 	return f.service.collect(ctx, h, t, res.Deliveries, f.BytesMax-f.bytes, f.isForReceive)
 }

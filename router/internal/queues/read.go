@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -12,14 +13,20 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
-// collect reads the wanted records from a local replica.
+// collect reads the wanted records from a local replica. It returns only the first ones if
+// they exceed bytesMax or the disk is slow.
 func (s *Service) collect(
 	ctx context.Context, h *dispatch.Hosted, t *target, wanted []share.Delivery, bytesMax int, alwaysInflate bool,
 ) (share.Collected, error) {
 	release := func() {}
 	defer func() { release() }()
 
+	began := time.Now()
+	hasBatches := false
 	read := func(from raftcore.Offset, bytesMax int) (_ [][]byte, _ raftcore.Offset, err error) {
+		if hasBatches && s.logs.ShouldEndRead(began) {
+			return nil, from, nil
+		}
 		release()
 
 		var c partition.Chunk
@@ -27,6 +34,8 @@ func (s *Service) collect(
 		if _, isDeleted := errors.AsType[*partition.OutOfRangeError](err); isDeleted {
 			return nil, from, nil // the truncation has removed and counted the offset
 		}
+
+		hasBatches = hasBatches || len(c.Batches) > 0
 		return c.Batches, c.Next, err
 	}
 

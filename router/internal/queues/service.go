@@ -29,6 +29,8 @@ type Logs interface {
 	Read(
 		ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, bytesMax int, committedOnly bool,
 	) (c partition.Chunk, release func(), err error)
+	// ShouldEndRead reports whether a fetch that has been reading since the given time should respond.
+	ShouldEndRead(began time.Time) bool
 	// Inflate decompresses a batch, within the node's limit on concurrent decompressions.
 	Inflate(batch []byte) ([]byte, error)
 	// AppendTime returns when the first record at or after an offset was appended, or 0 if there is
