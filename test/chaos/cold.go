@@ -154,6 +154,15 @@ func (c *coldCluster) restartVictim(ctx context.Context) (string, error) {
 }
 
 func (c *coldCluster) replaceVictim(ctx context.Context) (string, error) {
+	// A client that finds another node at the victim's address closes all its connections (KIP-1242).
+	// The nodes would count its abandoned writes as failed.
+	err := c.poll(ctx, "the producers drop the failed node", func() (bool, error) {
+		return c.load.allKnowBrokers(2), nil
+	})
+	if err != nil {
+		return "", err
+	}
+
 	if err := c.volumes[coldVictim].Close(); err != nil {
 		return "", err
 	}

@@ -76,7 +76,7 @@ func (l coldLoad) create(ctx context.Context, c *cluster, addrs []string) error 
 		}
 
 		t.pacedProducer, err = newPacedProducer(addrs, t.name, coldPartitions,
-			kgo.ProducerLinger(0), kgo.MetadataMinAge(coldRetryDelay),
+			kgo.ProducerLinger(0), kgo.MetadataMinAge(coldRetryDelay), kgo.MetadataMaxAge(time.Second),
 			kgo.RetryBackoffFn(func(int) time.Duration { return coldRetryDelay }))
 		if err != nil {
 			return err
@@ -92,6 +92,11 @@ func (l coldLoad) close() {
 			t.client.Close()
 		}
 	}
+}
+
+// allKnowBrokers reports whether the metadata of every producer has the given number of brokers.
+func (l coldLoad) allKnowBrokers(count int) bool {
+	return !slices.ContainsFunc(l, func(t *coldTopic) bool { return len(t.client.DiscoveredBrokers()) != count })
 }
 
 // fill writes the topics in the proportions of their rates, but without pauses, until they hold the
