@@ -64,6 +64,7 @@ type LogWriter struct {
 	writesLeftFromLastBatch int // writes in queue that did not fit into the previous commit
 	queuedBytes             int // total size of the queued writes
 	unsyncedChunkBytes      int
+	lastOtherBytes          int // size of the previous commit without its snapshot chunks
 	batch                   store.Batch
 	failed                  bool
 }
@@ -162,6 +163,26 @@ func (l *LogWriter) fillBatch(ws []*WriteRequest) int {
 	return len(ws)
 }
 
+// measureChunks counts the snapshot chunks of a commit, and records in each the size of the other
+// writes that it has waited for.
+func (l *LogWriter) measureChunks(ws []*WriteRequest) {
+	var chunks []*snapshotChunkStored
+	otherBytes := 0
+	for _, w := range ws {
+		if chunk, isChunk := w.CompletionMessage.(*snapshotChunkStored); isChunk {
+			chunks = append(chunks, chunk)
+			l.unsyncedChunkBytes += w.Batch.Bytes()
+		} else {
+			otherBytes += w.Batch.Bytes()
+		}
+	}
+
+	for _, chunk := range chunks {
+		chunk.otherBytes = max(otherBytes, l.lastOtherBytes)
+	}
+	l.lastOtherBytes = otherBytes
+}
+
 // commitAndRecordMetrics writes the batch. It converts a panic in the store into an error, so that
 // the whole node stops and not only this actor.
 func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
@@ -185,11 +206,9 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 			sync = true
 			appends++
 		}
-		if _, isChunk := w.CompletionMessage.(*snapshotChunkStored); isChunk {
-			l.unsyncedChunkBytes += w.Batch.Bytes()
-		}
 	}
 
+	l.measureChunks(ws)
 	if sync || l.unsyncedChunkBytes >= unsyncedChunkBytesMax {
 		sync, l.unsyncedChunkBytes = true, 0
 	}

@@ -11,6 +11,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
+// chunkWindowBytesMax limits incomingSnapshot.windowBytes.
+const chunkWindowBytesMax = 4 << 20
+
 // snapshotReceiver receives a snapshot from the leader, and stores its chunks until it can be
 // installed.
 type snapshotReceiver struct {
@@ -41,7 +44,7 @@ type snapshotReceiver struct {
 // the store, called a generation. The steps are:
 //
 //  1. Each chunk is validated and written to the new generation. The leader may send the next chunk
-//     once this one is stored.
+//     once this one is stored, or fits in windowBytes.
 //  2. After the last chunk, the replica steps a MsgSnap, and Raft accepts the snapshot.
 //  3. One fsynced write switches to the new generation, stores the hard state and deletes the
 //     old keys.
@@ -55,6 +58,11 @@ type incomingSnapshot struct {
 	nextByteOffset uint64 // byte offset at which the next chunk must start
 	idleTicks      int    // ticks since the last chunk
 	span           *trace.Span
+
+	// Up to windowBytes of chunks are acknowledged before they are stored. The window is half of the
+	// other writes in a commit, so a copy gets a share of a saturated disk, and adds only one chunk
+	// to a small commit.
+	windowBytes, unstoredBytes int
 }
 
 // snapshotKey identifies a snapshot. Equal keys imply identical bytes.
@@ -73,12 +81,18 @@ type snapshotChunkStored struct {
 	request     *RaftRPC
 	snapshot    *incomingSnapshot
 	isLastChunk bool
+	isAcked     bool // the request already has its response
+	otherBytes  int  // set by LogWriter.measureChunks
 }
 
 var _ Request = (*snapshotChunkStored)(nil)
 
 // Fail implements Request.
-func (m *snapshotChunkStored) Fail(err error) { m.request.Fail(err) }
+func (m *snapshotChunkStored) Fail(err error) {
+	if !m.isAcked {
+		m.request.Fail(err)
+	}
+}
 
 func (*snapshotChunkStored) wakeMode() wakeMode { return wakesUntilNextTick }
 
@@ -152,8 +166,16 @@ func (s *snapshotReceiver) receiveChunk(u *RaftRPC) (needed bool) {
 	}
 
 	s.cfg.Counters.SnapshotChunks.Add(1)
-	w.CompletionMessage = &snapshotChunkStored{s.cfg.Incarnation, u, in, req.GetDone()}
+	in.unstoredBytes += len(req.GetData())
+	isAcked := !req.GetDone() && len(req.GetData()) > 0 && in.unstoredBytes <= in.windowBytes
+	w.CompletionMessage = &snapshotChunkStored{
+		incarnation: s.cfg.Incarnation, request: u, snapshot: in, isLastChunk: req.GetDone(), isAcked: isAcked,
+	}
+
 	s.submitWrite(w)
+	if isAcked {
+		u.Reply.OnRPCResponse(RaftRPCResponse{})
+	}
 	return true
 }
 
@@ -219,9 +241,13 @@ func (s *snapshotReceiver) buildResumeResponse(u *RaftRPC) *raftv1.InstallSnapsh
 // onChunkStored acknowledges a stored snapshot chunk to the leader. After the last chunk, it
 // instead queues the snapshot to be installed in this loop iteration.
 func (s *snapshotReceiver) onChunkStored(m *snapshotChunkStored) {
-	m.snapshot.reservation.recordStored(uint64(len(m.request.Snapshot.GetData())))
+	chunkBytes := len(m.request.Snapshot.GetData())
+	m.snapshot.reservation.recordStored(uint64(chunkBytes))
+	m.snapshot.unstoredBytes -= chunkBytes
+	m.snapshot.windowBytes = min(m.otherBytes/2, chunkWindowBytesMax)
 
 	switch {
+	case m.isAcked:
 	case m.incarnation != s.cfg.Incarnation || s.fatalErr != nil:
 		m.request.Reply.OnRPCResponse(RaftRPCResponse{Err: ErrStopped})
 	case !m.isLastChunk:
