@@ -294,6 +294,35 @@ func TestTruncationWaitsForRaftAppliedIndex(t *testing.T) {
 	}
 }
 
+// A transfer has sent none of ten records when some of them are deleted.
+func TestCopySkipsLargeDeletion(t *testing.T) {
+	for deleted, wantFirst := range map[int]raftcore.Index{2: 2, 9: 11} {
+		r := newPartitionFixture(t, func(*ReplicaConfig) {})
+		r.dispatcher.runUntilIdle()
+		r.replicateFromNode2(5, slices.Repeat([][]byte{encodeTestEntry(1, encodeTestBatch(1))}, 10)...)
+
+		s := &outgoingSnapshot{source: &SnapshotSource{mayResume: true}}
+		r.replicaActor.outgoingSnapshots.transfers = []*outgoingSnapshot{s}
+		c := r.replicaActor.outgoingSnapshots.trackCopy(s.source.toReplica)
+
+		deletion := partition.Truncation{
+			To:      raftcore.Offset(deleted),
+			Bytes:   uint64(deleted * len(encodeTestBatch(1))),
+			Discard: raftcore.Index(deleted + 1),
+		}.Command().AppendTo(nil, raftcore.Version2)
+		r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+			Type: raftv1.MessageType_MESSAGE_TYPE_APPEND, Term: 5, Index: 11, LogTerm: 5, Commit: 12,
+			Entries: []*raftv1.LogEntry{{Term: 5, Index: 12, Data: encodeTestEntry(2, deletion)}},
+		}))
+		r.runUntilIdle()
+
+		if got := r.status(); int(got.LogStart) != deleted || got.FirstIndex != wantFirst || c.Overruns != 0 {
+			t.Errorf("log start %d, first index %d, %d overruns, want %d, %d and 0",
+				got.LogStart, got.FirstIndex, c.Overruns, deleted, wantFirst)
+		}
+	}
+}
+
 func TestTruncationWaitsForSnapshotTransfer(t *testing.T) {
 	for _, c := range []struct {
 		name     string

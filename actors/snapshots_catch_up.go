@@ -3,45 +3,53 @@ package actors
 import (
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
 
-const (
-	// heldLogBytesMin is how much obsolete Raft log a leader may keep for a copy, if its disk has the
-	// room. The limit of a larger replica is its size, which is enough for any copy that is faster
-	// than the writes.
-	heldLogBytesMin = 1 << 30
-	// copyLagCheckElectionTimeouts is the interval at which the lag after a snapshot is compared.
-	copyLagCheckElectionTimeouts = 30
-	// A copy is reported as falling behind after this many overruns, or checks with a growing lag.
-	copyDelaysMax = 2
-)
+// heldLogBytesMin is how much obsolete Raft log a leader may keep for a copy, if its disk has the
+// space. The limit of a larger replica is its size, which is enough for any copy that is faster
+// than the writes.
+const heldLogBytesMin = 1 << 30
+
+// CopyStatus describes the current leader's work on the copy of a replica.
+type CopyStatus struct {
+	Replica       raftcore.ReplicaID
+	SnapshotBytes uint64 // sent in all transfers
+	Entries       uint64 // replicated after the snapshots
+	Overruns      uint64 // snapshots whose later entries the leader could not keep
+	LagEntries    uint64 // 0 while the replica needs a snapshot
+}
 
 // replicaCopy tracks a member on the leader, from its first snapshot transfer until it has caught up.
 type replicaCopy struct {
-	replica raftcore.ReplicaID
+	CopyStatus
 	// goalIndex is the leader's applied index when the latest snapshot was installed.
-	goalIndex raftcore.Index
+	goalIndex      raftcore.Index
+	lastMatch      raftcore.Index // 0 while the member needs a snapshot
+	countedOverrun bool           // Overruns includes the latest snapshot
+	sentBytes      atomic.Uint64  // the transfers add to it
 
-	// overruns counts the snapshots whose later entries the leader could not keep.
-	overruns       int
-	countedOverrun bool // overruns includes the latest snapshot
-
-	ticksSinceCheck int
-	lagAtCheck      raftcore.Index
-	lagIncreases    int // consecutive checks at which the lag had grown
+	// The transfers skip the deleted records up to skippedIndex. recordBytes is the partition's size
+	// when that index was set, or when the copy began.
+	skippedIndex raftcore.Index
+	recordBytes  int64
 }
 
 // trackCopy returns the copy to the given member, and starts tracking it if necessary.
 func (o *outgoingSnapshots) trackCopy(id raftcore.ReplicaID) *replicaCopy {
-	i := slices.IndexFunc(o.copies, func(c *replicaCopy) bool { return c.replica == id })
+	i := slices.IndexFunc(o.copies, func(c *replicaCopy) bool { return c.Replica == id })
 	if i >= 0 {
 		return o.copies[i]
 	}
 
-	c := &replicaCopy{replica: id}
+	c := &replicaCopy{CopyStatus: CopyStatus{Replica: id}}
+	if o.records != nil {
+		c.recordBytes = o.records.Bytes()
+	}
+
 	o.copies = append(o.copies, c)
 	return c
 }
@@ -64,7 +72,7 @@ func findProgress(all []raftcore.Progress, id raftcore.ReplicaID) (raftcore.Prog
 	return raftcore.Progress{}, false
 }
 
-// updateCopies removes the copies that have ended, and finds those that fall behind.
+// updateCopies removes the copies that have ended, and publishes the status of the others.
 func (o *outgoingSnapshots) updateCopies(ticks int, progress []raftcore.Progress) {
 	// A learner may have received its snapshot from an earlier leader.
 	for _, p := range progress {
@@ -74,43 +82,42 @@ func (o *outgoingSnapshots) updateCopies(ticks int, progress []raftcore.Progress
 	}
 
 	applied := o.appliedState.AppliedIndex
-	o.fallingBehind = nil
+	o.copyStatuses = nil
 	o.copies = slices.DeleteFunc(o.copies, func(c *replicaCopy) bool {
-		p, isMember := findProgress(progress, c.replica)
+		p, isMember := findProgress(progress, c.Replica)
 		return !isMember || p.CaughtUp(applied) && p.Match >= c.goalIndex
 	})
 
 	for _, c := range o.copies {
-		p, _ := findProgress(progress, c.replica)
-		if s := o.transferTo(c.replica); s != nil {
-			s.source.isUrgent.Store(o.isNeededForQuorum(c.replica))
-			c.ticksSinceCheck, c.lagAtCheck = 0, 0
+		p, _ := findProgress(progress, c.Replica)
+		if s := o.transferTo(c.Replica); s != nil {
+			s.source.isUrgent.Store(o.isNeededForQuorum(c.Replica))
+			c.lastMatch, c.LagEntries = 0, 0
 		} else if o.followsLog(p) {
-			c.checkLag(applied-min(applied, p.Match), ticks, copyLagCheckElectionTimeouts*o.cfg.ElectionTicks)
+			c.recordMatch(p.Match, applied)
 		}
 
-		if p.Active && !p.InSync && max(c.overruns, c.lagIncreases) >= copyDelaysMax {
-			o.fallingBehind = append(o.fallingBehind, c.replica)
+		c.SnapshotBytes = c.sentBytes.Load()
+		if p.Active {
+			o.copyStatuses = append(o.copyStatuses, c.CopyStatus)
 		}
 	}
 }
 
-func (c *replicaCopy) checkLag(lag raftcore.Index, ticks, intervalTicks int) {
-	if c.lagAtCheck == 0 {
-		c.lagAtCheck = lag
+func (c *replicaCopy) recordMatch(match, applied raftcore.Index) {
+	if c.lastMatch > 0 && match > c.lastMatch {
+		c.Entries += uint64(match - c.lastMatch)
 	}
+	c.lastMatch, c.LagEntries = match, uint64(applied-min(applied, match))
+}
 
-	c.ticksSinceCheck += ticks
-	if c.ticksSinceCheck < intervalTicks {
-		return
+// skipDeletedRecords lets a copy skip the deleted records each time that the partition has shrunk by
+// a quarter. Skipping needs a further snapshot, so a copy that skipped whatever retention deletes
+// might never end.
+func (o *outgoingSnapshots) skipDeletedRecords(c *replicaCopy) {
+	if o.records != nil && o.records.Bytes() < c.recordBytes-c.recordBytes/4 {
+		c.skippedIndex, c.recordBytes = o.records.Discarded(), o.records.Bytes()
 	}
-
-	if lag > c.lagAtCheck {
-		c.lagIncreases++
-	} else {
-		c.lagIncreases, c.overruns = 0, 0
-	}
-	c.ticksSinceCheck, c.lagAtCheck = 0, lag
 }
 
 // followsLog reports whether a member responds and needs no snapshot.
@@ -129,27 +136,32 @@ func (a *applier) keepEntriesForCopies(to raftcore.Index) raftcore.Index {
 	fits := a.obsoleteLogBytes(to) <= a.heldLogBytesMax()
 	lowest := to
 	for _, c := range o.copies {
-		switch floor := o.highestTruncatableIndex(c.replica); {
+		o.skipDeletedRecords(c)
+		switch floor := o.highestTruncatableIndex(c); {
 		case fits:
 			lowest = min(lowest, floor)
 		case floor < to && !c.countedOverrun:
 			c.countedOverrun = true
-			c.overruns++
+			c.Overruns++
 			a.cfg.Logger.Warn("cannot keep the Raft log for a replica that is being copied: space limit reached",
-				"group", a.cfg.Group, "node", a.nodeOf(c.replica), "limit_bytes", a.heldLogBytesMax())
+				"group", a.cfg.Group, "node", a.nodeOf(c.Replica), "limit_bytes", a.heldLogBytesMax())
 		}
 	}
 	return lowest
 }
 
 // highestTruncatableIndex returns the index after which a member that is being copied needs the log.
-func (o *outgoingSnapshots) highestTruncatableIndex(id raftcore.ReplicaID) raftcore.Index {
-	if s := o.transferTo(id); s != nil {
-		return raftcore.Index(s.source.highestTruncatableIndex.Load())
+func (o *outgoingSnapshots) highestTruncatableIndex(c *replicaCopy) raftcore.Index {
+	if s := o.transferTo(c.Replica); s != nil {
+		index := raftcore.Index(s.source.highestTruncatableIndex.Load())
+		if s.source.mayResume {
+			return max(index, c.skippedIndex)
+		}
+		return index
 	}
 
 	// A corrupt entry that the other replicas have truncated cannot be repaired, and must go.
-	p, _ := findProgress(o.raftCore.Progress(), id)
+	p, _ := findProgress(o.raftCore.Progress(), c.Replica)
 	if o.followsLog(p) && o.repairStatus().State == NoRepair {
 		return p.Match
 	}

@@ -60,8 +60,8 @@ type outgoingSnapshots struct {
 	lastSnapshotID uint64
 	refusals       []SnapshotRefusal // shared with the published Status; never modify it
 
-	copies        []*replicaCopy
-	fallingBehind []raftcore.ReplicaID // shared with the published Status; never modify it
+	copies       []*replicaCopy
+	copyStatuses []CopyStatus // shared with the published Status; never modify it
 }
 
 // outgoingSnapshot is a snapshot transfer to one follower.
@@ -103,6 +103,7 @@ func (o *outgoingSnapshots) startSnapshotTransfer(m *raftpb.Message) {
 		term:        m.GetTerm(),
 		snapshotID:  o.cfg.Incarnation<<32 | o.lastSnapshotID,
 		chunkBytes:  o.cfg.ChunkBytes,
+		sentBytes:   &o.trackCopy(to).sentBytes,
 		mayResume:   o.cfg.Gate.Version().Has(raftcore.FeatureResumableSnapshots),
 		notifyEnded: func(m *snapshotTransferEnded) { o.rootContext.Send(o.selfPID, m) },
 	}
@@ -190,7 +191,7 @@ func (o *outgoingSnapshots) advanceTicks(ticks int) {
 }
 
 func (o *outgoingSnapshots) hasPendingWork() bool {
-	return len(o.transfers) > 0 || len(o.refusals) > 0 || len(o.fallingBehind) > 0
+	return len(o.transfers) > 0 || len(o.refusals) > 0 || len(o.copyStatuses) > 0
 }
 
 func (o *outgoingSnapshots) shutdown() { o.cancelTransfersOfOtherTerms(0) }
@@ -202,7 +203,7 @@ func (o *outgoingSnapshots) shutdown() { o.cancelTransfersOfOtherTerms(0) }
 // was elected. Raft can report the election win and request a snapshot in the same Ready. This
 // happens if a voter acknowledges a delayed heartbeat with index 0.
 func (o *outgoingSnapshots) cancelTransfersOfOtherTerms(term uint64) {
-	o.refusals, o.fallingBehind = nil, nil
+	o.refusals, o.copyStatuses = nil, nil
 	o.transfers = slices.DeleteFunc(o.transfers, func(s *outgoingSnapshot) bool {
 		if s.source.term == term {
 			return false
@@ -211,5 +212,5 @@ func (o *outgoingSnapshots) cancelTransfersOfOtherTerms(term uint64) {
 		s.failSpan(ErrSnapshotCancelled)
 		return true
 	})
-	o.copies = slices.DeleteFunc(o.copies, func(c *replicaCopy) bool { return o.transferTo(c.replica) == nil })
+	o.copies = slices.DeleteFunc(o.copies, func(c *replicaCopy) bool { return o.transferTo(c.Replica) == nil })
 }

@@ -2,8 +2,9 @@ package actors
 
 import (
 	"math"
-	"slices"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -118,15 +119,17 @@ func TestLogIsKeptUntilCopyHasCaughtUp(t *testing.T) {
 	g.nodes[3].dropsIncoming = dropsAppends
 	c.sendRemainingChunks()
 
-	for range copyDelaysMax*copyLagCheckElectionTimeouts + 1 {
+	for range 60 {
 		g.propose("after")
 		g.tick(ElectionTicksDefault)
 	}
-	g.wantFallingBehind(3)
+	if got := g.copyStatus(); got.LagEntries != 110 || got.SnapshotBytes-c.offset > snapshotChunkBytesDefault {
+		t.Fatalf("CopyStatus = %+v, want a lag of 110 entries after %d bytes and the last chunk", got, c.offset)
+	}
 
 	g.nodes[3].dropsIncoming = nil
 	g.wantCaughtUp(3)
-	g.wantFallingBehind()
+	g.wantNoCopy()
 	if s := g.nodes[1].status(); len(g.snapshotStreams) != 1 || s.Last-s.FirstIndex > 30 {
 		t.Fatalf("%d snapshots and log [%d, %d], want 1 and a short log", len(g.snapshotStreams), s.FirstIndex, s.Last)
 	}
@@ -137,27 +140,80 @@ func TestCopyThatCannotEndIsReported(t *testing.T) {
 	g := newGroupAtVersion10(t)
 	g.nodes[1].space.Update(16<<20+100<<10, smallDiskBytes)
 
-	for range copyDelaysMax {
-		g.wantFallingBehind()
+	for range 2 {
 		c, _ := g.awaitResumable()
 		g.propose(makePayloads("during", 50, 10<<10)...)
 		if resp := c.sendRemainingChunks(); !resp.GetNeedsNewerSnapshot() {
 			t.Fatalf("response = %v, want a request for a newer snapshot", resp)
 		}
 	}
-	g.wantFallingBehind(3)
+	if got := g.copyStatus(); got.Overruns != 2 {
+		t.Fatalf("CopyStatus = %+v, want 2 overruns", got)
+	}
 
 	c, _ := g.awaitResumable()
 	if resp := c.sendRemainingChunks(); !resp.GetSuccess() {
 		t.Fatalf("response without writes = %v, want success", resp)
 	}
-	g.wantFallingBehind()
+	g.wantNoCopy()
 }
 
-func (g *testRaftGroup) wantFallingBehind(want ...raftcore.ReplicaID) {
-	g.t.Helper()
+// copyStatus returns the leader's status of its only copy, or the zero value.
+func (g *testRaftGroup) copyStatus() CopyStatus {
 	g.tick(2)
-	if got := g.nodes[1].status().FallingBehind; !slices.Equal(got, want) {
-		g.t.Fatalf("Status.FallingBehind = %v, want %v", got, want)
+	if copies := g.nodes[1].status().Copies; len(copies) > 0 {
+		return copies[0]
+	}
+	return CopyStatus{}
+}
+
+func (g *testRaftGroup) wantNoCopy() {
+	g.t.Helper()
+	if got := g.copyStatus(); got != (CopyStatus{}) {
+		g.t.Fatalf("CopyStatus = %+v, want none", got)
+	}
+}
+
+// chunkReplyFunc adapts a function to RaftRPCReply.
+type chunkReplyFunc func(RaftRPCResponse)
+
+func (f chunkReplyFunc) OnRPCResponse(a RaftRPCResponse) { f(a) }
+
+// queueNextChunk is like sendNextChunk, but does not run the receiver.
+func (c *snapshotStream) queueNextChunk(reply chunkReplyFunc) {
+	data, last, err := c.source.Chunk(c.nextChunk)
+	if err != nil {
+		c.group.t.Fatal(err)
+	}
+
+	req := proto.CloneOf(c.baseRequest)
+	req.Header.FromNode, req.Header.StartNumber = uint64(c.from), c.group.nodes[c.from].startCount
+	req.Offset, req.Data, req.Done, req.Checksum = c.offset, data, last, SnapshotChecksum(data)
+	c.nextChunk++
+	c.offset += uint64(len(data))
+	c.group.nodes[c.to].queueForReplica(&RaftRPC{From: c.from, Snapshot: req, Reply: reply})
+}
+
+func TestChunkWindowFollowsOtherWrites(t *testing.T) {
+	for otherBytes, want := range map[int]int{0: 0, 2 << 20: 4, 12 << 20: 16} {
+		g := newGroupAtVersion10(t)
+		c, _ := g.awaitResumable()
+
+		other := &WriteRequest{Batch: new(store.Batch)}
+		other.Batch.Set([]byte("other"), make([]byte, otherBytes))
+		g.system.Root.Send(g.nodes[3].logWriterPID, other)
+		c.sendNextChunk()
+
+		g.system.Root.Stop(g.nodes[3].logWriterPID)
+		g.runUntilIdle()
+
+		acked := 0
+		for sent := 0; sent == acked; sent++ {
+			c.queueNextChunk(func(RaftRPCResponse) { acked++ })
+			g.runUntilIdle()
+		}
+		if acked != want {
+			t.Errorf("%d unstored chunks acknowledged beside commits of %d bytes, want %d", acked, otherBytes, want)
+		}
 	}
 }

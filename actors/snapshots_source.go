@@ -58,7 +58,8 @@ type SnapshotSource struct {
 	// highestTruncatableIndex is the limit for Raft log truncation during this transfer. The
 	// follower needs the entries after the snapshot.
 	highestTruncatableIndex atomic.Uint64
-	chunksRead              atomic.Int64 // chunks read so far; the leader watches it for progress
+	chunksRead              atomic.Int64   // chunks read so far; the leader watches it for progress
+	sentBytes               *atomic.Uint64 // shared by all transfers of one copy
 	cancelled               atomic.Bool
 	ended                   atomic.Bool
 }
@@ -154,7 +155,7 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 	if s.resumable != nil {
 		data, last, err = s.resumable.read(i, s.chunkBytes)
 		s.publishResumableProgress()
-		s.chunksRead.Add(1)
+		s.countChunk(data)
 		return data, last, err
 	}
 
@@ -166,8 +167,13 @@ func (s *SnapshotSource) Chunk(i int) (data []byte, last bool, err error) {
 		s.chunkCursors = append(s.chunkCursors, next)
 	}
 
-	s.chunksRead.Add(1)
+	s.countChunk(data)
 	return data, last, nil
+}
+
+func (s *SnapshotSource) countChunk(data []byte) {
+	s.chunksRead.Add(1)
+	s.sentBytes.Add(uint64(len(data)))
 }
 
 // blocksFreeingSpace reports whether this snapshot keeps a nearly full disk from freeing space.

@@ -70,3 +70,28 @@ func TestCopyReportedCorruptIsNotInstalled(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowVerificationKeepsCopyAlive(t *testing.T) {
+	g := newGroupAtVersion10(t)
+	g.interruptCopy()
+	c, _ := g.awaitResumable()
+	g.nodes[3].slowStore.isHolding = true
+
+	var last RaftRPCResponse
+	for len(g.nodes[3].slowStore.heldJobs) == 0 && last.Snapshot == nil {
+		c.queueNextChunk(func(a RaftRPCResponse) { last = a })
+		g.runUntilIdle()
+	}
+
+	g.tick(verifyWaitElectionTimeouts * ElectionTicksDefault)
+	if !last.Snapshot.GetNeedsNewerSnapshot() {
+		t.Fatalf("response during the verification = %+v, want a request for a newer snapshot", last)
+	}
+
+	c.endTransfer(last)
+	g.nodes[3].slowStore.resume()
+	c, _ = g.awaitResumable()
+	if resp := c.sendRemainingChunks(); !resp.GetSuccess() || c.offset > 4<<20 {
+		t.Fatalf("response after %d bytes = %v, want success within 4 MiB", c.offset, resp)
+	}
+}

@@ -66,8 +66,8 @@ type Status struct {
 	Progress []raftcore.Progress
 	// SnapshotRefusals lists the members that have no disk space for the leader's snapshot.
 	SnapshotRefusals []SnapshotRefusal
-	// FallingBehind lists the members whose copy cannot end, because clients write faster.
-	FallingBehind []raftcore.ReplicaID
+	// Copies lists the members that respond and are being copied.
+	Copies []CopyStatus
 	// Transfer is the target node of a leadership transfer in progress, or 0.
 	Transfer raftcore.NodeID
 	// Target is the ID of the latest requested replica move (see SetTargetMembership).
@@ -222,7 +222,7 @@ func (r *Replica) publishStatus() {
 	s.Target = r.membershipChanger.targetMembership.ID
 	r.membershipChanger.updateProgressOfNewLeader()
 	s.SnapshotRefusals = r.outgoingSnapshots.refusals
-	s.FallingBehind = r.outgoingSnapshots.fallingBehind
+	s.Copies = r.outgoingSnapshots.copyStatuses
 	s.Progress = r.membershipChanger.memberProgress
 	s.Waits = r.membershipChanger.lastMembershipStep.WaitReason
 	s.WaitsFor = r.membershipChanger.lastMembershipStep.LaggingLearner
@@ -270,7 +270,7 @@ func (s *Status) equal(o *Status) bool {
 		s.InSync == o.InSync && s.ledForElectionTimeout == o.ledForElectionTimeout &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress) &&
-		slices.Equal(s.SnapshotRefusals, o.SnapshotRefusals) && slices.Equal(s.FallingBehind, o.FallingBehind)
+		slices.Equal(s.SnapshotRefusals, o.SnapshotRefusals) && slices.Equal(s.Copies, o.Copies)
 }
 
 // fillMembership sets the member lists in s, recomputing them only after a membership change. It

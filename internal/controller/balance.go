@@ -316,7 +316,7 @@ func (l *leaderPlanner) reportLaggingFollowers(report *groupLeaderReport) {
 
 	id := raftcore.GroupID(report.GetGroupId())
 	for _, r := range report.GetLagging() {
-		if report.snapshotRefusal(raftcore.ReplicaID(r)) != nil || slices.Contains(report.GetFallingBehind(), r) {
+		if report.snapshotRefusal(raftcore.ReplicaID(r)) != nil || report.copyHistoryOf(r).cannotKeepUp() {
 			continue
 		}
 

@@ -106,6 +106,7 @@ type groupLeaderReport struct {
 	leaderTransferTarget raftcore.NodeID
 	// laggingSinceTick maps a lagging replica's ID to the tick at which its lag was first reported.
 	laggingSinceTick map[uint64]int
+	copyHistories    []*copyHistory
 	// transfersDueToCorruption counts the leadership transfers that were requested because the
 	// leader's data is corrupt.
 	transfersDueToCorruption int
@@ -276,6 +277,7 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 			c.lastLeaderChangeTick[id] = c.nowTicks
 		}
 
+		report.updateCopyHistories(before, c.cfg.ElectionTicks)
 		c.leaderReports[id] = report
 	}
 

@@ -218,7 +218,15 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		}
 	}
 
-	g.FallingBehind = replicaIDsToUint64(st.FallingBehind)
+	for _, c := range st.Copies {
+		g.Copies = append(g.Copies, &raftv1.ReplicaCopy{
+			ReplicaId:     uint64(c.Replica),
+			SnapshotBytes: c.SnapshotBytes,
+			Overruns:      c.Overruns,
+			LagEntries:    c.LagEntries,
+		})
+	}
+
 	for _, refusal := range st.SnapshotRefusals {
 		g.SnapshotRefusals = append(g.SnapshotRefusals, refusal.Report())
 	}

@@ -2,10 +2,12 @@ package admin
 
 import (
 	"context"
+	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
@@ -66,5 +68,40 @@ func (s *NodeAdmin) drainProgress(ctx context.Context, n raftcore.NodeID) *multi
 	if s.deps.Backend.Liveness().Alive(n) {
 		status = s.deps.Status.QueryRaftGroupStatus(ctx, []raftcore.NodeID{n}, nil)[n]
 	}
-	return DrainProgress(s.deps.Backend, n, status)
+
+	resp := DrainProgress(s.deps.Backend, n, status)
+	resp.Copied = s.queryCopyProgress(ctx, n)
+	return resp
+}
+
+// queryCopyProgress sums the progress of the moving Raft groups that have a replica on node n.
+func (s *NodeAdmin) queryCopyProgress(ctx context.Context, n raftcore.NodeID) *multiraftv1.CopyProgress {
+	var groups []uint64
+	var nodes []raftcore.NodeID
+	s.deps.Backend.Table().Meta.Groups(func(g metadata.Group) bool {
+		if !g.Moving || !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node == n }) {
+			return true
+		}
+
+		groups = append(groups, uint64(g.ID))
+		for _, m := range g.Placed() {
+			if s.deps.Backend.Liveness().Alive(m.Node) && !slices.Contains(nodes, m.Node) {
+				nodes = append(nodes, m.Node)
+			}
+		}
+		return true
+	})
+	if len(groups) == 0 {
+		return nil
+	}
+
+	sum := new(multiraftv1.CopyProgress)
+	statuses := s.deps.Status.QueryRaftGroupStatus(ctx, nodes, groups)
+	for _, node := range nodes {
+		for _, st := range statuses[node].GetReplicas() {
+			sum.SnapshotBytes += st.GetCopied().GetSnapshotBytes()
+			sum.Entries += st.GetCopied().GetEntries()
+		}
+	}
+	return sum
 }

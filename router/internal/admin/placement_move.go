@@ -226,6 +226,7 @@ func (s *PlacementAdmin) moveProgress(
 
 	resp.Voters = leader.GetVoters()
 	resp.Learners = leader.GetLearners()
+	resp.Copied = leader.GetCopied()
 	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
 	for _, n := range resp.GetLearners() {
 		if !s.deps.Backend.Liveness().Alive(raftcore.NodeID(n)) {

@@ -158,7 +158,21 @@ func ReplicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.Rep
 		MailboxMessages:   uint32(mailboxMessages),
 		OldestTransaction: oldestTransactionToAPI(st),
 		LogTimeMs:         st.LogTimeMillis,
+		Copied:            sumCopyProgress(st.Copies),
 	}
+}
+
+func sumCopyProgress(copies []actors.CopyStatus) *multiraftv1.CopyProgress {
+	if len(copies) == 0 {
+		return nil
+	}
+
+	sum := new(multiraftv1.CopyProgress)
+	for _, c := range copies {
+		sum.SnapshotBytes += c.SnapshotBytes
+		sum.Entries += c.Entries
+	}
+	return sum
 }
 
 // laggingNodes returns the nodes whose replicas are not in sync, according to the leader's status.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,6 +44,33 @@ func RunPeriodically(interval time.Duration, f func()) (stop func()) {
 // progressPollInterval is how long PollUntilDone sleeps between two progress queries.
 const progressPollInterval = 250 * time.Millisecond
 
+// The copy progress at the end of a state changes with every query, so it is printed less often.
+const (
+	copyProgressPrefix   = "; copied "
+	copyProgressInterval = 5 * time.Second
+)
+
+// CopyProgress is implemented by the API message of the same name.
+type CopyProgress interface {
+	GetSnapshotBytes() uint64
+	GetEntries() uint64
+}
+
+// FormatCopyProgress returns the suffix for a state of PollUntilDone, or "" if nothing was copied.
+func FormatCopyProgress(copies ...CopyProgress) string {
+	var bytes, entries uint64
+	for _, c := range copies {
+		bytes += c.GetSnapshotBytes()
+		entries += c.GetEntries()
+	}
+
+	if bytes == 0 && entries == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s%.1f MiB of snapshots and %d log entries",
+		copyProgressPrefix, float64(bytes)/(1<<20), entries)
+}
+
 // PollUntilDone waits for a long-running cluster operation, such as a drain, by calling poll
 // until poll returns done. It prints each new state to stderr, prefixed with label. It fails if the
 // state does not change within --timeout.
@@ -63,7 +91,7 @@ func (o *Options) pollProgress(
 	poll func(context.Context, *client.Client) (string, bool, error),
 ) error {
 	last := ""
-	changed := time.Now()
+	changed, printed := time.Now(), time.Now()
 	for {
 		ctx, cancel := context.WithTimeout(cmd.Context(), o.Timeout)
 		state, done, err := poll(ctx, c)
@@ -76,9 +104,13 @@ func (o *Options) pollProgress(
 		}
 
 		if state != last {
-			last = state
-			changed = time.Now()
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", label, state)
+			step, _, _ := strings.Cut(state, copyProgressPrefix)
+			lastStep, _, _ := strings.Cut(last, copyProgressPrefix)
+			last, changed = state, time.Now()
+			if step != lastStep || changed.Sub(printed) >= copyProgressInterval {
+				printed = changed
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", label, state)
+			}
 		}
 
 		if done {

@@ -135,7 +135,7 @@ func formatDrainProgress(r *multiraftv1.DrainNodeResponse, cancel bool) string {
 	if r.GetStuck() != "" {
 		s += "; " + r.GetStuck() + "; try: " + r.GetTry()
 	}
-	return s
+	return s + cli.FormatCopyProgress(r.GetCopied())
 }
 
 func newNodeRemoveCommand(o *cli.Options) *cobra.Command {

@@ -282,7 +282,7 @@ func formatMoveProgress(r *multiraftv1.MovePartitionResponse) string {
 	if r.GetWaits() != "" {
 		s += ", waiting for " + r.GetWaits()
 	}
-	return s
+	return s + cli.FormatCopyProgress(r.GetCopied())
 }
 
 func sameNodes(a, b []uint64) bool {

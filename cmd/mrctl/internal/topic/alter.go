@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 type alterResult struct {
@@ -284,5 +286,32 @@ func pollReplicationFactorChange(
 	}
 
 	all := len(desc.GetPartitions())
-	return fmt.Sprintf("%d of %d partitions have %d replicas", ready, all, replicas), ready == all, nil
+	state = fmt.Sprintf("%d of %d partitions have %d replicas", ready, all, replicas)
+	copies, err := queryCopyProgress(ctx, c, desc.GetPartitions())
+	return state + cli.FormatCopyProgress(copies...), ready == all, err
+}
+
+// queryCopyProgress returns the progress of the partitions that have a learner. In a large topic, it
+// covers only the partitions that it can query within cli.ProgressInterval.
+func queryCopyProgress(
+	ctx context.Context, c *client.Client, partitions []*multiraftv1.PartitionInfo,
+) (copies []cli.CopyProgress, err error) {
+	began := time.Now()
+	for _, p := range partitions {
+		if len(p.GetLearners()) == 0 || time.Since(began) > cli.ProgressInterval {
+			continue
+		}
+
+		group, err := c.DescribeGroup(ctx, p.GetGroupId())
+		if errors.Is(err, client.NotAllowed) {
+			return nil, nil // altering a topic does not require this permission
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, replica := range group.GetReplicas() {
+			copies = append(copies, replica.GetCopied())
+		}
+	}
+	return copies, nil
 }

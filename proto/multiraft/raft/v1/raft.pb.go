@@ -349,7 +349,7 @@ func (x Control_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Control_Kind.Descriptor instead.
 func (Control_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22, 0}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23, 0}
 }
 
 // Header identifies the sender and recipient of a message. Without TLS, the header is
@@ -2073,8 +2073,8 @@ type LedGroup struct {
 	ReplicaBytes uint64 `protobuf:"varint,20,opt,name=replica_bytes,json=replicaBytes,proto3" json:"replica_bytes,omitempty"`
 	// Members that have refused their snapshots for lack of disk space.
 	SnapshotRefusals []*SnapshotRefusal `protobuf:"bytes,30,rep,name=snapshot_refusals,json=snapshotRefusals,proto3" json:"snapshot_refusals,omitempty"`
-	// IDs of the replicas that do not catch up, because clients write faster than data is copied.
-	FallingBehind []uint64 `protobuf:"varint,31,rep,packed,name=falling_behind,json=fallingBehind,proto3" json:"falling_behind,omitempty"`
+	// Members that respond, and that are receiving a snapshot or catching up after one.
+	Copies        []*ReplicaCopy `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2179,11 +2179,84 @@ func (x *LedGroup) GetSnapshotRefusals() []*SnapshotRefusal {
 	return nil
 }
 
-func (x *LedGroup) GetFallingBehind() []uint64 {
+func (x *LedGroup) GetCopies() []*ReplicaCopy {
 	if x != nil {
-		return x.FallingBehind
+		return x.Copies
 	}
 	return nil
+}
+
+// ReplicaCopy describes one leader's work on the copy of a replica.
+type ReplicaCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Replica ID.
+	ReplicaId uint64 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// Snapshot bytes that the leader has sent.
+	SnapshotBytes uint64 `protobuf:"varint,2,opt,name=snapshot_bytes,json=snapshotBytes,proto3" json:"snapshot_bytes,omitempty"`
+	// Number of snapshots after which the leader could not keep the Raft log.
+	Overruns uint64 `protobuf:"varint,3,opt,name=overruns,proto3" json:"overruns,omitempty"`
+	// Number of applied entries that the replica lacks, or 0 while it needs a snapshot.
+	LagEntries    uint64 `protobuf:"varint,4,opt,name=lag_entries,json=lagEntries,proto3" json:"lag_entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaCopy) Reset() {
+	*x = ReplicaCopy{}
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaCopy) ProtoMessage() {}
+
+func (x *ReplicaCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaCopy.ProtoReflect.Descriptor instead.
+func (*ReplicaCopy) Descriptor() ([]byte, []int) {
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ReplicaCopy) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *ReplicaCopy) GetSnapshotBytes() uint64 {
+	if x != nil {
+		return x.SnapshotBytes
+	}
+	return 0
+}
+
+func (x *ReplicaCopy) GetOverruns() uint64 {
+	if x != nil {
+		return x.Overruns
+	}
+	return 0
+}
+
+func (x *ReplicaCopy) GetLagEntries() uint64 {
+	if x != nil {
+		return x.LagEntries
+	}
+	return 0
 }
 
 // FailedReplica is a replica that has stopped after an error.
@@ -2204,7 +2277,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2289,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2302,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FailedReplica) GetGroupId() uint64 {
@@ -2284,7 +2357,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2369,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2382,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GroupHeartbeat) GetGroupId() uint64 {
@@ -2402,7 +2475,7 @@ type Envelope struct {
 
 func (x *Envelope) Reset() {
 	*x = Envelope{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2487,7 @@ func (x *Envelope) String() string {
 func (*Envelope) ProtoMessage() {}
 
 func (x *Envelope) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2500,7 @@ func (x *Envelope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Envelope.ProtoReflect.Descriptor instead.
 func (*Envelope) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Envelope) GetGroupId() uint64 {
@@ -2543,7 +2616,7 @@ type SnapshotMetadata struct {
 
 func (x *SnapshotMetadata) Reset() {
 	*x = SnapshotMetadata{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +2628,7 @@ func (x *SnapshotMetadata) String() string {
 func (*SnapshotMetadata) ProtoMessage() {}
 
 func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +2641,7 @@ func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotMetadata.ProtoReflect.Descriptor instead.
 func (*SnapshotMetadata) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SnapshotMetadata) GetIndex() uint64 {
@@ -2624,7 +2697,7 @@ type Control struct {
 
 func (x *Control) Reset() {
 	*x = Control{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2709,7 @@ func (x *Control) String() string {
 func (*Control) ProtoMessage() {}
 
 func (x *Control) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2722,7 @@ func (x *Control) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Control.ProtoReflect.Descriptor instead.
 func (*Control) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Control) GetKind() Control_Kind {
@@ -2737,7 +2810,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2822,7 @@ func (x *TraceContext) String() string {
 func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2835,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TraceContext) GetGroupId() uint64 {
@@ -2795,7 +2868,7 @@ type ProbeRequest struct {
 
 func (x *ProbeRequest) Reset() {
 	*x = ProbeRequest{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +2880,7 @@ func (x *ProbeRequest) String() string {
 func (*ProbeRequest) ProtoMessage() {}
 
 func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +2893,7 @@ func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
 func (*ProbeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{25}
 }
 
 // ProbeResponse contains local state from the node's store (its data directory). No field requires
@@ -2851,7 +2924,7 @@ type ProbeResponse struct {
 
 func (x *ProbeResponse) Reset() {
 	*x = ProbeResponse{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2863,7 +2936,7 @@ func (x *ProbeResponse) String() string {
 func (*ProbeResponse) ProtoMessage() {}
 
 func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2876,7 +2949,7 @@ func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
 func (*ProbeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ProbeResponse) GetState() StoreState {
@@ -3079,7 +3152,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\x93\x03\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xa4\x03\n" +
 	"\bLedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
@@ -3091,8 +3164,15 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05waits\x18\a \x01(\tR\x05waits\x12\x14\n" +
 	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12#\n" +
 	"\rreplica_bytes\x18\x14 \x01(\x04R\freplicaBytes\x12O\n" +
-	"\x11snapshot_refusals\x18\x1e \x03(\v2\".multiraft.raft.v1.SnapshotRefusalR\x10snapshotRefusals\x12%\n" +
-	"\x0efalling_behind\x18\x1f \x03(\x04R\rfallingBehind\"y\n" +
+	"\x11snapshot_refusals\x18\x1e \x03(\v2\".multiraft.raft.v1.SnapshotRefusalR\x10snapshotRefusals\x126\n" +
+	"\x06copies\x18  \x03(\v2\x1e.multiraft.raft.v1.ReplicaCopyR\x06copies\"\x90\x01\n" +
+	"\vReplicaCopy\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12%\n" +
+	"\x0esnapshot_bytes\x18\x02 \x01(\x04R\rsnapshotBytes\x12\x1a\n" +
+	"\boverruns\x18\x03 \x01(\x04R\boverruns\x12\x1f\n" +
+	"\vlag_entries\x18\x04 \x01(\x04R\n" +
+	"lagEntries\"y\n" +
 	"\rFailedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
@@ -3224,7 +3304,7 @@ func file_multiraft_raft_v1_raft_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_raft_v1_raft_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(EntryType)(0),                  // 0: multiraft.raft.v1.EntryType
 	(MessageType)(0),                // 1: multiraft.raft.v1.MessageType
@@ -3248,14 +3328,15 @@ var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(*CorruptReplica)(nil),          // 19: multiraft.raft.v1.CorruptReplica
 	(*DeletedReplica)(nil),          // 20: multiraft.raft.v1.DeletedReplica
 	(*LedGroup)(nil),                // 21: multiraft.raft.v1.LedGroup
-	(*FailedReplica)(nil),           // 22: multiraft.raft.v1.FailedReplica
-	(*GroupHeartbeat)(nil),          // 23: multiraft.raft.v1.GroupHeartbeat
-	(*Envelope)(nil),                // 24: multiraft.raft.v1.Envelope
-	(*SnapshotMetadata)(nil),        // 25: multiraft.raft.v1.SnapshotMetadata
-	(*Control)(nil),                 // 26: multiraft.raft.v1.Control
-	(*TraceContext)(nil),            // 27: multiraft.raft.v1.TraceContext
-	(*ProbeRequest)(nil),            // 28: multiraft.raft.v1.ProbeRequest
-	(*ProbeResponse)(nil),           // 29: multiraft.raft.v1.ProbeResponse
+	(*ReplicaCopy)(nil),             // 22: multiraft.raft.v1.ReplicaCopy
+	(*FailedReplica)(nil),           // 23: multiraft.raft.v1.FailedReplica
+	(*GroupHeartbeat)(nil),          // 24: multiraft.raft.v1.GroupHeartbeat
+	(*Envelope)(nil),                // 25: multiraft.raft.v1.Envelope
+	(*SnapshotMetadata)(nil),        // 26: multiraft.raft.v1.SnapshotMetadata
+	(*Control)(nil),                 // 27: multiraft.raft.v1.Control
+	(*TraceContext)(nil),            // 28: multiraft.raft.v1.TraceContext
+	(*ProbeRequest)(nil),            // 29: multiraft.raft.v1.ProbeRequest
+	(*ProbeResponse)(nil),           // 30: multiraft.raft.v1.ProbeResponse
 }
 var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	0,  // 0: multiraft.raft.v1.LogEntry.type:type_name -> multiraft.raft.v1.EntryType
@@ -3274,38 +3355,39 @@ var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	14, // 13: multiraft.raft.v1.ExchangeResponse.handshake:type_name -> multiraft.raft.v1.Handshake
 	17, // 14: multiraft.raft.v1.ExchangeResponse.frame:type_name -> multiraft.raft.v1.Frame
 	4,  // 15: multiraft.raft.v1.Frame.header:type_name -> multiraft.raft.v1.Header
-	23, // 16: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
-	24, // 17: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
-	26, // 18: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
-	27, // 19: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
+	24, // 16: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
+	25, // 17: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
+	27, // 18: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
+	28, // 19: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
 	18, // 20: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
 	21, // 21: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
-	22, // 22: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
+	23, // 22: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
 	20, // 23: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
 	19, // 24: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
 	10, // 25: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
 	13, // 26: multiraft.raft.v1.LedGroup.snapshot_refusals:type_name -> multiraft.raft.v1.SnapshotRefusal
-	1,  // 27: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
-	5,  // 28: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
-	25, // 29: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
-	10, // 30: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
-	3,  // 31: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
-	2,  // 32: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
-	6,  // 33: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
-	8,  // 34: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
-	11, // 35: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
-	15, // 36: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
-	28, // 37: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
-	7,  // 38: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
-	9,  // 39: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
-	12, // 40: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
-	16, // 41: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
-	29, // 42: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
-	38, // [38:43] is the sub-list for method output_type
-	33, // [33:38] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	22, // 27: multiraft.raft.v1.LedGroup.copies:type_name -> multiraft.raft.v1.ReplicaCopy
+	1,  // 28: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
+	5,  // 29: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
+	26, // 30: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
+	10, // 31: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
+	3,  // 32: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
+	2,  // 33: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
+	6,  // 34: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
+	8,  // 35: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
+	11, // 36: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
+	15, // 37: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
+	29, // 38: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
+	7,  // 39: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
+	9,  // 40: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
+	12, // 41: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
+	16, // 42: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
+	30, // 43: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
+	39, // [39:44] is the sub-list for method output_type
+	34, // [34:39] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_raft_v1_raft_proto_init() }
@@ -3321,14 +3403,14 @@ func file_multiraft_raft_v1_raft_proto_init() {
 		(*ExchangeResponse_Handshake)(nil),
 		(*ExchangeResponse_Frame)(nil),
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[22].OneofWrappers = []any{}
+	file_multiraft_raft_v1_raft_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_raft_v1_raft_proto_rawDesc), len(file_multiraft_raft_v1_raft_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
