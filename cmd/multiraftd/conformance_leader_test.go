@@ -269,15 +269,14 @@ func TestPaperLeaderDecrementsNextIndex(t *testing.T) {
 	// nextIndex back by one.
 	const match = 2
 	for prev := uint64(5); prev > match; prev-- {
-		a := n.peer3.awaitAppendEntries(term, prev)
+		a := n.peer3.awaitProbe(term, prev)
 		if a.GetLogTerm() != terms[prev] {
 			t.Fatalf("AppendEntries after index %d has prevLogTerm %d, want %d", prev, a.GetLogTerm(), terms[prev])
 		}
 		n.peer3.rejectAppend(a, prev-1)
 	}
 
-	a := n.peer3.awaitAppendEntries(term, match)
-	for i, e := range a.GetEntries()[:4] {
+	for i, e := range n.peer3.catchUpFrom(term, match)[:4] {
 		index := match + 1 + uint64(i)
 		if e.GetIndex() != index || e.GetTerm() != terms[index] ||
 			index <= 5 && string(e.GetData()) != string(entryData(index, terms[index])) {

@@ -248,7 +248,7 @@ func (n *nodeUnderTest) readLog() []*raftv1.LogEntry {
 	// term.
 	term := n.becomeLeader()
 	n.peer3.rejectAppend(n.peer3.awaitFirstAppendEntries(term), firstEntryPos.index)
-	return n.peer3.awaitAppendEntries(term, firstEntryPos.index).GetEntries()
+	return n.peer3.catchUpFrom(term, firstEntryPos.index)
 }
 
 // wantLogTerms checks that the log, from index 2, has entries of exactly the given terms.

@@ -383,6 +383,29 @@ func (p *fakePeer) awaitAppendEntries(term, prevLogIndex uint64) *raftv1.Envelop
 		})
 }
 
+// awaitProbe waits for an AppendEntries with the given term and prevLogIndex. It is empty if the next
+// entry is not in the leader's cache.
+func (p *fakePeer) awaitProbe(term, prevLogIndex uint64) *raftv1.Envelope {
+	p.t.Helper()
+	return p.awaitMessage(fmt.Sprintf("AppendEntries of term %d after index %d", term, prevLogIndex),
+		func(e *raftv1.Envelope) bool {
+			return e.GetType() == raftv1.MessageType_MESSAGE_TYPE_APPEND && e.GetTerm() == term &&
+				e.GetIndex() == prevLogIndex
+		})
+}
+
+// catchUpFrom confirms that the logs match at the given index. It returns the entries that follow, at
+// least up to the first one of the leader's term.
+func (p *fakePeer) catchUpFrom(term, match uint64) []*raftv1.LogEntry {
+	p.t.Helper()
+	entries := p.awaitProbe(term, match).GetEntries()
+	p.ackEntries(term, match)
+	for len(entries) == 0 || entries[len(entries)-1].GetTerm() != term {
+		entries = append(entries, p.awaitAppendEntries(term, match+uint64(len(entries))).GetEntries()...)
+	}
+	return entries
+}
+
 // awaitFirstAppendEntries waits for the first non-empty AppendEntries of the given term, at any
 // index.
 func (p *fakePeer) awaitFirstAppendEntries(term uint64) *raftv1.Envelope {

@@ -11,8 +11,7 @@ func TestSlowReadEndsWhenCallsWaitForResponseBuffer(t *testing.T) {
 		held := f.broker.NewBufferReservation(t.Context())
 		must(t, held.Take(t.Context(), f.broker.ResponseBuffer.HostBytesMax()))
 
-		began := time.Now()
-		time.Sleep(contendedReadTimeMax)
+		began := time.Now().Add(-contendedReadTimeMax)
 		if f.broker.Reader.shouldEndRead(began) {
 			t.Error("shouldEndRead() without a waiting call = true, want false")
 		}
