@@ -115,7 +115,7 @@ func TestRecoverStartCommandsWorkInShell(t *testing.T) {
 	requireBinaries(t)
 	dir := filepath.Join(t.TempDir(), "it's $HOME")
 	addr := func() string { return testkit.ReserveAddr(t) }
-	ca, caPair, err := issue.NewAuthority(daysFromNow(1))
+	ca, caPair, err := issue.NewAuthority(daysFromNow(2))
 	must(t, err)
 
 	pair, err := ca.Node(0, []string{"127.0.0.1"}, daysFromNow(1))
