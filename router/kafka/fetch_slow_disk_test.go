@@ -15,23 +15,24 @@ const slowValueBytes = 2000
 // slowReadKV is a store that delays each read of a large value.
 type slowReadKV struct {
 	store.KV
+	t     *testing.T
 	delay atomic.Int64
 }
 
 type slowReadView struct {
 	store.View
-	delay time.Duration
+	kv *slowReadKV
 }
 
 func (k *slowReadKV) View() (store.View, error) {
 	v, err := k.KV.View()
-	return slowReadView{v, time.Duration(k.delay.Load())}, err
+	return slowReadView{v, k}, err
 }
 
 func (v slowReadView) Get(key []byte) ([]byte, error) {
 	value, err := v.View.Get(key)
 	if len(value) >= slowValueBytes {
-		time.Sleep(v.delay)
+		testkit.AdvanceClock(v.kv.t, time.Duration(v.kv.delay.Load()))
 	}
 	return value, err
 }
@@ -39,8 +40,8 @@ func (v slowReadView) Get(key []byte) ([]byte, error) {
 func TestFetchFromSlowDiskEndsEarly(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
-		kv := &slowReadKV{KV: store.NewMem()}
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
+		kv := &slowReadKV{KV: store.NewMem(), t: t}
 		f := startCluster(t, 1, func(cfg *node.Config) { cfg.KV = kv }).createFetchTestTopic(t, "old", 2)
 		for i := range 10 {
 			f.appendBatch(i%2, slowValueBytes)
