@@ -2,7 +2,7 @@ package broker
 
 import (
 	"context"
-"time"
+	"time"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
