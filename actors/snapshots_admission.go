@@ -103,6 +103,7 @@ func (s *snapshotReceiver) reserveOrRefuse(u *RaftRPC) *snapshotReservation {
 func (s *snapshotReceiver) measureOldData() {
 	var size store.StoredSize
 	group, generation := s.cfg.Group, s.log.KeyGeneration()
+	includesReplacedData := s.log.HasReplacedData()
 	measure := func(v store.View) (err error) {
 		size, err = store.ReplicaSize(v, group, generation)
 		return err
@@ -115,7 +116,9 @@ func (s *snapshotReceiver) measureOldData() {
 			return
 		}
 
-		s.recordCorruption(err)
+		if !includesReplacedData { // that data is often corrupt, and the error may not name a key
+			s.recordCorruption(err)
+		}
 		s.oldSize = newCachedSize(size, s.estimateStoredBytes())
 	})
 }

@@ -170,6 +170,35 @@ func TestRebuildUsesSpaceOfDeletedCopy(t *testing.T) {
 	g.wantSnapshotInstalled()
 }
 
+// unreadablePaddingKV fails every scan that reaches paddingKey. Like a corrupt index block, the error
+// names no key.
+type unreadablePaddingKV struct{ store.KV }
+
+type unreadablePaddingView struct{ store.View }
+
+func (k unreadablePaddingKV) View() (store.View, error) {
+	v, err := k.KV.View()
+	return unreadablePaddingView{v}, err
+}
+
+func (v unreadablePaddingView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
+	if slices.Compare(lo, paddingKey()) <= 0 && slices.Compare(paddingKey(), hi) < 0 {
+		return &store.CorruptionError{Group: testGroupID, File: "index", Err: errors.New("wrong checksum")}
+	}
+	return v.View.Scan(lo, hi, reverse, f)
+}
+
+func TestRebuildIsNotBlamedForOldCopy(t *testing.T) {
+	g, n := newGroupWithRebuild(t, 6<<20, 3<<20)
+	n.slowStore.Log = unreadablePaddingKV{n.kv}
+	g.awaitSnapshot().sendRemainingChunks()
+	g.tick(1)
+
+	if file := n.status().Damage; file != "" {
+		t.Errorf("the new replica reports corruption in %q, want none", file)
+	}
+}
+
 func TestRebuildKeepsCopyThatFreesTooLittle(t *testing.T) {
 	for _, freeBytes := range []uint64{5 << 20, 17 << 20} {
 		g, n := newGroupWithRebuild(t, freeBytes, 1<<20)
