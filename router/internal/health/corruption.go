@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -50,7 +51,7 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 			"list the compacted records that are lost, and then drop them: %s. "+
 			"If no pack is corrupt, export the readable records and delete the topic, or restore it from a backup",
 			quote.Command("mrctl partition drop-corrupt-pack %s %s", g.topic, g.partition))
-	case len(g.assignedNodes) < 2:
+	case len(g.assignedNodes) < 2, slices.Equal(g.voters, []raftcore.NodeID{raftcore.NodeID(st.GetNodeId())}):
 		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. "+
 			"Export the records that are still readable, then delete the topic: %s. "+
 			"Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))

@@ -37,6 +37,8 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 			"start the nodes that are not alive"},
 		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[2:]}, raftcore.Version4,
 			"no other replica"},
+		{raftGroupState{corruptReplicas: damaged, leader: 3, assignedNodes: members[1:], voters: members[2:]},
+			raftcore.Version4, "no other replica"},
 	} {
 		row.group.id = 5
 		row.group.displayName = "group 5 (topic t, partition 0)"
