@@ -66,8 +66,9 @@ type ControllerConfig struct {
 // affected, or 0.
 type Finding struct {
 	Node           raftcore.NodeID
-	What, Why, Try string          // the problem, its cause and a suggested fix
-	FullNode       raftcore.NodeID // the node whose disk lacks space, or 0
+	What, Why, Try string           // the problem, its cause and a suggested fix
+	FullNode       raftcore.NodeID  // the node whose disk lacks space, or 0
+	SlowCopy       raftcore.GroupID // the Raft group whose copy cannot keep up with the writes, or 0
 }
 
 // FindingBoard holds the reports that the cluster controller publishes: the problems that it cannot

@@ -131,8 +131,9 @@ func (l *leaderPlanner) reportSlowCopies(report *groupLeaderReport) {
 		}
 
 		l.addHealthFinding(actors.Finding{
-			What: fmt.Sprintf("the copy of %s to node %d cannot keep up with the writes", name, node),
-			Why:  why,
+			SlowCopy: id,
+			What:     fmt.Sprintf("the copy of %s to node %d cannot keep up with the writes", name, node),
+			Why:      why,
 			Try: fmt.Sprintf("slow down or pause the producers until the copy has ended, for example with "+
 				"mrctl user quota --all --append RATE (to limit one user, replace --all with the name). "+
 				"If --snapshot-rate is below the write rate, raise it "+

@@ -70,16 +70,20 @@ func (s *NodeAdmin) drainProgress(ctx context.Context, n raftcore.NodeID) *multi
 	}
 
 	resp := DrainProgress(s.deps.Backend, n, status)
-	resp.Copied = s.queryCopyProgress(ctx, n)
+	s.addCopyProgress(ctx, n, resp)
 	return resp
 }
 
-// queryCopyProgress sums the progress of the moving Raft groups that have a replica on node n.
-func (s *NodeAdmin) queryCopyProgress(ctx context.Context, n raftcore.NodeID) *multiraftv1.CopyProgress {
+// addCopyProgress sums the progress of the moving Raft groups that have a replica on node n.
+func (s *NodeAdmin) addCopyProgress(ctx context.Context, n raftcore.NodeID, resp *multiraftv1.DrainNodeResponse) {
 	var groups []uint64
 	var nodes []raftcore.NodeID
 	s.deps.Backend.Table().Meta.Groups(func(g metadata.Group) bool {
 		if !g.Moving || !slices.ContainsFunc(g.Current, func(m metadata.Member) bool { return m.Node == n }) {
+			return true
+		}
+		if f, isSlow := findSlowCopy(s.deps.Backend.Findings(), g.ID); isSlow {
+			resp.Stuck, resp.Try = f.What+": "+f.Why, f.Try
 			return true
 		}
 
@@ -92,7 +96,7 @@ func (s *NodeAdmin) queryCopyProgress(ctx context.Context, n raftcore.NodeID) *m
 		return true
 	})
 	if len(groups) == 0 {
-		return nil
+		return
 	}
 
 	sum := new(multiraftv1.CopyProgress)
@@ -103,5 +107,5 @@ func (s *NodeAdmin) queryCopyProgress(ctx context.Context, n raftcore.NodeID) *m
 			sum.Entries += st.GetCopied().GetEntries()
 		}
 	}
-	return sum
+	resp.Copied = sum
 }

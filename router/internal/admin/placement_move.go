@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -183,6 +184,16 @@ func (s *PlacementAdmin) awaitMoveApplied(ctx context.Context, g raftcore.GroupI
 	})
 }
 
+// findSlowCopy returns the finding that a copy in g cannot end. Its bytes do not count as progress.
+func findSlowCopy(findings []actors.Finding, g raftcore.GroupID) (actors.Finding, bool) {
+	for _, f := range findings {
+		if f.SlowCopy == g {
+			return f, true
+		}
+	}
+	return actors.Finding{}, false
+}
+
 func (s *PlacementAdmin) moveProgress(
 	ctx context.Context, g raftcore.GroupID, moveID uint64,
 ) *multiraftv1.MovePartitionResponse {
@@ -228,6 +239,11 @@ func (s *PlacementAdmin) moveProgress(
 	resp.Learners = leader.GetLearners()
 	resp.Copied = leader.GetCopied()
 	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
+	if f, isSlow := findSlowCopy(s.deps.Backend.Findings(), g); isSlow {
+		resp.Copied = nil
+		resp.Waits += "; " + f.What + "; try: " + f.Try
+	}
+
 	for _, n := range resp.GetLearners() {
 		if !s.deps.Backend.Liveness().Alive(raftcore.NodeID(n)) {
 			resp.Waits = fmt.Sprintf("node %d, which is not alive", n)

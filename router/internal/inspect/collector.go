@@ -169,6 +169,9 @@ func sumCopyProgress(copies []actors.CopyStatus) *multiraftv1.CopyProgress {
 
 	sum := new(multiraftv1.CopyProgress)
 	for _, c := range copies {
+		if c.Overruns > 1 {
+			continue // a copy that keeps starting over makes no progress
+		}
 		sum.SnapshotBytes += c.SnapshotBytes
 		sum.Entries += c.Entries
 	}
