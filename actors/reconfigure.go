@@ -36,7 +36,7 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 
 	s.ticksAsLeader += ticks
 	s.updateMemberProgress()
-	s.snapshots.updateCopies(ticks, s.memberProgress)
+	s.snapshots.updateCopies(s.memberProgress)
 	s.confChangePostponed = s.leaderTerm != 0 && s.leaderTransfer.hasPendingWork()
 	if s.leaderTerm == 0 || s.confChangePostponed {
 		s.lastMembershipStep = raftcore.MembershipStep{}

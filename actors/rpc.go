@@ -174,6 +174,7 @@ func (r *Replica) onSnapshotTransferEnded(m *snapshotTransferEnded) {
 		return
 	}
 	if m.resp.GetNeedsNewerSnapshot() {
+		r.outgoingSnapshots.trackCopy(s.source.toReplica).Rounds++
 		r.outgoingSnapshots.continueWithNewerSnapshot(s)
 		return
 	}

@@ -19,6 +19,7 @@ type CopyStatus struct {
 	Replica       raftcore.ReplicaID
 	SnapshotBytes uint64 // sent in all transfers
 	Entries       uint64 // replicated after the snapshots
+	Rounds        uint64 // complete transfers after which the replica asked for a newer snapshot
 	Overruns      uint64 // snapshots whose later entries the leader could not keep
 	LagEntries    uint64 // 0 while the replica needs a snapshot
 }
@@ -73,7 +74,7 @@ func findProgress(all []raftcore.Progress, id raftcore.ReplicaID) (raftcore.Prog
 }
 
 // updateCopies removes the copies that have ended, and publishes the status of the others.
-func (o *outgoingSnapshots) updateCopies(ticks int, progress []raftcore.Progress) {
+func (o *outgoingSnapshots) updateCopies(progress []raftcore.Progress) {
 	// A learner may have received its snapshot from an earlier leader.
 	for _, p := range progress {
 		if !p.Voter && !p.InSync && o.targetMembership.Voters[p.Replica] != 0 {

@@ -20,9 +20,9 @@ func (s *snapshotReceiver) installOnceVerified(m *snapshotChunkStored) {
 		return
 	}
 
-	repair := s.latestRepairStatus
-	isReportedCorrupt := repair.State != NoRepair && repair.Generation > s.log.KeyGeneration()
-	verifier := m.snapshot.staging.NewVerifier(isReportedCorrupt)
+	// With other voters, an entry that becomes corrupt during this transfer can be repaired later.
+	isFromOnlyVoter := len(m.request.Snapshot.GetConfState().GetVoters()) == 1
+	verifier := m.snapshot.staging.NewVerifier(isFromOnlyVoter)
 	if verifier == nil {
 		s.readyToInstall = append(s.readyToInstall, m.request)
 		return

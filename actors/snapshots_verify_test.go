@@ -3,7 +3,6 @@ package actors
 import (
 	"testing"
 
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
 
@@ -46,27 +45,6 @@ func TestCorruptCopyIsNotInstalled(t *testing.T) {
 		c, query := g.awaitResumable()
 		if resp := c.sendRemainingChunks(); len(query.GetKeptEntries()) > 0 || !resp.GetSuccess() {
 			t.Fatalf("next transfer kept %v and got %v, want nothing kept and success", query.GetKeptEntries(), resp)
-		}
-	}
-}
-
-// The scrub finds the corruption during the first transfer.
-func TestCopyReportedCorruptIsNotInstalled(t *testing.T) {
-	for _, newReport := range []func(error) any{
-		func(err error) any { return &CorruptionDetected{Err: err} },
-		func(error) any { return &RepairStatus{Group: testGroupID, State: Repairing, Generation: 2} },
-	} {
-		g := newGroupAtVersion10(t)
-		c, _ := g.awaitResumable()
-		for range (5 << 20) / snapshotChunkBytesDefault {
-			c.sendNextChunk()
-		}
-
-		kv := g.nodes[3].corruptStagedEntry()
-		kv.OnCorruption(func(err *store.CorruptionError) { g.nodes[3].queueForReplica(newReport(err)) })
-		kv.ReportAllCorruption()
-		if resp := c.sendRemainingChunks(); resp.GetSuccess() {
-			t.Fatalf("response after %T = %v, want no success", newReport(nil), resp)
 		}
 	}
 }

@@ -38,6 +38,10 @@ func (b *replicaReconciler) handleCorruption(ctx actor.Context, d *store.Corrupt
 	case d.Group == 0:
 		b.cfg.Writer.OnFailure(d)
 	case b.requestRepair(ctx, d):
+		// The entry of an empty replica can be part of a partial copy, which the Repairer ignores.
+		if h != nil && !h.actorStopped && isEmptyReplica(h.Board.Load()) {
+			ctx.Send(h.PID, &actors.CorruptionDetected{Err: d})
+		}
 	// Ignore the corruption report if the replica was deleted or is already known to be corrupt. If
 	// the corrupt data is ever read again, the store reports it again.
 	case h == nil || h.corruption != nil || h.corruptionAwaitingRepair != nil:
@@ -51,6 +55,8 @@ func (b *replicaReconciler) handleCorruption(ctx actor.Context, d *store.Corrupt
 		ctx.Send(h.PID, &actors.CorruptionDetected{Err: d})
 	}
 }
+
+func isEmptyReplica(s *actors.Status) bool { return s != nil && s.Last == 0 }
 
 func isAwaitingReplacement(s *actors.Status) bool {
 	return s != nil && s.Damage != "" && s.Repair == actors.NoRepair

@@ -3418,7 +3418,10 @@ type CopyProgress struct {
 	// Snapshot bytes sent.
 	SnapshotBytes uint64 `protobuf:"varint,1,opt,name=snapshot_bytes,json=snapshotBytes,proto3" json:"snapshot_bytes,omitempty"`
 	// Raft log entries replicated after the snapshots.
-	Entries       uint64 `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"`
+	Entries uint64 `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"`
+	// Complete transfers after which the new replica asked for a newer snapshot. It does so every few
+	// seconds while it verifies its copy.
+	Rounds        uint64 `protobuf:"varint,3,opt,name=rounds,proto3" json:"rounds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3463,6 +3466,13 @@ func (x *CopyProgress) GetSnapshotBytes() uint64 {
 func (x *CopyProgress) GetEntries() uint64 {
 	if x != nil {
 		return x.Entries
+	}
+	return 0
+}
+
+func (x *CopyProgress) GetRounds() uint64 {
+	if x != nil {
+		return x.Rounds
 	}
 	return 0
 }
@@ -6591,10 +6601,11 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0fearlier_applied\x18x \x01(\x04R\x0eearlierApplied\x12!\n" +
 	"\fearlier_hash\x18y \x01(\x06R\vearlierHash\x120\n" +
 	"\x14earlier_machine_hash\x18z \x01(\x06R\x12earlierMachineHash\x123\n" +
-	"\x06copied\x18\x82\x01 \x01(\v2\x1a.multiraft.v1.CopyProgressR\x06copied\"O\n" +
+	"\x06copied\x18\x82\x01 \x01(\v2\x1a.multiraft.v1.CopyProgressR\x06copied\"g\n" +
 	"\fCopyProgress\x12%\n" +
 	"\x0esnapshot_bytes\x18\x01 \x01(\x04R\rsnapshotBytes\x12\x18\n" +
-	"\aentries\x18\x02 \x01(\x04R\aentries\"\xa6\x01\n" +
+	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x16\n" +
+	"\x06rounds\x18\x03 \x01(\x04R\x06rounds\"\xa6\x01\n" +
 	"\x11OldestTransaction\x12)\n" +
 	"\x10transactional_id\x18\x01 \x01(\tR\x0ftransactionalId\x12,\n" +
 	"\x12last_stable_offset\x18\x02 \x01(\x03R\x10lastStableOffset\x12\x19\n" +

@@ -105,6 +105,7 @@ func (s *NodeAdmin) addCopyProgress(ctx context.Context, n raftcore.NodeID, resp
 		for _, st := range statuses[node].GetReplicas() {
 			sum.SnapshotBytes += st.GetCopied().GetSnapshotBytes()
 			sum.Entries += st.GetCopied().GetEntries()
+			sum.Rounds += st.GetCopied().GetRounds()
 		}
 	}
 	resp.Copied = sum

@@ -238,7 +238,7 @@ func (s *PlacementAdmin) moveProgress(
 	resp.Voters = leader.GetVoters()
 	resp.Learners = leader.GetLearners()
 	resp.Copied = leader.GetCopied()
-	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to record the move as complete")
+	resp.Waits = cmp.Or(leader.GetWaits(), "the controller to start or complete the move")
 	if f, isSlow := findSlowCopy(s.deps.Backend.Findings(), g); isSlow {
 		resp.Copied = nil
 		resp.Waits += "; " + f.What + "; try: " + f.Try

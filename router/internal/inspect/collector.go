@@ -174,6 +174,7 @@ func sumCopyProgress(copies []actors.CopyStatus) *multiraftv1.CopyProgress {
 		}
 		sum.SnapshotBytes += c.SnapshotBytes
 		sum.Entries += c.Entries
+		sum.Rounds += c.Rounds
 	}
 	return sum
 }

@@ -46,7 +46,7 @@ const progressPollInterval = 250 * time.Millisecond
 
 // The copy progress at the end of a state changes with every query, so it is printed less often.
 const (
-	copyProgressPrefix   = "; copied "
+	copyProgressPrefix   = "; current copies: "
 	copyProgressInterval = 5 * time.Second
 )
 
@@ -54,21 +54,23 @@ const (
 type CopyProgress interface {
 	GetSnapshotBytes() uint64
 	GetEntries() uint64
+	GetRounds() uint64
 }
 
 // FormatCopyProgress returns the suffix for a state of PollUntilDone, or "" if nothing was copied.
 func FormatCopyProgress(copies ...CopyProgress) string {
-	var bytes, entries uint64
+	var bytes, entries, rounds uint64
 	for _, c := range copies {
 		bytes += c.GetSnapshotBytes()
 		entries += c.GetEntries()
+		rounds += c.GetRounds()
 	}
 
 	if bytes == 0 && entries == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s%.1f MiB of snapshots and %d log entries",
-		copyProgressPrefix, float64(bytes)/(1<<20), entries)
+	return fmt.Sprintf("%s%.1f MiB of snapshots and %d log entries, in round %d",
+		copyProgressPrefix, float64(bytes)/(1<<20), entries, rounds+1)
 }
 
 // PollUntilDone waits for a long-running cluster operation, such as a drain, by calling poll
