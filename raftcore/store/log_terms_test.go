@@ -1,6 +1,9 @@
 package store
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 // Raft looks for a conflict one index at a time, in either direction.
 func TestTermWalkReadsFewEntries(t *testing.T) {
@@ -26,5 +29,18 @@ func TestTermWalkReadsFewEntries(t *testing.T) {
 		if reads := kv.Counters().ViewsOpened.Load() - before; reads > 24*terms {
 			t.Errorf("a walk from index %d read %d entries, want at most %d", walk.from, reads, 24*terms)
 		}
+	}
+}
+
+func TestTermAfterConflictingAppend(t *testing.T) {
+	kv := NewMem()
+	bootstrapGroup(t, kv)
+	l := openLog(t, kv, 0)
+	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 2, 6, 8)...), true)
+	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(5, 3, 2, 8)...), true)
+
+	want := knownTerms{{2, 4, 2}, {5, 6, 3}}
+	if got := l.terms[l.terms.search(2):]; !slices.Equal(got, want) {
+		t.Errorf("known terms = %v, want %v", got, want)
 	}
 }
