@@ -1,4 +1,4 @@
-package node_test
+package node
 
 import (
 	"crypto/rand"
@@ -6,11 +6,8 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
-	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
 
@@ -27,13 +24,17 @@ func TestMoveDiscardsCorruptCopy(t *testing.T) {
 }
 
 func testMoveDiscardsCorruptCopy(t *testing.T, from []uint64) {
-	kv := rot.Wrap(store.NewMem())
-	c := nodes.Start(t, 3, func(cfg *node.Config) {
-		cfg.SnapshotBytesPerSecond = 1 << 20
-		if cfg.ID == 3 {
-			cfg.KV = kv
+	var kv *rot.KV
+	c := newProxiedCluster(t, func(p *proxiedCluster) {
+		p.configureNode = func(cfg *Config) {
+			cfg.SnapshotBytesPerSecond = 1 << 20
+			if cfg.ID == 3 {
+				kv = rot.Wrap(cfg.KV)
+				cfg.KV = kv
+			}
 		}
-	}).Client(client.Config{})
+	}).client
+
 	hasMoved := func(to ...uint64) bool {
 		resp, err := c.MovePartition(t.Context(), "t", 0, to)
 		testkit.Must(t, err)
