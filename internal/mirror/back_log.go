@@ -122,7 +122,7 @@ func (l *sourceLog) firstBatch() []byte {
 }
 
 func (l *sourceLog) fetch(ctx context.Context, at sourcePartition) error {
-	r := l.p.source.fetch(ctx, 0, partitionFetchBytesMax, fetchPosition{at, l.next})[0]
+	r := l.p.source.fetchStored(ctx, fetchPosition{at, l.next}, partitionFetchBytesMax)
 	l.fetched = r.Batches
 	if r.err == nil && l.firstBatch() == nil {
 		return errors.New("the source returns no records; check it for an open transaction")

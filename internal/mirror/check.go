@@ -7,16 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/mirror/convert"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // CheckResult counts the selected parts of the source, and lists what would not carry over.
@@ -112,83 +107,6 @@ func (c *checker) checkTopics(ctx context.Context, filter Filter) error {
 			"check --topic, and that the user may Describe the source's topics")
 	}
 	return nil
-}
-
-func (c *checker) checkSettings(ctx context.Context, topic string) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
-	described, err := c.source.describeSettings(ctx, topic)
-	if err != nil {
-		c.result.addError("topic "+topic, err)
-		return
-	}
-	c.result.merge(reviewSettings("topic "+topic, described, c.mirrors))
-}
-
-func reviewSettings(
-	subject string, described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
-) (f Findings) {
-	if _, err := settingsToCopy(described, cluster); err != nil {
-		f.addProblem(subject, err.Error(), "change the setting at the source, or exclude the topic with --topic")
-	}
-
-	for _, d := range described {
-		if d.Value == nil {
-			continue
-		}
-
-		text := d.Name + "=" + *d.Value
-		number, err := strconv.ParseInt(*d.Value, 10, 64)
-		exceeds := func(limit uint32) bool { return err == nil && number > int64(limit) }
-		s, isKnown := settings.FindByName(d.Name)
-
-		switch {
-		case d.Name == settings.MaxMessageBytes && exceeds(cluster.GetRecordBytesMax()+recordbatch.HeaderBytes):
-			f.addNote(subject, fmt.Sprintf("%s allows records above this cluster's limit of %d bytes",
-				text, cluster.GetRecordBytesMax()),
-				"if the topic has such records, raise --record-bytes-max on all nodes, to at most 7MiB")
-		case d.Source != kmsg.ConfigSourceDynamicTopicConfig:
-		case !isKnown, s.Support == settings.Unsupported && *d.Value != s.Default(settings.TopicProperties{}):
-			f.addNote(subject, text+" is not supported, and is omitted", "make sure that you do not depend on it")
-		case d.Name == settings.MinInsyncReplicas && exceeds(cluster.GetDefaultReplicas()/2+1):
-			f.addNote(subject, text+" is omitted, and is more than a majority of the replicas here",
-				"raise the replication factor of the copy with mrctl topic alter")
-		}
-	}
-	return f
-}
-
-// checkRecords converts the oldest batch of each partition, which is where old formats remain.
-func (c *checker) checkRecords(ctx context.Context, t *sourceTopic) {
-	partitions := partitionsOf(t)
-	starts, err := c.source.listOffsets(ctx, logStart, partitions...)
-	if err != nil {
-		c.result.addError("topic "+t.name, err)
-		return
-	}
-
-	hasTransaction := make([]bool, len(partitions))
-	errs := forEach(ctx, partitions, func(ctx context.Context, i int, p sourcePartition) error {
-		start := starts[p.topicPartition]
-		r := c.source.fetch(ctx, 0, 1, fetchPosition{p, start})[0]
-		if r.err != nil {
-			return r.err
-		}
-
-		hasTransaction[i] = r.lastStableOffset >= 0 && r.lastStableOffset < r.HighWatermark
-		cursor := convert.NewCursor(convert.Tail{From: start, End: start}, int(c.mirrors.GetBatchBytesMax()))
-		_, err := c.convert(ctx, cursor, r.Fetched)
-		return err
-	})
-
-	if err := cmp.Or(errs...); err != nil {
-		c.result.addError("topic "+t.name, err)
-	}
-	if i := slices.Index(hasTransaction, true); i >= 0 {
-		c.result.addNote("topic "+t.name, fmt.Sprintf("an open transaction in partition %d delays the copy", i),
-			"if the transaction does not end, look for it with kafka-transactions.sh find-hanging")
-	}
 }
 
 func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filter) error {

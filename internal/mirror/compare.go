@@ -130,7 +130,7 @@ func (c *Clusters) compare(ctx context.Context, p comparison, batchBytesMax int)
 	cursor := convert.NewCursor(local.tail, batchBytesMax)
 	for {
 		offset := cursor.FetchOffset()
-		r := c.source.fetch(ctx, 0, partitionFetchBytesMax, fetchPosition{p.source, offset})[0]
+		r := c.source.fetchStored(ctx, fetchPosition{p.source, offset}, partitionFetchBytesMax)
 		switch err = r.err; {
 		case errors.Is(err, kerr.OffsetOutOfRange):
 			_, err = c.source.handleOutOfRange(ctx, p.source, cursor)

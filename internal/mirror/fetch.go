@@ -64,6 +64,17 @@ func (s *sourceCluster) fetch(
 	return results
 }
 
+// fetchStored reads records that a partition already has, outside the copier's fetch loop. It waits
+// while the broker enforces a quota, until ctx ends.
+func (s *sourceCluster) fetchStored(ctx context.Context, position fetchPosition, bytesMax int) fetchResult {
+	for {
+		r := s.fetch(ctx, 0, bytesMax, position)[0]
+		if !errors.Is(r.err, errThrottled) || !sleep(ctx, fetchInterval) {
+			return r
+		}
+	}
+}
+
 func newFetchRequest(wait time.Duration, bytesMax int, positions []fetchPosition) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID = -1

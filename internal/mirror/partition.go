@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
@@ -17,29 +16,11 @@ import (
 )
 
 const (
-	// concurrentAppendsMax limits the partitions that hold converted records.
-	concurrentAppendsMax = 32
-	retryPauseMin        = 250 * time.Millisecond
+	retryPauseMin = 250 * time.Millisecond
 	// retryPauseMax is also the pause after a conflict, which leaves the partition to another
 	// copier.
 	retryPauseMax = 5 * time.Second
 )
-
-// pipeline holds what the copiers of all partitions share.
-type pipeline struct {
-	*Clusters
-	fetcher *fetcher
-	// slotsAfterTimeout keeps the partitions that are unavailable here from delaying the others.
-	slots, slotsAfterTimeout slots
-	batchBytesMax            int
-}
-
-// slots limits how many partitions start an attempt, and how many append.
-type slots struct{ starts, appends *semaphore.Weighted }
-
-func newSlots(appends int64) slots {
-	return slots{semaphore.NewWeighted(concurrentRequestsMax), semaphore.NewWeighted(appends)}
-}
 
 // partitionCopier copies the records of one partition.
 type partitionCopier struct {
@@ -225,38 +206,6 @@ func (p *partitionCopier) skipDeletedRecords(ctx context.Context, a *copyAttempt
 
 	a.subscription.request(a.cursor.FetchOffset())
 	return p.store(ctx, a, items)
-}
-
-func (p *partitionCopier) store(ctx context.Context, a *copyAttempt, items []convert.Item) error {
-	for len(items) > 0 {
-		together, rest := a.sequencer.Take(items)
-		if err := p.send(ctx, a, together); err != nil {
-			return err
-		}
-		items = rest
-	}
-	return nil
-}
-
-func (p *partitionCopier) send(ctx context.Context, a *copyAttempt, items []convert.Item) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
-	appends := make([]*multiraftv1.AppendItem, len(items))
-	for i, it := range items {
-		appends[i] = &multiraftv1.AppendItem{
-			TopicId:        p.topic.GetTopicId(),
-			Partition:      uint32(p.index),
-			Content:        &multiraftv1.AppendItem_Batch{Batch: it.Batch},
-			ExpectedOffset: &items[i].Expected,
-			KeepOffsets:    true,
-			KeepTimestamps: true,
-		}
-		if it.Batch == nil {
-			appends[i].Content = &multiraftv1.AppendItem_SkipTo{SkipTo: it.End}
-		}
-	}
-	return p.local.Mirrors().Append(ctx, a.localLeader, appends)
 }
 
 func (p *partitionCopier) recordFault(ctx context.Context, fault *multiraftv1.MirrorFault) error {

@@ -47,7 +47,7 @@ func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
 	cancel()
 	reporting.Wait()
 	c.pool.goroutines.Wait()
-	c.pool.pipeline.fetcher.goroutines.Wait()
+	c.pool.pipeline.wait()
 	return err
 }
 
@@ -88,13 +88,7 @@ func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig, batchByte
 			failures:    map[string]failure{},
 			hasFollowed: map[uint64]bool{},
 		},
-		pool: copierPool{pipeline: &pipeline{
-			Clusters:          clusters,
-			fetcher:           newFetcher(ctx, clusters.source, cfg.BytesPerSecond),
-			slots:             newSlots(concurrentAppendsMax),
-			slotsAfterTimeout: newSlots(concurrentRequestsMax),
-			batchBytesMax:     batchBytesMax,
-		}},
+		pool:         copierPool{pipeline: newPipeline(ctx, clusters, cfg.BytesPerSecond, batchBytesMax)},
 		checkpointer: checkpointer{local: clusters.local, appliedAt: time.Now()},
 		reporter:     newReporter(clusters.local, cfg.Logger),
 	}

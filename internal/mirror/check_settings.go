@@ -1,0 +1,58 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+func (c *checker) checkSettings(ctx context.Context, topic string) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	described, err := c.source.describeSettings(ctx, topic)
+	if err != nil {
+		c.result.addError("topic "+topic, err)
+		return
+	}
+	c.result.merge(reviewSettings("topic "+topic, described, c.mirrors))
+}
+
+func reviewSettings(
+	subject string, described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
+) (f Findings) {
+	if _, err := settingsToCopy(described, cluster); err != nil {
+		f.addProblem(subject, err.Error(), "change the setting at the source, or exclude the topic with --topic")
+	}
+
+	for _, d := range described {
+		if d.Value == nil {
+			continue
+		}
+
+		text := d.Name + "=" + *d.Value
+		number, err := strconv.ParseInt(*d.Value, 10, 64)
+		exceeds := func(limit uint32) bool { return err == nil && number > int64(limit) }
+		s, isKnown := settings.FindByName(d.Name)
+
+		switch {
+		case d.Name == settings.MaxMessageBytes && exceeds(cluster.GetRecordBytesMax()+recordbatch.HeaderBytes):
+			f.addNote(subject, fmt.Sprintf("%s allows records above this cluster's limit of %d bytes",
+				text, cluster.GetRecordBytesMax()),
+				"if the topic has such records, raise --record-bytes-max on all nodes, to at most 7MiB")
+		case d.Source != kmsg.ConfigSourceDynamicTopicConfig:
+		case !isKnown, s.Support == settings.Unsupported && *d.Value != s.Default(settings.TopicProperties{}):
+			f.addNote(subject, text+" is not supported, and is omitted", "make sure that you do not depend on it")
+		case d.Name == settings.MinInsyncReplicas && exceeds(cluster.GetDefaultReplicas()/2+1):
+			f.addNote(subject, text+" is omitted, and is more than a majority of the replicas here",
+				"raise the replication factor of the copy with mrctl topic alter")
+		}
+	}
+	return f
+}
