@@ -2,9 +2,9 @@ package convert
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
-	"math"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -66,7 +66,7 @@ func parseFirstBatch(b []byte) (batch sourceBatch, ok bool, err error) {
 		return batch, false, recordbatch.ErrCorrupt
 	}
 
-	base := int64(binary.BigEndian.Uint64(b))
+	base := baseOffsetOf(b)
 	lastDelta := int64(int32(binary.BigEndian.Uint32(b[lastOffsetDeltaAt:])))
 	if base < 0 || base > offsetMax || lastDelta < 0 {
 		return batch, false, fmt.Errorf("%w: base offset %d, last offset delta %d",
@@ -82,10 +82,6 @@ func parseFirstBatch(b []byte) (batch sourceBatch, ok bool, err error) {
 }
 
 func (b *sourceBatch) hasFlag(flag byte) bool { return b.bytes[flagsAt]&flag != 0 }
-
-func (b *sourceBatch) codec() recordbatch.Codec {
-	return recordbatch.Codec(b.bytes[flagsAt] & codecMask)
-}
 
 func (b *sourceBatch) recordCount() int64 {
 	return int64(binary.BigEndian.Uint32(b.bytes[recordCountAt:]))
@@ -117,34 +113,51 @@ func (b *sourceBatch) isAbortMarker() (isAbort bool, err error) {
 	return isAbort, err
 }
 
-// isStorable reports whether the nodes accept the encoding of a batch without a producer. They do
-// not if compaction has removed its last record, or if it is too large.
-func isStorable(batch []byte, codec recordbatch.Codec, bytesMax int) bool {
-	if len(batch) > bytesMax {
+// isStorable reports whether the nodes accept a batch without a producer as it is. They do not if
+// compaction has removed its last record, or if the batch or one of its records is too large.
+func isStorable(batch []byte, limits recordbatch.Limits) bool {
+	if len(batch) > limits.BatchBytesMax {
 		return false
 	}
 
 	var err error
-	if codec != recordbatch.Plain {
+	if codecOf(batch) != recordbatch.Plain {
 		batch, err = recordbatch.InflateStrict(batch)
+		limits.BatchBytesMax = recordbatch.InflatedBytesMax
 	}
 	if err == nil {
-		_, err = recordbatch.ValidateStored(batch, recordbatch.Limits{
-			RecordBytesMax: math.MaxInt,
-			BatchBytesMax:  math.MaxInt,
-		})
+		_, err = recordbatch.ValidateStored(batch, limits)
 	}
 	return err == nil
+}
+
+// decompress returns the uncompressed form of a batch, which may be the batch itself.
+func decompress(batch []byte) ([]byte, error) {
+	if codecOf(batch) == recordbatch.Plain {
+		return batch, nil
+	}
+
+	// Try the usual limit first, because the higher one needs a large buffer.
+	plain, err := recordbatch.Inflate(batch)
+	if errors.Is(err, recordbatch.ErrBatchTooLarge) {
+		return recordbatch.InflateUpTo(batch, InflatedBytesMax)
+	}
+	return plain, err
+}
+
+// decodeAll returns the uncompressed form of a batch, or an error if any record is malformed.
+func decodeAll(batch []byte) ([]byte, error) {
+	plain, err := decompress(batch)
+	if err != nil {
+		return nil, err
+	}
+	return plain, recordbatch.Times(plain, func(_, _ int64) bool { return true })
 }
 
 // forEachPart decompresses a batch, and calls f with uncompressed parts of at most bytesMax bytes
 // that hold the records from the given offset on. It stops when f returns false or an error.
 func forEachPart(batch []byte, from int64, bytesMax int, f func(part []byte) (more bool, err error)) error {
-	// Try the usual limit first, because the higher one needs a large buffer.
-	plain, err := recordbatch.Inflate(batch)
-	if err != nil {
-		plain, err = recordbatch.InflateUpTo(batch, InflatedBytesMax)
-	}
+	plain, err := decompress(batch)
 	if err != nil {
 		return err
 	}
@@ -159,3 +172,49 @@ func forEachPart(batch []byte, from int64, bytesMax int, f func(part []byte) (mo
 	}
 	return partErr
 }
+
+// cutAtOversized returns the records of a part that precede its first record above the limits, or
+// nil if there are none. The error describes that record. The function may overwrite part.
+func cutAtOversized(part []byte, limits recordbatch.Limits) (storable []byte, err error) {
+	if _, err := recordbatch.ValidateStored(part, limits); err == nil {
+		return part, nil
+	}
+
+	count, lastOffset := 0, int64(0)
+	err = forEachPart(part, 0, 0, func(single []byte) (bool, error) {
+		offset := baseOffsetOf(single)
+		if _, err := recordbatch.ValidateStored(single, limits); err != nil {
+			cause := fmt.Errorf("%w: the encoded record has %d bytes, and the limit is %d",
+				recordbatch.ErrRecordTooLarge, len(single)-recordbatch.HeaderBytes,
+				min(limits.RecordBytesMax, limits.BatchBytesMax-recordbatch.HeaderBytes))
+			return false, &UncopyableError{From: offset, To: offset + 1, Cause: cause}
+		}
+
+		count++
+		lastOffset = offset
+		return true, nil
+	})
+	if count == 0 {
+		return nil, err
+	}
+
+	size := recordbatch.HeaderBytes
+	for range count {
+		length, lengthBytes := binary.Varint(part[size:])
+		size += lengthBytes + int(length)
+	}
+	return sealBatch(part[:size], count, lastOffset), err
+}
+
+// sealBatch completes the header of a batch without a producer, after its records have changed.
+func sealBatch(batch []byte, count int, lastOffset int64) []byte {
+	binary.BigEndian.PutUint32(batch[lengthAt:], uint32(len(batch)-lengthEnd))
+	binary.BigEndian.PutUint32(batch[lastOffsetDeltaAt:], uint32(lastOffset-baseOffsetOf(batch)))
+	binary.BigEndian.PutUint32(batch[recordCountAt:], uint32(count))
+	recordbatch.SetProducer(batch, recordbatch.None) // updates the checksum
+	return batch
+}
+
+func baseOffsetOf(batch []byte) int64 { return int64(binary.BigEndian.Uint64(batch)) }
+
+func codecOf(batch []byte) recordbatch.Codec { return recordbatch.Codec(batch[flagsAt] & codecMask) }

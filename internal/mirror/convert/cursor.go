@@ -1,7 +1,10 @@
 package convert
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"math"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -34,7 +37,7 @@ type Item struct {
 // after any error, after a failed append, and when the source's leader epoch changes.
 type Cursor struct {
 	tail          Tail
-	batchBytesMax int
+	limits        recordbatch.Limits
 	fetchOffset   int64
 	end           int64 // the end of the copy after all items so far
 	postponedEnd  int64 // see postponeBatch
@@ -47,8 +50,17 @@ type Cursor struct {
 
 // NewCursor returns a Cursor for a copy that ends with tail. batchBytesMax is the nodes' limit.
 func NewCursor(tail Tail, batchBytesMax int) *Cursor {
-	return &Cursor{tail: tail, batchBytesMax: batchBytesMax, fetchOffset: tail.From, end: tail.End}
+	return &Cursor{
+		tail:        tail,
+		limits:      recordbatch.Limits{RecordBytesMax: math.MaxInt, BatchBytesMax: batchBytesMax},
+		fetchOffset: tail.From,
+		end:         tail.End,
+	}
 }
+
+// LimitRecordBytes sets the nodes' limit on the size of a record's key, value and headers. Convert
+// then stops at a larger record with an [UncopyableError], so that no append is rejected for it.
+func (c *Cursor) LimitRecordBytes(n int) { c.limits.RecordBytesMax = n }
 
 // FetchOffset returns the offset for the next fetch.
 func (c *Cursor) FetchOffset() int64 { return c.fetchOffset }
@@ -73,7 +85,10 @@ func (c *Cursor) Convert(f Fetched) ([]Item, error) {
 	startEnd := c.end
 
 	err := c.convertBatches(f)
+	uncopyable, isUncopyable := errors.AsType[*UncopyableError](err)
 	switch {
+	case isUncopyable:
+		c.fetchOffset = uncopyable.From
 	case err != nil:
 		err = fmt.Errorf("convert the source's batch at offset %d: %w", c.fetchOffset, err)
 	case f.HighWatermark < startEnd:
@@ -150,7 +165,7 @@ func (c *Cursor) postponeBatch(b *sourceBatch, highWatermark int64) error {
 
 func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 	if isCommitted && max(b.baseOffset, c.fetchOffset) < c.tail.End {
-		if err := c.tail.compareBatch(b.withoutProducer(), c.fetchOffset, c.batchBytesMax); err != nil {
+		if err := c.tail.compareBatch(b.withoutProducer(), c.fetchOffset, c.limits.BatchBytesMax); err != nil {
 			return err
 		}
 	}
@@ -188,37 +203,40 @@ func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 // output became full.
 func (c *Cursor) copyRecords(b *sourceBatch, from int64) (isComplete bool, err error) {
 	batch := b.withoutProducer()
-	if b.baseOffset >= from && isStorable(batch, b.codec(), c.batchBytesMax) {
+	if b.baseOffset >= from && isStorable(batch, c.limits) {
 		c.addItem(batch, b.endOffset)
 		return true, nil
 	}
 
+	// All records are checked first, so that the range in the error does not depend on the parts.
+	plain, err := decodeAll(batch)
+	if err != nil {
+		return false, &UncopyableError{From: max(from, b.baseOffset), To: b.endOffset, Cause: err}
+	}
+
 	isComplete = true
-	err = forEachPart(batch, from, min(partBytesMax, c.batchBytesMax), func(part []byte) (bool, error) {
+	err = forEachPart(plain, from, min(partBytesMax, c.limits.BatchBytesMax), func(part []byte) (bool, error) {
 		if c.isOutputFull() {
 			isComplete = false
 			return false, nil
 		}
-		return true, c.addPart(part, b.codec())
+
+		storable, cutErr := cutAtOversized(part, c.limits)
+		if storable == nil {
+			return false, cutErr
+		}
+		return true, cmp.Or(c.addPart(storable, codecOf(batch)), cutErr)
 	})
 	return isComplete, err
 }
 
 func (c *Cursor) addPart(part []byte, codec recordbatch.Codec) error {
 	info, err := recordbatch.ParseStoredHeader(part)
+	if err == nil {
+		part, err = recordbatch.Compress(part, codec)
+	}
 	if err != nil {
 		return err
-	}
-	if len(part) > c.batchBytesMax {
-		return fmt.Errorf("%w: the record at offset %d has %d bytes",
-			recordbatch.ErrRecordTooLarge, info.BaseOffset, len(part)-recordbatch.HeaderBytes)
-	}
-
-	if codec != recordbatch.Plain {
-		part, err = recordbatch.Compress(part, codec)
-		if err != nil {
-			return err
-		}
 	}
 
 	c.addItem(part, info.EndOffset())
