@@ -181,9 +181,13 @@ func (k *JournaledKV) Commit(b *Batch, sync bool) error {
 
 	err := k.checkUsable()
 	if err == nil {
+		timer := k.budget.StartSync()
 		k.writeMu.Lock()
 		err = k.appendAndMaybeSync(b, sync)
 		k.writeMu.Unlock()
+		if sync {
+			timer.Stop()
+		}
 	}
 
 	k.budget.RecordCommit(b.Bytes())

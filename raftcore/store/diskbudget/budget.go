@@ -58,6 +58,7 @@ type Budget struct {
 
 	commitUnits int // size of the largest recent commit
 	committedAt time.Time
+	syncLatency latencyTracker
 }
 
 type stepQueue struct {
@@ -81,7 +82,7 @@ func (b *Budget) Do(p Priority, c Cost, step func() error) error {
 	}
 
 	<-b.enqueue(p, c.units())
-	defer b.finish(c.units(), time.Now())
+	defer b.releaseAfterPause(p, c.units(), time.Now())
 	return step()
 }
 
@@ -129,12 +130,35 @@ func (b *Budget) enqueue(p Priority, units int) <-chan struct{} {
 	return admitted
 }
 
-func (b *Budget) finish(units int, began time.Time) {
+// releaseAfterPause keeps a finished step in the window while commits are slow. Its caller does not
+// wait, but the next steps do.
+func (b *Budget) releaseAfterPause(p Priority, units int, began time.Time) {
+	took := time.Since(began)
+	if pause := b.pauseAfter(p, took); pause > 0 {
+		time.AfterFunc(pause, func() { b.release(units, took) })
+		return
+	}
+	b.release(units, took)
+}
+
+// pauseAfter returns 0 while there is urgent work. It also does on a saturated disk, where commits
+// are slow because of their own size.
+func (b *Budget) pauseAfter(p Priority, took time.Duration) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if p == Urgent || len(b.queues[Urgent].steps) > 0 || b.extraUnits(p) > 0 {
+		return 0
+	}
+	return b.syncLatency.pauseAfter(took)
+}
+
+func (b *Budget) release(units int, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	switch {
-	case time.Since(began) > stepTimeTarget:
+	case took > stepTimeTarget:
 		b.windowUnits = max(windowUnitsMin, b.windowUnits*3/4)
 	case 3*b.inFlightUnits >= b.windowUnits: // a mostly unused window does not show the disk's speed
 		b.windowUnits = min(windowUnitsMax, b.windowUnits+1)

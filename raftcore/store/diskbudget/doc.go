@@ -7,5 +7,8 @@
 // tuning, and backs off when client writes keep the disk busy. While those writes are large, the
 // window grows in proportion, so that background work keeps a share of a saturated disk.
 //
+// Background work also takes CPU time, which the window does not see. While fsynced commits are slower
+// than usual, all work but the urgent therefore pauses between its steps.
+//
 // Client writes and cached reads never pass through the budget.
 package diskbudget
