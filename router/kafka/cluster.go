@@ -36,11 +36,19 @@ func (l brokerList) isAvailable(id int32) bool {
 func (h *metadataHandler) listBrokers() brokerList {
 	list := brokerList{controllerID: -1}
 	reachesMajority := h.reachesMetadataMajority()
-	for _, n := range h.broker.Table().Meta.Nodes() {
+	meta := h.broker.Table().Meta
+	ownNode, _ := meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
+	own, hasAddress := h.metadataLookup.BrokerForNode(ownNode)
+
+	for _, n := range meta.Nodes() {
 		b, ok := h.metadataLookup.BrokerForNode(n)
+		// A node that has just started counts all nodes as alive, even the one whose address it has
+		// taken over. A client that reached it under that ID would close all its connections.
+		isReplaced := hasAddress && b.NodeID < own.NodeID && b.Host == own.Host && b.Port == own.Port
+
 		switch {
 		case !ok:
-		case reachesMajority && !h.broker.Alive(raftcore.NodeID(n.GetNodeId())):
+		case isReplaced, reachesMajority && !h.broker.Alive(raftcore.NodeID(n.GetNodeId())):
 			list.fenced = append(list.fenced, b)
 		default:
 			list.available = append(list.available, b)
