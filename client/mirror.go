@@ -44,22 +44,78 @@ func (m Mirrors) CreateTopic(ctx context.Context, t NewTopic, source *multiraftv
 	req := t.toCreateRequest(requestID)
 	req.Mirror = source
 
+	return m.callAdminService(ctx, "create topic "+t.Name,
+		func(ctx context.Context, s multiraftv1.AdminServiceClient) error {
+			_, err := s.CreateTopic(ctx, req)
+			return err
+		})
+}
+
+func (m Mirrors) callAdminService(
+	ctx context.Context, op string, call func(context.Context, multiraftv1.AdminServiceClient) error,
+) error {
 	return m.rpc.callWithRetries(ctx, unaryRequest{
-		operationName:  "create topic " + t.Name,
+		operationName:  op,
 		attemptTimeout: createTopicTimeout,
 		changesState:   true,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			_, err := multiraftv1.NewAdminServiceClient(conn).CreateTopic(ctx, req)
-			return err
+			return call(ctx, multiraftv1.NewAdminServiceClient(conn))
 		},
 	})
 }
 
 // Start makes an existing topic follow source.
 func (m Mirrors) Start(ctx context.Context, topicID uint64, source *multiraftv1.MirrorSource) error {
-	_, err := callMirrorService(ctx, m, "start mirror", multiraftv1.MirrorServiceClient.StartMirror,
-		&multiraftv1.StartMirrorRequest{TopicId: topicID, Source: source})
+	return m.StartWith(ctx, &multiraftv1.StartMirrorRequest{TopicId: topicID, Source: source})
+}
+
+// StartWith is like Start, but can also record and resolve faults.
+func (m Mirrors) StartWith(ctx context.Context, req *multiraftv1.StartMirrorRequest) error {
+	_, err := callMirrorService(ctx, m, "start mirror", multiraftv1.MirrorServiceClient.StartMirror, req)
 	return err
+}
+
+// CopySettings gives a following topic settings of its source. It leaves compaction as it is if
+// compacting is nil and the cleanup policy does not change.
+func (m Mirrors) CopySettings(ctx context.Context, topicID uint64, settings map[string]string, compacting *bool) error {
+	req := &multiraftv1.AlterTopicRequest{
+		Topic:      &multiraftv1.AlterTopicRequest_TopicId{TopicId: topicID},
+		Settings:   settingsToProto(settings),
+		Compacting: compacting,
+		FromSource: true,
+	}
+
+	return m.callAdminService(ctx, "copy settings", func(ctx context.Context, s multiraftv1.AdminServiceClient) error {
+		_, err := s.AlterTopic(ctx, req)
+		return err
+	})
+}
+
+// AddPartitions gives a following topic the partition count of its source.
+func (m Mirrors) AddPartitions(ctx context.Context, topicID uint64, count uint32) error {
+	req := &multiraftv1.AddPartitionsRequest{
+		Topic:      &multiraftv1.AddPartitionsRequest_TopicId{TopicId: topicID},
+		Partitions: count,
+		FromSource: true,
+	}
+
+	return m.callAdminService(ctx, "add partitions", func(ctx context.Context, s multiraftv1.AdminServiceClient) error {
+		_, err := s.AddPartitions(ctx, req)
+		return err
+	})
+}
+
+// DescribeOffsets is like [Client.DescribeConsumerGroup], but does not measure the lag.
+func (m Mirrors) DescribeOffsets(
+	ctx context.Context, group string,
+) (resp *multiraftv1.DescribeConsumerGroupResponse, err error) {
+	err = m.rpc.callConsumerService(ctx, "describe consumer group "+group,
+		func(ctx context.Context, s multiraftv1.ConsumerServiceClient) (err error) {
+			req := &multiraftv1.DescribeConsumerGroupRequest{Group: group, SkipLag: true}
+			resp, err = s.DescribeConsumerGroup(ctx, req)
+			return err
+		})
+	return resp, err
 }
 
 // Promote makes following topics writable.

@@ -163,6 +163,10 @@ const (
 	// FeatureResumableSnapshots lets a replica keep a partly received snapshot across leader changes
 	// and restarts. An earlier build expects every transfer to contain the whole snapshot.
 	FeatureResumableSnapshots = Feature(Version10)
+	// FeatureMirrorRepair stores a mirror's selection, the causes of its gaps and its retention hold.
+	// It also lets faults be resolved and copied offsets be deleted, and reserves the name of a
+	// deleted following topic. An earlier build would do none of that.
+	FeatureMirrorRepair = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.

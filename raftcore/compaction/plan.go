@@ -30,7 +30,7 @@ type Plan struct {
 // offsets the pass may cover.
 func (p *Policy) Plan(s *Source, nowMillis int64) (Plan, error) {
 	plan := Plan{RecheckAtMillis: addMillis(nowMillis, p.HeadMillis/2)}
-	if err := p.planDirtyRange(&plan, s, nowMillis); err != nil {
+	if err := p.at(nowMillis).planDirtyRange(&plan, s, nowMillis); err != nil {
 		return Plan{}, err
 	}
 	if !plan.Due {

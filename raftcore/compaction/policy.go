@@ -52,6 +52,41 @@ type Policy struct {
 	// Kafka's active segment. A record is in the head if it is younger than HeadMillis and also
 	// within the last HeadBytes of the partition.
 	HeadMillis, HeadBytes int64
+	// Source replaces the head of a mirrored topic for a while.
+	Source SourceHead
+}
+
+// SourceHead is the active segment of a mirror's source, which the source does not compact. It can
+// be much larger than the head here.
+type SourceHead struct {
+	UntilMillis   int64 // Unix time at which it no longer applies
+	Millis, Bytes int64
+}
+
+// The defaults of segment.ms and segment.bytes in Kafka.
+const (
+	kafkaSegmentMillis = 7 * 24 * 3600 * 1000
+	kafkaSegmentBytes  = 1 << 30
+)
+
+// SourceHeadOf returns the active segment that Kafka has with config c, up to Kafka's default size.
+func SourceHeadOf(c *metav1.TopicConfig) SourceHead {
+	return SourceHead{
+		Millis: min(intSetting(c, SettingSegmentMs, kafkaSegmentMillis), kafkaSegmentMillis),
+		Bytes:  min(intSetting(c, SettingSegmentBytes, kafkaSegmentBytes), kafkaSegmentBytes),
+	}
+}
+
+// at returns the policy that applies at nowMillis.
+func (p *Policy) at(nowMillis int64) *Policy {
+	if nowMillis >= p.Source.UntilMillis {
+		return p
+	}
+
+	extended := *p
+	extended.HeadMillis = min(p.Source.Millis, p.MaxLagMillis/2)
+	extended.HeadBytes = p.Source.Bytes
+	return &extended
 }
 
 // PolicyOf returns the policy of a topic with config c, which may be nil.

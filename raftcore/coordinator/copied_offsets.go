@@ -9,6 +9,10 @@ import (
 // it does not expire while the source still has it.
 const copiedOffsetRefreshMillis = 24 * 60 * 60 * 1000
 
+// NoSourceOffset in a copied commit deletes the copied offset, because the source no longer has one.
+// It requires raftcore.FeatureMirrorRepair.
+const NoSourceOffset = -1
+
 // CopyOffsetsRequest stores offsets that a consumer group committed at the source of a mirror. It
 // requires raftcore.FeatureMirror. A request that changes nothing causes no write, so the copier
 // need not remember what it has sent.
@@ -40,6 +44,10 @@ func (r *CopyOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 			return
 		case m.hasLocalCommit(r.Group, e):
 			hasMoved = true
+		case e.GetOffset().GetOffset() == NoSourceOffset:
+			if m.mayDeleteCopiedOffset(r.Group, e.GetOffset()) {
+				commit.Entries = append(commit.Entries, e)
+			}
 		case !r.isStored(m, e.GetOffset()):
 			commit.Entries = append(commit.Entries, e)
 		}
@@ -70,12 +78,23 @@ func (m *StateMachine) applyCopiedCommit(c *coordinatorv1.CopiedCommit, now int6
 	}
 
 	for _, e := range c.GetEntries() {
-		if o := e.GetOffset(); o != nil && !m.hasLocalCommit(c.GetGroup(), e) {
+		switch o := e.GetOffset(); {
+		case o == nil || m.hasLocalCommit(c.GetGroup(), e):
+		case o.GetOffset() != NoSourceOffset:
 			o.Copied = true
 			m.storeOffset(c.GetGroup(), o, now, b)
+		case m.mayDeleteCopiedOffset(c.GetGroup(), o):
+			m.applyGroupOrOffsetDeletion(
+				&coordinatorv1.Forget{Group: c.GetGroup(), Offsets: []*coordinatorv1.Committed{o}}, b)
 		}
 	}
 	return true
+}
+
+// mayDeleteCopiedOffset is false while the consumer group has members, which may have started from
+// the offset without committing yet.
+func (m *StateMachine) mayDeleteCopiedOffset(group string, o *coordinatorv1.Committed) bool {
+	return m.committedOffset(group, partitionOf(o)).GetCopied() && !m.hasStoredMembers(group)
 }
 
 // hasLocalCommit reports whether a commit in this cluster takes precedence over e. A check for

@@ -17,6 +17,8 @@ import (
 // Auto-creation would give the topic the default retention, which could delete records that the
 // user wanted to keep.
 //
+// The name of a deleted following topic is blocked too, so that its copier can create it again.
+//
 // The state machine enforces the blocks, so a block applies to all nodes as soon as it is
 // committed. A block ends when a topic with that name is explicitly created or undeleted, or when
 // an operator removes the block.

@@ -16,6 +16,18 @@ import (
 const (
 	sourceClusterIDBytesMax = 255
 	sourceTopicIDBytes      = 16
+	// NameFilterBytesMax limits the patterns of one stored filter, because every mirrored topic has
+	// its own copy.
+	NameFilterBytesMax = 2048
+)
+
+// MirrorNameReserved is the reason of the auto-creation block for a deleted following topic.
+const MirrorNameReserved = "a mirrored topic was deleted, and its name is reserved for the copier"
+
+// These are the values of MirrorFault.cause.
+const (
+	gapCauseCompacted = 1
+	gapCauseMax       = 2
 )
 
 // IsFollowing reports whether t is a mirrored topic that has not been promoted. t may be nil.
@@ -68,6 +80,11 @@ func validateMirrorSource(m *metav1.Mirror) error {
 		return invalidFieldErrorf("topic_id", "the source's topic ID has %d bytes, but must have %d",
 			n, sourceTopicIDBytes)
 	}
+
+	s := m.GetSelection()
+	if n := max(proto.Size(s.GetTopics()), proto.Size(s.GetGroups())); n > NameFilterBytesMax {
+		return invalidFieldErrorf("selection", "a filter has %d bytes, but the limit is %d", n, NameFilterBytesMax)
+	}
 	return nil
 }
 
@@ -82,9 +99,9 @@ func (m *topicCommandHandler) applyMirrorCommand(
 
 	switch c := command.(type) {
 	case *metav1.Command_StartMirror:
-		return m.startMirror(c.StartMirror, b)
+		return m.startMirror(c.StartMirror, entryVersion, b)
 	case *metav1.Command_PromoteMirrors:
-		return m.promoteMirrors(c.PromoteMirrors, b)
+		return m.promoteMirrors(c.PromoteMirrors, entryVersion, b)
 	case *metav1.Command_RecordMirrorFault:
 		return m.recordMirrorFault(c.RecordMirrorFault, b)
 	default:
@@ -92,31 +109,58 @@ func (m *topicCommandHandler) applyMirrorCommand(
 	}
 }
 
-func (m *topicCommandHandler) startMirror(c *metav1.StartMirror, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) startMirror(
+	c *metav1.StartMirror, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	t, ok := m.state.Topic(c.GetTopicId())
 	if !ok {
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
 	}
 
-	next := c.GetMirror()
-	if err := validateMirrorSource(next); err != nil {
+	wanted := c.GetMirror()
+	if err := validateMirrorSource(wanted); err != nil {
 		return refusedOutcome(err)
 	}
 
-	if current := t.GetMirror(); IsFollowing(t) {
-		if current.GetSourceClusterId() == next.GetSourceClusterId() &&
-			bytes.Equal(current.GetSourceTopicId(), next.GetSourceTopicId()) {
-			return raftcore.Outcome{Verdict: raftcore.Duplicate}
-		}
+	if _, err := m.state.FollowingTopic(t.GetTopicId()); err != nil && c.GetOnlyIfFollowing() {
+		return refusedOutcome(err)
+	}
+
+	next := proto.CloneOf(t.GetMirror())
+	switch {
+	case !IsFollowing(t):
+		next = proto.CloneOf(wanted)
+		next.Existed = true
+		next.Faults = nil
+	case next.GetSourceClusterId() != wanted.GetSourceClusterId(),
+		!bytes.Equal(next.GetSourceTopicId(), wanted.GetSourceTopicId()):
 		return refusedOutcome(invalidFieldErrorf("source", "topic %s already follows another source", t.GetName()))
 	}
 
-	next.Existed = true
+	if entryVersion.Has(raftcore.FeatureMirrorRepair) {
+		next.Selection = cmp.Or(wanted.GetSelection(), next.GetSelection())
+		next.Faults = slices.DeleteFunc(next.Faults, func(f *metav1.MirrorFault) bool {
+			return (f.GetDiverged() || f.GetCause() == gapCauseCompacted) &&
+				f.GetTimeMs() <= c.GetResolvesFaultsUntilMs() && c.GetResolvesFaultsUntilMs() > 0
+		})
+
+		for _, f := range wanted.GetFaults() {
+			if err := addMirrorFault(t, next, f); err != nil {
+				return refusedOutcome(err)
+			}
+		}
+	}
+
+	if proto.Equal(next, t.GetMirror()) {
+		return raftcore.Outcome{Verdict: raftcore.Duplicate}
+	}
 	m.storeMirror(t, next, b)
 	return raftcore.Outcome{}
 }
 
-func (m *topicCommandHandler) promoteMirrors(c *metav1.PromoteMirrors, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) promoteMirrors(
+	c *metav1.PromoteMirrors, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	for _, e := range c.GetTopics() {
 		if err := m.validatePromotion(e); err != nil {
 			return refusedOutcome(err)
@@ -129,6 +173,9 @@ func (m *topicCommandHandler) promoteMirrors(c *metav1.PromoteMirrors, b *store.
 			next := proto.CloneOf(t.GetMirror())
 			next.Cut = e.GetCut()
 			next.Forced = c.GetForced()
+			if entryVersion.Has(raftcore.FeatureMirrorRepair) {
+				next.HoldStartMs = c.GetTimeMs()
+			}
 			m.storeMirror(t, next, b)
 			outcome.Verdict = raftcore.Accepted
 		}
@@ -153,38 +200,74 @@ func (m *topicCommandHandler) validatePromotion(e *metav1.PromoteMirrors_Entry) 
 	return nil
 }
 
-// recordMirrorFault merges a fault with an earlier one of the same kind and partition, which bounds
-// the size of a topic's metadata.
 func (m *topicCommandHandler) recordMirrorFault(c *metav1.RecordMirrorFault, b *store.Batch) raftcore.Outcome {
 	t, err := m.state.FollowingTopic(c.GetTopicId())
 	if err != nil {
 		return refusedOutcome(err)
 	}
 
-	f := c.GetFault()
-	if int(f.GetPartition()) >= len(t.GetPartitions()) || f.GetFromOffset() < 0 ||
-		f.GetFromOffset() >= f.GetToOffset() {
-		return refusedOutcome(invalidFieldErrorf("fault",
-			"the fault must name a partition of topic %s and a range of at least one offset", t.GetName()))
+	next := proto.CloneOf(t.GetMirror())
+	if err := addMirrorFault(t, next, c.GetFault()); err != nil {
+		return refusedOutcome(err)
 	}
 
-	next := proto.CloneOf(t.GetMirror())
+	m.storeMirror(t, next, b)
+	return raftcore.Outcome{}
+}
+
+// addMirrorFault adds f to next, which is a copy of t's mirror. It merges f with an earlier fault of
+// the same kind and partition, which bounds the size of a topic's metadata.
+func addMirrorFault(t *metav1.Topic, next *metav1.Mirror, f *metav1.MirrorFault) error {
+	if int(f.GetPartition()) >= len(t.GetPartitions()) || f.GetFromOffset() < 0 ||
+		f.GetFromOffset() >= f.GetToOffset() || f.GetCause() > gapCauseMax {
+		return invalidFieldErrorf("fault",
+			"the fault must name a partition of topic %s, a range of at least one offset and a known cause",
+			t.GetName())
+	}
+
 	i := slices.IndexFunc(next.Faults, func(other *metav1.MirrorFault) bool {
-		return other.GetPartition() == f.GetPartition() && other.GetDiverged() == f.GetDiverged()
+		return other.GetPartition() == f.GetPartition() && other.GetDiverged() == f.GetDiverged() &&
+			other.GetCause() == f.GetCause()
 	})
 	if i >= 0 {
 		f.FromOffset = min(f.FromOffset, next.Faults[i].GetFromOffset())
 		f.ToOffset = max(f.ToOffset, next.Faults[i].GetToOffset())
 		next.Faults[i] = f
-	} else {
-		next.Faults = append(next.Faults, f)
-		slices.SortStableFunc(next.Faults, func(a, b *metav1.MirrorFault) int {
-			return cmp.Compare(a.GetPartition(), b.GetPartition())
-		})
+		return nil
 	}
 
-	m.storeMirror(t, next, b)
-	return raftcore.Outcome{}
+	next.Faults = append(next.Faults, f)
+	slices.SortStableFunc(next.Faults, func(a, b *metav1.MirrorFault) int {
+		return cmp.Compare(a.GetPartition(), b.GetPartition())
+	})
+	return nil
+}
+
+// mirrorAfterAlter returns t's mirror for the new config. A lower retention limit ends the retention
+// hold, because the operator then wants to free space.
+func mirrorAfterAlter(t *metav1.Topic, after *metav1.TopicConfig) *metav1.Mirror {
+	isLower := func(limit, previous int64) bool { return limit > 0 && (previous == 0 || limit < previous) }
+	before := t.GetConfig()
+	if t.GetMirror().GetHoldStartMs() == 0 || !isLower(after.GetRetentionMs(), before.GetRetentionMs()) &&
+		!isLower(after.GetRetentionBytes(), before.GetRetentionBytes()) {
+		return t.GetMirror()
+	}
+
+	next := proto.CloneOf(t.GetMirror())
+	next.HoldStartMs = 0
+	return next
+}
+
+// reserveMirrorName keeps a consumer from auto-creating a deleted following topic before the copier
+// creates it again. It leaves a full list alone, whose overflow would block all names.
+func (m *topicCommandHandler) reserveMirrorName(t *metav1.Topic, entryVersion raftcore.Version, b *store.Batch) {
+	if IsFollowing(t) && entryVersion.Has(raftcore.FeatureMirrorRepair) &&
+		len(m.state.autoCreateBlocks.Listed) < AutoCreateBlocksMax {
+		m.blockAutoCreate(&metav1.BlockAutoCreate{Blocks: []*metav1.AutoCreateBlock{{
+			Name:   t.GetName(),
+			Reason: MirrorNameReserved,
+		}}}, b)
+	}
 }
 
 func (m *topicCommandHandler) storeMirror(t *metav1.Topic, mirror *metav1.Mirror, b *store.Batch) {

@@ -104,3 +104,51 @@ func TestMirrorLifecycle(t *testing.T) {
 	want.Existed = true
 	w.expectMirror(want)
 }
+
+func TestMirrorRepairNeedsVersion10(t *testing.T) {
+	promote := encodeCommand(&metav1.Command{Command: &metav1.Command_PromoteMirrors{
+		PromoteMirrors: &metav1.PromoteMirrors{
+			Topics: []*metav1.PromoteMirrors_Entry{{TopicId: 1, Cut: []int64{0}}},
+			TimeMs: 7,
+		},
+	}})
+
+	for _, version := range []raftcore.Version{raftcore.Version9, raftcore.Version10} {
+		w := newLatestVersionFixture(t)
+		w.entryClusterVersion = version
+		w.mustApplyCommand(startMirrorCmd(1, mirrorOf("old")))
+		w.mustApplyCommand(promote)
+		topic, _ := w.machine.State().Topic(1)
+		isHeld := topic.GetMirror().GetHoldStartMs() == 7
+
+		w.mustApplyCommand(startMirrorCmd(1, mirrorOf("old")))
+		w.mustApplyCommand(softDeleteCmd(1, 5))
+		w.reopenStateMachine()
+		isReserved := w.machine.State().AutoCreateBlocks().Blocks(topic.GetName())
+
+		if want := version == raftcore.Version10; isHeld != want || isReserved != want {
+			t.Errorf("version %d: retention is held = %v, name is reserved = %v, want %v",
+				version, isHeld, isReserved, want)
+		}
+	}
+}
+
+func TestStartMirrorResolvesOnlySeenFaults(t *testing.T) {
+	w := newLatestVersionFixture(t)
+	resolve := encodeCommand(&metav1.Command{Command: &metav1.Command_StartMirror{StartMirror: &metav1.StartMirror{
+		TopicId: 1, Mirror: mirrorOf("old"), ResolvesFaultsUntilMs: 5, OnlyIfFollowing: true,
+	}}})
+	checkCommandRejected(t, w, resolve, ErrInvalid)
+
+	want := mirrorOf("old")
+	want.Faults = []*metav1.MirrorFault{
+		{ToOffset: 1, TimeMs: 5}, {ToOffset: 2, TimeMs: 6, Cause: gapCauseCompacted},
+		{ToOffset: 3, TimeMs: 5, Diverged: true},
+	}
+	w.mustApplyCommand(startMirrorCmd(1, want))
+	w.mustApplyCommand(resolve)
+
+	want.Existed = true
+	want.Faults = want.Faults[:2]
+	w.expectMirror(want)
+}

@@ -108,6 +108,7 @@ func (m *topicCommandHandler) alterTopic(
 		return refusedOutcome(err)
 	}
 
+	next.Mirror = mirrorAfterAlter(t, next.Config)
 	if c.Replicas != nil {
 		if err := m.validateReplicationFactorChange(t, c.GetReplicas(), entryVersion); err != nil {
 			return refusedOutcome(err)
@@ -225,6 +226,7 @@ func (m *topicCommandHandler) deleteTopic(
 	m.state = withoutTopic(m.state, t)
 	delete(m.topicIDByCreateRequest, string(t.GetRequestId()))
 	b.Delete(m.storeKeyForIDs(topicKeySpace, id))
+	m.reserveMirrorName(t, entryVersion, b)
 	if retain {
 		m.retainForUndelete(t, c, b)
 	} else {

@@ -16,6 +16,27 @@ type Retention struct {
 	// UndeletedMillis is the time at which the topic was last restored after a deletion, or 0 if it
 	// never was. Retention by age is suspended for a while after that time (see Retention.At).
 	UndeletedMillis int64
+	Hold            Hold
+}
+
+// Hold suspends retention after the promotion of a mirror. Kafka keeps up to one segment beyond its
+// limits, so consumers may not have read records that the limits would delete immediately.
+type Hold struct {
+	UntilMillis int64 // Unix time at which the hold ends; 0 if there is none
+	// Cut is the partition's end offset at the promotion. The hold ends early once BytesMax have been
+	// appended after it, which bounds the disk space that it takes.
+	Cut      raftcore.Offset
+	BytesMax int64
+}
+
+// applies reports whether h keeps the records of a partition at nowMillis.
+func (h Hold) applies(v store.View, prefix []byte, b *partitionState, nowMillis int64) (bool, error) {
+	if nowMillis >= h.UntilMillis || b.logStart >= h.Cut {
+		return false, nil
+	}
+
+	beforeCut, err := UncompactedBytesBefore(v, prefix, h.Cut)
+	return b.uncompactedBytes()-beforeCut < h.BytesMax, err
 }
 
 // undeleteGraceMillisMax is the longest time for which retention by age is suspended after a
@@ -90,6 +111,10 @@ func (r Retention) Truncation(
 ) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
+		return Truncation{}, false, err
+	}
+
+	if isHeld, err := r.Hold.applies(v, prefix, &b, nowMillis); err != nil || isHeld {
 		return Truncation{}, false, err
 	}
 

@@ -238,6 +238,25 @@ func TestRetentionKeepsConfiguredBytes(t *testing.T) {
 	}
 }
 
+func TestRetentionHoldEndsByTimeOrSize(t *testing.T) {
+	w := newFixture(t)
+	for range 10 {
+		w.applyRaftEntry(1, nonIdempotentBatch(1))
+	}
+
+	size := int64(len(nonIdempotentBatch(1)))
+	for hold, wantHeld := range map[Hold]bool{
+		{UntilMillis: 101, Cut: 6, BytesMax: 4*size + 1}: true,
+		{UntilMillis: 100, Cut: 6, BytesMax: 4*size + 1}: false,
+		{UntilMillis: 101, Cut: 6, BytesMax: 4 * size}:   false,
+		{UntilMillis: 101, Cut: 0, BytesMax: 99 * size}:  false,
+	} {
+		if _, ok := w.retentionTruncation(Retention{Millis: 5, Bytes: 1, Hold: hold}, 100); ok == wantHeld {
+			t.Errorf("Truncation() with %+v deletes records = %v, want %v", hold, ok, !wantHeld)
+		}
+	}
+}
+
 func TestRetentionMatchesLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newFixture(t)

@@ -1,6 +1,8 @@
 package dispatch
 
 import (
+	"math"
+
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -31,16 +33,41 @@ func RetentionPolicyOf(t *metav1.Topic) partition.Retention {
 	return r
 }
 
-func compactionPolicyOf(t *metav1.Topic) compaction.Policy {
-	p := compaction.PolicyOf(t.GetConfig())
-	if p.Enabled {
-		p.UndeletedMillis = t.GetUndeletedMs()
+const (
+	// holdMillisMin gives consumers time to move, even if the source's segments are short.
+	holdMillisMin = 3600 * 1000
+	// holdBytesMax is Kafka's default segment size.
+	holdBytesMax = 1 << 30
+)
+
+// holdEndOf returns the Unix time until which t keeps the records that its source would have kept,
+// or 0 if it has no source.
+func holdEndOf(t *metav1.Topic) int64 {
+	switch start := t.GetMirror().GetHoldStartMs(); {
+	case metadata.IsFollowing(t):
+		return math.MaxInt64
+	case start > 0:
+		return start + max(holdMillisMin, compaction.SourceHeadOf(t.GetConfig()).Millis)
 	}
-	return p
+	return 0
 }
 
-func cleanupPoliciesOf(t *metav1.Topic) actors.SetRetention {
-	return actors.SetRetention{Retention: RetentionPolicyOf(t), Compaction: compactionPolicyOf(t)}
+// cleanupPoliciesOf returns the policies of one partition of t.
+func cleanupPoliciesOf(t *metav1.Topic, index int) actors.SetRetention {
+	p := actors.SetRetention{Retention: RetentionPolicyOf(t), Compaction: compaction.PolicyOf(t.GetConfig())}
+	holdEnd := holdEndOf(t)
+	if cut := t.GetMirror().GetCut(); holdEnd > 0 && index < len(cut) && p.Retention != (partition.Retention{}) {
+		p.Retention.Hold = partition.Hold{UntilMillis: holdEnd, Cut: raftcore.Offset(cut[index]), BytesMax: holdBytesMax}
+	}
+
+	if p.Compaction.Enabled {
+		p.Compaction.UndeletedMillis = t.GetUndeletedMs()
+		if holdEnd > 0 {
+			p.Compaction.Source = compaction.SourceHeadOf(t.GetConfig())
+			p.Compaction.Source.UntilMillis = holdEnd
+		}
+	}
+	return p
 }
 
 // sendRetentionChanges sends a topic's retention and compaction policies to its local replicas, if
@@ -49,14 +76,13 @@ func cleanupPoliciesOf(t *metav1.Topic) actors.SetRetention {
 func (b *replicaReconciler) sendRetentionChanges(ctx actor.Context, previous *metadata.State) {
 	for _, t := range b.meta.Topics() {
 		was, _ := previous.Topic(t.GetTopicId())
-		if was == t || cleanupPoliciesOf(was) == cleanupPoliciesOf(t) {
+		if was == t || cleanupPoliciesOf(was, 0) == cleanupPoliciesOf(t, 0) {
 			continue
 		}
 
-		policies := cleanupPoliciesOf(t)
-		for _, p := range t.GetPartitions() {
+		for i, p := range t.GetPartitions() {
 			if h, ok := b.replicasByGroup[raftcore.GroupID(p.GetGroupId())]; ok {
-				ctx.Send(h.PID, &policies)
+				ctx.Send(h.PID, new(cleanupPoliciesOf(t, i)))
 			}
 		}
 	}

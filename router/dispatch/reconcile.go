@@ -418,9 +418,10 @@ func (b *replicaReconciler) spawnReplica(
 		}
 	}
 
-	if topic, _, ok := b.meta.Partition(g); ok {
-		cfg.Retention = RetentionPolicyOf(topic)
-		cfg.Compaction = compactionPolicyOf(topic)
+	if topic, index, ok := b.meta.Partition(g); ok {
+		policies := cleanupPoliciesOf(topic, int(index))
+		cfg.Retention = policies.Retention
+		cfg.Compaction = policies.Compaction
 	}
 
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}

@@ -64,6 +64,11 @@ func (h *recordHandler) deletePartitionRecords(
 		return -1, kerr.PolicyViolation.Code
 	}
 
+	// A mirror deletes records only when its source does.
+	if metadata.IsFollowing(topic) {
+		return -1, kerr.PolicyViolation.Code
+	}
+
 	start, err := led.DeleteRecords(ctx, raftcore.Offset(p.Offset))
 	switch {
 	case err == nil:

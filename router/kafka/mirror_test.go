@@ -111,6 +111,15 @@ func TestMirrorSuspendsRetention(t *testing.T) {
 		}
 
 		c.promoteMirror(id)
+		testkit.AdvanceClock(t, 30*time.Second)
+		c.ctx = testkit.Context(t)
+		if got := logStart(); got != 3 {
+			t.Errorf("log start offset during the retention hold = %d, want 3", got)
+		}
+
+		_, err = c.goClient.AlterTopicWith(c.ctx, "t",
+			client.TopicChange{Retention: client.RetentionChange{Age: new(time.Second / 2)}})
+		must(t, err)
 		testkit.Eventually(t, "retention has deleted the rest", func() bool { return logStart() == 5 })
 	})
 }

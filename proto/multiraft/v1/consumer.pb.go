@@ -469,7 +469,9 @@ func (x *ListConsumerGroupsResponse) GetGroups() []*ConsumerGroupSummary {
 type DescribeConsumerGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group name.
-	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// If true, the node does not measure the lag. Older builds ignore this field.
+	SkipLag       bool `protobuf:"varint,2,opt,name=skip_lag,json=skipLag,proto3" json:"skip_lag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +511,13 @@ func (x *DescribeConsumerGroupRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *DescribeConsumerGroupRequest) GetSkipLag() bool {
+	if x != nil {
+		return x.SkipLag
+	}
+	return false
 }
 
 // TopicPartition identifies a partition.
@@ -676,6 +685,8 @@ type ConsumerPosition struct {
 	Metadata string `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// ID of the member that is assigned the partition, or empty.
 	MemberId string `protobuf:"bytes,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// True if a mirror's copier stored the committed offset. Older builds omit this field.
+	Copied *bool `protobuf:"varint,8,opt,name=copied,proto3,oneof" json:"copied,omitempty"`
 	// Log end offset. While a transaction is open, this field holds the last stable offset instead,
 	// unless the consumer group has already read past that offset. If the partition leader did not
 	// respond, this field and all following fields are absent.
@@ -781,6 +792,13 @@ func (x *ConsumerPosition) GetMemberId() string {
 		return x.MemberId
 	}
 	return ""
+}
+
+func (x *ConsumerPosition) GetCopied() bool {
+	if x != nil && x.Copied != nil {
+		return *x.Copied
+	}
+	return false
 }
 
 func (x *ConsumerPosition) GetEnd() int64 {
@@ -1808,9 +1826,10 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\a_lag_msB\x0f\n" +
 	"\r_total_lag_ms\"X\n" +
 	"\x1aListConsumerGroupsResponse\x12:\n" +
-	"\x06groups\x18\x01 \x03(\v2\".multiraft.v1.ConsumerGroupSummaryR\x06groups\"4\n" +
+	"\x06groups\x18\x01 \x03(\v2\".multiraft.v1.ConsumerGroupSummaryR\x06groups\"O\n" +
 	"\x1cDescribeConsumerGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"_\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
+	"\bskip_lag\x18\x02 \x01(\bR\askipLag\"_\n" +
 	"\x0eTopicPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -1822,7 +1841,7 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12<\n" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1c.multiraft.v1.TopicPartitionR\n" +
-	"partitions\"\xec\x04\n" +
+	"partitions\"\x94\x05\n" +
 	"\x10ConsumerPosition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -1830,18 +1849,20 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\tcommitted\x18\x04 \x01(\x03H\x00R\tcommitted\x88\x01\x01\x12*\n" +
 	"\x11committed_time_ms\x18\x05 \x01(\x03R\x0fcommittedTimeMs\x12\x1a\n" +
 	"\bmetadata\x18\x06 \x01(\tR\bmetadata\x12\x1b\n" +
-	"\tmember_id\x18\a \x01(\tR\bmemberId\x12\x15\n" +
-	"\x03end\x18\x14 \x01(\x03H\x01R\x03end\x88\x01\x01\x12\x15\n" +
-	"\x03lag\x18\x15 \x01(\x03H\x02R\x03lag\x88\x01\x01\x12\x1a\n" +
-	"\x06lag_ms\x18\x16 \x01(\x03H\x03R\x05lagMs\x88\x01\x01\x12,\n" +
+	"\tmember_id\x18\a \x01(\tR\bmemberId\x12\x1b\n" +
+	"\x06copied\x18\b \x01(\bH\x01R\x06copied\x88\x01\x01\x12\x15\n" +
+	"\x03end\x18\x14 \x01(\x03H\x02R\x03end\x88\x01\x01\x12\x15\n" +
+	"\x03lag\x18\x15 \x01(\x03H\x03R\x03lag\x88\x01\x01\x12\x1a\n" +
+	"\x06lag_ms\x18\x16 \x01(\x03H\x04R\x05lagMs\x88\x01\x01\x12,\n" +
 	"\x05cause\x18\x17 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05cause\x12'\n" +
-	"\rcatches_up_ms\x18\x18 \x01(\x03H\x04R\vcatchesUpMs\x88\x01\x01\x12*\n" +
-	"\x0ehigh_watermark\x18\x19 \x01(\x03H\x05R\rhighWatermark\x88\x01\x01\x12 \n" +
-	"\ttotal_lag\x18\x1a \x01(\x03H\x06R\btotalLag\x88\x01\x01\x12%\n" +
-	"\ftotal_lag_ms\x18\x1b \x01(\x03H\aR\n" +
+	"\rcatches_up_ms\x18\x18 \x01(\x03H\x05R\vcatchesUpMs\x88\x01\x01\x12*\n" +
+	"\x0ehigh_watermark\x18\x19 \x01(\x03H\x06R\rhighWatermark\x88\x01\x01\x12 \n" +
+	"\ttotal_lag\x18\x1a \x01(\x03H\aR\btotalLag\x88\x01\x01\x12%\n" +
+	"\ftotal_lag_ms\x18\x1b \x01(\x03H\bR\n" +
 	"totalLagMs\x88\x01\x01B\f\n" +
 	"\n" +
-	"_committedB\x06\n" +
+	"_committedB\t\n" +
+	"\a_copiedB\x06\n" +
 	"\x04_endB\x06\n" +
 	"\x04_lagB\t\n" +
 	"\a_lag_msB\x10\n" +

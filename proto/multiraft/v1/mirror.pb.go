@@ -23,6 +23,60 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// MirrorGapCause explains a fault that is not a divergence.
+type MirrorGapCause int32
+
+const (
+	// The source deleted the records before they were copied.
+	MirrorGapCause_MIRROR_GAP_CAUSE_UNSPECIFIED MirrorGapCause = 0
+	// The source compacted the range before it was copied, and may have removed tombstones of copied
+	// keys. Requires cluster version 10.
+	MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED MirrorGapCause = 1
+	// An operator skipped records that cannot be copied. Requires cluster version 10.
+	MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED MirrorGapCause = 2
+)
+
+// Enum value maps for MirrorGapCause.
+var (
+	MirrorGapCause_name = map[int32]string{
+		0: "MIRROR_GAP_CAUSE_UNSPECIFIED",
+		1: "MIRROR_GAP_CAUSE_COMPACTED",
+		2: "MIRROR_GAP_CAUSE_SKIPPED",
+	}
+	MirrorGapCause_value = map[string]int32{
+		"MIRROR_GAP_CAUSE_UNSPECIFIED": 0,
+		"MIRROR_GAP_CAUSE_COMPACTED":   1,
+		"MIRROR_GAP_CAUSE_SKIPPED":     2,
+	}
+)
+
+func (x MirrorGapCause) Enum() *MirrorGapCause {
+	p := new(MirrorGapCause)
+	*p = x
+	return p
+}
+
+func (x MirrorGapCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MirrorGapCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_multiraft_v1_mirror_proto_enumTypes[0].Descriptor()
+}
+
+func (MirrorGapCause) Type() protoreflect.EnumType {
+	return &file_multiraft_v1_mirror_proto_enumTypes[0]
+}
+
+func (x MirrorGapCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MirrorGapCause.Descriptor instead.
+func (MirrorGapCause) EnumDescriptor() ([]byte, []int) {
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{0}
+}
+
 // MirrorGroupState is a consumer group's progress in a migration.
 type MirrorGroupState int32
 
@@ -72,11 +126,11 @@ func (x MirrorGroupState) String() string {
 }
 
 func (MirrorGroupState) Descriptor() protoreflect.EnumDescriptor {
-	return file_multiraft_v1_mirror_proto_enumTypes[0].Descriptor()
+	return file_multiraft_v1_mirror_proto_enumTypes[1].Descriptor()
 }
 
 func (MirrorGroupState) Type() protoreflect.EnumType {
-	return &file_multiraft_v1_mirror_proto_enumTypes[0]
+	return &file_multiraft_v1_mirror_proto_enumTypes[1]
 }
 
 func (x MirrorGroupState) Number() protoreflect.EnumNumber {
@@ -85,7 +139,7 @@ func (x MirrorGroupState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MirrorGroupState.Descriptor instead.
 func (MirrorGroupState) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{0}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{1}
 }
 
 // ListMirrorsRequest has no fields.
@@ -148,8 +202,12 @@ type ListMirrorsResponse struct {
 	RecordBytesMax uint32 `protobuf:"varint,9,opt,name=record_bytes_max,json=recordBytesMax,proto3" json:"record_bytes_max,omitempty"`
 	// Replication factor for new mirrored topics.
 	DefaultReplicas uint32 `protobuf:"varint,10,opt,name=default_replicas,json=defaultReplicas,proto3" json:"default_replicas,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Source topics that a copier leaves out by default or because of --exclude-topic, sorted.
+	ExcludedTopics []string `protobuf:"bytes,11,rep,name=excluded_topics,json=excludedTopics,proto3" json:"excluded_topics,omitempty"`
+	// Cluster version. Older builds omit this field.
+	ClusterVersion uint32 `protobuf:"varint,12,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListMirrorsResponse) Reset() {
@@ -248,6 +306,20 @@ func (x *ListMirrorsResponse) GetRecordBytesMax() uint32 {
 func (x *ListMirrorsResponse) GetDefaultReplicas() uint32 {
 	if x != nil {
 		return x.DefaultReplicas
+	}
+	return 0
+}
+
+func (x *ListMirrorsResponse) GetExcludedTopics() []string {
+	if x != nil {
+		return x.ExcludedTopics
+	}
+	return nil
+}
+
+func (x *ListMirrorsResponse) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
 	}
 	return 0
 }
@@ -402,15 +474,17 @@ type MirrorFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Partition number.
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// If true, the source has other records in the range, and copying has stopped. If false, the
-	// source deleted records in the range before they were copied.
+	// If true, the source has other records in the range, and copying has stopped. If false, records
+	// in the range were not copied.
 	Diverged bool `protobuf:"varint,2,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	// First offset of the range.
 	FromOffset int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
-	// Offset after the range. Several missed ranges of one partition are merged into one.
+	// Offset after the range. Ranges of one partition with the same cause are merged into one.
 	ToOffset int64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
 	// Time of the latest occurrence, in Unix milliseconds. Ignored in a request.
-	TimeMs        int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Why the records were not copied. Ignored if diverged is true.
+	Cause         MirrorGapCause `protobuf:"varint,6,opt,name=cause,proto3,enum=multiraft.v1.MirrorGapCause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -480,6 +554,13 @@ func (x *MirrorFault) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *MirrorFault) GetCause() MirrorGapCause {
+	if x != nil {
+		return x.Cause
+	}
+	return MirrorGapCause_MIRROR_GAP_CAUSE_UNSPECIFIED
+}
+
 // MirrorTopicReport is a copier's view of one topic.
 type MirrorTopicReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -496,7 +577,18 @@ type MirrorTopicReport struct {
 	// Estimated time until the lag is 0, in milliseconds. Absent if the lag is not shrinking.
 	RemainingMs *int64 `protobuf:"varint,6,opt,name=remaining_ms,json=remainingMs,proto3,oneof" json:"remaining_ms,omitempty"`
 	// Current errors. At most 5, with at most 1,024 bytes in each text.
-	Problems      []*HealthReason `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []*HealthReason `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
+	// True if the copier has not read the source's end offsets recently. The lag is then a lower
+	// bound, and lag_ms is at least the time since the last contact.
+	LagUnknown bool `protobuf:"varint,8,opt,name=lag_unknown,json=lagUnknown,proto3" json:"lag_unknown,omitempty"`
+	// True if problems and risks hold everything that the copier knows to prevent a safe promotion.
+	// Older copiers omit this field and the following ones.
+	Assessed bool `protobuf:"varint,9,opt,name=assessed,proto3" json:"assessed,omitempty"`
+	// Obstacles to a promotion that are not errors, with the limits of problems.
+	Risks []*MirrorRisk `protobuf:"bytes,10,rep,name=risks,proto3" json:"risks,omitempty"`
+	// Milliseconds since the copied committed offsets were read at the source. Absent if the copier
+	// has copied none since its start.
+	OffsetsAgeMs  *int64 `protobuf:"varint,11,opt,name=offsets_age_ms,json=offsetsAgeMs,proto3,oneof" json:"offsets_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -580,6 +672,89 @@ func (x *MirrorTopicReport) GetProblems() []*HealthReason {
 	return nil
 }
 
+func (x *MirrorTopicReport) GetLagUnknown() bool {
+	if x != nil {
+		return x.LagUnknown
+	}
+	return false
+}
+
+func (x *MirrorTopicReport) GetAssessed() bool {
+	if x != nil {
+		return x.Assessed
+	}
+	return false
+}
+
+func (x *MirrorTopicReport) GetRisks() []*MirrorRisk {
+	if x != nil {
+		return x.Risks
+	}
+	return nil
+}
+
+func (x *MirrorTopicReport) GetOffsetsAgeMs() int64 {
+	if x != nil && x.OffsetsAgeMs != nil {
+		return *x.OffsetsAgeMs
+	}
+	return 0
+}
+
+// MirrorRisk is an obstacle to a safe promotion.
+type MirrorRisk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The obstacle and its remedy.
+	Reason *HealthReason `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// False if the obstacle ends by itself, or when the source's producers stop.
+	NeedsOperator bool `protobuf:"varint,2,opt,name=needs_operator,json=needsOperator,proto3" json:"needs_operator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorRisk) Reset() {
+	*x = MirrorRisk{}
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorRisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorRisk) ProtoMessage() {}
+
+func (x *MirrorRisk) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorRisk.ProtoReflect.Descriptor instead.
+func (*MirrorRisk) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MirrorRisk) GetReason() *HealthReason {
+	if x != nil {
+		return x.Reason
+	}
+	return nil
+}
+
+func (x *MirrorRisk) GetNeedsOperator() bool {
+	if x != nil {
+		return x.NeedsOperator
+	}
+	return false
+}
+
 // MirrorGroupReport is a copier's view of one consumer group.
 type MirrorGroupReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -588,14 +763,18 @@ type MirrorGroupReport struct {
 	// State of the consumer group.
 	State MirrorGroupState `protobuf:"varint,2,opt,name=state,proto3,enum=multiraft.v1.MirrorGroupState" json:"state,omitempty"`
 	// Reason why the offsets cannot be copied, or empty. At most 1,024 bytes.
-	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// In MIRROR_GROUP_STATE_WAITING, what the offsets wait for. At most 1,024 bytes.
+	WaitingReason string `protobuf:"bytes,4,opt,name=waiting_reason,json=waitingReason,proto3" json:"waiting_reason,omitempty"`
+	// In MIRROR_GROUP_STATE_WAITING, the milliseconds since that state began.
+	WaitingMs     int64 `protobuf:"varint,5,opt,name=waiting_ms,json=waitingMs,proto3" json:"waiting_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorGroupReport) Reset() {
 	*x = MirrorGroupReport{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[5]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +786,7 @@ func (x *MirrorGroupReport) String() string {
 func (*MirrorGroupReport) ProtoMessage() {}
 
 func (x *MirrorGroupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[5]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +799,7 @@ func (x *MirrorGroupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorGroupReport.ProtoReflect.Descriptor instead.
 func (*MirrorGroupReport) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MirrorGroupReport) GetGroup() string {
@@ -644,20 +823,41 @@ func (x *MirrorGroupReport) GetError() string {
 	return ""
 }
 
+func (x *MirrorGroupReport) GetWaitingReason() string {
+	if x != nil {
+		return x.WaitingReason
+	}
+	return ""
+}
+
+func (x *MirrorGroupReport) GetWaitingMs() int64 {
+	if x != nil {
+		return x.WaitingMs
+	}
+	return 0
+}
+
 // StartMirrorRequest selects a topic and its source.
 type StartMirrorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic ID.
 	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The source topic.
-	Source        *MirrorSource `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Source *MirrorSource `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	// Faults to record together with the start. Requires cluster version 10.
+	Faults []*MirrorFault `protobuf:"bytes,3,rep,name=faults,proto3" json:"faults,omitempty"`
+	// Removes the divergences and compacted gaps whose time_ms is at most this value. The caller must
+	// have compared all records with the source. Requires cluster version 10.
+	ResolvesFaultsUntilMs int64 `protobuf:"varint,4,opt,name=resolves_faults_until_ms,json=resolvesFaultsUntilMs,proto3" json:"resolves_faults_until_ms,omitempty"`
+	// If true, the call fails unless the topic already follows. Requires cluster version 10.
+	OnlyIfFollowing bool `protobuf:"varint,5,opt,name=only_if_following,json=onlyIfFollowing,proto3" json:"only_if_following,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StartMirrorRequest) Reset() {
 	*x = StartMirrorRequest{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[6]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +869,7 @@ func (x *StartMirrorRequest) String() string {
 func (*StartMirrorRequest) ProtoMessage() {}
 
 func (x *StartMirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[6]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +882,7 @@ func (x *StartMirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMirrorRequest.ProtoReflect.Descriptor instead.
 func (*StartMirrorRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StartMirrorRequest) GetTopicId() uint64 {
@@ -699,6 +899,27 @@ func (x *StartMirrorRequest) GetSource() *MirrorSource {
 	return nil
 }
 
+func (x *StartMirrorRequest) GetFaults() []*MirrorFault {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+func (x *StartMirrorRequest) GetResolvesFaultsUntilMs() int64 {
+	if x != nil {
+		return x.ResolvesFaultsUntilMs
+	}
+	return 0
+}
+
+func (x *StartMirrorRequest) GetOnlyIfFollowing() bool {
+	if x != nil {
+		return x.OnlyIfFollowing
+	}
+	return false
+}
+
 // StartMirrorResponse has no fields.
 type StartMirrorResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -708,7 +929,7 @@ type StartMirrorResponse struct {
 
 func (x *StartMirrorResponse) Reset() {
 	*x = StartMirrorResponse{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[7]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +941,7 @@ func (x *StartMirrorResponse) String() string {
 func (*StartMirrorResponse) ProtoMessage() {}
 
 func (x *StartMirrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[7]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +954,7 @@ func (x *StartMirrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMirrorResponse.ProtoReflect.Descriptor instead.
 func (*StartMirrorResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 // MirrorCut holds the offsets at which a topic stops following its source.
@@ -749,7 +970,7 @@ type MirrorCut struct {
 
 func (x *MirrorCut) Reset() {
 	*x = MirrorCut{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[8]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +982,7 @@ func (x *MirrorCut) String() string {
 func (*MirrorCut) ProtoMessage() {}
 
 func (x *MirrorCut) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[8]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +995,7 @@ func (x *MirrorCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCut.ProtoReflect.Descriptor instead.
 func (*MirrorCut) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MirrorCut) GetTopicId() uint64 {
@@ -805,7 +1026,7 @@ type PromoteMirrorsRequest struct {
 
 func (x *PromoteMirrorsRequest) Reset() {
 	*x = PromoteMirrorsRequest{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[9]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +1038,7 @@ func (x *PromoteMirrorsRequest) String() string {
 func (*PromoteMirrorsRequest) ProtoMessage() {}
 
 func (x *PromoteMirrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[9]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +1051,7 @@ func (x *PromoteMirrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrorsRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMirrorsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PromoteMirrorsRequest) GetCuts() []*MirrorCut {
@@ -856,7 +1077,7 @@ type PromoteMirrorsResponse struct {
 
 func (x *PromoteMirrorsResponse) Reset() {
 	*x = PromoteMirrorsResponse{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[10]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +1089,7 @@ func (x *PromoteMirrorsResponse) String() string {
 func (*PromoteMirrorsResponse) ProtoMessage() {}
 
 func (x *PromoteMirrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[10]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +1102,7 @@ func (x *PromoteMirrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrorsResponse.ProtoReflect.Descriptor instead.
 func (*PromoteMirrorsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 // RecordMirrorFaultRequest carries one fault of a following topic.
@@ -897,7 +1118,7 @@ type RecordMirrorFaultRequest struct {
 
 func (x *RecordMirrorFaultRequest) Reset() {
 	*x = RecordMirrorFaultRequest{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[11]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +1130,7 @@ func (x *RecordMirrorFaultRequest) String() string {
 func (*RecordMirrorFaultRequest) ProtoMessage() {}
 
 func (x *RecordMirrorFaultRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[11]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1143,7 @@ func (x *RecordMirrorFaultRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMirrorFaultRequest.ProtoReflect.Descriptor instead.
 func (*RecordMirrorFaultRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecordMirrorFaultRequest) GetTopicId() uint64 {
@@ -948,7 +1169,7 @@ type RecordMirrorFaultResponse struct {
 
 func (x *RecordMirrorFaultResponse) Reset() {
 	*x = RecordMirrorFaultResponse{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[12]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1181,7 @@ func (x *RecordMirrorFaultResponse) String() string {
 func (*RecordMirrorFaultResponse) ProtoMessage() {}
 
 func (x *RecordMirrorFaultResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[12]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1194,7 @@ func (x *RecordMirrorFaultResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMirrorFaultResponse.ProtoReflect.Descriptor instead.
 func (*RecordMirrorFaultResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 // AdvanceLogStartRequest selects the records to delete.
@@ -991,7 +1212,7 @@ type AdvanceLogStartRequest struct {
 
 func (x *AdvanceLogStartRequest) Reset() {
 	*x = AdvanceLogStartRequest{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[13]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1224,7 @@ func (x *AdvanceLogStartRequest) String() string {
 func (*AdvanceLogStartRequest) ProtoMessage() {}
 
 func (x *AdvanceLogStartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[13]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1237,7 @@ func (x *AdvanceLogStartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceLogStartRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceLogStartRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AdvanceLogStartRequest) GetTopicId() uint64 {
@@ -1049,7 +1270,7 @@ type AdvanceLogStartResponse struct {
 
 func (x *AdvanceLogStartResponse) Reset() {
 	*x = AdvanceLogStartResponse{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[14]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1282,7 @@ func (x *AdvanceLogStartResponse) String() string {
 func (*AdvanceLogStartResponse) ProtoMessage() {}
 
 func (x *AdvanceLogStartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[14]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1295,7 @@ func (x *AdvanceLogStartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceLogStartResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceLogStartResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 // CopyOffsetsRequest carries the offsets of one consumer group.
@@ -1082,7 +1303,9 @@ type CopyOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group name.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Offsets in mirrored topics. The node lowers an offset in a promoted topic to the cut.
+	// Offsets in mirrored topics. The node lowers an offset in a promoted topic to the cut. From
+	// cluster version 10, the offset -1 deletes a copied offset in a following topic, unless the
+	// consumer group has members here.
 	Offsets       []*OffsetToCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1090,7 +1313,7 @@ type CopyOffsetsRequest struct {
 
 func (x *CopyOffsetsRequest) Reset() {
 	*x = CopyOffsetsRequest{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[15]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1325,7 @@ func (x *CopyOffsetsRequest) String() string {
 func (*CopyOffsetsRequest) ProtoMessage() {}
 
 func (x *CopyOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[15]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1338,7 @@ func (x *CopyOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*CopyOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CopyOffsetsRequest) GetGroup() string {
@@ -1143,7 +1366,7 @@ type CopyOffsetsResponse struct {
 
 func (x *CopyOffsetsResponse) Reset() {
 	*x = CopyOffsetsResponse{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[16]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1378,7 @@ func (x *CopyOffsetsResponse) String() string {
 func (*CopyOffsetsResponse) ProtoMessage() {}
 
 func (x *CopyOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[16]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1391,7 @@ func (x *CopyOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*CopyOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CopyOffsetsResponse) GetMoved() bool {
@@ -1184,14 +1407,16 @@ type ReportMirrorsRequest struct {
 	// Reports about topics.
 	Topics []*MirrorTopicReport `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Reports about consumer groups.
-	Groups        []*MirrorGroupReport `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Groups []*MirrorGroupReport `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	// See ListMirrorsResponse.excluded_topics.
+	ExcludedTopics []string `protobuf:"bytes,3,rep,name=excluded_topics,json=excludedTopics,proto3" json:"excluded_topics,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReportMirrorsRequest) Reset() {
 	*x = ReportMirrorsRequest{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[17]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1428,7 @@ func (x *ReportMirrorsRequest) String() string {
 func (*ReportMirrorsRequest) ProtoMessage() {}
 
 func (x *ReportMirrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[17]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1441,7 @@ func (x *ReportMirrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMirrorsRequest.ProtoReflect.Descriptor instead.
 func (*ReportMirrorsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReportMirrorsRequest) GetTopics() []*MirrorTopicReport {
@@ -1233,6 +1458,13 @@ func (x *ReportMirrorsRequest) GetGroups() []*MirrorGroupReport {
 	return nil
 }
 
+func (x *ReportMirrorsRequest) GetExcludedTopics() []string {
+	if x != nil {
+		return x.ExcludedTopics
+	}
+	return nil
+}
+
 // ReportMirrorsResponse has no fields.
 type ReportMirrorsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1242,7 +1474,7 @@ type ReportMirrorsResponse struct {
 
 func (x *ReportMirrorsResponse) Reset() {
 	*x = ReportMirrorsResponse{}
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[18]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1486,7 @@ func (x *ReportMirrorsResponse) String() string {
 func (*ReportMirrorsResponse) ProtoMessage() {}
 
 func (x *ReportMirrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_mirror_proto_msgTypes[18]
+	mi := &file_multiraft_v1_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1499,7 @@ func (x *ReportMirrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMirrorsResponse.ProtoReflect.Descriptor instead.
 func (*ReportMirrorsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_v1_mirror_proto_rawDescGZIP(), []int{19}
 }
 
 var File_multiraft_v1_mirror_proto protoreflect.FileDescriptor
@@ -1275,7 +1507,7 @@ var File_multiraft_v1_mirror_proto protoreflect.FileDescriptor
 const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\n" +
 	"\x19multiraft/v1/mirror.proto\x12\fmultiraft.v1\x1a\x18multiraft/v1/admin.proto\x1a\x1bmultiraft/v1/consumer.proto\"\x14\n" +
-	"\x12ListMirrorsRequest\"\xed\x03\n" +
+	"\x12ListMirrorsRequest\"\xbf\x04\n" +
 	"\x13ListMirrorsResponse\x123\n" +
 	"\x06topics\x18\x01 \x03(\v2\x1b.multiraft.v1.MirroredTopicR\x06topics\x12F\n" +
 	"\x0eskipped_topics\x18\x02 \x03(\v2\x1f.multiraft.v1.MirrorTopicReportR\rskippedTopics\x127\n" +
@@ -1288,7 +1520,9 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x0fbatch_bytes_max\x18\b \x01(\rR\rbatchBytesMax\x12(\n" +
 	"\x10record_bytes_max\x18\t \x01(\rR\x0erecordBytesMax\x12)\n" +
 	"\x10default_replicas\x18\n" +
-	" \x01(\rR\x0fdefaultReplicas\"\xd0\x03\n" +
+	" \x01(\rR\x0fdefaultReplicas\x12'\n" +
+	"\x0fexcluded_topics\x18\v \x03(\tR\x0eexcludedTopics\x12'\n" +
+	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\xd0\x03\n" +
 	"\rMirroredTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -1305,14 +1539,15 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	" \x01(\x03R\vreportAgeMs\x12\x16\n" +
 	"\x06forced\x18\v \x01(\bR\x06forced\x123\n" +
 	"\x13delete_retention_ms\x18\f \x01(\x03H\x00R\x11deleteRetentionMs\x88\x01\x01B\x16\n" +
-	"\x14_delete_retention_ms\"\x9e\x01\n" +
+	"\x14_delete_retention_ms\"\xd2\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
 	"\bdiverged\x18\x02 \x01(\bR\bdiverged\x12\x1f\n" +
 	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
 	"fromOffset\x12\x1b\n" +
 	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\x12\x17\n" +
-	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"\x83\x02\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x122\n" +
+	"\x05cause\x18\x06 \x01(\x0e2\x1c.multiraft.v1.MirrorGapCauseR\x05cause\"\xae\x03\n" +
 	"\x11MirrorTopicReport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x10\n" +
@@ -1320,15 +1555,32 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x06lag_ms\x18\x04 \x01(\x03R\x05lagMs\x12%\n" +
 	"\x0esource_offsets\x18\x05 \x01(\x03R\rsourceOffsets\x12&\n" +
 	"\fremaining_ms\x18\x06 \x01(\x03H\x00R\vremainingMs\x88\x01\x01\x126\n" +
-	"\bproblems\x18\a \x03(\v2\x1a.multiraft.v1.HealthReasonR\bproblemsB\x0f\n" +
-	"\r_remaining_ms\"u\n" +
+	"\bproblems\x18\a \x03(\v2\x1a.multiraft.v1.HealthReasonR\bproblems\x12\x1f\n" +
+	"\vlag_unknown\x18\b \x01(\bR\n" +
+	"lagUnknown\x12\x1a\n" +
+	"\bassessed\x18\t \x01(\bR\bassessed\x12.\n" +
+	"\x05risks\x18\n" +
+	" \x03(\v2\x18.multiraft.v1.MirrorRiskR\x05risks\x12)\n" +
+	"\x0eoffsets_age_ms\x18\v \x01(\x03H\x01R\foffsetsAgeMs\x88\x01\x01B\x0f\n" +
+	"\r_remaining_msB\x11\n" +
+	"\x0f_offsets_age_ms\"g\n" +
+	"\n" +
+	"MirrorRisk\x122\n" +
+	"\x06reason\x18\x01 \x01(\v2\x1a.multiraft.v1.HealthReasonR\x06reason\x12%\n" +
+	"\x0eneeds_operator\x18\x02 \x01(\bR\rneedsOperator\"\xbb\x01\n" +
 	"\x11MirrorGroupReport\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.multiraft.v1.MirrorGroupStateR\x05state\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"c\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12%\n" +
+	"\x0ewaiting_reason\x18\x04 \x01(\tR\rwaitingReason\x12\x1d\n" +
+	"\n" +
+	"waiting_ms\x18\x05 \x01(\x03R\twaitingMs\"\xfb\x01\n" +
 	"\x12StartMirrorRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x122\n" +
-	"\x06source\x18\x02 \x01(\v2\x1a.multiraft.v1.MirrorSourceR\x06source\"\x15\n" +
+	"\x06source\x18\x02 \x01(\v2\x1a.multiraft.v1.MirrorSourceR\x06source\x121\n" +
+	"\x06faults\x18\x03 \x03(\v2\x19.multiraft.v1.MirrorFaultR\x06faults\x127\n" +
+	"\x18resolves_faults_until_ms\x18\x04 \x01(\x03R\x15resolvesFaultsUntilMs\x12*\n" +
+	"\x11only_if_following\x18\x05 \x01(\bR\x0fonlyIfFollowing\"\x15\n" +
 	"\x13StartMirrorResponse\"@\n" +
 	"\tMirrorCut\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x18\n" +
@@ -1350,11 +1602,16 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1c.multiraft.v1.OffsetToCommitR\aoffsets\"+\n" +
 	"\x13CopyOffsetsResponse\x12\x14\n" +
-	"\x05moved\x18\x01 \x01(\bR\x05moved\"\x88\x01\n" +
+	"\x05moved\x18\x01 \x01(\bR\x05moved\"\xb1\x01\n" +
 	"\x14ReportMirrorsRequest\x127\n" +
 	"\x06topics\x18\x01 \x03(\v2\x1f.multiraft.v1.MirrorTopicReportR\x06topics\x127\n" +
-	"\x06groups\x18\x02 \x03(\v2\x1f.multiraft.v1.MirrorGroupReportR\x06groups\"\x17\n" +
-	"\x15ReportMirrorsResponse*\xda\x01\n" +
+	"\x06groups\x18\x02 \x03(\v2\x1f.multiraft.v1.MirrorGroupReportR\x06groups\x12'\n" +
+	"\x0fexcluded_topics\x18\x03 \x03(\tR\x0eexcludedTopics\"\x17\n" +
+	"\x15ReportMirrorsResponse*p\n" +
+	"\x0eMirrorGapCause\x12 \n" +
+	"\x1cMIRROR_GAP_CAUSE_UNSPECIFIED\x10\x00\x12\x1e\n" +
+	"\x1aMIRROR_GAP_CAUSE_COMPACTED\x10\x01\x12\x1c\n" +
+	"\x18MIRROR_GAP_CAUSE_SKIPPED\x10\x02*\xda\x01\n" +
 	"\x10MirrorGroupState\x12\"\n" +
 	"\x1eMIRROR_GROUP_STATE_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cMIRROR_GROUP_STATE_AT_SOURCE\x10\x01\x12\x1e\n" +
@@ -1383,69 +1640,75 @@ func file_multiraft_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_multiraft_v1_mirror_proto_rawDescData
 }
 
-var file_multiraft_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_multiraft_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_multiraft_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_multiraft_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_multiraft_v1_mirror_proto_goTypes = []any{
-	(MirrorGroupState)(0),             // 0: multiraft.v1.MirrorGroupState
-	(*ListMirrorsRequest)(nil),        // 1: multiraft.v1.ListMirrorsRequest
-	(*ListMirrorsResponse)(nil),       // 2: multiraft.v1.ListMirrorsResponse
-	(*MirroredTopic)(nil),             // 3: multiraft.v1.MirroredTopic
-	(*MirrorFault)(nil),               // 4: multiraft.v1.MirrorFault
-	(*MirrorTopicReport)(nil),         // 5: multiraft.v1.MirrorTopicReport
-	(*MirrorGroupReport)(nil),         // 6: multiraft.v1.MirrorGroupReport
-	(*StartMirrorRequest)(nil),        // 7: multiraft.v1.StartMirrorRequest
-	(*StartMirrorResponse)(nil),       // 8: multiraft.v1.StartMirrorResponse
-	(*MirrorCut)(nil),                 // 9: multiraft.v1.MirrorCut
-	(*PromoteMirrorsRequest)(nil),     // 10: multiraft.v1.PromoteMirrorsRequest
-	(*PromoteMirrorsResponse)(nil),    // 11: multiraft.v1.PromoteMirrorsResponse
-	(*RecordMirrorFaultRequest)(nil),  // 12: multiraft.v1.RecordMirrorFaultRequest
-	(*RecordMirrorFaultResponse)(nil), // 13: multiraft.v1.RecordMirrorFaultResponse
-	(*AdvanceLogStartRequest)(nil),    // 14: multiraft.v1.AdvanceLogStartRequest
-	(*AdvanceLogStartResponse)(nil),   // 15: multiraft.v1.AdvanceLogStartResponse
-	(*CopyOffsetsRequest)(nil),        // 16: multiraft.v1.CopyOffsetsRequest
-	(*CopyOffsetsResponse)(nil),       // 17: multiraft.v1.CopyOffsetsResponse
-	(*ReportMirrorsRequest)(nil),      // 18: multiraft.v1.ReportMirrorsRequest
-	(*ReportMirrorsResponse)(nil),     // 19: multiraft.v1.ReportMirrorsResponse
-	(*HealthReason)(nil),              // 20: multiraft.v1.HealthReason
-	(*MirrorSource)(nil),              // 21: multiraft.v1.MirrorSource
-	(*OffsetToCommit)(nil),            // 22: multiraft.v1.OffsetToCommit
+	(MirrorGapCause)(0),               // 0: multiraft.v1.MirrorGapCause
+	(MirrorGroupState)(0),             // 1: multiraft.v1.MirrorGroupState
+	(*ListMirrorsRequest)(nil),        // 2: multiraft.v1.ListMirrorsRequest
+	(*ListMirrorsResponse)(nil),       // 3: multiraft.v1.ListMirrorsResponse
+	(*MirroredTopic)(nil),             // 4: multiraft.v1.MirroredTopic
+	(*MirrorFault)(nil),               // 5: multiraft.v1.MirrorFault
+	(*MirrorTopicReport)(nil),         // 6: multiraft.v1.MirrorTopicReport
+	(*MirrorRisk)(nil),                // 7: multiraft.v1.MirrorRisk
+	(*MirrorGroupReport)(nil),         // 8: multiraft.v1.MirrorGroupReport
+	(*StartMirrorRequest)(nil),        // 9: multiraft.v1.StartMirrorRequest
+	(*StartMirrorResponse)(nil),       // 10: multiraft.v1.StartMirrorResponse
+	(*MirrorCut)(nil),                 // 11: multiraft.v1.MirrorCut
+	(*PromoteMirrorsRequest)(nil),     // 12: multiraft.v1.PromoteMirrorsRequest
+	(*PromoteMirrorsResponse)(nil),    // 13: multiraft.v1.PromoteMirrorsResponse
+	(*RecordMirrorFaultRequest)(nil),  // 14: multiraft.v1.RecordMirrorFaultRequest
+	(*RecordMirrorFaultResponse)(nil), // 15: multiraft.v1.RecordMirrorFaultResponse
+	(*AdvanceLogStartRequest)(nil),    // 16: multiraft.v1.AdvanceLogStartRequest
+	(*AdvanceLogStartResponse)(nil),   // 17: multiraft.v1.AdvanceLogStartResponse
+	(*CopyOffsetsRequest)(nil),        // 18: multiraft.v1.CopyOffsetsRequest
+	(*CopyOffsetsResponse)(nil),       // 19: multiraft.v1.CopyOffsetsResponse
+	(*ReportMirrorsRequest)(nil),      // 20: multiraft.v1.ReportMirrorsRequest
+	(*ReportMirrorsResponse)(nil),     // 21: multiraft.v1.ReportMirrorsResponse
+	(*HealthReason)(nil),              // 22: multiraft.v1.HealthReason
+	(*MirrorSource)(nil),              // 23: multiraft.v1.MirrorSource
+	(*OffsetToCommit)(nil),            // 24: multiraft.v1.OffsetToCommit
 }
 var file_multiraft_v1_mirror_proto_depIdxs = []int32{
-	3,  // 0: multiraft.v1.ListMirrorsResponse.topics:type_name -> multiraft.v1.MirroredTopic
-	5,  // 1: multiraft.v1.ListMirrorsResponse.skipped_topics:type_name -> multiraft.v1.MirrorTopicReport
-	6,  // 2: multiraft.v1.ListMirrorsResponse.groups:type_name -> multiraft.v1.MirrorGroupReport
-	20, // 3: multiraft.v1.ListMirrorsResponse.problems:type_name -> multiraft.v1.HealthReason
-	20, // 4: multiraft.v1.ListMirrorsResponse.notes:type_name -> multiraft.v1.HealthReason
-	21, // 5: multiraft.v1.MirroredTopic.source:type_name -> multiraft.v1.MirrorSource
-	4,  // 6: multiraft.v1.MirroredTopic.faults:type_name -> multiraft.v1.MirrorFault
-	5,  // 7: multiraft.v1.MirroredTopic.report:type_name -> multiraft.v1.MirrorTopicReport
-	20, // 8: multiraft.v1.MirrorTopicReport.problems:type_name -> multiraft.v1.HealthReason
-	0,  // 9: multiraft.v1.MirrorGroupReport.state:type_name -> multiraft.v1.MirrorGroupState
-	21, // 10: multiraft.v1.StartMirrorRequest.source:type_name -> multiraft.v1.MirrorSource
-	9,  // 11: multiraft.v1.PromoteMirrorsRequest.cuts:type_name -> multiraft.v1.MirrorCut
-	4,  // 12: multiraft.v1.RecordMirrorFaultRequest.fault:type_name -> multiraft.v1.MirrorFault
-	22, // 13: multiraft.v1.CopyOffsetsRequest.offsets:type_name -> multiraft.v1.OffsetToCommit
-	5,  // 14: multiraft.v1.ReportMirrorsRequest.topics:type_name -> multiraft.v1.MirrorTopicReport
-	6,  // 15: multiraft.v1.ReportMirrorsRequest.groups:type_name -> multiraft.v1.MirrorGroupReport
-	1,  // 16: multiraft.v1.MirrorService.ListMirrors:input_type -> multiraft.v1.ListMirrorsRequest
-	7,  // 17: multiraft.v1.MirrorService.StartMirror:input_type -> multiraft.v1.StartMirrorRequest
-	10, // 18: multiraft.v1.MirrorService.PromoteMirrors:input_type -> multiraft.v1.PromoteMirrorsRequest
-	12, // 19: multiraft.v1.MirrorService.RecordMirrorFault:input_type -> multiraft.v1.RecordMirrorFaultRequest
-	14, // 20: multiraft.v1.MirrorService.AdvanceLogStart:input_type -> multiraft.v1.AdvanceLogStartRequest
-	16, // 21: multiraft.v1.MirrorService.CopyOffsets:input_type -> multiraft.v1.CopyOffsetsRequest
-	18, // 22: multiraft.v1.MirrorService.ReportMirrors:input_type -> multiraft.v1.ReportMirrorsRequest
-	2,  // 23: multiraft.v1.MirrorService.ListMirrors:output_type -> multiraft.v1.ListMirrorsResponse
-	8,  // 24: multiraft.v1.MirrorService.StartMirror:output_type -> multiraft.v1.StartMirrorResponse
-	11, // 25: multiraft.v1.MirrorService.PromoteMirrors:output_type -> multiraft.v1.PromoteMirrorsResponse
-	13, // 26: multiraft.v1.MirrorService.RecordMirrorFault:output_type -> multiraft.v1.RecordMirrorFaultResponse
-	15, // 27: multiraft.v1.MirrorService.AdvanceLogStart:output_type -> multiraft.v1.AdvanceLogStartResponse
-	17, // 28: multiraft.v1.MirrorService.CopyOffsets:output_type -> multiraft.v1.CopyOffsetsResponse
-	19, // 29: multiraft.v1.MirrorService.ReportMirrors:output_type -> multiraft.v1.ReportMirrorsResponse
-	23, // [23:30] is the sub-list for method output_type
-	16, // [16:23] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	4,  // 0: multiraft.v1.ListMirrorsResponse.topics:type_name -> multiraft.v1.MirroredTopic
+	6,  // 1: multiraft.v1.ListMirrorsResponse.skipped_topics:type_name -> multiraft.v1.MirrorTopicReport
+	8,  // 2: multiraft.v1.ListMirrorsResponse.groups:type_name -> multiraft.v1.MirrorGroupReport
+	22, // 3: multiraft.v1.ListMirrorsResponse.problems:type_name -> multiraft.v1.HealthReason
+	22, // 4: multiraft.v1.ListMirrorsResponse.notes:type_name -> multiraft.v1.HealthReason
+	23, // 5: multiraft.v1.MirroredTopic.source:type_name -> multiraft.v1.MirrorSource
+	5,  // 6: multiraft.v1.MirroredTopic.faults:type_name -> multiraft.v1.MirrorFault
+	6,  // 7: multiraft.v1.MirroredTopic.report:type_name -> multiraft.v1.MirrorTopicReport
+	0,  // 8: multiraft.v1.MirrorFault.cause:type_name -> multiraft.v1.MirrorGapCause
+	22, // 9: multiraft.v1.MirrorTopicReport.problems:type_name -> multiraft.v1.HealthReason
+	7,  // 10: multiraft.v1.MirrorTopicReport.risks:type_name -> multiraft.v1.MirrorRisk
+	22, // 11: multiraft.v1.MirrorRisk.reason:type_name -> multiraft.v1.HealthReason
+	1,  // 12: multiraft.v1.MirrorGroupReport.state:type_name -> multiraft.v1.MirrorGroupState
+	23, // 13: multiraft.v1.StartMirrorRequest.source:type_name -> multiraft.v1.MirrorSource
+	5,  // 14: multiraft.v1.StartMirrorRequest.faults:type_name -> multiraft.v1.MirrorFault
+	11, // 15: multiraft.v1.PromoteMirrorsRequest.cuts:type_name -> multiraft.v1.MirrorCut
+	5,  // 16: multiraft.v1.RecordMirrorFaultRequest.fault:type_name -> multiraft.v1.MirrorFault
+	24, // 17: multiraft.v1.CopyOffsetsRequest.offsets:type_name -> multiraft.v1.OffsetToCommit
+	6,  // 18: multiraft.v1.ReportMirrorsRequest.topics:type_name -> multiraft.v1.MirrorTopicReport
+	8,  // 19: multiraft.v1.ReportMirrorsRequest.groups:type_name -> multiraft.v1.MirrorGroupReport
+	2,  // 20: multiraft.v1.MirrorService.ListMirrors:input_type -> multiraft.v1.ListMirrorsRequest
+	9,  // 21: multiraft.v1.MirrorService.StartMirror:input_type -> multiraft.v1.StartMirrorRequest
+	12, // 22: multiraft.v1.MirrorService.PromoteMirrors:input_type -> multiraft.v1.PromoteMirrorsRequest
+	14, // 23: multiraft.v1.MirrorService.RecordMirrorFault:input_type -> multiraft.v1.RecordMirrorFaultRequest
+	16, // 24: multiraft.v1.MirrorService.AdvanceLogStart:input_type -> multiraft.v1.AdvanceLogStartRequest
+	18, // 25: multiraft.v1.MirrorService.CopyOffsets:input_type -> multiraft.v1.CopyOffsetsRequest
+	20, // 26: multiraft.v1.MirrorService.ReportMirrors:input_type -> multiraft.v1.ReportMirrorsRequest
+	3,  // 27: multiraft.v1.MirrorService.ListMirrors:output_type -> multiraft.v1.ListMirrorsResponse
+	10, // 28: multiraft.v1.MirrorService.StartMirror:output_type -> multiraft.v1.StartMirrorResponse
+	13, // 29: multiraft.v1.MirrorService.PromoteMirrors:output_type -> multiraft.v1.PromoteMirrorsResponse
+	15, // 30: multiraft.v1.MirrorService.RecordMirrorFault:output_type -> multiraft.v1.RecordMirrorFaultResponse
+	17, // 31: multiraft.v1.MirrorService.AdvanceLogStart:output_type -> multiraft.v1.AdvanceLogStartResponse
+	19, // 32: multiraft.v1.MirrorService.CopyOffsets:output_type -> multiraft.v1.CopyOffsetsResponse
+	21, // 33: multiraft.v1.MirrorService.ReportMirrors:output_type -> multiraft.v1.ReportMirrorsResponse
+	27, // [27:34] is the sub-list for method output_type
+	20, // [20:27] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_mirror_proto_init() }
@@ -1462,8 +1725,8 @@ func file_multiraft_v1_mirror_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_mirror_proto_rawDesc), len(file_multiraft_v1_mirror_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   19,
+			NumEnums:      2,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,7 +41,8 @@ type MirrorServiceClient interface {
 	// ListMirrors returns the mirrored topics and the latest reports of the copiers.
 	ListMirrors(ctx context.Context, in *ListMirrorsRequest, opts ...grpc.CallOption) (*ListMirrorsResponse, error)
 	// StartMirror makes an existing topic follow a source. The caller must have checked that the
-	// source has the topic's records. For a new topic, use CreateTopicRequest.mirror.
+	// source has the topic's records. For a new topic, use CreateTopicRequest.mirror. For a topic that
+	// already follows the source, the call updates the selection and the faults.
 	StartMirror(ctx context.Context, in *StartMirrorRequest, opts ...grpc.CallOption) (*StartMirrorResponse, error)
 	// PromoteMirrors makes following topics writable, atomically. A topic that is already promoted
 	// keeps its cut.
@@ -147,7 +148,8 @@ type MirrorServiceServer interface {
 	// ListMirrors returns the mirrored topics and the latest reports of the copiers.
 	ListMirrors(context.Context, *ListMirrorsRequest) (*ListMirrorsResponse, error)
 	// StartMirror makes an existing topic follow a source. The caller must have checked that the
-	// source has the topic's records. For a new topic, use CreateTopicRequest.mirror.
+	// source has the topic's records. For a new topic, use CreateTopicRequest.mirror. For a topic that
+	// already follows the source, the call updates the selection and the faults.
 	StartMirror(context.Context, *StartMirrorRequest) (*StartMirrorResponse, error)
 	// PromoteMirrors makes following topics writable, atomically. A topic that is already promoted
 	// keeps its cut.

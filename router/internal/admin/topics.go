@@ -76,7 +76,8 @@ func (s *TopicAdmin) createTopicAsLeader(
 		if err := mirrors.CheckSupported(s.deps.Backend); err != nil {
 			return nil, err
 		}
-		mirror = mirrors.NewMirror(req.GetMirror(), cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli()))
+		mirror = mirrors.NewMirror(req.GetMirror(), s.deps.Backend.Version(),
+			cmp.Or(s.clusterTimeMillis(), time.Now().UnixMilli()))
 	}
 
 	config, err := s.newTopicConfig(req)
@@ -317,7 +318,10 @@ func (s *TopicAdmin) addPartitionsAsLeader(
 	}
 
 	current, _ := s.deps.Backend.Table().Meta.Topic(id) // the state machine rejects an unknown topic
-	if err := s.checkRegistryPartitions(current, req.GetPartitions()); err != nil {
+	isChange := int(req.GetPartitions()) > len(current.GetPartitions())
+	err = cmp.Or(s.checkRegistryPartitions(current, req.GetPartitions()),
+		checkMirrorChange(current, "partitions", req.GetFromSource(), isChange))
+	if err != nil {
 		return nil, err
 	}
 

@@ -135,6 +135,13 @@ func (s *TopicAdmin) alterTopicAsLeader(
 		return nil, err
 	}
 
+	if current, _ := s.deps.Backend.Table().Meta.Topic(id); current.GetMirror() != nil {
+		err := checkMirrorChange(current, "settings", req.GetFromSource(), s.changesBehavior(current, change))
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_AlterTopic{AlterTopic: change},
 	})

@@ -7,6 +7,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
 	"github.com/multiraftd/multiraftd/router/internal/routing"
@@ -48,19 +49,34 @@ func (s *ConsumerGroups) CopyOffsets(
 func (s *ConsumerGroups) parseCopiedOffsets(
 	req *multiraftv1.CopyOffsetsRequest,
 ) (entries []*coordinatorv1.CopiedCommit_Entry, err error) {
-	offsets, err := ParseOffsetCommit(s.deps, &multiraftv1.CommitOffsetsRequest{Offsets: req.GetOffsets()})
+	// ParseOffsetCommit rejects negative offsets.
+	commit := &multiraftv1.CommitOffsetsRequest{}
+	for _, o := range req.GetOffsets() {
+		if o.GetOffset() == coordinator.NoSourceOffset {
+			if err := mirrors.CheckRepairSupported(s.deps.Backend); err != nil {
+				return nil, err
+			}
+			o = &multiraftv1.OffsetToCommit{TopicId: o.GetTopicId(), Partition: o.GetPartition()}
+		}
+		commit.Offsets = append(commit.Offsets, o)
+	}
+
+	offsets, err := ParseOffsetCommit(s.deps, commit)
 	if err != nil {
 		return nil, err
 	}
 
 	meta := s.deps.Backend.Table().Meta
-	for _, o := range offsets {
+	for i, o := range offsets {
+		o.Offset = req.GetOffsets()[i].GetOffset()
 		t, _ := meta.Topic(o.GetTopicId())
 		mirror := t.GetMirror()
 		if mirror == nil {
 			return nil, reason.InvalidField("offsets", "the topic with ID %d is not mirrored", o.GetTopicId())
 		}
-		if mirror.GetForced() {
+
+		// After a migration, deleting a consumer group at the source is only a cleanup.
+		if mirror.GetForced() || metadata.IsPromoted(t) && o.GetOffset() == coordinator.NoSourceOffset {
 			continue
 		}
 

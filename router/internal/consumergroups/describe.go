@@ -44,13 +44,14 @@ func (s *ConsumerGroups) DescribeConsumerGroup(
 
 	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
-			return s.describeAsCoordinator(ctx, h, req.GetGroup())
+			return s.describeAsCoordinator(ctx, h, req)
 		})
 }
 
 func (s *ConsumerGroups) describeAsCoordinator(
-	ctx context.Context, h *dispatch.Hosted, group string,
+	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DescribeConsumerGroupRequest,
 ) (*multiraftv1.DescribeConsumerGroupResponse, error) {
+	group := req.GetGroup()
 	d, err := callCoordinator(ctx, s.deps, h,
 		func(reply func(coordinator.GroupDescription, error)) coordinator.Request {
 			return &coordinator.DescribeGroupRequest{Group: group, Reply: reply}
@@ -71,7 +72,9 @@ func (s *ConsumerGroups) describeAsCoordinator(
 	}
 
 	resp := describeConsumerGroup(s.deps.Backend, d, committed)
-	s.lagMonitor.MeasureConsumerGroups(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
+	if !req.GetSkipLag() {
+		s.lagMonitor.MeasureConsumerGroups(ctx, []*multiraftv1.DescribeConsumerGroupResponse{resp})
+	}
 	return resp, nil
 }
 
@@ -178,6 +181,7 @@ func listConsumerPositions(
 			p.Committed = &o.Offset
 			p.CommittedTimeMs = o.GetTimeMs()
 			p.Metadata = o.GetMetadata()
+			p.Copied = &o.Copied
 		}
 	}
 

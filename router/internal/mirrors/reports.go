@@ -41,9 +41,10 @@ type reportTable struct {
 	mu sync.Mutex
 	// topics keeps a report for as long as its topic is mirrored, so that a forced promotion can show
 	// the last known lag. A nil report holds the time at which the wait for the first report began.
-	topics        map[topicKey]received[*multiraftv1.MirrorTopicReport]
-	skippedTopics namedReports[*multiraftv1.MirrorTopicReport]
-	groups        namedReports[*multiraftv1.MirrorGroupReport]
+	topics         map[topicKey]received[*multiraftv1.MirrorTopicReport]
+	skippedTopics  namedReports[*multiraftv1.MirrorTopicReport]
+	groups         namedReports[*multiraftv1.MirrorGroupReport]
+	excludedTopics namedReports[string]
 }
 
 // sanitizeReport checks the limits of a report. It also removes unknown fields, whose size the limits
@@ -51,22 +52,35 @@ type reportTable struct {
 func sanitizeReport(req *multiraftv1.ReportMirrorsRequest) error {
 	longestInTopics := 0
 	for _, t := range req.GetTopics() {
-		if len(t.GetProblems()) > problemsPerTopicMax {
-			return reason.InvalidField("problems", "a topic's report may have at most %d problems", problemsPerTopicMax)
+		if max(len(t.GetProblems()), len(t.GetRisks())) > problemsPerTopicMax {
+			return reason.InvalidField("problems", "a topic's report may have at most %d problems and %[1]d risks",
+				problemsPerTopicMax)
+		}
+
+		texts := slices.Clone(t.GetProblems())
+		for _, r := range t.GetRisks() {
+			r.ProtoReflect().SetUnknown(nil)
+			if r.GetReason() != nil {
+				texts = append(texts, r.GetReason())
+			}
 		}
 
 		t.ProtoReflect().SetUnknown(nil)
 		longestInTopics = max(longestInTopics, len(t.GetName()))
-		for _, p := range t.GetProblems() {
+		for _, p := range texts {
 			p.ProtoReflect().SetUnknown(nil)
 			longestInTopics = max(longestInTopics, len(p.GetWhat()), len(p.GetWhy()), len(p.GetTry()))
 		}
 	}
 
+	for _, name := range req.GetExcludedTopics() {
+		longestInTopics = max(longestInTopics, len(name))
+	}
+
 	longestInGroups := 0
 	for _, g := range req.GetGroups() {
 		g.ProtoReflect().SetUnknown(nil)
-		longestInGroups = max(longestInGroups, len(g.GetGroup()), len(g.GetError()))
+		longestInGroups = max(longestInGroups, len(g.GetGroup()), len(g.GetError()), len(g.GetWaitingReason()))
 	}
 	return cmp.Or(checkTextSize("topics", longestInTopics), checkTextSize("groups", longestInGroups))
 }
@@ -98,10 +112,13 @@ func (r *reportTable) add(req *multiraftv1.ReportMirrorsRequest, meta *metadata.
 	for _, report := range req.GetGroups() {
 		allFit = r.groups.put(report.GetGroup(), report, now, groupsMax) && allFit
 	}
+	for _, name := range req.GetExcludedTopics() {
+		allFit = r.excludedTopics.put(name, name, now, skippedTopicsMax) && allFit
+	}
 
 	if !allFit {
 		return reason.Errorf(reason.InvalidArgument,
-			"the cluster keeps reports about at most %d skipped topics and %d consumer groups",
+			"the cluster keeps reports about at most %d skipped topics, as many excluded ones, and %d consumer groups",
 			skippedTopicsMax, groupsMax)
 	}
 	return nil
@@ -129,6 +146,7 @@ func (r *reportTable) expire(meta *metadata.State, now time.Time) {
 	r.topics = topics
 	r.skippedTopics.expire(now)
 	r.groups.expire(now)
+	r.excludedTopics.expire(now)
 }
 
 // fill adds the reports to a response that already lists the mirrored topics.
@@ -145,6 +163,7 @@ func (r *reportTable) fill(resp *multiraftv1.ListMirrorsResponse, now time.Time)
 
 	resp.SkippedTopics = r.skippedTopics.sorted(now)
 	resp.Groups = r.groups.sorted(now)
+	resp.ExcludedTopics = r.excludedTopics.sorted(now)
 }
 
 // namedReports holds reports that expire after namedReportLifetime.

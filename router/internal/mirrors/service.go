@@ -50,13 +50,12 @@ func CheckSupported(b operation.Backend) error {
 	return nil
 }
 
-// NewMirror returns the metadata of a topic that starts to follow source.
-func NewMirror(source *multiraftv1.MirrorSource, nowMillis int64) *metav1.Mirror {
-	return &metav1.Mirror{
-		SourceClusterId: source.GetClusterId(),
-		SourceTopicId:   source.GetTopicId(),
-		StartMs:         nowMillis,
+// CheckRepairSupported returns an error unless the cluster version has raftcore.FeatureMirrorRepair.
+func CheckRepairSupported(b operation.Backend) error {
+	if !b.Version().Has(raftcore.FeatureMirrorRepair) {
+		return clienterr.NeedsUpgrade(b, "repairing a mirror", raftcore.FeatureMirrorRepair)
 	}
+	return nil
 }
 
 // ServeAtLeader registers a call of MirrorService, checks the cluster version, and then works like
@@ -107,7 +106,23 @@ func (s *Service) nowMillis() int64 {
 func (s *Service) StartMirror(
 	ctx context.Context, req *multiraftv1.StartMirrorRequest,
 ) (*multiraftv1.StartMirrorResponse, error) {
-	c := &metav1.StartMirror{TopicId: req.GetTopicId(), Mirror: NewMirror(req.GetSource(), s.nowMillis())}
+	if len(req.GetFaults()) > 0 || req.GetResolvesFaultsUntilMs() != 0 || req.GetOnlyIfFollowing() {
+		if err := CheckRepairSupported(s.deps.Backend); err != nil {
+			return nil, err
+		}
+	}
+
+	now := s.nowMillis()
+	c := &metav1.StartMirror{
+		TopicId:               req.GetTopicId(),
+		Mirror:                NewMirror(req.GetSource(), s.deps.Backend.Version(), now),
+		ResolvesFaultsUntilMs: req.GetResolvesFaultsUntilMs(),
+		OnlyIfFollowing:       req.GetOnlyIfFollowing(),
+	}
+	for _, f := range req.GetFaults() {
+		c.Mirror.Faults = append(c.Mirror.Faults, toStoredFault(f, now))
+	}
+
 	return proposeAtLeader[multiraftv1.StartMirrorResponse](ctx, s.deps, req,
 		&metav1.Command{Command: &metav1.Command_StartMirror{StartMirror: c}})
 }
@@ -120,7 +135,7 @@ func (s *Service) PromoteMirrors(
 		return nil, reason.InvalidField("cuts", "the request must list at least one topic")
 	}
 
-	c := &metav1.PromoteMirrors{Forced: req.GetForced()}
+	c := &metav1.PromoteMirrors{Forced: req.GetForced(), TimeMs: s.nowMillis()}
 	for _, cut := range req.GetCuts() {
 		c.Topics = append(c.Topics, &metav1.PromoteMirrors_Entry{TopicId: cut.GetTopicId(), Cut: cut.GetOffsets()})
 	}
@@ -132,14 +147,13 @@ func (s *Service) PromoteMirrors(
 func (s *Service) RecordMirrorFault(
 	ctx context.Context, req *multiraftv1.RecordMirrorFaultRequest,
 ) (*multiraftv1.RecordMirrorFaultResponse, error) {
-	f := req.GetFault()
-	c := &metav1.RecordMirrorFault{TopicId: req.GetTopicId(), Fault: &metav1.MirrorFault{
-		Partition:  f.GetPartition(),
-		Diverged:   f.GetDiverged(),
-		FromOffset: f.GetFromOffset(),
-		ToOffset:   f.GetToOffset(),
-		TimeMs:     s.nowMillis(),
-	}}
+	c := &metav1.RecordMirrorFault{TopicId: req.GetTopicId(), Fault: toStoredFault(req.GetFault(), s.nowMillis())}
+	if c.GetFault().GetCause() != 0 {
+		if err := CheckRepairSupported(s.deps.Backend); err != nil {
+			return nil, err
+		}
+	}
+
 	return proposeAtLeader[multiraftv1.RecordMirrorFaultResponse](ctx, s.deps, req,
 		&metav1.Command{Command: &metav1.Command_RecordMirrorFault{RecordMirrorFault: c}})
 }

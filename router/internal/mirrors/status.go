@@ -5,10 +5,8 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
-	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
@@ -94,6 +92,7 @@ func (s *Service) buildStatus() *multiraftv1.ListMirrorsResponse {
 		BatchBytesMax:   uint32(cfg.BatchBytesMax),
 		RecordBytesMax:  uint32(cfg.RecordBytesMax),
 		DefaultReplicas: uint32(min(topicdefaults.ReplicationFactor, len(meta.Nodes()))),
+		ClusterVersion:  uint32(s.deps.Backend.Version()),
 	}
 
 	for _, t := range meta.TopicsByName() {
@@ -105,33 +104,4 @@ func (s *Service) buildStatus() *multiraftv1.ListMirrorsResponse {
 	s.reports.fill(resp, time.Now())
 	resp.Problems, resp.Notes = health.MirrorFindings(resp, s.nowMillis())
 	return resp
-}
-
-func describeTopic(t *metav1.Topic) *multiraftv1.MirroredTopic {
-	m := t.GetMirror()
-	d := &multiraftv1.MirroredTopic{
-		Name:       t.GetName(),
-		TopicId:    t.GetTopicId(),
-		Partitions: uint32(len(t.GetPartitions())),
-		Source:     &multiraftv1.MirrorSource{ClusterId: m.GetSourceClusterId(), TopicId: m.GetSourceTopicId()},
-		StartMs:    m.GetStartMs(),
-		Promoted:   metadata.IsPromoted(t),
-		Cut:        m.GetCut(),
-		Forced:     m.GetForced(),
-	}
-
-	if policy := compaction.PolicyOf(t.GetConfig()); policy.Enabled {
-		d.DeleteRetentionMs = &policy.DeleteRetentionMillis
-	}
-
-	for _, f := range m.GetFaults() {
-		d.Faults = append(d.Faults, &multiraftv1.MirrorFault{
-			Partition:  f.GetPartition(),
-			Diverged:   f.GetDiverged(),
-			FromOffset: f.GetFromOffset(),
-			ToOffset:   f.GetToOffset(),
-			TimeMs:     f.GetTimeMs(),
-		})
-	}
-	return d
 }

@@ -1215,7 +1215,12 @@ type Mirror struct {
 	// At most one fault of each kind per partition, sorted by partition.
 	Faults []*MirrorFault `protobuf:"bytes,6,rep,name=faults,proto3" json:"faults,omitempty"`
 	// True if the topic was promoted without a comparison with the source.
-	Forced        bool `protobuf:"varint,7,opt,name=forced,proto3" json:"forced,omitempty"`
+	Forced bool `protobuf:"varint,7,opt,name=forced,proto3" json:"forced,omitempty"`
+	// Time of the promotion in Unix milliseconds, from which retention is on hold for a while. 0 if
+	// there is no hold. Since version 10.
+	HoldStartMs int64 `protobuf:"varint,8,opt,name=hold_start_ms,json=holdStartMs,proto3" json:"hold_start_ms,omitempty"`
+	// Filters of the topic's copier. Since version 10.
+	Selection     *MirrorSelection `protobuf:"bytes,9,opt,name=selection,proto3" json:"selection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1299,6 +1304,130 @@ func (x *Mirror) GetForced() bool {
 	return false
 }
 
+func (x *Mirror) GetHoldStartMs() int64 {
+	if x != nil {
+		return x.HoldStartMs
+	}
+	return 0
+}
+
+func (x *Mirror) GetSelection() *MirrorSelection {
+	if x != nil {
+		return x.Selection
+	}
+	return nil
+}
+
+// MirrorSelection is the stored form of multiraft.v1.MirrorSelection.
+type MirrorSelection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Filter for topics.
+	Topics *NameFilter `protobuf:"bytes,1,opt,name=topics,proto3" json:"topics,omitempty"`
+	// Filter for consumer groups.
+	Groups        *NameFilter `protobuf:"bytes,2,opt,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorSelection) Reset() {
+	*x = MirrorSelection{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorSelection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorSelection) ProtoMessage() {}
+
+func (x *MirrorSelection) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorSelection.ProtoReflect.Descriptor instead.
+func (*MirrorSelection) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *MirrorSelection) GetTopics() *NameFilter {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *MirrorSelection) GetGroups() *NameFilter {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// NameFilter is the stored form of multiraft.v1.NameFilter.
+type NameFilter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Patterns of the selected names.
+	Include []string `protobuf:"bytes,1,rep,name=include,proto3" json:"include,omitempty"`
+	// Patterns of the excluded names.
+	Exclude       []string `protobuf:"bytes,2,rep,name=exclude,proto3" json:"exclude,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NameFilter) Reset() {
+	*x = NameFilter{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NameFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NameFilter) ProtoMessage() {}
+
+func (x *NameFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NameFilter.ProtoReflect.Descriptor instead.
+func (*NameFilter) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *NameFilter) GetInclude() []string {
+	if x != nil {
+		return x.Include
+	}
+	return nil
+}
+
+func (x *NameFilter) GetExclude() []string {
+	if x != nil {
+		return x.Exclude
+	}
+	return nil
+}
+
 // MirrorFault is the stored form of multiraft.v1.MirrorFault.
 type MirrorFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1311,14 +1440,16 @@ type MirrorFault struct {
 	// Offset after the range.
 	ToOffset int64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
 	// Time of the latest occurrence, in Unix milliseconds.
-	TimeMs        int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// A value of multiraft.v1.MirrorGapCause. Since version 10.
+	Cause         uint32 `protobuf:"varint,6,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorFault) Reset() {
 	*x = MirrorFault{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1461,7 @@ func (x *MirrorFault) String() string {
 func (*MirrorFault) ProtoMessage() {}
 
 func (x *MirrorFault) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1474,7 @@ func (x *MirrorFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorFault.ProtoReflect.Descriptor instead.
 func (*MirrorFault) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MirrorFault) GetPartition() uint32 {
@@ -1381,20 +1512,31 @@ func (x *MirrorFault) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *MirrorFault) GetCause() uint32 {
+	if x != nil {
+		return x.Cause
+	}
+	return 0
+}
+
 // StartMirror makes an ordinary or promoted topic follow a source. Since version 9.
 type StartMirror struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic ID.
 	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// The source and the start time.
-	Mirror        *Mirror `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The source and the start time. Since version 10, also the selection and new faults.
+	Mirror *Mirror `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// See multiraft.v1.StartMirrorRequest. Since version 10.
+	ResolvesFaultsUntilMs int64 `protobuf:"varint,3,opt,name=resolves_faults_until_ms,json=resolvesFaultsUntilMs,proto3" json:"resolves_faults_until_ms,omitempty"`
+	// See multiraft.v1.StartMirrorRequest. Since version 10.
+	OnlyIfFollowing bool `protobuf:"varint,4,opt,name=only_if_following,json=onlyIfFollowing,proto3" json:"only_if_following,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StartMirror) Reset() {
 	*x = StartMirror{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1548,7 @@ func (x *StartMirror) String() string {
 func (*StartMirror) ProtoMessage() {}
 
 func (x *StartMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1561,7 @@ func (x *StartMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMirror.ProtoReflect.Descriptor instead.
 func (*StartMirror) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StartMirror) GetTopicId() uint64 {
@@ -1436,20 +1578,36 @@ func (x *StartMirror) GetMirror() *Mirror {
 	return nil
 }
 
+func (x *StartMirror) GetResolvesFaultsUntilMs() int64 {
+	if x != nil {
+		return x.ResolvesFaultsUntilMs
+	}
+	return 0
+}
+
+func (x *StartMirror) GetOnlyIfFollowing() bool {
+	if x != nil {
+		return x.OnlyIfFollowing
+	}
+	return false
+}
+
 // PromoteMirrors records the cuts of following topics, atomically. Since version 9.
 type PromoteMirrors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topics to promote. Topics that are already promoted do not change.
 	Topics []*PromoteMirrors_Entry `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// See Mirror.forced.
-	Forced        bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
+	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
+	// See Mirror.hold_start_ms. Since version 10.
+	TimeMs        int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PromoteMirrors) Reset() {
 	*x = PromoteMirrors{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1619,7 @@ func (x *PromoteMirrors) String() string {
 func (*PromoteMirrors) ProtoMessage() {}
 
 func (x *PromoteMirrors) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1632,7 @@ func (x *PromoteMirrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrors.ProtoReflect.Descriptor instead.
 func (*PromoteMirrors) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PromoteMirrors) GetTopics() []*PromoteMirrors_Entry {
@@ -1491,6 +1649,13 @@ func (x *PromoteMirrors) GetForced() bool {
 	return false
 }
 
+func (x *PromoteMirrors) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 // RecordMirrorFault adds a fault to a following topic. Since version 9.
 type RecordMirrorFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1504,7 +1669,7 @@ type RecordMirrorFault struct {
 
 func (x *RecordMirrorFault) Reset() {
 	*x = RecordMirrorFault{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1681,7 @@ func (x *RecordMirrorFault) String() string {
 func (*RecordMirrorFault) ProtoMessage() {}
 
 func (x *RecordMirrorFault) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1694,7 @@ func (x *RecordMirrorFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMirrorFault.ProtoReflect.Descriptor instead.
 func (*RecordMirrorFault) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RecordMirrorFault) GetTopicId() uint64 {
@@ -1560,7 +1725,7 @@ type AutoCreateBlock struct {
 
 func (x *AutoCreateBlock) Reset() {
 	*x = AutoCreateBlock{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1572,7 +1737,7 @@ func (x *AutoCreateBlock) String() string {
 func (*AutoCreateBlock) ProtoMessage() {}
 
 func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1585,7 +1750,7 @@ func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCreateBlock.ProtoReflect.Descriptor instead.
 func (*AutoCreateBlock) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AutoCreateBlock) GetName() string {
@@ -1614,7 +1779,7 @@ type BlockAutoCreate struct {
 
 func (x *BlockAutoCreate) Reset() {
 	*x = BlockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1791,7 @@ func (x *BlockAutoCreate) String() string {
 func (*BlockAutoCreate) ProtoMessage() {}
 
 func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1804,7 @@ func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreate.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BlockAutoCreate) GetBlocks() []*AutoCreateBlock {
@@ -1662,7 +1827,7 @@ type UnblockAutoCreate struct {
 
 func (x *UnblockAutoCreate) Reset() {
 	*x = UnblockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1839,7 @@ func (x *UnblockAutoCreate) String() string {
 func (*UnblockAutoCreate) ProtoMessage() {}
 
 func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1852,7 @@ func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreate.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UnblockAutoCreate) GetName() string {
@@ -1716,7 +1881,7 @@ type AlterCluster struct {
 
 func (x *AlterCluster) Reset() {
 	*x = AlterCluster{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1893,7 @@ func (x *AlterCluster) String() string {
 func (*AlterCluster) ProtoMessage() {}
 
 func (x *AlterCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1906,7 @@ func (x *AlterCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterCluster.ProtoReflect.Descriptor instead.
 func (*AlterCluster) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AlterCluster) GetKeepDeletedMs() int64 {
@@ -1764,7 +1929,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1941,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1954,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterSettings) GetKeepDeletedMs() int64 {
@@ -1826,7 +1991,7 @@ type DeletedTopic struct {
 
 func (x *DeletedTopic) Reset() {
 	*x = DeletedTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +2003,7 @@ func (x *DeletedTopic) String() string {
 func (*DeletedTopic) ProtoMessage() {}
 
 func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +2016,7 @@ func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopic.ProtoReflect.Descriptor instead.
 func (*DeletedTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeletedTopic) GetTopic() *Topic {
@@ -1900,7 +2065,7 @@ type UndeleteTopic struct {
 
 func (x *UndeleteTopic) Reset() {
 	*x = UndeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +2077,7 @@ func (x *UndeleteTopic) String() string {
 func (*UndeleteTopic) ProtoMessage() {}
 
 func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +2090,7 @@ func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopic.ProtoReflect.Descriptor instead.
 func (*UndeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UndeleteTopic) GetTopicId() uint64 {
@@ -1971,7 +2136,7 @@ type DropDeleted struct {
 
 func (x *DropDeleted) Reset() {
 	*x = DropDeleted{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2148,7 @@ func (x *DropDeleted) String() string {
 func (*DropDeleted) ProtoMessage() {}
 
 func (x *DropDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2161,7 @@ func (x *DropDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropDeleted.ProtoReflect.Descriptor instead.
 func (*DropDeleted) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DropDeleted) GetTopicId() uint64 {
@@ -2026,7 +2191,7 @@ type DateDeletion struct {
 
 func (x *DateDeletion) Reset() {
 	*x = DateDeletion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2203,7 @@ func (x *DateDeletion) String() string {
 func (*DateDeletion) ProtoMessage() {}
 
 func (x *DateDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2216,7 @@ func (x *DateDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateDeletion.ProtoReflect.Descriptor instead.
 func (*DateDeletion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DateDeletion) GetTopicId() uint64 {
@@ -2088,7 +2253,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2265,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2278,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Recover) GetRecovery() uint64 {
@@ -2159,7 +2324,7 @@ type Recovered struct {
 
 func (x *Recovered) Reset() {
 	*x = Recovered{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2171,7 +2336,7 @@ func (x *Recovered) String() string {
 func (*Recovered) ProtoMessage() {}
 
 func (x *Recovered) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2184,7 +2349,7 @@ func (x *Recovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
 func (*Recovered) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Recovered) GetGroupId() uint64 {
@@ -2231,7 +2396,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2243,7 +2408,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2256,7 +2421,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Cut) GetRecovery() uint64 {
@@ -2321,7 +2486,7 @@ type ChangeAccess struct {
 
 func (x *ChangeAccess) Reset() {
 	*x = ChangeAccess{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2333,7 +2498,7 @@ func (x *ChangeAccess) String() string {
 func (*ChangeAccess) ProtoMessage() {}
 
 func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2346,7 +2511,7 @@ func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccess.ProtoReflect.Descriptor instead.
 func (*ChangeAccess) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangeAccess) GetRevision() uint64 {
@@ -2425,7 +2590,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2602,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2615,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Access) GetRevision() uint64 {
@@ -2506,7 +2671,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2518,7 +2683,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2531,7 +2696,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *User) GetUserId() uint64 {
@@ -2582,7 +2747,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2759,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2772,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Credential) GetMechanism() string {
@@ -2662,7 +2827,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2839,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2852,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Quota) GetAppendBytes() uint64 {
@@ -2747,7 +2912,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2759,7 +2924,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2772,7 +2937,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Rule) GetRuleId() uint64 {
@@ -2855,7 +3020,7 @@ type ReplaceReplica struct {
 
 func (x *ReplaceReplica) Reset() {
 	*x = ReplaceReplica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +3032,7 @@ func (x *ReplaceReplica) String() string {
 func (*ReplaceReplica) ProtoMessage() {}
 
 func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +3045,7 @@ func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceReplica.ProtoReflect.Descriptor instead.
 func (*ReplaceReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReplaceReplica) GetGroupId() uint64 {
@@ -2919,7 +3084,7 @@ type CreateCoordinators struct {
 
 func (x *CreateCoordinators) Reset() {
 	*x = CreateCoordinators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3096,7 @@ func (x *CreateCoordinators) String() string {
 func (*CreateCoordinators) ProtoMessage() {}
 
 func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3109,7 @@ func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCoordinators.ProtoReflect.Descriptor instead.
 func (*CreateCoordinators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CreateCoordinators) GetGroups() uint32 {
@@ -2978,7 +3143,7 @@ type AddPartitions struct {
 
 func (x *AddPartitions) Reset() {
 	*x = AddPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3155,7 @@ func (x *AddPartitions) String() string {
 func (*AddPartitions) ProtoMessage() {}
 
 func (x *AddPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3168,7 @@ func (x *AddPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitions.ProtoReflect.Descriptor instead.
 func (*AddPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AddPartitions) GetTopicId() uint64 {
@@ -3050,7 +3215,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3227,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3240,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RaiseVersion) GetVersion() uint32 {
@@ -3103,7 +3268,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3280,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3293,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClusterVersion) GetVersion() uint32 {
@@ -3153,7 +3318,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3330,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3343,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RegisterNode) GetNode() *Node {
@@ -3228,7 +3393,7 @@ type CreateTopic struct {
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3240,7 +3405,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3253,7 +3418,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -3337,7 +3502,7 @@ type ReplicaAssignment struct {
 
 func (x *ReplicaAssignment) Reset() {
 	*x = ReplicaAssignment{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3514,7 @@ func (x *ReplicaAssignment) String() string {
 func (*ReplicaAssignment) ProtoMessage() {}
 
 func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3527,7 @@ func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplicaAssignment) GetNodes() []uint64 {
@@ -3393,7 +3558,7 @@ type TopicConfig struct {
 
 func (x *TopicConfig) Reset() {
 	*x = TopicConfig{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3570,7 @@ func (x *TopicConfig) String() string {
 func (*TopicConfig) ProtoMessage() {}
 
 func (x *TopicConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3583,7 @@ func (x *TopicConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicConfig.ProtoReflect.Descriptor instead.
 func (*TopicConfig) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TopicConfig) GetRetentionMs() int64 {
@@ -3462,7 +3627,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3639,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3652,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -3528,7 +3693,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3540,7 +3705,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3553,7 +3718,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AlterTopic) GetTopicId() uint64 {
@@ -3617,7 +3782,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3794,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3807,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -3686,7 +3851,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3698,7 +3863,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3711,7 +3876,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinNode) GetNode() *Node {
@@ -3734,7 +3899,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3911,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3924,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetNodeState) GetNodeId() uint64 {
@@ -3794,7 +3959,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +3971,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +3984,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RemoveNode) GetNodeId() uint64 {
@@ -3871,7 +4036,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3883,7 +4048,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3896,7 +4061,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetTarget) GetGroupId() uint64 {
@@ -3955,7 +4120,7 @@ type GroupSettled struct {
 
 func (x *GroupSettled) Reset() {
 	*x = GroupSettled{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4132,7 @@ func (x *GroupSettled) String() string {
 func (*GroupSettled) ProtoMessage() {}
 
 func (x *GroupSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4145,7 @@ func (x *GroupSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettled.ProtoReflect.Descriptor instead.
 func (*GroupSettled) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupSettled) GetGroupId() uint64 {
@@ -4012,7 +4177,7 @@ type ReplicaGone struct {
 
 func (x *ReplicaGone) Reset() {
 	*x = ReplicaGone{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4024,7 +4189,7 @@ func (x *ReplicaGone) String() string {
 func (*ReplicaGone) ProtoMessage() {}
 
 func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4037,7 +4202,7 @@ func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaGone.ProtoReflect.Descriptor instead.
 func (*ReplicaGone) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReplicaGone) GetNodeId() uint64 {
@@ -4076,7 +4241,7 @@ type AllocateProducers struct {
 
 func (x *AllocateProducers) Reset() {
 	*x = AllocateProducers{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4253,7 @@ func (x *AllocateProducers) String() string {
 func (*AllocateProducers) ProtoMessage() {}
 
 func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4266,7 @@ func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducers.ProtoReflect.Descriptor instead.
 func (*AllocateProducers) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AllocateProducers) GetCount() uint32 {
@@ -4148,7 +4313,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4160,7 +4325,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4173,7 +4338,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -4263,7 +4428,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4275,7 +4440,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4288,7 +4453,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RemovedNode) GetNodeId() uint64 {
@@ -4328,7 +4493,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4340,7 +4505,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4353,7 +4518,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Removal) GetNodeId() uint64 {
@@ -4390,7 +4555,7 @@ type MetadataVoters struct {
 
 func (x *MetadataVoters) Reset() {
 	*x = MetadataVoters{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +4567,7 @@ func (x *MetadataVoters) String() string {
 func (*MetadataVoters) ProtoMessage() {}
 
 func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +4580,7 @@ func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataVoters.ProtoReflect.Descriptor instead.
 func (*MetadataVoters) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MetadataVoters) GetNodeIds() []uint64 {
@@ -4445,7 +4610,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4457,7 +4622,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4470,7 +4635,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -4505,7 +4670,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4682,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4695,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Target) GetTargetId() uint64 {
@@ -4572,7 +4737,7 @@ type SetRebalancing struct {
 
 func (x *SetRebalancing) Reset() {
 	*x = SetRebalancing{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4584,7 +4749,7 @@ func (x *SetRebalancing) String() string {
 func (*SetRebalancing) ProtoMessage() {}
 
 func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4597,7 +4762,7 @@ func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
 func (*SetRebalancing) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetRebalancing) GetEnabled() bool {
@@ -4620,7 +4785,7 @@ type UnpinPartitions struct {
 
 func (x *UnpinPartitions) Reset() {
 	*x = UnpinPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4632,7 +4797,7 @@ func (x *UnpinPartitions) String() string {
 func (*UnpinPartitions) ProtoMessage() {}
 
 func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4645,7 +4810,7 @@ func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
 func (*UnpinPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UnpinPartitions) GetTopicId() uint64 {
@@ -4699,7 +4864,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4711,7 +4876,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4724,7 +4889,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -4829,7 +4994,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4841,7 +5006,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4854,7 +5019,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -4948,7 +5113,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4960,7 +5125,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4973,7 +5138,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -5026,7 +5191,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5038,7 +5203,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5051,7 +5216,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -5081,7 +5246,7 @@ type PromoteMirrors_Entry struct {
 
 func (x *PromoteMirrors_Entry) Reset() {
 	*x = PromoteMirrors_Entry{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5093,7 +5258,7 @@ func (x *PromoteMirrors_Entry) String() string {
 func (*PromoteMirrors_Entry) ProtoMessage() {}
 
 func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5106,7 +5271,7 @@ func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrors_Entry.ProtoReflect.Descriptor instead.
 func (*PromoteMirrors_Entry) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10, 0}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12, 0}
 }
 
 func (x *PromoteMirrors_Entry) GetTopicId() uint64 {
@@ -5209,7 +5374,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12B\n" +
 	"\tsubscribe\x18\x06 \x01(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\"&\n" +
 	"\x10DeleteShareGroup\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xf3\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xd9\x02\n" +
 	"\x06Mirror\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\tR\x0fsourceClusterId\x12&\n" +
 	"\x0fsource_topic_id\x18\x02 \x01(\fR\rsourceTopicId\x12\x19\n" +
@@ -5217,20 +5382,33 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\aexisted\x18\x04 \x01(\bR\aexisted\x12\x10\n" +
 	"\x03cut\x18\x05 \x03(\x03R\x03cut\x126\n" +
 	"\x06faults\x18\x06 \x03(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x06faults\x12\x16\n" +
-	"\x06forced\x18\a \x01(\bR\x06forced\"\x9e\x01\n" +
+	"\x06forced\x18\a \x01(\bR\x06forced\x12\"\n" +
+	"\rhold_start_ms\x18\b \x01(\x03R\vholdStartMs\x12@\n" +
+	"\tselection\x18\t \x01(\v2\".multiraft.meta.v1.MirrorSelectionR\tselection\"\x7f\n" +
+	"\x0fMirrorSelection\x125\n" +
+	"\x06topics\x18\x01 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06topics\x125\n" +
+	"\x06groups\x18\x02 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06groups\"@\n" +
+	"\n" +
+	"NameFilter\x12\x18\n" +
+	"\ainclude\x18\x01 \x03(\tR\ainclude\x12\x18\n" +
+	"\aexclude\x18\x02 \x03(\tR\aexclude\"\xb4\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
 	"\bdiverged\x18\x02 \x01(\bR\bdiverged\x12\x1f\n" +
 	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
 	"fromOffset\x12\x1b\n" +
 	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\x12\x17\n" +
-	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\"[\n" +
+	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12\x14\n" +
+	"\x05cause\x18\x06 \x01(\rR\x05cause\"\xc0\x01\n" +
 	"\vStartMirror\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x121\n" +
-	"\x06mirror\x18\x02 \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\"\x9f\x01\n" +
+	"\x06mirror\x18\x02 \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\x127\n" +
+	"\x18resolves_faults_until_ms\x18\x03 \x01(\x03R\x15resolvesFaultsUntilMs\x12*\n" +
+	"\x11only_if_following\x18\x04 \x01(\bR\x0fonlyIfFollowing\"\xb8\x01\n" +
 	"\x0ePromoteMirrors\x12?\n" +
 	"\x06topics\x18\x01 \x03(\v2'.multiraft.meta.v1.PromoteMirrors.EntryR\x06topics\x12\x16\n" +
-	"\x06forced\x18\x02 \x01(\bR\x06forced\x1a4\n" +
+	"\x06forced\x18\x02 \x01(\bR\x06forced\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x1a4\n" +
 	"\x05Entry\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03cut\x18\x02 \x03(\x03R\x03cut\"d\n" +
@@ -5541,7 +5719,7 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(NodeState)(0),               // 0: multiraft.meta.v1.NodeState
 	(MoveReason)(0),              // 1: multiraft.meta.v1.MoveReason
@@ -5553,145 +5731,150 @@ var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(*ResetShareGroup)(nil),      // 7: multiraft.meta.v1.ResetShareGroup
 	(*DeleteShareGroup)(nil),     // 8: multiraft.meta.v1.DeleteShareGroup
 	(*Mirror)(nil),               // 9: multiraft.meta.v1.Mirror
-	(*MirrorFault)(nil),          // 10: multiraft.meta.v1.MirrorFault
-	(*StartMirror)(nil),          // 11: multiraft.meta.v1.StartMirror
-	(*PromoteMirrors)(nil),       // 12: multiraft.meta.v1.PromoteMirrors
-	(*RecordMirrorFault)(nil),    // 13: multiraft.meta.v1.RecordMirrorFault
-	(*AutoCreateBlock)(nil),      // 14: multiraft.meta.v1.AutoCreateBlock
-	(*BlockAutoCreate)(nil),      // 15: multiraft.meta.v1.BlockAutoCreate
-	(*UnblockAutoCreate)(nil),    // 16: multiraft.meta.v1.UnblockAutoCreate
-	(*AlterCluster)(nil),         // 17: multiraft.meta.v1.AlterCluster
-	(*ClusterSettings)(nil),      // 18: multiraft.meta.v1.ClusterSettings
-	(*DeletedTopic)(nil),         // 19: multiraft.meta.v1.DeletedTopic
-	(*UndeleteTopic)(nil),        // 20: multiraft.meta.v1.UndeleteTopic
-	(*DropDeleted)(nil),          // 21: multiraft.meta.v1.DropDeleted
-	(*DateDeletion)(nil),         // 22: multiraft.meta.v1.DateDeletion
-	(*Recover)(nil),              // 23: multiraft.meta.v1.Recover
-	(*Recovered)(nil),            // 24: multiraft.meta.v1.Recovered
-	(*Cut)(nil),                  // 25: multiraft.meta.v1.Cut
-	(*ChangeAccess)(nil),         // 26: multiraft.meta.v1.ChangeAccess
-	(*Access)(nil),               // 27: multiraft.meta.v1.Access
-	(*User)(nil),                 // 28: multiraft.meta.v1.User
-	(*Credential)(nil),           // 29: multiraft.meta.v1.Credential
-	(*Quota)(nil),                // 30: multiraft.meta.v1.Quota
-	(*Rule)(nil),                 // 31: multiraft.meta.v1.Rule
-	(*ReplaceReplica)(nil),       // 32: multiraft.meta.v1.ReplaceReplica
-	(*CreateCoordinators)(nil),   // 33: multiraft.meta.v1.CreateCoordinators
-	(*AddPartitions)(nil),        // 34: multiraft.meta.v1.AddPartitions
-	(*RaiseVersion)(nil),         // 35: multiraft.meta.v1.RaiseVersion
-	(*ClusterVersion)(nil),       // 36: multiraft.meta.v1.ClusterVersion
-	(*RegisterNode)(nil),         // 37: multiraft.meta.v1.RegisterNode
-	(*CreateTopic)(nil),          // 38: multiraft.meta.v1.CreateTopic
-	(*ReplicaAssignment)(nil),    // 39: multiraft.meta.v1.ReplicaAssignment
-	(*TopicConfig)(nil),          // 40: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),         // 41: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),           // 42: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),          // 43: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),             // 44: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),         // 45: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),           // 46: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),            // 47: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),         // 48: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),          // 49: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),    // 50: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),                 // 51: multiraft.meta.v1.Node
-	(*RemovedNode)(nil),          // 52: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),              // 53: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),       // 54: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),              // 55: multiraft.meta.v1.Replica
-	(*Target)(nil),               // 56: multiraft.meta.v1.Target
-	(*SetRebalancing)(nil),       // 57: multiraft.meta.v1.SetRebalancing
-	(*UnpinPartitions)(nil),      // 58: multiraft.meta.v1.UnpinPartitions
-	(*Partition)(nil),            // 59: multiraft.meta.v1.Partition
-	(*Topic)(nil),                // 60: multiraft.meta.v1.Topic
-	(*Allocators)(nil),           // 61: multiraft.meta.v1.Allocators
-	(*Membership)(nil),           // 62: multiraft.meta.v1.Membership
-	nil,                          // 63: multiraft.meta.v1.ShareGroup.SettingsEntry
-	nil,                          // 64: multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	(*PromoteMirrors_Entry)(nil), // 65: multiraft.meta.v1.PromoteMirrors.Entry
+	(*MirrorSelection)(nil),      // 10: multiraft.meta.v1.MirrorSelection
+	(*NameFilter)(nil),           // 11: multiraft.meta.v1.NameFilter
+	(*MirrorFault)(nil),          // 12: multiraft.meta.v1.MirrorFault
+	(*StartMirror)(nil),          // 13: multiraft.meta.v1.StartMirror
+	(*PromoteMirrors)(nil),       // 14: multiraft.meta.v1.PromoteMirrors
+	(*RecordMirrorFault)(nil),    // 15: multiraft.meta.v1.RecordMirrorFault
+	(*AutoCreateBlock)(nil),      // 16: multiraft.meta.v1.AutoCreateBlock
+	(*BlockAutoCreate)(nil),      // 17: multiraft.meta.v1.BlockAutoCreate
+	(*UnblockAutoCreate)(nil),    // 18: multiraft.meta.v1.UnblockAutoCreate
+	(*AlterCluster)(nil),         // 19: multiraft.meta.v1.AlterCluster
+	(*ClusterSettings)(nil),      // 20: multiraft.meta.v1.ClusterSettings
+	(*DeletedTopic)(nil),         // 21: multiraft.meta.v1.DeletedTopic
+	(*UndeleteTopic)(nil),        // 22: multiraft.meta.v1.UndeleteTopic
+	(*DropDeleted)(nil),          // 23: multiraft.meta.v1.DropDeleted
+	(*DateDeletion)(nil),         // 24: multiraft.meta.v1.DateDeletion
+	(*Recover)(nil),              // 25: multiraft.meta.v1.Recover
+	(*Recovered)(nil),            // 26: multiraft.meta.v1.Recovered
+	(*Cut)(nil),                  // 27: multiraft.meta.v1.Cut
+	(*ChangeAccess)(nil),         // 28: multiraft.meta.v1.ChangeAccess
+	(*Access)(nil),               // 29: multiraft.meta.v1.Access
+	(*User)(nil),                 // 30: multiraft.meta.v1.User
+	(*Credential)(nil),           // 31: multiraft.meta.v1.Credential
+	(*Quota)(nil),                // 32: multiraft.meta.v1.Quota
+	(*Rule)(nil),                 // 33: multiraft.meta.v1.Rule
+	(*ReplaceReplica)(nil),       // 34: multiraft.meta.v1.ReplaceReplica
+	(*CreateCoordinators)(nil),   // 35: multiraft.meta.v1.CreateCoordinators
+	(*AddPartitions)(nil),        // 36: multiraft.meta.v1.AddPartitions
+	(*RaiseVersion)(nil),         // 37: multiraft.meta.v1.RaiseVersion
+	(*ClusterVersion)(nil),       // 38: multiraft.meta.v1.ClusterVersion
+	(*RegisterNode)(nil),         // 39: multiraft.meta.v1.RegisterNode
+	(*CreateTopic)(nil),          // 40: multiraft.meta.v1.CreateTopic
+	(*ReplicaAssignment)(nil),    // 41: multiraft.meta.v1.ReplicaAssignment
+	(*TopicConfig)(nil),          // 42: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),         // 43: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),           // 44: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),          // 45: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),             // 46: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),         // 47: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),           // 48: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),            // 49: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),         // 50: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),          // 51: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),    // 52: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),                 // 53: multiraft.meta.v1.Node
+	(*RemovedNode)(nil),          // 54: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),              // 55: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),       // 56: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),              // 57: multiraft.meta.v1.Replica
+	(*Target)(nil),               // 58: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),       // 59: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),      // 60: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),            // 61: multiraft.meta.v1.Partition
+	(*Topic)(nil),                // 62: multiraft.meta.v1.Topic
+	(*Allocators)(nil),           // 63: multiraft.meta.v1.Allocators
+	(*Membership)(nil),           // 64: multiraft.meta.v1.Membership
+	nil,                          // 65: multiraft.meta.v1.ShareGroup.SettingsEntry
+	nil,                          // 66: multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	(*PromoteMirrors_Entry)(nil), // 67: multiraft.meta.v1.PromoteMirrors.Entry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
-	37, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
-	38, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	50, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	44, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	45, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	46, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	47, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	48, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	49, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	42, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	43, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
-	35, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
-	33, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
-	34, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
-	32, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
-	26, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
-	20, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
-	21, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
-	22, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
-	17, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
-	23, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
-	15, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
-	16, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	57, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
-	58, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
-	11, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
-	12, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
-	13, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
+	39, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
+	40, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
+	52, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	46, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	47, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	48, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	49, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	50, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	51, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	44, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	45, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	37, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
+	35, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
+	36, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
+	34, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
+	28, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
+	22, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
+	23, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
+	24, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
+	19, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
+	25, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
+	17, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
+	18, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
+	59, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	60, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	13, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
+	14, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
+	15, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
 	6,  // 28: multiraft.meta.v1.Command.alter_share_group:type_name -> multiraft.meta.v1.AlterShareGroup
 	7,  // 29: multiraft.meta.v1.Command.reset_share_group:type_name -> multiraft.meta.v1.ResetShareGroup
 	8,  // 30: multiraft.meta.v1.Command.delete_share_group:type_name -> multiraft.meta.v1.DeleteShareGroup
-	63, // 31: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
+	65, // 31: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
 	4,  // 32: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
 	5,  // 33: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	64, // 34: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	66, // 34: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
 	4,  // 35: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
 	5,  // 36: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
 	4,  // 37: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
-	10, // 38: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
-	9,  // 39: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
-	65, // 40: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
-	10, // 41: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
-	14, // 42: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	60, // 43: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	24, // 44: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	55, // 45: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	25, // 46: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	28, // 47: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	31, // 48: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	31, // 49: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	30, // 50: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	30, // 51: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	29, // 52: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	30, // 53: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	39, // 54: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	51, // 55: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	40, // 56: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	39, // 57: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	9,  // 58: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	41, // 59: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	41, // 60: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	51, // 61: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 62: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 63: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 64: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	55, // 65: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 66: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	55, // 67: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	56, // 68: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	55, // 69: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	55, // 70: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	25, // 71: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	59, // 72: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	40, // 73: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	9,  // 74: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	55, // 75: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	76, // [76:76] is the sub-list for method output_type
-	76, // [76:76] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	12, // 38: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
+	10, // 39: multiraft.meta.v1.Mirror.selection:type_name -> multiraft.meta.v1.MirrorSelection
+	11, // 40: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
+	11, // 41: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
+	9,  // 42: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
+	67, // 43: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	12, // 44: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
+	16, // 45: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
+	62, // 46: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	26, // 47: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	57, // 48: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	27, // 49: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	30, // 50: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	33, // 51: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	33, // 52: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	32, // 53: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	32, // 54: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	31, // 55: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	32, // 56: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	41, // 57: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	53, // 58: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	42, // 59: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	41, // 60: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	9,  // 61: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	43, // 62: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	43, // 63: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	53, // 64: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 65: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 66: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 67: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	57, // 68: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 69: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	57, // 70: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	58, // 71: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	57, // 72: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	57, // 73: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	27, // 74: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	61, // 75: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	42, // 76: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	9,  // 77: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	57, // 78: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	79, // [79:79] is the sub-list for method output_type
+	79, // [79:79] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -5732,21 +5915,21 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_ResetShareGroup)(nil),
 		(*Command_DeleteShareGroup)(nil),
 	}
-	file_multiraft_meta_v1_meta_proto_msgTypes[15].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[16].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[19].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[23].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[24].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[39].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[40].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[56].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[17].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[18].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[21].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[25].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[26].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[41].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[42].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[58].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   64,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -72,11 +72,22 @@ func (h *ConfigHandler) DescribeConfigs(ctx context.Context, req *kmsg.DescribeC
 			got.Configs, err = h.describeResource(ctx, req, r)
 		}
 
+		if err == nil && req.IsFlexible() && h.hasCompactionOff(resource) {
+			got.UnknownTags.Set(settings.CompactionOffTag, []byte{1})
+		}
+
 		got.ErrorCode, got.ErrorMessage = errcode.WithMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
 
 	return resp
+}
+
+// hasCompactionOff reports whether r is a topic that keeps all records despite its cleanup policy.
+func (h *ConfigHandler) hasCompactionOff(r configResource) bool {
+	t, _ := h.broker.Table().Meta.TopicByName(r.name)
+	return r.resourceType == kmsg.ConfigResourceTypeTopic && metadata.CleanupPolicyOf(t.GetConfig()).Compact &&
+		!t.GetConfig().GetCompacting()
 }
 
 // describeResource returns the configs that one entry of a DescribeConfigs request asks for.
