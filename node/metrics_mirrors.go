@@ -14,9 +14,9 @@ const mirrorSeriesMax = 1000
 var mirrorGauges = []gaugeDefinition{
 	{"mirror_lag_records",
 		"Source offsets of the following topic that have not been copied, as of the copier's last report. " +
-			"Reported by the metadata leader.",
+			"Absent while the copier cannot reach the source. Reported by the metadata leader.",
 		[]string{"topic"}, followingTopicGauge(func(t *multiraftv1.MirroredTopic) (float64, bool) {
-			return float64(t.GetReport().GetLag()), t.GetReport() != nil
+			return float64(t.GetReport().GetLag()), t.GetReport() != nil && !t.GetReport().GetLagUnknown()
 		})},
 	{"mirror_lag_seconds",
 		"Time since the following topic last had all of the source's records, as of the copier's last report. " +
@@ -39,6 +39,10 @@ var mirrorGauges = []gaugeDefinition{
 		"Mirror problems that the health check lists, such as a stopped copier or missed records. " +
 			"Only the metadata leader reports more than 0.",
 		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(len(s.mirrorStatus.GetProblems())) })},
+	{"mirror_offsets_age_seconds",
+		"Age of the oldest copied committed offsets, or the longest wait of a consumer group for its offsets. " +
+			"Only the metadata leader reports more than 0.",
+		nil, nodeGauge(copiedOffsetsAgeSeconds)},
 	{"mirror_consumer_groups",
 		"Consumer groups whose offsets are being mirrored, by state. Only the metadata leader reports more than 0.",
 		[]string{"state"}, collectMirroredGroups},
@@ -60,6 +64,17 @@ func followingTopicGauge(
 			}
 		}
 	}
+}
+
+func copiedOffsetsAgeSeconds(s *scrapeSnapshot) float64 {
+	var millis int64
+	for _, t := range followingTopics(s.mirrorStatus) {
+		millis = max(millis, t.GetReport().GetOffsetsAgeMs())
+	}
+	for _, g := range s.mirrorStatus.GetGroups() {
+		millis = max(millis, g.GetWaitingMs())
+	}
+	return float64(millis) / 1000
 }
 
 func collectMirroredGroups(s *scrapeSnapshot, f emitSeriesFunc) {

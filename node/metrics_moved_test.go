@@ -33,6 +33,7 @@ var metricsTestedElsewhere = map[string]string{
 	"mirror_lag_seconds":           "metrics_mirrors_test.go TestMirrorGauges",
 	"mirror_report_age_seconds":    "metrics_mirrors_test.go TestMirrorGauges",
 	"mirror_topics_without_series": "metrics_mirrors_test.go TestMirrorGauges",
+	"mirror_offsets_age_seconds":   "metrics_mirrors_test.go TestMirrorGauges",
 	"mirror_problems":              "metrics_mirrors_test.go TestMirrorGauges",
 	"mirror_consumer_groups":       "metrics_mirrors_test.go TestMirrorGauges",
 

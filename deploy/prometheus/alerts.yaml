@@ -166,6 +166,14 @@ groups:
           summary: "Mirrored topic {{ $labels.topic }} lags its source by {{ $value | humanizeDuration }}"
           description: "A failover would lose the records that have not been copied. Run mrctl mirror status, and check the rate limit of the copier and its connection to the source. The first copy of a large topic also causes this alert."
 
+      - alert: MultiraftdMirrorOffsetsStale
+        expr: max by (job) (multiraft_mirror_offsets_age_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirrored committed offsets are {{ $value | humanizeDuration }} old"
+          description: "After a failover, consumer groups would repeat records or have no offsets. Run mrctl mirror status for the partition that the offsets wait for."
+
       - alert: MultiraftdQueueLostRecords
         expr: sum by (job) (multiraft_queue_warnings{kind="records_lost"}) > 0
         for: 1m

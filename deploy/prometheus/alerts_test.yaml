@@ -152,7 +152,17 @@ tests:
       - {series: 'multiraft_mirror_problems{job="multiraftd", instance="node2:7090"}', values: "0x3 2x10"}
       - {series: 'multiraft_mirror_lag_seconds{job="multiraftd", instance="node1:7090", topic="orders"}', values: "600x3 stale"}
       - {series: 'multiraft_mirror_lag_seconds{job="multiraftd", instance="node2:7090", topic="orders"}', values: "_x4 600x10"}
+      - {series: 'multiraft_mirror_offsets_age_seconds{job="multiraftd", instance="node1:7090"}', values: "600x3 0x10"}
+      - {series: 'multiraft_mirror_offsets_age_seconds{job="multiraftd", instance="node2:7090"}', values: "0x3 600x10"}
     alert_rule_test:
+      - {eval_time: 4m, alertname: MultiraftdMirrorOffsetsStale, exp_alerts: []}
+      - eval_time: 6m
+        alertname: MultiraftdMirrorOffsetsStale
+        exp_alerts:
+          - exp_labels: {job: multiraftd, severity: warning}
+            exp_annotations:
+              summary: Mirrored committed offsets are 10m 0s old
+              description: "After a failover, consumer groups would repeat records or have no offsets. Run mrctl mirror status for the partition that the offsets wait for."
       - {eval_time: 4m, alertname: MultiraftdMirrorFailing, exp_alerts: []}
       - eval_time: 6m
         alertname: MultiraftdMirrorFailing

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -16,32 +18,48 @@ import (
 
 // CheckResult counts the selected parts of the source, and lists what would not carry over.
 type CheckResult struct {
-	Topics     int `json:"topics"`
-	Partitions int `json:"partitions"`
-	Groups     int `json:"groups"`
+	Topics         int      `json:"topics"`
+	Partitions     int      `json:"partitions"`
+	Groups         int      `json:"groups"`
+	ExcludedTopics []string `json:"excluded_topics"`
 	Findings
 }
 
 type checker struct {
 	*Clusters
-	meta    *sourceMetadata
-	mirrors *multiraftv1.ListMirrorsResponse
-	result  CheckResult
+	meta         *sourceMetadata
+	mirrors      *multiraftv1.ListMirrorsResponse
+	result       CheckResult
+	scanDeadline time.Time
 }
 
-// Check inspects the selected topics and consumer groups, and the ACLs. It changes neither cluster,
-// and reads only the oldest batch of each partition.
-func Check(ctx context.Context, clusters *Clusters, topics, groups Filter) (*CheckResult, error) {
+// CheckConfig configures Check.
+type CheckConfig struct {
+	Topics, Groups Filter
+	// ScanTime limits the search for records above the size limits. 0 skips the search.
+	ScanTime time.Duration
+}
+
+// Check inspects the selected topics and consumer groups, and the ACLs. It changes neither cluster.
+func Check(ctx context.Context, clusters *Clusters, cfg CheckConfig) (*CheckResult, error) {
 	meta, mirrors, err := clusters.describeBoth(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	c := &checker{clusters, meta, mirrors, CheckResult{Findings: newFindings()}}
+	c := &checker{Clusters: clusters, meta: meta, mirrors: mirrors}
+	c.result = CheckResult{ExcludedTopics: []string{}, Findings: newFindings()}
+	if cfg.ScanTime > 0 {
+		c.scanDeadline = time.Now().Add(cfg.ScanTime)
+	}
+
+	topics, mirrored := c.selectTopics(cfg.Topics)
 	if err := c.checkTopics(ctx, topics); err != nil {
 		return nil, err
 	}
-	if err := c.checkGroups(ctx, topics, groups); err != nil {
+
+	c.result.addRisks(newInspector(clusters, cfg.Groups, 0).inspect(ctx, meta, mirrors, mirrored).risks())
+	if err := c.checkGroups(ctx, cfg.Topics, cfg.Groups); err != nil {
 		c.result.addError("consumer groups", err)
 	}
 
@@ -56,7 +74,35 @@ func (c *Clusters) listLocalTopics(ctx context.Context) ([]*multiraftv1.TopicSum
 	return c.local.ListTopicsFromLeader(ctx)
 }
 
-func (c *checker) checkTopics(ctx context.Context, filter Filter) error {
+// selectTopics returns the source topics that a copier with the same filter would copy, and the
+// selected mirrors.
+func (c *checker) selectTopics(filter Filter) (topics []*sourceTopic, mirrored []*multiraftv1.MirroredTopic) {
+	isMirrored := map[string]bool{}
+	for _, t := range c.mirrors.GetTopics() {
+		isMirrored[t.GetName()] = true
+		isRelated := t.GetSource().GetClusterId() == c.meta.clusterID || c.meta.topics[t.GetName()] != nil
+		if isRelated && filter.Matches(t.GetName()) {
+			mirrored = append(mirrored, t)
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(c.meta.topics)) {
+		switch {
+		case filter.selectsNewTopic(c.meta, name), filter.Matches(name) && isMirrored[name]:
+			topics = append(topics, c.meta.topics[name])
+		case filter.includes(name):
+			c.result.ExcludedTopics = append(c.result.ExcludedTopics, name)
+		}
+	}
+
+	if len(c.result.ExcludedTopics) > 0 {
+		c.result.addNote("topics", "excluded: "+summarizeNames(c.result.ExcludedTopics),
+			"to copy a topic that is excluded by default, give its exact name with --topic")
+	}
+	return topics, mirrored
+}
+
+func (c *checker) checkTopics(ctx context.Context, topics []*sourceTopic) error {
 	local, err := c.listLocalTopics(ctx)
 	if err != nil {
 		return err
@@ -71,15 +117,11 @@ func (c *checker) checkTopics(ctx context.Context, filter Filter) error {
 		conflicts[t.GetName()] = errTopicExists
 	}
 	for _, t := range c.mirrors.GetTopics() {
-		_, conflicts[t.GetName()] = c.meta.sourceOf(t)
+		delete(conflicts, t.GetName()) // the inspection covers mirrored topics
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(c.meta.topics)) {
-		if !filter.Matches(name) {
-			continue
-		}
-
-		t := c.meta.topics[name]
+	for _, t := range topics {
+		name := t.name
 		c.result.Topics++
 		c.result.Partitions += len(t.leaders)
 		total += max(0, len(t.leaders)-partitionsHere[name])
@@ -89,7 +131,7 @@ func (c *checker) checkTopics(ctx context.Context, filter Filter) error {
 		if len(t.leaders) > metadata.PartitionsMax {
 			c.result.addProblem("topic "+name,
 				fmt.Sprintf("%d partitions exceed the limit of %d", len(t.leaders), metadata.PartitionsMax),
-				"exclude the topic with --topic, and copy its records to a topic with fewer partitions")
+				"leave the topic out with --exclude-topic, and copy its records to a topic with fewer partitions")
 			continue
 		}
 
@@ -124,12 +166,16 @@ func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filt
 	for _, g := range groups {
 		if g.err != nil {
 			c.result.addProblem("group "+g.name, g.err.Error(),
-				"at the source, allow the user to Describe the group, or exclude it with --group")
+				"at the source, allow the user to Describe the group, or leave it out with --exclude-group")
 		}
 	}
 
 	for _, g := range listed {
-		if g.GroupType == "streams" {
+		if g.Group == "" {
+			c.result.addNote("consumer groups", "the offsets of the group with an empty name are not copied",
+				"give its consumers a group.id")
+		}
+		if strings.EqualFold(g.GroupType, "streams") {
 			c.result.addNote("group "+g.Group, "the offsets are copied, but the streams protocol is not supported",
 				"set group.protocol=classic when you move the application")
 		}

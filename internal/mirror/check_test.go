@@ -13,10 +13,10 @@ func TestCheckSeparatesProblemsFromNotes(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		check := func(problems, notes int, patterns ...string) *CheckResult {
 			t.Helper()
-			topics, err := NewFilter(patterns)
+			include, err := CompilePatterns(patterns)
 			testkit.Must(t, err)
 
-			r, err := Check(t.Context(), here.withSource(old), topics, nil)
+			r, err := Check(t.Context(), here.withSource(old), CheckConfig{Topics: Filter{Include: include}})
 			if err != nil || len(r.Problems) != problems || len(r.Notes) != notes {
 				t.Fatalf("Check() = %+v, %v, want %d problems and %d notes", r, err, problems, notes)
 			}

@@ -3,10 +3,13 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 const (
@@ -24,17 +27,22 @@ const (
 // them.
 type checkpoint struct {
 	convert.Checkpoint
-	logStarts map[convert.Partition]int64
-	// isComplete is false if the offsets, or the high watermark of a running partition, could not
-	// be read.
-	isComplete     bool
+	logStarts  map[convert.Partition]int64
+	readAt     time.Time
+	hasOffsets bool // the consumer groups could be read
+	// lacks names the offsets, or the high watermark of a running partition, that could not be read.
+	// It is empty if the checkpoint is complete.
+	lacks          string
 	promotedTopics int
 }
 
 // newCheckpoint combines what one round has read.
 func newCheckpoint(r *sourceReading, round *roundResult) *checkpoint {
 	topics := round.topics
-	c := &checkpoint{logStarts: r.logStarts, isComplete: r.groupsErr == nil}
+	c := &checkpoint{logStarts: r.logStarts, readAt: r.startedAt, hasOffsets: r.groupsErr == nil}
+	if r.groupsErr != nil {
+		c.lacks = r.groupsErr.Error()
+	}
 	c.HighWatermarks = map[convert.Partition]int64{}
 
 	// No topic has the ID 0, so an offset in a skipped topic is never stored, and its consumer
@@ -42,14 +50,16 @@ func newCheckpoint(r *sourceReading, round *roundResult) *checkpoint {
 	topicIDs := map[string]uint64{}
 	for name, f := range round.skipped {
 		topicIDs[name] = 0
-		c.isComplete = c.isComplete && f.needsOperator()
+		if !f.needsOperator() && !f.isStalled() {
+			c.lacks = fmt.Sprintf("source topic %s is not mirrored yet", name)
+		}
 	}
 
 	for id, t := range topics {
-		if t.GetPromoted() {
+		if f := round.topicFailures[t.GetName()]; t.GetPromoted() {
 			c.promotedTopics++
-		} else if t.lacksPartitions() && !round.topicFailures[t.GetName()].needsOperator() {
-			c.isComplete = false
+		} else if t.lacksPartitions() && !f.needsOperator() && !f.isStalled() {
+			c.lacks = fmt.Sprintf("topic %s lacks partitions of its source", t.GetName())
 		}
 		if t.GetForced() || t.GetPromoted() && t.source == nil {
 			continue
@@ -61,7 +71,7 @@ func newCheckpoint(r *sourceReading, round *roundResult) *checkpoint {
 			if end, ok := r.highWatermarks[topicPartition{t.GetName(), int32(i)}]; ok {
 				c.HighWatermarks[p] = end
 			} else if !t.GetPromoted() && !topics.progressOf(p).IsStopped {
-				c.isComplete = false
+				c.lacks = fmt.Sprintf("the source's end offset of %v is unknown", topicPartition{t.GetName(), int32(i)})
 			}
 		}
 	}
@@ -85,12 +95,60 @@ func (c *checkpoint) isValidAt(later *checkpoint) bool {
 	return true
 }
 
+// dropDeletedOffsets removes the offsets that the source no longer has in a later checkpoint.
+func (c *checkpoint) dropDeletedOffsets(later *checkpoint) {
+	for name, offsets := range c.Offsets {
+		exists := map[convert.Partition]bool{}
+		for _, o := range later.Offsets[name] {
+			exists[convert.Partition{TopicID: o.GetTopicId(), Index: o.GetPartition()}] = true
+		}
+
+		c.Offsets[name] = slices.DeleteFunc(slices.Clone(offsets), func(o *multiraftv1.OffsetToCommit) bool {
+			return !exists[convert.Partition{TopicID: o.GetTopicId(), Index: o.GetPartition()}]
+		})
+	}
+}
+
+// waitExplainer returns a function that names what a consumer group's offsets are waiting for.
+func (c *checkpoint) waitExplainer(round *roundResult) func(*sourceGroup) string {
+	general := cmp.Or(c.lacks, "the next round of the copier stores its last offsets")
+	stopped := map[topicPartition]bool{}
+	var longestLag int64
+	for id, t := range round.topics {
+		for i := range t.copiers {
+			p, at := convert.Partition{TopicID: id, Index: uint32(i)}, topicPartition{t.GetName(), int32(i)}
+			progress := round.topics.progressOf(p)
+			if progress.IsStopped || progress.IsBlocked {
+				stopped[at] = true
+			}
+
+			if lag := c.HighWatermarks[p] - progress.End; c.WaitsFor(p, progress) && lag > longestLag {
+				longestLag = lag
+				general = fmt.Sprintf("%v is not yet copied up to offset %d", at, c.HighWatermarks[p])
+				if t.copiers[i].tracker.status().observe().AwaitsTransaction {
+					general += ", because of an open transaction at the source"
+				}
+			}
+		}
+	}
+
+	return func(g *sourceGroup) string {
+		for _, o := range g.offsets {
+			if _, isSkipped := round.skipped[o.topic]; isSkipped || stopped[o.topicPartition] {
+				return fmt.Sprintf("%v is not being copied", o.topicPartition)
+			}
+		}
+		return general
+	}
+}
+
 // checkpointer applies each checkpoint once the copy has reached it.
 type checkpointer struct {
 	local     *client.Client
 	groups    groupTracker
 	pending   *checkpoint // the oldest checkpoint that has not been reached, or nil
 	appliedAt time.Time
+	readAt    time.Time // of the last checkpoint that was applied
 }
 
 // advance applies the newest checkpoint that has been reached, if any.
@@ -98,7 +156,7 @@ func (c *checkpointer) advance(ctx context.Context, latest *checkpoint, topics t
 	reached := c.takeReached(ctx, latest, topics)
 	switch {
 	case reached != nil:
-		c.appliedAt = time.Now()
+		c.appliedAt, c.readAt = time.Now(), reached.readAt
 		c.groups.stored = storeOffsets(ctx, c.local, &reached.Checkpoint, topics.progressOf)
 		return c.advanceLogStarts(ctx, reached.logStarts, topics)
 	case time.Since(c.appliedAt) > logStartDelayMax:
@@ -108,7 +166,7 @@ func (c *checkpointer) advance(ctx context.Context, latest *checkpoint, topics t
 }
 
 func (c *checkpointer) takeReached(ctx context.Context, latest *checkpoint, topics topicSet) (reached *checkpoint) {
-	for start := time.Now(); latest.isComplete && time.Since(start) < checkpointWait; {
+	for start := time.Now(); latest.lacks == "" && time.Since(start) < checkpointWait; {
 		if latest.IsReached(topics.progressOf) {
 			c.pending = nil
 			return latest
@@ -124,10 +182,13 @@ func (c *checkpointer) takeReached(ctx context.Context, latest *checkpoint, topi
 		c.pending = nil
 	case c.pending.IsReached(topics.progressOf):
 		reached = c.pending
+		if latest.hasOffsets {
+			reached.dropDeletedOffsets(latest)
+		}
 		c.pending = nil
 	}
 
-	if c.pending == nil && latest.isComplete {
+	if c.pending == nil && latest.lacks == "" {
 		c.pending = latest
 	}
 	return reached

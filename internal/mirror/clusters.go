@@ -3,8 +3,6 @@ package mirror
 import (
 	"context"
 	"errors"
-	"regexp"
-	"slices"
 	"sync"
 	"time"
 
@@ -70,38 +68,23 @@ func (c *Clusters) listMirrors(ctx context.Context) (*multiraftv1.ListMirrorsRes
 	return c.local.Mirrors().List(ctx)
 }
 
-// Filter selects topics or consumer groups by name. The zero value selects all.
-type Filter []*regexp.Regexp
-
-// NewFilter returns a Filter for the names that one of the regular expressions matches entirely.
-func NewFilter(patterns []string) (f Filter, err error) {
-	for _, p := range patterns {
-		re, err := regexp.Compile(p)
-		if err != nil {
-			return nil, err
-		}
-
-		re.Longest()
-		f = append(f, re)
-	}
-	return f, nil
-}
-
-// Matches reports whether f selects name.
-func (f Filter) Matches(name string) bool {
-	return len(f) == 0 || slices.ContainsFunc(f, func(re *regexp.Regexp) bool { return re.FindString(name) == name })
-}
-
 // forEach calls f for all items, a few at a time and each with requestTimeout. It returns the error
 // of each call.
 func forEach[T any](ctx context.Context, items []T, f func(ctx context.Context, i int, item T) error) []error {
+	return forEachWithin(ctx, requestTimeout, items, f)
+}
+
+// forEachWithin is like forEach, with another timeout.
+func forEachWithin[T any](
+	ctx context.Context, timeout time.Duration, items []T, f func(ctx context.Context, i int, item T) error,
+) []error {
 	errs := make([]error, len(items))
 	slots := make(chan struct{}, concurrentRequestsMax)
 	var calls sync.WaitGroup
 	for i, item := range items {
 		slots <- struct{}{}
 		calls.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 
 			errs[i] = f(ctx, i, item)

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -17,18 +20,26 @@ import (
 // or partition does not wait for it.
 const settingsInterval = 30 * time.Second
 
+// excludedTopicsMax limits the excluded topics that a copier reports.
+const excludedTopicsMax = 1000
+
 // discovery creates and alters topics so that they match the source.
 type discovery struct {
 	*Clusters
-	topics   Filter
-	existing bool
-	logger   *slog.Logger
+	topics    Filter
+	selection *multiraftv1.MirrorSelection
+	existing  bool
+	logger    *slog.Logger
 
 	settingsCopiedAt time.Time
 	failures         map[string]failure // by topic name
 	// hasFollowed holds the topics that this copier has seen following. It keeps the option
 	// existing from undoing their promotion.
 	hasFollowed map[uint64]bool
+	// hasSelection holds the topics with which this copier has stored its selection. It does so only
+	// once, so that two copiers do not take turns.
+	hasSelection map[uint64]bool
+	excluded     []string // the source topics that the user may expect, but that are left out
 }
 
 // topicPair is a source topic and its counterpart in this cluster.
@@ -61,6 +72,9 @@ func (d *discovery) update(
 		if errors.Is(errs[i], errTopicExists) && d.existing {
 			errs[i] = d.followWithExisting(ctx, meta, mirrors, p)
 		}
+		if errs[i] == nil && p.mirrored != nil {
+			d.hasSelection[p.mirrored.GetTopicId()] = supportsRepair(mirrors)
+		}
 		d.failures[p.source.name] = d.failures[p.source.name].after(errs[i])
 	}
 
@@ -87,16 +101,25 @@ func (d *discovery) selectTopics(
 		byName[t.GetName()] = t
 	}
 
+	d.excluded = nil
 	for _, name := range slices.Sorted(maps.Keys(meta.topics)) {
 		p := &topicPair{source: meta.topics[name], mirrored: byName[name]}
 		isFinished := p.mirrored.GetPromoted() && p.mirrored.GetSource().GetClusterId() == meta.clusterID &&
 			(!d.existing || d.hasFollowed[p.mirrored.GetTopicId()])
 		hasGrown := int(p.mirrored.GetPartitions()) < len(p.source.leaders)
 
+		isSelected := d.topics.Matches(name) && (p.mirrored != nil || d.topics.selectsNewTopic(meta, name))
+		if !isSelected && d.topics.includes(name) && len(d.excluded) < excludedTopicsMax {
+			d.excluded = append(d.excluded, reportText(name))
+		}
+
+		// A topic that has just begun to follow must not run with its old settings for long.
+		isNew := p.mirrored != nil && !p.mirrored.GetPromoted() &&
+			time.Since(time.UnixMilli(p.mirrored.GetStartMs())) < 2*roundInterval
 		switch {
-		case isFinished || !d.topics.Matches(name):
+		case isFinished || !isSelected:
 			delete(d.failures, name)
-		case includesSettings || hasGrown && !d.failures[name].isDue():
+		case includesSettings || isNew || hasGrown && !d.failures[name].isDue():
 			pairs = append(pairs, p)
 		}
 	}
@@ -141,44 +164,61 @@ func (d *discovery) updateTopic(
 	if err != nil {
 		return err
 	}
+
+	stored := p.mirrored.GetSource().GetSelection()
+	if supportsRepair(cluster) && !proto.Equal(stored, d.selection) &&
+		(stored == nil || !d.hasSelection[p.mirrored.GetTopicId()]) {
+		req := &multiraftv1.StartMirrorRequest{
+			TopicId:         p.mirrored.GetTopicId(),
+			Source:          proto.CloneOf(p.mirrored.GetSource()),
+			OnlyIfFollowing: true,
+		}
+
+		req.Source.Selection = d.selection
+		if err := d.local.Mirrors().StartWith(ctx, req); err != nil {
+			return err
+		}
+	}
 	return d.alterTopic(ctx, cluster, p)
 }
 
-func (d *discovery) wantedSettings(
-	ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, topic string,
-) (map[string]string, error) {
-	described, err := d.source.describeSettings(ctx, topic)
+// planTopic returns an empty copy of a source topic.
+func (c *Clusters) planTopic(
+	ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, source *sourceTopic,
+) (t client.NewTopic, err error) {
+	settings, err := c.source.wantedSettings(ctx, source.name, cluster)
 	if err != nil {
-		return nil, err
+		return t, err
 	}
-	return settingsToCopy(described, cluster)
+
+	partitions := partitionsOf(source)
+	starts, err := c.source.listOffsets(ctx, logStart, partitions...)
+	if err != nil {
+		return t, err
+	}
+
+	t = client.NewTopic{
+		Name:       source.name,
+		Partitions: uint32(len(partitions)),
+		Replicas:   cluster.GetDefaultReplicas(),
+		Settings:   settings.values,
+		Compacting: &settings.isCompacting,
+	}
+	for _, p := range partitions {
+		t.FirstOffsets = append(t.FirstOffsets, starts[p.topicPartition])
+	}
+	return t, nil
 }
 
 func (d *discovery) createTopic(
 	ctx context.Context, meta *sourceMetadata, cluster *multiraftv1.ListMirrorsResponse, source *sourceTopic,
 ) error {
-	settings, err := d.wantedSettings(ctx, cluster, source.name)
+	t, err := d.planTopic(ctx, cluster, source)
 	if err != nil {
 		return err
 	}
 
-	partitions := partitionsOf(source)
-	starts, err := d.source.listOffsets(ctx, logStart, partitions...)
-	if err != nil {
-		return err
-	}
-
-	t := client.NewTopic{
-		Name:       source.name,
-		Partitions: uint32(len(partitions)),
-		Replicas:   cluster.GetDefaultReplicas(),
-		Settings:   settings,
-	}
-	for _, p := range partitions {
-		t.FirstOffsets = append(t.FirstOffsets, starts[p.topicPartition])
-	}
-
-	if err := d.local.Mirrors().CreateTopic(ctx, t, meta.identify(source)); err != nil {
+	if err := d.local.Mirrors().CreateTopic(ctx, t, meta.identify(source, d.selection)); err != nil {
 		return err
 	}
 	d.logger.Info("created mirrored topic", "topic", t.Name, "partitions", t.Partitions)
@@ -186,27 +226,24 @@ func (d *discovery) createTopic(
 }
 
 func (d *discovery) alterTopic(ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, p *topicPair) error {
-	name := p.source.name
+	name, id := p.source.name, p.local.GetTopicId()
 	if count := uint32(len(p.source.leaders)); count > p.local.GetPartitions() {
-		if _, _, err := d.local.AddPartitions(ctx, name, count); err != nil {
+		if err := d.local.Mirrors().AddPartitions(ctx, id, count); err != nil {
 			return err
 		}
 		d.logger.Info("added partitions", "topic", name, "partitions", count)
 	}
 
-	wanted, err := d.wantedSettings(ctx, cluster, name)
+	wanted, err := d.source.wantedSettings(ctx, name, cluster)
 	if err != nil {
 		return err
 	}
 
-	changed := changedSettings(wanted, p.local.GetSettings())
-	if len(changed) == 0 {
-		return nil
-	}
-	if _, err := d.local.AlterTopicWith(ctx, name, client.TopicChange{Settings: changed}); err != nil {
+	change := wanted.changeFrom(p.local.GetSettings(), p.local.GetCompacting())
+	if err := d.copySettings(ctx, id, change); err != nil || len(change.names) == 0 {
 		return err
 	}
-	d.logger.Info("copied settings", "topic", name, "settings", changed)
+	d.logger.Info("copied settings", "topic", name, "settings", change.values, "compaction", change.isCompacting)
 	return nil
 }
 
@@ -218,20 +255,58 @@ func (d *discovery) followWithExisting(
 		return errExtraPartitions
 	}
 
-	var all []comparison
-	for i := range int(p.local.GetPartitions()) {
-		all = append(all, comparison{source: p.source.partition(i), topicID: p.local.GetTopicId(), needsMatch: true})
-	}
-	if err := d.compareAll(ctx, all, cluster.GetBatchBytesMax()); err != nil {
+	partitions := partitionsOf(p.source)[:p.local.GetPartitions()]
+	ends := make([]int64, len(partitions))
+	errs := forEachWithin(ctx, comparisonTimeout, partitions, func(ctx context.Context, i int, at sourcePartition) error {
+		c := newComparison(p.mirrored, at, limitsOf(cluster))
+		c.topicID, c.needsMatch = p.local.GetTopicId(), true
+		result, err := d.compare(ctx, c)
+		if err != nil {
+			return fmt.Errorf("compare %v with the source: %w", at.topicPartition, err)
+		}
+
+		ends[i] = result.end
+		return nil
+	})
+	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	if err := d.local.Mirrors().Start(ctx, p.local.GetTopicId(), meta.identify(p.source)); err != nil {
+	if err := d.startUnusedPartitions(ctx, p, ends); err != nil {
+		return err
+	}
+	if err := d.local.Mirrors().Start(ctx, p.local.GetTopicId(), meta.identify(p.source, d.selection)); err != nil {
 		return err
 	}
 	d.logger.Info("existing topic now follows the source", "topic", p.source.name)
+
+	// Until this call returns, the metadata leader may still take the topic for promoted.
+	if _, err := d.listMirrors(ctx); err != nil {
+		return err
+	}
 	return d.alterTopic(ctx, cluster, p)
+}
+
+// startUnusedPartitions lets the partitions of a pre-created topic start where the source's do, as
+// those of a new topic would. The source's earlier deletions are then not missed records.
+func (d *discovery) startUnusedPartitions(ctx context.Context, p *topicPair, ends []int64) error {
+	if p.mirrored != nil || !slices.Contains(ends, 0) {
+		return nil
+	}
+
+	partitions := partitionsOf(p.source)[:len(ends)]
+	starts, err := d.source.listOffsets(ctx, logStart, partitions...)
+	if err != nil {
+		return err
+	}
+
+	return cmp.Or(forEach(ctx, partitions, func(ctx context.Context, i int, at sourcePartition) error {
+		if start := starts[at.topicPartition]; ends[i] == 0 && start > 0 {
+			return d.appendGap(ctx, p.local.GetTopicId(), uint32(i), 0, start)
+		}
+		return nil
+	})...)
 }

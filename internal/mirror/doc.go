@@ -13,6 +13,9 @@
 //   - One discovers topics, and copies committed offsets and log start offsets (run.go).
 //   - One reports lag and errors to the metadata leader (report.go).
 //
+// [Promote] and [Check] read both clusters with an inspector (inspect.go), and pass the facts to
+// package safety, as the copier does with its own. [Resync] and [Skip] repair a copy.
+//
 // Package convert holds the logic that decides what is stored, and package source connects to the
 // source.
 package mirror

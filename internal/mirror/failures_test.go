@@ -143,12 +143,12 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 		old.nodes.Stop(1)
 		here.awaitProblem("list the source's topics")
 
-		_, err := ForcePromote(t.Context(), here.Client, []string{"orders", "typo"})
+		_, err := ForcePromote(t.Context(), here.Client, PromoteConfig{Topics: []string{"orders", "typo"}})
 		wantErrorWith(t, err, `"typo" is not mirrored`)
 
-		result, err := ForcePromote(t.Context(), here.Client, nil)
+		result, err := ForcePromote(t.Context(), here.Client, PromoteConfig{})
 		testkit.Must(t, err)
-		if got := result.GetTopics()[0]; got.GetCut()[0] != 1 || got.GetReport() == nil {
+		if got := result.Topics[0]; got.GetCut()[0] != 1 || got.GetReport() == nil {
 			t.Fatalf("promoted topic = %v, want the cut 1 and the last report", got)
 		}
 		here.produce("orders", "new")
@@ -204,24 +204,6 @@ func TestExistingNeedsCommonRecord(t *testing.T) {
 
 		here.follow(old, RunConfig{Existing: true})
 		here.awaitProblem("orders is not mirrored", "no longer has any of the last records")
-	})
-}
-
-func TestPromoteWarnsAboutOmissions(t *testing.T) {
-	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
-		stop()
-		old.createTopic("late", 1)
-		testkit.AdvanceClock(t, 5*roundInterval)
-
-		var warnings error
-		_, err := Promote(t.Context(), here.withSource(old), PromoteConfig{
-			StallTimeout: requestTimeout,
-			OnWait:       func(string) {},
-			OnWarning:    func(message string) { warnings = errors.Join(warnings, errors.New(message)) },
-		})
-		testkit.Must(t, err)
-		wantErrorWith(t, warnings, "not mirrored (1): late")
-		wantErrorWith(t, warnings, "has not reported")
 	})
 }
 

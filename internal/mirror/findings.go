@@ -3,6 +3,9 @@ package mirror
 import (
 	"fmt"
 	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 )
 
 // Finding is a problem or a note in the result of Check, CopyACLs or Back. Its texts can contain
@@ -33,10 +36,20 @@ func (f *Findings) addNote(subject, message, fix string) {
 func (f *Findings) addError(subject string, err error) {
 	problem := Finding{subject, err.Error(), "fix the cause, and run the command again"}
 	if d := diagnose(err); d.needsOperator {
-		problem.Fix = d.advice
+		problem.Fix = d.advice.For(strings.TrimPrefix(subject, "topic "))
 	}
 	if len(f.Problems) == 0 || f.Problems[len(f.Problems)-1] != problem {
 		f.Problems = append(f.Problems, problem)
+	}
+}
+
+// addRisks adds the risks that need an operator as problems, and those without an obstacle as notes.
+func (f *Findings) addRisks(risks safety.Risks) {
+	for _, r := range risks.Between(safety.Blocker, safety.Failure) {
+		f.addProblem(r.What, r.Why, r.Try)
+	}
+	for _, r := range risks.Between(safety.Note, safety.Note) {
+		f.addNote(r.What, r.Why, r.Try)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +27,7 @@ type testCluster struct {
 	*client.Client
 	t     *testing.T
 	nodes *nodes.Cluster
+	dial  func(ctx context.Context, addr string) (net.Conn, error) // for its use as a source; may be nil
 }
 
 // withTwoClusters runs a test on the fake clock with two clusters of the given size. The cluster
@@ -42,7 +44,7 @@ func withTwoClusters(t *testing.T, size int, test func(t *testing.T, old, here *
 
 func startTestCluster(t *testing.T, size int) *testCluster {
 	c := nodes.Start(t, size)
-	return &testCluster{c.Client(client.Config{Logger: slog.New(slog.DiscardHandler)}), t, c}
+	return &testCluster{c.Client(client.Config{Logger: slog.New(slog.DiscardHandler)}), t, c, nil}
 }
 
 func (c *testCluster) createTopic(name string, partitions uint32) {
@@ -185,6 +187,9 @@ func (c *testCluster) awaitGroupState(want multiraftv1.MirrorGroupState) {
 // withSource opens the clients for a mirror from the other cluster to c.
 func (c *testCluster) withSource(other *testCluster) *Clusters {
 	cfg := source.Config{Dial: testkit.NetworkOf(c.t).Dial}
+	if other.dial != nil {
+		cfg.Dial = other.dial
+	}
 	for _, id := range other.nodes.IDs() {
 		cfg.Brokers = append(cfg.Brokers, other.nodes.Configs[id].KafkaAddrs...)
 	}
@@ -216,14 +221,9 @@ func (c *testCluster) follow(other *testCluster, cfg RunConfig) (stop func()) {
 	return stop
 }
 
-func (c *testCluster) promote(other *testCluster, topics ...string) (*multiraftv1.ListMirrorsResponse, error) {
-	cfg := PromoteConfig{
-		Topics:       topics,
-		Quiet:        2 * time.Second,
-		StallTimeout: 10 * time.Second,
-		OnWait:       func(string) {},
-		OnWarning:    func(message string) { c.t.Log(message) },
-	}
+func (c *testCluster) promote(other *testCluster, topics ...string) (*Promotion, error) {
+	cfg := testPromoteConfig()
+	cfg.Topics = topics
 	return Promote(c.t.Context(), c.withSource(other), cfg)
 }
 

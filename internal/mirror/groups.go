@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -48,20 +49,13 @@ func storeOffsets(
 ) map[string]storedGroup {
 	names := slices.Collect(maps.Keys(c.Offsets))
 	results := make([]storedGroup, len(names))
-	errs := forEach(ctx, names, func(ctx context.Context, i int, name string) error {
+	errs := forEach(ctx, names, func(ctx context.Context, i int, name string) (err error) {
 		offsets := c.OffsetsToStore(name, progressOf)
-		for chunk := range slices.Chunk(offsets, offsetsPerRequest) {
-			hasMoved, err := local.Mirrors().CopyOffsets(ctx, name, chunk)
-			if err != nil {
-				return err
-			}
-			results[i].hasMoved = results[i].hasMoved || hasMoved
-		}
-
-		if len(offsets) == len(c.Offsets[name]) {
+		results[i].hasMoved, err = copyGroupOffsets(ctx, local, name, offsets)
+		if err == nil && len(offsets) == len(c.Offsets[name]) {
 			results[i].offsets = c.Offsets[name]
 		}
-		return nil
+		return err
 	})
 
 	stored := map[string]storedGroup{}
@@ -72,17 +66,32 @@ func storeOffsets(
 	return stored
 }
 
+func copyGroupOffsets(
+	ctx context.Context, local *client.Client, group string, offsets []*multiraftv1.OffsetToCommit,
+) (hasMoved bool, err error) {
+	for chunk := range slices.Chunk(offsets, offsetsPerRequest) {
+		moved, err := local.Mirrors().CopyOffsets(ctx, group, chunk)
+		if err != nil {
+			return hasMoved, err
+		}
+		hasMoved = hasMoved || moved
+	}
+	return hasMoved, nil
+}
+
 // groupTracker derives the state of each consumer group.
 type groupTracker struct {
-	stored   map[string]storedGroup // as of the last checkpoint that was reached
-	failures map[string]failure
+	stored       map[string]storedGroup // as of the last checkpoint that was reached
+	failures     map[string]failure
+	waitingSince map[string]time.Time
 }
 
 // buildReports compares the source's current offsets with the stored ones.
 func (t *groupTracker) buildReports(
-	groups []sourceGroup, current map[string][]*multiraftv1.OffsetToCommit,
+	groups []sourceGroup, current map[string][]*multiraftv1.OffsetToCommit, explainWait func(*sourceGroup) string,
 ) (reports []*multiraftv1.MirrorGroupReport) {
 	failures := map[string]failure{}
+	waitingSince := map[string]time.Time{}
 	for _, g := range groups {
 		if g.err == nil && len(current[g.name]) == 0 {
 			continue
@@ -95,11 +104,21 @@ func (t *groupTracker) buildReports(
 			r.Error = reportText(f.err.Error())
 		}
 
+		if r.State == multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING {
+			waitingSince[g.name] = cmp.Or(t.waitingSince[g.name], time.Now())
+			r.WaitingMs = time.Since(waitingSince[g.name]).Milliseconds()
+			r.WaitingReason = reportText(explainWait(&g))
+			if f.err != nil {
+				r.WaitingReason = reportText(f.err.Error())
+			}
+		}
+
 		failures[g.name] = f
 		reports = append(reports, r)
 	}
 
 	t.failures = failures
+	t.waitingSince = waitingSince
 	return reports
 }
 

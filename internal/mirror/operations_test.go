@@ -154,10 +154,13 @@ func TestMirrorSurvivesCompaction(t *testing.T) {
 				eager := map[string]string{"min.compaction.lag.ms": "0", "max.compaction.lag.ms": "1000"}
 				for side, c := range map[string]*testCluster{"source": old, "here": here} {
 					c.awaitRecordCount(4)
-					if slices.Contains(sides, side) {
-						c.configureOrders(eager)
-						c.awaitRecordCount(2)
+					if !slices.Contains(sides, side) {
+						continue
 					}
+
+					// This call can alter a following topic too.
+					testkit.Must(t, c.Mirrors().CopySettings(t.Context(), c.describe("orders").GetTopicId(), eager, nil))
+					c.awaitRecordCount(2)
 				}
 
 				if slices.Contains(sides, "source") {
@@ -216,7 +219,7 @@ func TestMirrorUndeletedUnderOtherName(t *testing.T) {
 			t.Fatalf("undeleted topic = %s, %v, want %s", got, err, want)
 		}
 
-		_, err = ForcePromote(t.Context(), here.Client, []string{"earlier"})
+		_, err = ForcePromote(t.Context(), here.Client, PromoteConfig{Topics: []string{"earlier"}})
 		testkit.Must(t, err)
 		here.wantWorkingMirror(old)
 	})

@@ -25,9 +25,12 @@ const (
 // partitionCopier copies the records of one partition.
 type partitionCopier struct {
 	*pipeline
-	topic   *multiraftv1.MirroredTopic
-	index   int
-	tracker partitionTracker
+	topic  *multiraftv1.MirroredTopic
+	index  int
+	limits sizeLimits
+	// canRecordCause is true if the cluster version stores the cause of a fault.
+	canRecordCause bool
+	tracker        partitionTracker
 }
 
 func (p *partitionCopier) currentSlots() slots {
@@ -41,18 +44,12 @@ func (p *partitionCopier) currentSlots() slots {
 func (p *partitionCopier) run(ctx context.Context) {
 	for {
 		err := p.copyUntilError(ctx)
-		if diverged, ok := errors.AsType[*convert.DivergedError](err); ok {
-			fault := &multiraftv1.MirrorFault{
-				Diverged:   true,
-				FromOffset: diverged.Offset,
-				ToOffset:   diverged.Offset + 1,
-			}
-			recordErr := p.recordFault(ctx, fault)
-			if recordErr == nil {
+		if isDiverged(err) {
+			err = p.recordDivergence(ctx, err)
+			if err == nil {
 				p.tracker.setDiverged()
 				return
 			}
-			err = fmt.Errorf("%w; %w", err, recordErr)
 		}
 
 		pause := retryPauseMax
@@ -66,6 +63,34 @@ func (p *partitionCopier) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// recordDivergence stores the first offset at which the logs differ. It returns client.OffsetInUse if
+// an operator has skipped records since this copier started, which explains the difference.
+func (p *partitionCopier) recordDivergence(ctx context.Context, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, comparisonTimeout)
+	defer cancel()
+
+	mirrors, listErr := p.listMirrors(ctx)
+	from, findErr := p.findSource(ctx)
+	if err := cmp.Or(listErr, findErr); err != nil {
+		return fmt.Errorf("%w; %w", cause, err)
+	}
+
+	c := newComparison(p.topic, from, p.limits)
+	for _, t := range mirrors.GetTopics() {
+		if t.GetTopicId() == c.topicID && skippedRange(t, uint32(p.index)).GetToOffset() != c.skipped.GetToOffset() {
+			return client.OffsetInUse
+		}
+	}
+
+	cause = p.findFirstDifference(ctx, c, cause)
+	first, _ := errors.AsType[*convert.DivergedError](cause)
+	fault := &multiraftv1.MirrorFault{Diverged: true, FromOffset: first.Offset, ToOffset: first.Offset + 1}
+	if err := p.recordFault(ctx, fault); err != nil {
+		return fmt.Errorf("%w; %w", cause, err)
+	}
+	return nil
 }
 
 // copyAttempt is the state between two errors, during which the source has one leader epoch.
@@ -108,7 +133,7 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 	}
 	defer starts.Release(1)
 
-	local, err := p.readLocalPartition(ctx, from.topicPartition, p.topic.GetTopicId())
+	local, err := p.readLocalPartition(ctx, newComparison(p.topic, from, p.limits))
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +142,7 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 	a := &copyAttempt{
 		from:        from,
 		localLeader: local.info.GetLeader(),
-		cursor:      convert.NewCursor(local.tail, p.batchBytesMax),
+		cursor:      p.limits.newCursor(local.tail),
 		sequencer:   convert.NewSequencer(rand.Uint64()),
 	}
 	a.subscription = p.fetcher.subscribe(fetchPosition{from, a.cursor.FetchOffset()})
@@ -137,7 +162,7 @@ func (p *partitionCopier) findSource(ctx context.Context) (none sourcePartition,
 	case p.index >= len(t.leaders):
 		return none, errExtraPartitions
 	case t.leaders[p.index].broker < 0:
-		return none, errors.New("the partition has no leader at the source")
+		return none, errNoSourceLeader
 	}
 	return t.partition(p.index), nil
 }
@@ -164,8 +189,10 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 	if len(items) > 0 {
 		p.tracker.setVerifiedEnd(items[0].Expected) // holds even if another copier stores the items first
 	}
-	if a.cursor.SawCompaction() {
-		p.tracker.checkTombstoneRetention()
+	if a.cursor.SawCompaction() && len(items) > 0 {
+		if err := p.recordCompactedGap(ctx, items); err != nil {
+			return err
+		}
 	}
 
 	if err := cmp.Or(p.store(ctx, a, items), convertErr); err != nil {
@@ -174,11 +201,38 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 
 	if a.cursor.IsVerified() {
 		p.tracker.setVerifiedEnd(a.cursor.End())
+		p.tracker.setAwaitsTransaction(r.awaitsTransactionAt(a.cursor.End()))
 		if len(items) > 0 || a.cursor.End() >= r.lastStableOffset {
 			p.tracker.setResult(nil)
 		}
 	}
 	return nil
+}
+
+// recordCompactedGap is called before the copy passes records that the source has compacted. The fault
+// outlives the copier, which could not find the gap again.
+func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []convert.Item) error {
+	status := p.tracker.status()
+	isRecorded := time.Since(status.compactedGapAt) < roundInterval
+	if !status.exceedsTombstoneRetention(0) || isRecorded {
+		return nil
+	}
+
+	// An earlier cluster version would store the fault as missed records.
+	if !p.canRecordCause {
+		p.tracker.setCompactedGap(false)
+		return nil
+	}
+
+	err := p.recordFault(ctx, &multiraftv1.MirrorFault{
+		Cause:      multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED,
+		FromOffset: items[0].Expected,
+		ToOffset:   items[len(items)-1].End,
+	})
+	if err == nil {
+		p.tracker.setCompactedGap(true)
+	}
+	return err
 }
 
 // skipDeletedRecords continues at the source's log start offset.
@@ -190,7 +244,7 @@ func (p *partitionCopier) skipDeletedRecords(ctx context.Context, a *copyAttempt
 
 	for _, skip := range items {
 		// Another copier may have stored the records in time.
-		local, err := p.readLocalPartition(ctx, a.from.topicPartition, p.topic.GetTopicId())
+		local, err := p.readLocalPartition(ctx, newComparison(p.topic, a.from, p.limits))
 		if err != nil {
 			return err
 		}

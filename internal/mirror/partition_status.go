@@ -8,6 +8,15 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
+)
+
+const (
+	// sourceSilenceMax is how long the source's end offset counts as current.
+	sourceSilenceMax = 4 * roundInterval
+	// writtenPeriod is how long a partition counts as being written, like the default quiet period of
+	// a promotion.
+	writtenPeriod = 10 * time.Second
 )
 
 // partitionStatus is the progress of one partition's copy.
@@ -19,29 +28,69 @@ type partitionStatus struct {
 	hasDiverged            bool
 	failure                failure
 
+	hasSourceStart bool
+	// sourceReadAt is when sourceEnd was last read, and sourceWrittenAt when it last changed.
+	sourceReadAt, sourceWrittenAt time.Time
+	// transactionWaitSince is when the copy reached an open transaction at the source, or zero.
+	transactionWaitSince time.Time
+
 	// caughtUpAt is a time at which the source had no records beyond end. It advances to targetAt
 	// when the copy reaches targetEnd, which was the source's end at that time.
 	caughtUpAt, targetAt time.Time
 	targetEnd            int64
 
-	tombstoneRetentionMillis *int64 // nil unless the topic is compacted
-	mayLackTombstones        bool
+	tombstoneRetentionMillis *int64    // nil unless the topic is compacted
+	compactedGapAt           time.Time // when a compacted gap was last found
+	mayLackTombstones        bool      // a compacted gap could not be recorded as a fault
 }
 
 func (s *partitionStatus) lag() int64 { return max(0, s.sourceEnd-max(s.end, s.sourceStart)) }
 
+func (s *partitionStatus) isLagKnown() bool {
+	return s.isStarted && !s.sourceReadAt.IsZero() && time.Since(s.sourceReadAt) <= sourceSilenceMax
+}
+
+// lagMillis assumes that a source that cannot be read has been written since the last contact.
 func (s *partitionStatus) lagMillis() int64 {
-	if s.lag() == 0 || !s.isStarted {
+	switch {
+	case !s.isStarted:
 		return 0
+	case s.lag() > 0:
+		return max(0, time.Since(s.caughtUpAt).Milliseconds())
+	case !s.isLagKnown():
+		return max(0, time.Since(cmp.Or(s.sourceReadAt, s.caughtUpAt)).Milliseconds())
 	}
-	return max(0, time.Since(s.caughtUpAt).Milliseconds())
+	return 0
 }
 
 // exceedsTombstoneRetention reports whether the source may have removed tombstones of copied
-// records.
-func (s *partitionStatus) exceedsTombstoneRetention() bool {
-	return s.isStarted && s.end > s.logStart && s.tombstoneRetentionMillis != nil &&
-		s.lagMillis() > max(*s.tombstoneRetentionMillis, roundInterval.Milliseconds())
+// records. It ignores a lag of up to tolerance.
+func (s *partitionStatus) exceedsTombstoneRetention(tolerance time.Duration) bool {
+	return s.isStarted && s.end > s.logStart && s.lag() > 0 && s.tombstoneRetentionMillis != nil &&
+		s.lagMillis() >= max(*s.tombstoneRetentionMillis, tolerance.Milliseconds())
+}
+
+func (s *partitionStatus) transactionWaitMillis() int64 {
+	if s.transactionWaitSince.IsZero() {
+		return 0
+	}
+	return time.Since(s.transactionWaitSince).Milliseconds()
+}
+
+// observe returns the input of safety.Assess.
+func (s *partitionStatus) observe() safety.Partition {
+	return safety.Partition{
+		HasLog:                s.isStarted,
+		Start:                 s.logStart,
+		End:                   s.end,
+		HasSourceStart:        s.hasSourceStart,
+		HasSourceEnd:          s.isLagKnown(),
+		SourceStart:           s.sourceStart,
+		SourceEnd:             s.sourceEnd,
+		IsCompared:            s.isVerified,
+		AwaitsTransaction:     !s.transactionWaitSince.IsZero(),
+		TransactionWaitMillis: s.transactionWaitMillis(),
+	}
 }
 
 // mayDeleteRecords reports whether the source's log start offset applies. An append is attempted
@@ -51,7 +100,10 @@ func (s *partitionStatus) mayDeleteRecords() bool {
 }
 
 func (s *partitionStatus) progress() convert.Progress {
-	p := convert.Progress{IsStopped: s.hasDiverged || s.failure.needsOperator()}
+	p := convert.Progress{
+		IsStopped: s.hasDiverged || s.failure.needsOperator() || s.failure.isStalled(),
+		IsBlocked: s.transactionWaitMillis() > safety.TransactionWaitMillisMax,
+	}
 	if s.isVerified {
 		p.End = s.end
 	}
@@ -117,8 +169,20 @@ func (t *partitionTracker) setDiverged() {
 
 func (t *partitionTracker) setVerifiedEnd(end int64) {
 	t.update(func(s *partitionStatus) {
+		if end != s.end {
+			s.transactionWaitSince = time.Time{}
+		}
 		s.end = end
 		s.isVerified = true
+	})
+}
+
+func (t *partitionTracker) setAwaitsTransaction(awaits bool) {
+	t.update(func(s *partitionStatus) {
+		s.transactionWaitSince = cmp.Or(s.transactionWaitSince, time.Now())
+		if !awaits {
+			s.transactionWaitSince = time.Time{}
+		}
 	})
 }
 
@@ -127,12 +191,16 @@ func (t *partitionTracker) setSourceEnd(end int64) {
 		if s.isVerified && s.lag() == 0 {
 			s.targetAt = time.Now() // a waiting fetch would have returned any earlier record
 		}
+		if end != s.sourceEnd && !s.sourceReadAt.IsZero() {
+			s.sourceWrittenAt = time.Now()
+		}
 		s.sourceEnd = end
+		s.sourceReadAt = time.Now()
 	})
 }
 
 func (t *partitionTracker) setSourceStart(start int64) {
-	t.update(func(s *partitionStatus) { s.sourceStart = start })
+	t.update(func(s *partitionStatus) { s.sourceStart, s.hasSourceStart = start, true })
 }
 
 func (t *partitionTracker) setLogStart(start int64) {
@@ -143,7 +211,9 @@ func (t *partitionTracker) setTombstoneRetention(millis *int64) {
 	t.update(func(s *partitionStatus) { s.tombstoneRetentionMillis = millis })
 }
 
-// checkTombstoneRetention is called when the source has compacted records that are being copied.
-func (t *partitionTracker) checkTombstoneRetention() {
-	t.update(func(s *partitionStatus) { s.mayLackTombstones = s.mayLackTombstones || s.exceedsTombstoneRetention() })
+func (t *partitionTracker) setCompactedGap(isRecorded bool) {
+	t.update(func(s *partitionStatus) {
+		s.compactedGapAt = time.Now()
+		s.mayLackTombstones = !isRecorded
+	})
 }

@@ -32,7 +32,7 @@ func startWithAuthorization(t *testing.T, acls ...*multiraftv1.AccessRule) *test
 		cfg.AuditLog = filepath.Join(t.TempDir(), "audit.log")
 	})
 
-	c := &testCluster{cluster.Client(client.Config{User: "root", Password: testPassword}), t, cluster}
+	c := &testCluster{cluster.Client(client.Config{User: "root", Password: testPassword}), t, cluster, nil}
 	c.addACLs(client.Allow("ANONYMOUS", "all", "topic:*"), client.Allow("ANONYMOUS", "all", "transactional-id:*"))
 	testkit.Must(t, c.CreateUser(t.Context(), copierUser, testPassword, acls...))
 	return c
@@ -112,8 +112,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 			t.Errorf("a minute of copying has extended the audit logs from\n%sto\n%s", before, after)
 		}
 
-		cfg := PromoteConfig{Quiet: time.Second, StallTimeout: 10 * time.Second, OnWait: func(string) {}}
-		_, err = Promote(t.Context(), clusters, cfg)
+		_, err = Promote(t.Context(), clusters, testPromoteConfig())
 		testkit.Must(t, err)
 		testkit.AdvanceClock(t, roundInterval)
 

@@ -6,66 +6,89 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const promotePollInterval = 250 * time.Millisecond
-
-// PromoteConfig configures Promote.
+// PromoteConfig configures Promote and ForcePromote.
 type PromoteConfig struct {
-	Topics []string      // empty selects all topics that are mirrored from the source
-	Quiet  time.Duration // how long the source's high watermarks must stay the same
-	// StallTimeout limits how long Promote waits after the quiet period while nothing changes.
-	StallTimeout time.Duration
-	OnWait       func(reason string) // called several times per second while Promote waits
-	OnWarning    func(message string)
+	Topics        []string // empty selects all topics that are mirrored from the source
+	ExcludeTopics Patterns
+	// Groups narrows the consumer groups that the copier selects. Its Include replaces them.
+	Groups Filter
+	// DryRun makes the call change nothing, and return the risks instead of an UnsafeError.
+	DryRun bool
+
+	Quiet time.Duration // how long the source's high watermarks must stay the same
+	// Timeout limits all waits beyond Quiet. If ExtendsTimeout is set, it starts again whenever the
+	// copy gets closer to an idle source.
+	Timeout        time.Duration
+	ExtendsTimeout bool
+	OnWait         func(reason string) // called several times per second while Promote waits
 }
 
-// Promote makes topics writable once the source has stopped growing and all its records are here.
-// It returns the cluster's mirrors, reduced to the selected topics. It can be repeated.
-func Promote(ctx context.Context, c *Clusters, cfg PromoteConfig) (*multiraftv1.ListMirrorsResponse, error) {
-	meta, mirrors, err := c.describeBoth(ctx)
+// Promotion is the result of a promotion or of a dry run.
+type Promotion struct {
+	// Topics holds the selected topics. Their reports are from before the promotion.
+	Topics []*multiraftv1.MirroredTopic
+	// Obstacles holds what a dry run has found, or what a forced promotion has given up.
+	Obstacles safety.Risks
+	Notes     safety.Risks
+}
+
+func newPromotion(topics []*multiraftv1.MirroredTopic, risks safety.Risks) *Promotion {
+	return &Promotion{topics, risks.Obstacles(), risks.Between(safety.Note, safety.Note)}
+}
+
+// Promote makes topics writable once the source has stopped growing and safety.Assess finds no
+// obstacle. Otherwise it returns an *UnsafeError. It can be repeated.
+func Promote(ctx context.Context, c *Clusters, cfg PromoteConfig) (*Promotion, error) {
+	if cfg.DryRun {
+		p := newPromoter(c, cfg, math.MaxInt64)
+		found, err := p.observe(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return newPromotion(found.selected(), slices.Concat(found.allRisks, p.shareGroupNotes(ctx, found))), nil
+	}
+
+	p := newPromoter(c, cfg, cfg.Quiet)
+	found, err := p.awaitSafety(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := selectMirrors(mirrors, cfg.Topics, meta.clusterID); err != nil {
+
+	topics, err := promoteAt(ctx, c.local, found.cuts(), false, found.selected())
+	if err != nil {
+		return nil, err
+	}
+	return newPromotion(topics, slices.Concat(found.allRisks, p.shareGroupNotes(ctx, found))), nil
+}
+
+// ForcePromoteWithSource is like Promote, but gives up the obstacles instead of waiting for them.
+func ForcePromoteWithSource(ctx context.Context, c *Clusters, cfg PromoteConfig) (*Promotion, error) {
+	if cfg.DryRun {
+		return Promote(ctx, c, cfg)
+	}
+
+	p := newPromoter(c, cfg, math.MaxInt64)
+	found, err := p.observe(ctx)
+	if err != nil {
 		return nil, err
 	}
 
-	p := &promotion{Clusters: c, cfg: cfg, progressAt: time.Now()}
-	for {
-		cuts, err := p.findCuts(ctx)
-		if err == nil {
-			result, err := promoteAt(ctx, c.local, cuts, false, p.selected)
-			if err == nil {
-				p.warnAboutShareGroups(ctx)
-			}
-			return result, err
-		}
-
-		if d := diagnose(err); d.needsOperator {
-			return nil, fmt.Errorf("no topic was promoted: %w; %s", err, d.advice)
-		}
-		if time.Since(p.progressAt) > cfg.Quiet+cfg.StallTimeout {
-			// The cause is not wrapped, because no outcome is unknown.
-			return nil, fmt.Errorf("no topic was promoted: %v; see mrctl mirror status", err)
-		}
-
-		cfg.OnWait(err.Error())
-		if !sleep(ctx, promotePollInterval) {
-			return nil, fmt.Errorf("no topic was promoted: %w", ctx.Err())
-		}
-	}
+	risks := slices.Concat(found.allRisks, p.adjust(ctx, found.inspection), p.shareGroupNotes(ctx, found))
+	return forcePromote(ctx, c.local, found.selected(), risks)
 }
 
-// ForcePromote is like Promote, but promotes whatever has arrived, without contacting the source.
-func ForcePromote(
-	ctx context.Context, local *client.Client, topics []string,
-) (*multiraftv1.ListMirrorsResponse, error) {
+// ForcePromote promotes whatever has arrived, without contacting the source. The obstacles come from
+// the copier's last reports.
+func ForcePromote(ctx context.Context, local *client.Client, cfg PromoteConfig) (*Promotion, error) {
 	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -74,16 +97,45 @@ func ForcePromote(
 		return nil, err
 	}
 
-	selected, err := selectMirrors(mirrors, topics, "")
+	selected, err := cfg.selectTopics(mirrors, "")
 	if err != nil {
 		return nil, err
 	}
 
+	risks := reportedRisks(following(selected), mirrors, len(cfg.Topics) == 0, cfg.ExcludeTopics)
+	if cfg.DryRun {
+		return newPromotion(selected, risks), nil
+	}
+	return forcePromote(ctx, local, selected, risks)
+}
+
+func forcePromote(
+	ctx context.Context, local *client.Client, selected []*multiraftv1.MirroredTopic, risks safety.Risks,
+) (*Promotion, error) {
 	cuts, err := readLocalEnds(ctx, local, following(selected))
 	if err != nil {
 		return nil, err
 	}
-	return promoteAt(ctx, local, cuts, true, selected)
+
+	topics, err := promoteAt(ctx, local, cuts, true, selected)
+	if err != nil {
+		return nil, err
+	}
+	return newPromotion(topics, risks), nil
+}
+
+func (cfg *PromoteConfig) selectTopics(
+	mirrors *multiraftv1.ListMirrorsResponse, sourceClusterID string,
+) ([]*multiraftv1.MirroredTopic, error) {
+	selected, err := selectMirrors(mirrors, cfg.Topics, sourceClusterID)
+	selected = slices.DeleteFunc(selected, func(t *multiraftv1.MirroredTopic) bool {
+		return cfg.ExcludeTopics.match(t.GetName())
+	})
+
+	if err == nil && len(selected) == 0 {
+		err = errors.New("--exclude-topic leaves no topic to promote")
+	}
+	return selected, err
 }
 
 // selectMirrors returns the named topics. Without names, it returns all topics from the given
@@ -146,7 +198,7 @@ func readLocalEnds(
 func promoteAt(
 	ctx context.Context, local *client.Client, cuts []*multiraftv1.MirrorCut, isForced bool,
 	selected []*multiraftv1.MirroredTopic,
-) (*multiraftv1.ListMirrorsResponse, error) {
+) ([]*multiraftv1.MirroredTopic, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -177,5 +229,5 @@ func promoteAt(
 			t.ReportAgeMs = b.GetReportAgeMs()
 		}
 	}
-	return result, nil
+	return result.GetTopics(), nil
 }

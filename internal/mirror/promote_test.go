@@ -1,9 +1,17 @@
 package mirror
 
 import (
-	"regexp"
+	"errors"
+	"fmt"
+	"slices"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -13,7 +21,7 @@ import (
 func TestPromoteWithOneStoppedCopier(t *testing.T) {
 	testkit.Integration(t)
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		only := func(name string) Filter { return Filter{regexp.MustCompile(name)} }
+		only := func(name string) Filter { return Filter{Include: patterns(t, name)} }
 		old.produce("orders", "a", "b")
 		old.commit("billing", 1)
 
@@ -45,5 +53,258 @@ func TestPromoteWithOneStoppedCopier(t *testing.T) {
 			}
 		}
 		here.wantCommitted("billing", 2)
+	})
+}
+
+func TestPromoteKeepsFilterOfStoppedCopier(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.run(RunConfig{Groups: Filter{Exclude: patterns(t, "test-.*")}})
+		s.wait(roundInterval)
+		s.stop()
+		s.wait(time.Minute)
+
+		for _, group := range []string{"billing", "test-1", "audit"} {
+			s.old.commit(group, 1)
+		}
+		s.cfg.Groups.Exclude = patterns(t, "audit")
+		wantText(t, s.mustPromote().Notes, `"audit" "test-1"`)
+
+		got := []int64{s.here.committed("billing"), s.here.committed("test-1"), s.here.committed("audit")}
+		if !slices.Equal(got, []int64{1, -1, -1}) {
+			s.t.Errorf("offsets of billing, test-1 and audit = %v, want only the first", got)
+		}
+	})
+}
+
+func TestPromoteRefusesSecondAttempt(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.configureOrders(map[string]string{"cleanup.policy": "compact"})
+		s.mustPromote()
+		s.here.produce("orders", "rehearsal")
+		s.stop()
+		s.here.goBack(s.old, 1, 0)
+		s.old.produce("orders", "newer")
+
+		s.wantRefusal("2 offsets after the cut", "--existing")
+		checked, err := Check(s.t.Context(), s.here.withSource(s.old), CheckConfig{})
+		testkit.Must(s.t, err)
+		wantFinding(s.t, checked.Problems, "--existing")
+
+		s.run(RunConfig{Existing: true})
+		s.finish()
+		if !s.here.describe("orders").GetCompacting() {
+			s.t.Error("compaction is off after the second promotion, want on")
+		}
+	})
+}
+
+func TestPromoteCopiesLastChanges(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("replayed", 2)
+		s.here.awaitGroupState(groupReady)
+		s.stop()
+
+		s.old.deleteGroup("replayed")
+		s.old.deleteRecords(1)
+		s.old.configureOrders(map[string]string{"retention.ms": "7200000"})
+		s.mustPromote()
+
+		topic := s.here.describe("orders")
+		got := []int64{s.here.committed("replayed"), topic.GetPartitions()[0].GetLogStart(), topic.GetRetentionMs()}
+		if !slices.Equal(got, []int64{-1, 1, 7200000}) {
+			s.t.Errorf("offset, log start and retention = %v, want [-1 1 7200000]", got)
+		}
+	})
+}
+
+func TestPromoteHoldsRetention(t *testing.T) {
+	withScene(t, func(s *scene) {
+		// As in Kafka's active segment, the source keeps records beyond this limit.
+		id := s.here.describe("orders").GetTopicId()
+		s.stop()
+		testkit.Must(s.t, s.here.Mirrors().CopySettings(s.t.Context(), id, map[string]string{"retention.ms": "5000"}, nil))
+		s.force()
+
+		s.here.produce("orders", "new")
+		s.wait(time.Minute)
+		if got := s.here.firstPartition().GetLogStart(); got != 0 {
+			s.t.Fatalf("log start a minute after the promotion = %d, want 0", got)
+		}
+
+		s.here.configureOrders(map[string]string{"retention.ms": "4000"})
+		testkit.Eventually(s.t, "a lower limit ends the hold", func() bool {
+			return s.here.firstPartition().GetLogStart() == 3
+		})
+	})
+}
+
+func TestPromoteRefusesIncompleteCopy(t *testing.T) {
+	for text, cause := range map[string]func(*scene){
+		"lacks its oldest records": func(s *scene) {
+			testkit.Must(s.t, s.here.Mirrors().AdvanceLogStart(s.t.Context(), s.here.describe("orders").GetTopicId(), 0, 1))
+		},
+		"may keep keys that the source has deleted": func(s *scene) {
+			s.missTombstone()
+			s.awaitFinding("before they were copied")
+			s.run(RunConfig{})
+		},
+		"source topic taken is not mirrored": func(s *scene) {
+			s.here.createTopic("taken", 1)
+			s.old.createTopic("taken", 1)
+		},
+		"source topic late is not mirrored": func(s *scene) {
+			s.stop()
+			s.old.createTopic("late", 1)
+		},
+	} {
+		t.Run(text, func(t *testing.T) {
+			withScene(t, func(s *scene) {
+				cause(s)
+				s.wantRefusal(text)
+
+				result, err := ForcePromoteWithSource(s.t.Context(), s.here.withSource(s.old), s.cfg)
+				testkit.Must(s.t, err)
+				wantText(s.t, result.Obstacles, text)
+				s.here.produce("orders", "writable")
+			})
+		})
+	}
+}
+
+func TestPromoteNamesGroupsAtSource(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("billing", 1)
+		s.old.join("billing")
+		wantText(s.t, s.mustPromote().Notes, "billing still has members at the source")
+	})
+}
+
+// join adds a member to a consumer group that reads "orders", and commits nothing.
+func (c *testCluster) join(group string) (leave func()) {
+	member, err := kgo.NewClient(kgo.SeedBrokers(c.nodes.Configs[1].KafkaAddrs...),
+		kgo.Dialer(testkit.NetworkOf(c.t).DialContext),
+		kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+	testkit.Must(c.t, err)
+	c.t.Cleanup(member.Close)
+
+	testkit.Eventually(c.t, "the member has joined", func() bool {
+		desc, err := c.Mirrors().DescribeOffsets(c.t.Context(), group)
+		return err == nil && len(desc.GetMembers()) > 0 && len(desc.GetMembers()[0].GetPartitions()) > 0
+	})
+	return member.Close
+}
+
+func TestPromoteDryRunListsAllObstacles(t *testing.T) {
+	withScene(t, func(s *scene) {
+		for _, topic := range []string{"busy", "held", "taken"} {
+			if topic == "taken" {
+				s.here.createTopic(topic, 1)
+			}
+			s.old.createTopic(topic, 1)
+		}
+		s.old.keepWriting("busy")
+		s.old.beginTransaction("held", "open")
+		s.wait(2 * roundInterval)
+
+		s.stop()
+		s.old.commit("billing", 1)
+		s.old.configureOrders(map[string]string{"retention.ms": "7200000"})
+		s.cfg.DryRun = true
+		result := s.mustPromote()
+		for _, text := range []string{"busy is still being written", "held waits for an open transaction",
+			"taken is not mirrored"} {
+			wantText(s.t, result.Obstacles, text)
+		}
+
+		retention := s.here.describe("orders").GetRetentionMs()
+		if s.promotedTopics() != nil || s.here.committed("billing") != -1 || retention == 7200000 {
+			s.t.Error("the dry run has changed this cluster")
+		}
+	})
+}
+
+func TestPromoteEndsAtTimeout(t *testing.T) {
+	for _, extends := range []bool{false, true} {
+		t.Run(fmt.Sprint("extends=", extends), func(t *testing.T) {
+			withScene(t, func(s *scene) {
+				s.old.keepWriting("orders")
+				s.cfg.ExtendsTimeout = extends
+
+				start := time.Now()
+				s.wantRefusal("orders is still being written")
+				if took := time.Since(start); took > s.cfg.Quiet+s.cfg.Timeout+time.Second {
+					s.t.Errorf("Promote() took %v on the fake clock, want the quiet period and the timeout", took)
+				}
+			})
+		})
+	}
+}
+
+func TestOperationalTopicsAreExcluded(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.run(RunConfig{Topics: Filter{Include: patterns(t, ".*", "heartbeats")}})
+		for _, topic := range []string{"__amazon_msk_canary", "heartbeats", "device.heartbeats"} {
+			s.old.createTopic(topic, 1)
+		}
+		s.old.keepWriting("__amazon_msk_canary")
+		s.here.awaitCopyOf(s.old, "heartbeats")
+
+		// A topic that is mirrored already stays mirrored.
+		s.run(RunConfig{})
+		s.old.produce("heartbeats", "later")
+		s.here.awaitCopyOf(s.old, "heartbeats")
+		s.here.awaitStatus("the canary is listed", func(status *multiraftv1.ListMirrorsResponse) bool {
+			return slices.Equal(status.GetExcludedTopics(), []string{"__amazon_msk_canary"})
+		})
+
+		wantText(s.t, s.mustPromote().Notes, "__amazon_msk_canary")
+		if got := s.promotedTopics(); !slices.Equal(got, []string{"device.heartbeats", "heartbeats", "orders"}) {
+			s.t.Errorf("promoted topics = %v, want all but the canary", got)
+		}
+	})
+}
+
+func TestFilterMatchesWholeName(t *testing.T) {
+	f := Filter{Include: patterns(t, "a|ab", "x.*"), Exclude: patterns(t, "xy")}
+	for name, want := range map[string]bool{"a": true, "ab": true, "abc": false, "": false, "xy": false, "xyz": true} {
+		if got := f.Matches(name); got != want {
+			t.Errorf("Matches(%q) = %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestFollowingTopicRefusesChanges(t *testing.T) {
+	withScene(t, func(s *scene) {
+		ctx, admin := s.t.Context(), s.here.kafkaAdmin()
+		var offsets kadm.Offsets
+		offsets.AddOffset("orders", 0, 1, -1)
+		deleted, err := admin.DeleteRecords(ctx, offsets)
+		if err = errors.Join(err, deleted.Error()); !errors.Is(err, kerr.PolicyViolation) {
+			s.t.Errorf("DeleteRecords() = %v, want POLICY_VIOLATION", err)
+		}
+
+		added, err := admin.UpdatePartitions(ctx, 3, "orders")
+		wantErrorWith(s.t, errors.Join(err, added.Error()), "INVALID_PARTITIONS")
+		_, _, err = s.here.AddPartitions(ctx, "orders", 3)
+		wantErrorWith(s.t, err, "is a mirror")
+
+		for _, change := range []client.TopicChange{
+			{Settings: map[string]string{"cleanup.policy": "compact"}},
+			{Retention: client.RetentionChange{Age: new(time.Hour)}},
+		} {
+			_, err = s.here.AlterTopicWith(ctx, "orders", change)
+			wantErrorWith(s.t, err, "is a mirror")
+		}
+		s.here.configureOrders(map[string]string{"cleanup.policy": "delete", "flush.ms": "5"})
+
+		// The remedy of these errors is to make the change at the source, or after the promotion.
+		_, _, err = s.old.AddPartitions(ctx, "orders", 3)
+		testkit.Must(s.t, err)
+		s.finish()
+		s.here.configureOrders(map[string]string{"retention.ms": "-1"})
+
+		err = s.here.Mirrors().CopySettings(ctx, s.here.describe("orders").GetTopicId(),
+			map[string]string{"retention.ms": "1"}, nil)
+		wantErrorWith(s.t, err, "has been promoted")
 	})
 }

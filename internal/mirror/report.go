@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -33,6 +34,7 @@ type reporter struct {
 	estimators     map[uint64]catchUpEstimator // by topic ID
 	totalEstimator catchUpEstimator
 	loggedProblems map[string]bool
+	hasProblems    bool
 	loggedState    string
 }
 
@@ -66,7 +68,7 @@ func (r *reporter) run(ctx context.Context) {
 		}
 
 		topics := r.buildTopicReports(&result)
-		if err := r.send(ctx, topics, result.groups); err != nil && ctx.Err() == nil {
+		if err := r.send(ctx, topics, &result); err != nil && ctx.Err() == nil {
 			r.logger.Warn("cannot report to the cluster", "error", err)
 		}
 		r.logProblems(topics, &result)
@@ -90,7 +92,7 @@ func (r *reporter) buildTopicReports(result *roundResult) (reports []*multiraftv
 
 	for name, f := range result.skipped {
 		if f.isDue() {
-			problem := f.toProblem(fmt.Sprintf("source topic %s is not mirrored", name))
+			problem := reportedReason(f.toRisk(fmt.Sprintf("source topic %s is not mirrored", name), name))
 			reports = append(reports,
 				&multiraftv1.MirrorTopicReport{Name: reportText(name), Problems: []*multiraftv1.HealthReason{problem}})
 		}
@@ -98,9 +100,7 @@ func (r *reporter) buildTopicReports(result *roundResult) (reports []*multiraftv
 	return reports
 }
 
-func (r *reporter) send(
-	ctx context.Context, topics []*multiraftv1.MirrorTopicReport, groups []*multiraftv1.MirrorGroupReport,
-) error {
+func (r *reporter) send(ctx context.Context, topics []*multiraftv1.MirrorTopicReport, result *roundResult) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -109,8 +109,13 @@ func (r *reporter) send(
 			return err
 		}
 	}
-	for chunk := range slices.Chunk(groups, reportsPerRequest) {
+	for chunk := range slices.Chunk(result.groups, reportsPerRequest) {
 		if err := r.local.Mirrors().Report(ctx, &multiraftv1.ReportMirrorsRequest{Groups: chunk}); err != nil {
+			return err
+		}
+	}
+	for chunk := range slices.Chunk(result.excluded, reportsPerRequest) {
+		if err := r.local.Mirrors().Report(ctx, &multiraftv1.ReportMirrorsRequest{ExcludedTopics: chunk}); err != nil {
 			return err
 		}
 	}
@@ -134,10 +139,17 @@ func (r *reporter) logProblems(topics []*multiraftv1.MirrorTopicReport, result *
 		for _, p := range t.GetProblems() {
 			warn(p.GetWhat(), "why", p.GetWhy(), "try", p.GetTry())
 		}
+		for _, risk := range t.GetRisks() {
+			if p := risk.GetReason(); risk.GetNeedsOperator() {
+				warn(p.GetWhat(), "why", p.GetWhy(), "try", p.GetTry())
+			}
+		}
 	}
 	for _, t := range result.topics {
-		for _, f := range t.GetFaults() {
-			warn(DescribeFault(t.GetName(), f))
+		for _, risk := range safety.Assess(t.MirroredTopic, nil) {
+			if risk.Fault != nil {
+				warn(risk.What, "why", risk.Why, "try", risk.Try)
+			}
 		}
 	}
 	for _, g := range result.groups {
@@ -146,6 +158,10 @@ func (r *reporter) logProblems(topics []*multiraftv1.MirrorTopicReport, result *
 		}
 	}
 
+	r.hasProblems = len(current) > 0
+	if len(result.excluded) > 0 {
+		warn("source topics are excluded: " + summarizeNames(result.excluded))
+	}
 	r.loggedProblems = current
 }
 
@@ -154,9 +170,11 @@ func (r *reporter) logProblems(topics []*multiraftv1.MirrorTopicReport, result *
 func (r *reporter) logProgress(reports []*multiraftv1.MirrorTopicReport, topics topicSet) {
 	var lag, lagMillis, total int64
 	following := 0
+	isUnknown := false
 	for _, report := range reports {
 		if t := topics[report.GetTopicId()]; t != nil && !t.GetPromoted() {
 			following++
+			isUnknown = isUnknown || report.GetLagUnknown()
 			lag += report.GetLag()
 			lagMillis = max(lagMillis, report.GetLagMs())
 			total += report.GetSourceOffsets()
@@ -179,19 +197,16 @@ func (r *reporter) logProgress(reports []*multiraftv1.MirrorTopicReport, topics 
 		if isShrinking {
 			args = append(args, "remaining", remaining.Round(time.Second))
 		}
-	case len(r.loggedProblems) > 0:
+	case r.hasProblems:
 		state = "running with errors; see mrctl mirror status"
+	case isUnknown:
+		state = "waiting for the source's end offsets"
 	}
 
 	if state != r.loggedState || isCatchingUp && isShrinking {
 		r.logger.Info(state, args...)
 	}
 	r.loggedState = state
-}
-
-// HasCurrentReport reports whether a copier has reported on t in the last few rounds.
-func HasCurrentReport(t *multiraftv1.MirroredTopic) bool {
-	return t.GetReport() != nil && t.GetReportAgeMs() <= 4*roundInterval.Milliseconds()
 }
 
 // FormatCopiedShare returns the percentage of the source's offsets that have been copied, rounded

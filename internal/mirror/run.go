@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,6 +33,9 @@ type RunConfig struct {
 // and retries all other errors.
 func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
 	meta, mirrors, err := clusters.describeBoth(ctx)
+	if ctx.Err() != nil {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -56,11 +61,16 @@ type copier struct {
 	*Clusters
 	cfg             RunConfig
 	sourceClusterID string // as of the start
+	canRepair       bool   // the cluster version has raftcore.FeatureMirrorRepair
 	discovery       discovery
 	pool            copierPool
 	checkpointer    checkpointer
 	reporter        *reporter
 	last            roundResult
+
+	// localGroups is read only once per settingsInterval, because it takes a request per group.
+	localGroups       localGroups
+	localGroupsReadAt time.Time
 
 	loggedShareGroups string
 }
@@ -71,7 +81,10 @@ type roundResult struct {
 	// topicFailures holds the errors in altering mirrored topics, and skipped those of the other
 	// selected topics. Both are keyed by name.
 	topicFailures, skipped map[string]failure
+	excluded               []string
 	groups                 []*multiraftv1.MirrorGroupReport
+	groupPairs             groupPairs // nil if the consumer groups could not be read
+	offsetsReadAt          time.Time  // when the offsets that were last copied were read at the source
 	failure                failure
 	finishedAt             time.Time
 }
@@ -81,12 +94,14 @@ func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig, batchByte
 		Clusters: clusters,
 		cfg:      cfg,
 		discovery: discovery{
-			Clusters:    clusters,
-			topics:      cfg.Topics,
-			existing:    cfg.Existing,
-			logger:      cfg.Logger,
-			failures:    map[string]failure{},
-			hasFollowed: map[uint64]bool{},
+			Clusters:     clusters,
+			topics:       cfg.Topics,
+			selection:    &multiraftv1.MirrorSelection{Topics: cfg.Topics.toStored(), Groups: cfg.Groups.toStored()},
+			existing:     cfg.Existing,
+			logger:       cfg.Logger,
+			failures:     map[string]failure{},
+			hasFollowed:  map[uint64]bool{},
+			hasSelection: map[uint64]bool{},
 		},
 		pool:         copierPool{pipeline: newPipeline(ctx, clusters, cfg.BytesPerSecond, batchBytesMax)},
 		checkpointer: checkpointer{local: clusters.local, appliedAt: time.Now()},
@@ -97,7 +112,7 @@ func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig, batchByte
 func (c *copier) runRounds(ctx context.Context) error {
 	for {
 		start := time.Now()
-		c.last.groups = nil
+		c.last.groups, c.last.groupPairs = nil, nil
 		err := c.runRound(ctx)
 		if errors.Is(err, client.WrongCluster) {
 			return err
@@ -115,6 +130,7 @@ func (c *copier) runRounds(ctx context.Context) error {
 // sourceReading holds what a round reads from the source, in the order of reading. The topics are
 // discovered before the high watermarks, which must cover the output for the offsets in any topic.
 type sourceReading struct {
+	startedAt      time.Time
 	logStarts      map[convert.Partition]int64
 	groups         []sourceGroup
 	groupsErr      error
@@ -127,7 +143,8 @@ func (c *copier) runRound(ctx context.Context) error {
 		return errors.Join(err, c.dropFinishedTopics(ctx))
 	}
 
-	var r sourceReading
+	r := sourceReading{startedAt: time.Now()}
+	localErr := c.refreshLocalGroups(ctx)
 	starts, startsErr := c.source.listOffsets(ctx, logStart, c.last.topics.sourcePartitions()...)
 	r.logStarts = c.last.topics.byTopicID(starts)
 	r.groups, r.groupsErr = c.readGroups(ctx)
@@ -145,8 +162,45 @@ func (c *copier) runRound(ctx context.Context) error {
 
 	latest := newCheckpoint(&r, &c.last)
 	err := c.checkpointer.advance(ctx, latest, topics)
-	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets)
-	return cmp.Or(r.groupsErr, endsErr, startsErr, err)
+	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets, latest.waitExplainer(&c.last))
+	c.last.offsetsReadAt = c.checkpointer.readAt
+	if r.groupsErr == nil && localErr == nil {
+		c.last.groupPairs = pairGroups(topics.following(), r.groups, c.localGroups)
+		localErr = c.deleteOffsets(ctx, r.groups)
+	}
+	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr)
+}
+
+func (c *copier) refreshLocalGroups(ctx context.Context) error {
+	if time.Since(c.localGroupsReadAt) < settingsInterval {
+		return nil
+	}
+
+	groups, err := c.describeLocalGroups(ctx, c.cfg.Groups.Matches)
+	if err == nil {
+		c.localGroups, c.localGroupsReadAt = groups, time.Now()
+	}
+	return err
+}
+
+// deleteOffsets deletes the copied offsets that the source no longer has. Before cluster version 10,
+// they stay, and a promotion reports them.
+func (c *copier) deleteOffsets(ctx context.Context, read []sourceGroup) error {
+	isRead := map[string]bool{}
+	for _, g := range read {
+		isRead[g.name] = true
+	}
+
+	deleted := c.last.groupPairs.deletedAtSource()
+	maps.DeleteFunc(deleted, func(name string, _ []*multiraftv1.OffsetToCommit) bool { return !isRead[name] })
+	if len(deleted) == 0 || !c.canRepair {
+		return nil
+	}
+
+	c.localGroupsReadAt = time.Time{}
+	c.cfg.Logger.Info("deleting offsets that the source no longer has",
+		"groups", summarizeNames(slices.Collect(maps.Keys(deleted))))
+	return cmp.Or(slices.Collect(maps.Values(c.copyOffsets(ctx, deleted)))...)
 }
 
 func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
@@ -156,7 +210,7 @@ func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
 	}
 
 	c.logShareGroups(listed)
-	return c.source.readConsumerGroups(ctx, listed)
+	return c.source.readConsumerGroups(ctx, listed, c.localGroups.withCopiedOffsets(c.last.topics.following())...)
 }
 
 // updateTopics makes this cluster's topics and the running partition copiers match the source.
@@ -215,5 +269,7 @@ func (c *copier) setTopics(ctx context.Context, meta *sourceMetadata, mirrors *m
 		}
 	}
 
-	c.pool.update(ctx, c.last.topics, mirrors.GetRecovery())
+	c.last.excluded = c.discovery.excluded
+	c.canRepair = supportsRepair(mirrors)
+	c.pool.update(ctx, c.last.topics, mirrors)
 }

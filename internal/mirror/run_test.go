@@ -69,7 +69,7 @@ func TestMigration(t *testing.T) {
 		for range 2 {
 			result, err := here.promote(old)
 			testkit.Must(t, err)
-			if got := result.GetTopics()[0].GetCut(); !slices.Equal(got, []int64{6, 0}) {
+			if got := result.Topics[0].GetCut(); !slices.Equal(got, []int64{6, 0}) {
 				t.Fatalf("cut = %v, want [6 0]", got)
 			}
 		}
@@ -82,16 +82,14 @@ func TestMigration(t *testing.T) {
 
 func TestRunFollowsTopicChanges(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		topics, err := NewFilter([]string{"order|orders", "pay.*"})
-		testkit.Must(t, err)
-		here.follow(old, RunConfig{Topics: topics})
+		here.follow(old, RunConfig{Topics: Filter{Include: patterns(t, "order|orders", "pay.*")}})
 		here.awaitCopyOf(old, "orders")
 
 		old.createTopic("payments", 1)
 		old.createTopic("orders-old", 1)
 		old.produce("orders", "a", "b", "c")
 		old.produce("payments", "p")
-		_, _, err = old.AddPartitions(t.Context(), "orders", 3)
+		_, _, err := old.AddPartitions(t.Context(), "orders", 3)
 		testkit.Must(t, err)
 		here.awaitCopyOf(old, "payments")
 		here.awaitCopyOf(old, "orders")
@@ -131,7 +129,7 @@ func TestRunHoldsOffsetsForOutput(t *testing.T) {
 		here.wantCommitted("billing", 1)
 
 		_, err := here.promote(old)
-		wantErrorWith(t, err, "partition 0 of topic invoices ends at offset 0 here and at 2 at the source")
+		wantErrorWith(t, err, "invoices waits for an open transaction at the source: partition 0 ends at offset 0 here")
 
 		end(kgo.TryAbort)
 		here.awaitGroupState(groupReady)

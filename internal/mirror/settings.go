@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -19,6 +20,16 @@ import (
 func (s *sourceCluster) describeSettings(
 	ctx context.Context, topic string,
 ) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+	described, err := s.describeTopicConfig(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	return described.Configs, nil
+}
+
+func (s *sourceCluster) describeTopicConfig(
+	ctx context.Context, topic string,
+) (*kmsg.DescribeConfigsResponseResource, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeTopic,
@@ -35,7 +46,33 @@ func (s *sourceCluster) describeSettings(
 	if err != nil {
 		return nil, fmt.Errorf("read the settings of the source topic: %w", err)
 	}
-	return resp.Resources[0].Configs, nil
+	return &resp.Resources[0], nil
+}
+
+// topicSettings holds the settings that a copy of a source topic must have.
+type topicSettings struct {
+	values       map[string]string
+	isCompacting bool
+}
+
+func (s *sourceCluster) wantedSettings(
+	ctx context.Context, topic string, cluster *multiraftv1.ListMirrorsResponse,
+) (wanted topicSettings, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	described, err := s.describeTopicConfig(ctx, topic)
+	if err != nil {
+		return wanted, err
+	}
+
+	wanted.values, err = settingsToCopy(described.Configs, cluster)
+	policy := settings.SplitList(wanted.values[metadata.SettingCleanupPolicy])
+	wanted.isCompacting = slices.Contains(policy, metadata.CompactPolicy)
+	described.UnknownTags.Each(func(tag uint32, _ []byte) {
+		wanted.isCompacting = wanted.isCompacting && tag != settings.CompactionOffTag
+	})
+	return wanted, err
 }
 
 // settingsToCopy returns the effective values of the settings that take effect here, normalized as
@@ -66,13 +103,30 @@ func settingsToCopy(
 	return values, nil
 }
 
-// changedSettings returns the wanted values that a topic does not have yet.
-func changedSettings(wanted map[string]string, current []*multiraftv1.TopicSetting) map[string]string {
-	changed := maps.Clone(wanted)
-	maps.DeleteFunc(changed, func(name, value string) bool {
-		return slices.ContainsFunc(current, func(s *multiraftv1.TopicSetting) bool {
-			return s.GetName() == name && s.GetValue() == value
-		})
-	})
-	return changed
+// settingsChange holds the wanted settings that a topic does not have yet.
+type settingsChange struct {
+	topicSettings
+	names []string // empty if nothing changes
+}
+
+func (s topicSettings) changeFrom(current []*multiraftv1.TopicSetting, isCompacting bool) settingsChange {
+	change := settingsChange{topicSettings: topicSettings{maps.Clone(s.values), s.isCompacting}}
+	for _, c := range current {
+		if s.values[c.GetName()] == c.GetValue() {
+			delete(change.values, c.GetName())
+		}
+	}
+
+	change.names = slices.Sorted(maps.Keys(change.values))
+	if s.isCompacting != isCompacting {
+		change.names = append(change.names, "compaction")
+	}
+	return change
+}
+
+func (c *Clusters) copySettings(ctx context.Context, topicID uint64, change settingsChange) error {
+	if len(change.names) == 0 {
+		return nil
+	}
+	return c.local.Mirrors().CopySettings(ctx, topicID, change.values, &change.isCompacting)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -110,23 +111,23 @@ func (s *sourceCluster) fetchShareStartOffsets(ctx context.Context, g kadm.Liste
 	return starts, kerr.ErrorForCode(errorCode)
 }
 
-// warnAboutShareGroups runs after the promotion, so that it does not delay the producers.
-func (p *promotion) warnAboutShareGroups(ctx context.Context) {
-	listed, err := p.source.listGroups(ctx, func(string) bool { return true })
+// shareGroupNotes runs after the promotion, so that it does not delay the producers.
+func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (notes safety.Risks) {
+	listed, err := p.source.listGroups(ctx, p.cfg.Groups.Matches)
 	if err != nil {
-		p.cfg.OnWarning(fmt.Sprintf("cannot check for share groups, which are not copied: %v", err))
-		return
+		return safety.Risks{{What: "cannot check for share groups, which are not copied", Why: err.Error()}}
 	}
 
-	isPromoted := map[string]bool{}
-	for _, t := range p.selected {
-		isPromoted[t.GetName()] = true
+	isSelected := map[string]bool{}
+	for _, t := range found.topics {
+		isSelected[t.GetName()] = true
 	}
 
-	found := p.source.reviewShareGroups(ctx, listed, func(topic string) bool { return isPromoted[topic] })
-	for _, f := range slices.Concat(found.Problems, found.Notes) {
-		p.cfg.OnWarning(f.Subject + ": " + f.Message + ": " + f.Fix)
+	review := p.source.reviewShareGroups(ctx, listed, func(topic string) bool { return isSelected[topic] })
+	for _, f := range slices.Concat(review.Problems, review.Notes) {
+		notes = append(notes, safety.Risk{Severity: safety.Note, What: f.Subject, Why: f.Message, Try: f.Fix})
 	}
+	return notes
 }
 
 // logShareGroups logs the source's share groups whenever they change.

@@ -3,7 +3,6 @@ package mirror
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -22,7 +21,7 @@ func TestShareGroupsAreNamedWithOffsets(t *testing.T) {
 		reset := &multiraftv1.ResetQueueRequest{Group: "my jobs", Topic: "orders", Offsets: map[uint32]int64{0: 2}}
 		testkit.Must(t, old.Queues().Reset(ctx, reset))
 
-		checked, err := Check(ctx, here.withSource(old), nil, nil)
+		checked, err := Check(ctx, here.withSource(old), CheckConfig{})
 		if err != nil || len(checked.Problems) > 0 || checked.Groups != 1 {
 			t.Fatalf("Check() = %+v, %v, want one consumer group and no problem", checked, err)
 		}
@@ -33,14 +32,9 @@ func TestShareGroupsAreNamedWithOffsets(t *testing.T) {
 		here.awaitGroupState(multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY)
 		here.awaitNoProblem()
 
-		var warnings Findings
-		_, err = Promote(ctx, here.withSource(old), PromoteConfig{
-			StallTimeout: 10 * time.Second,
-			OnWait:       func(string) {},
-			OnWarning:    func(message string) { warnings.addNote("", message, "") },
-		})
+		result, err := here.promote(old)
 		testkit.Must(t, err)
-		wantFinding(t, warnings.Notes, want)
+		wantText(t, result.Notes, want)
 		stop()
 
 		_, err = here.Queues().Create(ctx, "my jobs", []string{"orders"}, nil)

@@ -132,9 +132,9 @@ func (s *sourceCluster) requestAllTopics(ctx context.Context) (resp *kmsg.Metada
 	return resp, err
 }
 
-// identify returns the value that ties a mirrored topic to t.
-func (m *sourceMetadata) identify(t *sourceTopic) *multiraftv1.MirrorSource {
-	return &multiraftv1.MirrorSource{ClusterId: m.clusterID, TopicId: t.id[:]}
+// identify returns the value that ties a mirrored topic to t. selection may be nil.
+func (m *sourceMetadata) identify(t *sourceTopic, selection *multiraftv1.MirrorSelection) *multiraftv1.MirrorSource {
+	return &multiraftv1.MirrorSource{ClusterId: m.clusterID, TopicId: t.id[:], Selection: selection}
 }
 
 // sourceOf returns the topic from which a mirrored topic is copied, if that topic still exists.
@@ -167,6 +167,14 @@ type sourcePartition struct {
 
 func (t *sourceTopic) partition(i int) sourcePartition {
 	return sourcePartition{topicPartition{t.name, int32(i)}, t.id, t.leaders[i]}
+}
+
+// leaderlessError returns an error for the first partition without a leader, or nil.
+func (t *sourceTopic) leaderlessError() error {
+	if i := slices.IndexFunc(t.leaders, func(l leader) bool { return l.broker < 0 }); i >= 0 {
+		return fmt.Errorf("partition %d: %w", i, errNoSourceLeader)
+	}
+	return nil
 }
 
 func partitionsOf(topics ...*sourceTopic) (all []sourcePartition) {

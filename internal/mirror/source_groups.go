@@ -19,6 +19,8 @@ const (
 	sourceGroupsMax       = 50_000
 	sourceOffsetsBytesMax = 32 << 20
 	committedOffsetBytes  = 64 // counted for each offset, in addition to its metadata
+
+	unknownCoordinator = -1
 )
 
 // sourceGroup is a consumer group of the source.
@@ -49,16 +51,35 @@ func (s *sourceCluster) listGroups(ctx context.Context, selects func(string) boo
 
 // consumerGroups returns the selected consumer groups, sorted by name. It reads the members before
 // the offsets, so a group without members has its final offsets.
-func (s *sourceCluster) consumerGroups(ctx context.Context, selects func(string) bool) ([]sourceGroup, error) {
+func (s *sourceCluster) consumerGroups(
+	ctx context.Context, selects func(string) bool, expected ...string,
+) ([]sourceGroup, error) {
 	listed, err := s.listGroups(ctx, selects)
 	if err != nil {
 		return nil, err
 	}
-	return s.readConsumerGroups(ctx, listed)
+	return s.readConsumerGroups(ctx, listed, expected...)
 }
 
-func (s *sourceCluster) readConsumerGroups(ctx context.Context, listed []kadm.ListedGroup) ([]sourceGroup, error) {
-	selected := slices.DeleteFunc(slices.Clone(listed), isShareGroup)
+// readConsumerGroups also reads the expected consumer groups that are not listed. A listing silently
+// omits a consumer group whose coordinator is down, or that the user may no longer describe.
+func (s *sourceCluster) readConsumerGroups(
+	ctx context.Context, listed []kadm.ListedGroup, expected ...string,
+) ([]sourceGroup, error) {
+	isListed := map[string]bool{}
+	for _, g := range listed {
+		isListed[g.Group] = true
+	}
+
+	// Kafka accepts the empty group ID for compatibility, and this cluster does not.
+	selected := slices.DeleteFunc(slices.Clone(listed), func(g kadm.ListedGroup) bool {
+		return isShareGroup(g) || g.Group == ""
+	})
+	for _, name := range expected {
+		if !isListed[name] {
+			selected = append(selected, kadm.ListedGroup{Group: name, Coordinator: unknownCoordinator, State: "Empty"})
+		}
+	}
 	if len(selected) > sourceGroupsMax {
 		return nil, fmt.Errorf("the source has %d consumer groups, but the limit is %d; select fewer with --group",
 			len(selected), sourceGroupsMax)
@@ -72,6 +93,7 @@ func (s *sourceCluster) readConsumerGroups(ctx context.Context, listed []kadm.Li
 	defer cancelReads()
 
 	errs := forEach(ctx, selected, func(ctx context.Context, i int, g kadm.ListedGroup) (err error) {
+		groups[i].name = g.Group
 		if bytes.Load() <= sourceOffsetsBytesMax {
 			groups[i], err = s.readGroup(ctx, g)
 			bytes.Add(int64(groups[i].offsetBytes()))
@@ -110,6 +132,14 @@ func (s *sourceCluster) readGroup(ctx context.Context, listed kadm.ListedGroup) 
 			return g, err
 		}
 		g.hasMembers = len(described[g.name].Members) > 0
+	}
+
+	if listed.Coordinator == unknownCoordinator {
+		found := kadm.NewClient(s.client).FindGroupCoordinators(ctx, g.name)
+		if err := found.Error(); err != nil {
+			return g, err
+		}
+		listed.Coordinator = found[g.name].NodeID
 	}
 
 	g.offsets, err = s.fetchOffsets(ctx, listed)

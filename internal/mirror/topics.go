@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -17,8 +18,8 @@ type mirroredTopic struct {
 	sourceErr error        // why source is nil
 	// copiers has one element per partition, or none if the topic is promoted.
 	copiers []*partitionCopier
-	// offsetsAfterCut counts the source's offsets that a promoted topic lacks.
-	offsetsAfterCut int64
+	// sourceEnds holds the observations of a promoted topic's source.
+	sourceEnds []safety.Partition
 }
 
 func (t *mirroredTopic) lacksPartitions() bool {
@@ -28,11 +29,22 @@ func (t *mirroredTopic) lacksPartitions() bool {
 // topicSet holds mirrored topics by ID.
 type topicSet map[uint64]*mirroredTopic
 
-// sourcePartitions returns the partitions of the topics that the source still has.
+// sourcePartitions returns the partitions that have a leader at the source. The others report that
+// themselves, and do not fail the round for all topics.
 func (s topicSet) sourcePartitions() (all []sourcePartition) {
 	for _, t := range s {
 		if t.source != nil {
 			all = append(all, partitionsOf(t.source)...)
+		}
+	}
+	return slices.DeleteFunc(all, func(p sourcePartition) bool { return p.leader.broker < 0 })
+}
+
+// following returns the topics that are not promoted, and still have their source.
+func (s topicSet) following() (all []*multiraftv1.MirroredTopic) {
+	for _, t := range s {
+		if !t.GetPromoted() && t.source != nil {
+			all = append(all, t.MirroredTopic)
 		}
 	}
 	return all
@@ -76,12 +88,9 @@ func (t *mirroredTopic) observeSourceBounds(starts, ends map[topicPartition]int6
 	if !t.GetPromoted() || t.source == nil {
 		return
 	}
-	for i, p := range partitionsOf(t.source) {
-		cut := int64(0) // the source may have added partitions
-		if i < len(t.GetCut()) {
-			cut = t.GetCut()[i]
-		}
-		t.offsetsAfterCut += max(0, ends[p.topicPartition]-cut)
+	for _, p := range partitionsOf(t.source) {
+		end, ok := ends[p.topicPartition]
+		t.sourceEnds = append(t.sourceEnds, safety.Partition{HasSourceEnd: ok, SourceEnd: end})
 	}
 }
 
@@ -98,6 +107,10 @@ type copierKey struct {
 	convert.Partition
 	startMillis int64
 	recovery    uint64
+	limits      sizeLimits
+	canRepair   bool
+	hasDiverged bool
+	skippedTo   int64
 }
 
 type runningCopier struct {
@@ -106,7 +119,7 @@ type runningCopier struct {
 }
 
 // update starts and stops copiers, and sets the field copiers of each topic.
-func (p *copierPool) update(ctx context.Context, topics topicSet, recovery uint64) {
+func (p *copierPool) update(ctx context.Context, topics topicSet, cluster *multiraftv1.ListMirrorsResponse) {
 	previous := p.running
 	p.running = map[copierKey]runningCopier{}
 	for id, t := range topics {
@@ -115,10 +128,24 @@ func (p *copierPool) update(ctx context.Context, topics topicSet, recovery uint6
 		}
 
 		for i := range t.GetPartitions() {
-			key := copierKey{convert.Partition{TopicID: id, Index: i}, t.GetStartMs(), recovery}
+			key := copierKey{
+				Partition:   convert.Partition{TopicID: id, Index: i},
+				startMillis: t.GetStartMs(),
+				recovery:    cluster.GetRecovery(),
+				limits:      limitsOf(cluster),
+				canRepair:   supportsRepair(cluster),
+				hasDiverged: hasDiverged(t.MirroredTopic, i),
+				skippedTo:   skippedRange(t.MirroredTopic, i).GetToOffset(),
+			}
+
+			// A divergence can be recorded and resolved between two rounds.
 			c, ok := previous[key]
+			if ok && c.tracker.status().hasDiverged && !key.hasDiverged {
+				c.stop()
+				ok = false
+			}
 			if !ok {
-				c = p.start(ctx, t.MirroredTopic, i)
+				c = p.start(ctx, t.MirroredTopic, key)
 			}
 
 			c.tracker.setTombstoneRetention(t.DeleteRetentionMs)
@@ -133,14 +160,11 @@ func (p *copierPool) update(ctx context.Context, topics topicSet, recovery uint6
 	}
 }
 
-func (p *copierPool) start(ctx context.Context, t *multiraftv1.MirroredTopic, index uint32) runningCopier {
+func (p *copierPool) start(ctx context.Context, t *multiraftv1.MirroredTopic, key copierKey) runningCopier {
 	ctx, stop := context.WithCancel(ctx)
-	c := &partitionCopier{pipeline: p.pipeline, topic: t, index: int(index)}
-
-	hasDiverged := slices.ContainsFunc(t.GetFaults(), func(f *multiraftv1.MirrorFault) bool {
-		return f.GetDiverged() && f.GetPartition() == index
-	})
-	if hasDiverged {
+	c := &partitionCopier{pipeline: p.pipeline, topic: t, index: int(key.Index), limits: key.limits}
+	c.canRecordCause = key.canRepair
+	if key.hasDiverged {
 		c.tracker.setDiverged()
 	} else {
 		p.goroutines.Go(func() { c.run(ctx) })

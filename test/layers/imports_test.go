@@ -77,9 +77,10 @@ var importRules = []importRule{
 	{
 		packagePattern: "internal/mirror",
 		allowedImports: "internal/mirror/... client router/settings raftcore raftcore/compaction raftcore/metadata " +
-			"raftcore/acl proto/...",
+			"raftcore/acl raftcore/coordinator proto/...",
 		allowedTestImports: "node client/backup raftcore/partition raftcore/recovery raftcore/store test/testkit/nodes",
 	},
+	{packagePattern: "internal/mirror/safety", allowedImports: "proto/..."},
 	{packagePattern: "internal/mirror/convert", allowedImports: "proto/..."},
 	{packagePattern: "internal/mirror/source", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
 	{packagePattern: "internal/repairer",
@@ -148,7 +149,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "router/internal/health",
 		allowedImports: "raftcore/partition raftcore/share " +
-			"internal/insync internal/remedy raftcore raftcore/acl raftcore/metadata proto/...",
+			"internal/insync internal/mirror/safety internal/remedy raftcore raftcore/acl raftcore/metadata proto/...",
 	},
 	{
 		packagePattern: "router/internal/lag",

@@ -82,7 +82,7 @@ var determinismRules = []determinismRule{
 	{
 		appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction " +
 			"raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery " +
-			"internal/mirror/convert internal/registry",
+			"internal/mirror/convert internal/mirror/safety internal/registry",
 		exemptFiles:   "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else",

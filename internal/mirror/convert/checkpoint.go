@@ -15,6 +15,8 @@ type Progress struct {
 	End int64 // the source's records below this offset are stored
 	// IsStopped is true if the copy cannot advance until an operator acts.
 	IsStopped bool
+	// IsBlocked is true if the source has kept the copy from advancing for too long.
+	IsBlocked bool
 }
 
 // Checkpoint holds the source's committed offsets until it is safe to store them.
@@ -29,24 +31,30 @@ type Checkpoint struct {
 
 // IsReached reports whether every running partition has been copied up to its high watermark.
 func (c *Checkpoint) IsReached(progressOf func(Partition) Progress) bool {
-	for p, highWatermark := range c.HighWatermarks { // checks all partitions, so order does not matter
-		if progress := progressOf(p); !progress.IsStopped && progress.End < highWatermark {
+	for p := range c.HighWatermarks { // checks all partitions, so order does not matter
+		if c.WaitsFor(p, progressOf(p)) {
 			return false
 		}
 	}
 	return true
 }
 
+// WaitsFor reports whether a partition keeps the checkpoint from being reached.
+func (c *Checkpoint) WaitsFor(p Partition, progress Progress) bool {
+	return !progress.IsStopped && !progress.IsBlocked && progress.End < c.HighWatermarks[p]
+}
+
 // OffsetsToStore returns a consumer group's offsets, once the checkpoint is reached. It omits the
-// partitions that have stopped. It lowers an offset to the high watermark, because Kafka lets a
-// client commit any number.
+// partitions that have stopped, and offsets beyond the end of a blocked one. It lowers an offset to
+// the high watermark, because Kafka lets a client commit any number.
 func (c *Checkpoint) OffsetsToStore(
 	group string, progressOf func(Partition) Progress,
 ) (offsets []*multiraftv1.OffsetToCommit) {
 	for _, o := range c.Offsets[group] {
 		p := Partition{o.GetTopicId(), o.GetPartition()}
 		highWatermark, ok := c.HighWatermarks[p]
-		if !ok || progressOf(p).IsStopped {
+		progress := progressOf(p)
+		if !ok || progress.IsStopped || progress.IsBlocked && min(o.GetOffset(), highWatermark) > progress.End {
 			continue
 		}
 

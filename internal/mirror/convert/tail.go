@@ -27,6 +27,8 @@ type Tail struct {
 
 	records    []recordDigest
 	hasMatched bool
+	// unmatched is the first record after the last match that the source lacks.
+	unmatched *recordDigest
 	// missing is a record that the source lacks. A later match excuses it, because the topic may
 	// have been compacted under an earlier cleanup policy.
 	missing *DivergedError
@@ -107,10 +109,19 @@ func (t *Tail) compareRecord(r *recordbatch.Record) error {
 	if isStored {
 		t.hasMatched = true
 		t.missing = nil
+		t.unmatched = nil
+		t.records = t.records[1:]
 	}
-
-	t.dropBefore(r.Offset + 1)
 	return nil
+}
+
+// FirstUnmatchedOffset returns the offset of the first record after the last match that the source
+// lacks. It is valid once the cursor is verified.
+func (c *Cursor) FirstUnmatchedOffset() (offset int64, ok bool) {
+	if c.tail.unmatched == nil {
+		return 0, false
+	}
+	return c.tail.unmatched.offset, true
 }
 
 // checkNoneBefore is called when the source has no more records before the given offset.
@@ -139,6 +150,9 @@ func (t *Tail) checkNoneWithin(from, to int64) error {
 
 func (t *Tail) dropBefore(offset int64) {
 	for t.HasRecords() && t.records[0].offset < offset {
+		if t.unmatched == nil {
+			t.unmatched = &t.records[0]
+		}
 		t.records = t.records[1:]
 	}
 }

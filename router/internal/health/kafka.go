@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -113,7 +114,14 @@ func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.H
 	}
 
 	for _, b := range blocks.Listed {
-		notes.Add(fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName()),
+		what := fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName())
+		if b.GetReason() == metadata.MirrorNameReserved {
+			notes.Add(what, b.GetReason(), "if the topic is not to be copied again, run "+
+				quote.Command("mrctl topic unblock %s", b.GetName()))
+			continue
+		}
+
+		notes.Add(what,
 			"a Kafka client tried to create the topic with rejected settings: "+b.GetReason(),
 			"create the topic with supported settings. To auto-create it with the default settings instead, "+
 				"run mrctl topic unblock NAME. To list all blocked names, run mrctl topic list --blocked")

@@ -40,6 +40,17 @@ func TestGuideCommandsMigrate(t *testing.T) {
 		steps := numberedStepPattern.FindAllString(readFile(t, filepath.Join(docsDir, guidePage)), -1)
 		runGuide(t, newFixture(t, b), strings.Join(steps, "\n"))
 	})
+	t.Run("FullRehearsal", func(t *testing.T) {
+		_, section, _ := strings.Cut(readFile(t, filepath.Join(docsDir, guidePage)), "### Full rehearsal")
+		rehearsal, _, _ := strings.Cut(section, "## Concepts")
+		run, promote, _ := strings.Cut(findCodeBlock(t, guidePage, "sh"), "\n")
+		saved := filepath.Join(t.TempDir(), "rehearsal.jsonl")
+
+		runGuide(t, newFixture(t, b), run+"\n"+strings.ReplaceAll(rehearsal, "rehearsal.jsonl", saved)+promote)
+		if text := readFile(t, saved); strings.Count(text, "\n") != 1 || !strings.Contains(text, "test record") {
+			t.Errorf("the saved records are %q, want the test record", text)
+		}
+	})
 }
 
 // runGuide runs the mrctl commands in text, and checks that they complete the migration.
@@ -54,6 +65,9 @@ func runGuide(t *testing.T, f *fixture, text string) {
 
 		if slices.Contains(args, "status") {
 			f.waitForState(t, "billing", "ready")
+		}
+		if slices.Contains(args, "resync") {
+			f.target.produce(t, "orders", keyed("test record")...)
 		}
 		t.Logf("%s\n%s", match[0], f.mrctl(t, args...))
 	}

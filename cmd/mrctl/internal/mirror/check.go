@@ -19,8 +19,11 @@ func newCheckCommand(o *cli.Options) *cobra.Command {
 		Short: "List what would not carry over from the source",
 		Long: `List what would not carry over from the source, with a fix for each item.
 
-The command changes nothing, and reads only the oldest batch of each partition. It exits
-with code 10 if it finds a problem. Notes do not change the exit code.`,
+The command changes nothing. It reads the oldest batch of each partition, and searches for
+up to --timeout in topics that allow records above this cluster's limits. For topics that
+are mirrored already, it lists what would need a repair before a promotion.
+
+It exits with code 10 if it finds a problem. Notes do not change the exit code.`,
 		Example: cli.FormatExamples("mrctl mirror check --source old.properties"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -30,7 +33,8 @@ with code 10 if it finds a problem. Notes do not change the exit code.`,
 			}
 
 			return source.withClusters(cmd, o, func(c *mirror.Clusters) error {
-				result, err := mirror.Check(cmd.Context(), c, topics, groups)
+				result, err := mirror.Check(cmd.Context(), c,
+					mirror.CheckConfig{Topics: topics, Groups: groups, ScanTime: o.Timeout})
 				if err != nil {
 					return err
 				}

@@ -32,6 +32,7 @@ To migrate, start "mrctl mirror run", move the consumers, stop the producers, ru
 
 	cmd.AddCommand(newRunCommand(o), newStatusCommand(o), newPromoteCommand(o))
 	cmd.AddCommand(newCheckCommand(o), newACLsCommand(o), newBackCommand(o))
+	cmd.AddCommand(newResyncCommand(o), newSkipCommand(o))
 	return cmd
 }
 
@@ -74,27 +75,64 @@ func (s *sourceFlag) withClusters(cmd *cobra.Command, o *cli.Options, f func(*mi
 	return f(mirror.NewClusters(kafka, local))
 }
 
-// filterFlags holds --topic and --group.
-type filterFlags struct{ topics, groups []string }
+// filterFlags holds the flags that select topics and consumer groups.
+type filterFlags struct{ topics, groups, excludedTopics, excludedGroups []string }
 
 func (f *filterFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.topics, "topic", nil,
 		"select only the topics whose whole name matches this `regexp`; can be repeated")
+	f.bindWithoutTopic(cmd)
+}
+
+// bindWithoutTopic is for a command that takes topic names as arguments.
+func (f *filterFlags) bindWithoutTopic(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.groups, "group", nil,
 		"select only the consumer groups whose whole name matches this `regexp`; can be repeated")
+	cmd.Flags().StringArrayVar(&f.excludedTopics, "exclude-topic", nil,
+		"leave out the topics whose whole name matches this `regexp`; can be repeated")
+	cmd.Flags().StringArrayVar(&f.excludedGroups, "exclude-group", nil,
+		"leave out the consumer groups whose whole name matches this `regexp`; can be repeated")
 }
 
 func (f *filterFlags) parse() (topics, groups mirror.Filter, err error) {
-	topics, err = mirror.NewFilter(f.topics)
-	if err != nil {
-		return nil, nil, cli.UsageError(fmt.Errorf("--topic takes a regular expression, such as 'orders.*': %w", err))
-	}
-
-	groups, err = mirror.NewFilter(f.groups)
-	if err != nil {
-		return nil, nil, cli.UsageError(fmt.Errorf("--group takes a regular expression, such as 'billing.*': %w", err))
+	for _, flag := range []struct {
+		name     string
+		texts    []string
+		patterns *mirror.Patterns
+	}{
+		{"topic", f.topics, &topics.Include}, {"exclude-topic", f.excludedTopics, &topics.Exclude},
+		{"group", f.groups, &groups.Include}, {"exclude-group", f.excludedGroups, &groups.Exclude},
+	} {
+		*flag.patterns, err = mirror.CompilePatterns(flag.texts)
+		if err != nil {
+			return topics, groups,
+				cli.UsageError(fmt.Errorf("--%s takes a regular expression, such as 'orders.*': %w", flag.name, err))
+		}
 	}
 	return topics, groups, nil
+}
+
+// confirmFlag is the value of --yes, for a command that gives up records.
+type confirmFlag struct{ isGiven bool }
+
+func (c *confirmFlag) bind(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&c.isGiven, "yes", false, "do not ask for confirmation")
+}
+
+// ask returns an error unless the user agrees.
+func (c *confirmFlag) ask(cmd *cobra.Command, o *cli.Options, question string) error {
+	if c.isGiven {
+		return nil
+	}
+	if !o.Interactive || o.OutputFormat == "json" {
+		return errors.New("nothing was changed; to go ahead, add --yes")
+	}
+
+	agrees, err := o.ConfirmOnTerminal(cmd, question)
+	if err == nil && !agrees {
+		err = errors.New("nothing was changed")
+	}
+	return err
 }
 
 // checkTopicsOrAll requires either topic names or --all.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/internal/mirror"
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -19,30 +21,42 @@ import (
 type promoteCommand struct {
 	*cli.Options
 	source     sourceFlag
+	filters    filterFlags
 	all, force bool
-	quiet      time.Duration
+	cfg        mirror.PromoteConfig
 
 	lastReason string
 	printedAt  time.Time
 }
 
+// dryRunResult is the JSON output of a dry run.
+type dryRunResult struct {
+	Topics []string `json:"topics"`
+	mirror.Findings
+}
+
 func newPromoteCommand(o *cli.Options) *cobra.Command {
 	p := &promoteCommand{Options: o}
 	cmd := &cobra.Command{
-		Use:   "promote (--source FILE | --force) (TOPIC... | --all)",
+		Use:   "promote (--source FILE | --force) (TOPIC... | --all) [--dry-run]",
 		Short: "Stop following the source, and make mirrored topics writable",
 		Long: `Stop following the source, and make mirrored topics writable.
 
 Stop the producers at the source first, and keep "mrctl mirror run" running. The command
-waits until the source has not changed for --quiet and all its records are here. It then
-promotes all selected topics atomically, and prints their end offsets (the cut).
+waits until the source has not changed for --quiet, and all its records, settings and
+committed offsets are here. It then promotes all selected topics atomically, and prints
+their end offsets (the cut). If anything is missing or unknown, it promotes nothing.
 
-If the source is lost, --force promotes the records that have arrived. A transaction may
-then be incomplete.
+--dry-run changes nothing, and can run while the producers still write. It lists everything
+that would block the promotion, and then exits with code 10.
 
-Share groups (queues) are not copied. Without --force, the command prints how to continue
+--force promotes what has arrived, and lists what it gives up. A transaction may then be
+incomplete. Without --source, that list comes from the copier's last reports.
+
+Share groups (queues) are not copied. With --source, the command prints how to continue
 each one from its start offsets.`,
 		Example: cli.FormatExamples(
+			"mrctl mirror promote --source old.properties --all --dry-run",
 			"mrctl mirror promote --source old.properties --all",
 			"mrctl mirror promote --force orders payments",
 		),
@@ -51,31 +65,42 @@ each one from its start offsets.`,
 	}
 
 	p.source.bind(cmd)
+	p.filters.bindWithoutTopic(cmd)
 	cmd.Flags().BoolVar(&p.all, "all", false, "promote all mirrored topics")
-	cmd.Flags().BoolVar(&p.force, "force", false,
-		"promote without the source, and give up the records that have not arrived")
-	cliutil.DurationVar(cmd.Flags(), &p.quiet, "quiet", 10*time.Second,
+	cmd.Flags().BoolVar(&p.force, "force", false, "promote despite all obstacles, and list what that gives up")
+	cmd.Flags().BoolVar(&p.cfg.DryRun, "dry-run", false, "change nothing, and list what would block the promotion")
+	cliutil.DurationVar(cmd.Flags(), &p.cfg.Quiet, "quiet", 10*time.Second,
 		"time for which the source must receive no records")
 	return cmd
 }
 
-func (p *promoteCommand) run(cmd *cobra.Command, topics []string) error {
-	if err := checkTopicsOrAll(topics, p.all); err != nil {
+func (p *promoteCommand) run(cmd *cobra.Command, names []string) error {
+	if err := checkTopicsOrAll(names, p.all); err != nil {
 		return err
 	}
+
+	topics, groups, err := p.filters.parse()
+	if err != nil {
+		return err
+	}
+
+	p.cfg.Topics, p.cfg.ExcludeTopics, p.cfg.Groups = names, topics.Exclude, groups
+	p.cfg.Timeout, p.cfg.ExtendsTimeout = p.Timeout, !cmd.Flags().Changed("timeout")
+	p.cfg.OnWait = p.printWaitReason
+	if p.force && !cmd.Flags().Changed("source") {
+		return p.runWithoutSource(cmd)
+	}
+
+	promote := mirror.Promote
 	if p.force {
-		return p.runForced(cmd, topics)
+		promote = mirror.ForcePromoteWithSource
 	}
 
 	return p.source.withClusters(cmd, p.Options, func(c *mirror.Clusters) error {
-		cfg := mirror.PromoteConfig{
-			Topics:       topics,
-			Quiet:        p.quiet,
-			StallTimeout: p.Timeout,
-			OnWait:       p.printWaitReason,
-			OnWarning:    p.warn,
+		result, err := promote(cmd.Context(), c, p.cfg)
+		if err != nil && p.force {
+			return fmt.Errorf("%w; if the source is lost, omit --source", err)
 		}
-		result, err := mirror.Promote(cmd.Context(), c, cfg)
 		if err != nil {
 			return err
 		}
@@ -83,10 +108,9 @@ func (p *promoteCommand) run(cmd *cobra.Command, topics []string) error {
 	})
 }
 
-func (p *promoteCommand) runForced(cmd *cobra.Command, topics []string) error {
-	if cmd.Flags().Changed("source") || cmd.Flags().Changed("quiet") {
-		return cli.UsageError(errors.New(
-			"--force does not contact the source, so it takes neither --source nor --quiet"))
+func (p *promoteCommand) runWithoutSource(cmd *cobra.Command) error {
+	if slices.ContainsFunc([]string{"quiet", "group", "exclude-group"}, cmd.Flags().Changed) {
+		return cli.UsageError(errors.New("--quiet, --group and --exclude-group need --source"))
 	}
 
 	c, err := p.OpenClient(cmd.Context())
@@ -95,7 +119,7 @@ func (p *promoteCommand) runForced(cmd *cobra.Command, topics []string) error {
 	}
 	defer c.Close()
 
-	result, err := mirror.ForcePromote(cmd.Context(), c, topics)
+	result, err := mirror.ForcePromote(cmd.Context(), c, p.cfg)
 	if err != nil {
 		return err
 	}
@@ -112,28 +136,55 @@ func (p *promoteCommand) printWaitReason(reason string) {
 	fmt.Fprintf(p.Stderr, "waiting: %s\n", quote.Printable(reason))
 }
 
-func (p *promoteCommand) printResult(cmd *cobra.Command, result *multiraftv1.ListMirrorsResponse) error {
-	for _, t := range result.GetTopics() {
-		for _, f := range t.GetFaults() {
-			p.warn(mirror.DescribeFault(t.GetName(), f))
-		}
-		for _, problem := range t.GetReport().GetProblems() {
-			p.warn(problem.GetWhat() + ": " + problem.GetWhy())
-		}
-	}
-	if p.all {
-		for _, t := range result.GetSkippedTopics() {
-			for _, problem := range t.GetProblems() {
-				p.warn(problem.GetWhat() + ": " + problem.GetWhy())
-			}
-		}
+func (p *promoteCommand) printResult(cmd *cobra.Command, result *mirror.Promotion) error {
+	if p.cfg.DryRun {
+		return p.printDryRun(cmd, result)
 	}
 
-	return p.PrintJSONOrText(cmd.OutOrStdout(), newTopicStatuses(result.GetTopics()), func(w io.Writer) {
-		for _, t := range result.GetTopics() {
-			fmt.Fprintf(w, "promoted %s at offsets %s%s\n", t.GetName(), output.FormatList(t.GetCut()),
-				formatLastLag(t))
+	for _, r := range result.Obstacles {
+		p.warn("given up: " + r.What + ": " + r.Why)
+	}
+	for _, r := range result.Notes {
+		text := r.What + ": " + r.Why
+		if r.Try != "" {
+			text += ": " + r.Try
 		}
+		p.warn(text)
+	}
+
+	statuses := newTopicStatuses(result.Topics)
+	for i, s := range statuses {
+		statuses[i].Obstacles = toHealthReasons(slices.DeleteFunc(slices.Clone(result.Obstacles),
+			func(r safety.Risk) bool { return r.Topic != "" && r.Topic != s.Topic }))
+	}
+
+	return p.PrintJSONOrText(cmd.OutOrStdout(), statuses, func(w io.Writer) {
+		for _, t := range result.Topics {
+			lag := ""
+			if !cmd.Flags().Changed("source") {
+				lag = formatLastLag(t)
+			}
+			fmt.Fprintf(w, "promoted %s at offsets %s%s\n", t.GetName(), output.FormatList(t.GetCut()), lag)
+		}
+	})
+}
+
+func (p *promoteCommand) printDryRun(cmd *cobra.Command, result *mirror.Promotion) error {
+	toFindings := func(risks safety.Risks) []mirror.Finding {
+		findings := []mirror.Finding{}
+		for _, r := range risks {
+			findings = append(findings, mirror.Finding{Subject: r.What, Message: r.Why, Fix: r.Try})
+		}
+		return findings
+	}
+
+	r := dryRunResult{Findings: mirror.Findings{Problems: toFindings(result.Obstacles), Notes: toFindings(result.Notes)}}
+	for _, t := range result.Topics {
+		r.Topics = append(r.Topics, t.GetName())
+	}
+
+	return printWithFindings(cmd, p.Options, r, r.Findings, func(w io.Writer) {
+		fmt.Fprintf(w, "dry run: nothing was changed; topics: %d, problems: %d\n", len(r.Topics), len(r.Problems))
 	})
 }
 
@@ -142,12 +193,14 @@ func (p *promoteCommand) warn(message string) {
 }
 
 func formatLastLag(t *multiraftv1.MirroredTopic) string {
-	switch {
-	case !t.GetForced():
-		return ""
-	case t.GetReport() == nil:
+	switch r := t.GetReport(); {
+	case r == nil:
 		return "; the lag is unknown"
+	case r.GetLagUnknown():
+		return fmt.Sprintf("; the lag is unknown, and the copy was last known to be complete %s ago",
+			formatMillis(r.GetLagMs()+t.GetReportAgeMs()))
+	default:
+		return fmt.Sprintf("; the last known lag is %d records, reported %s ago",
+			r.GetLag(), formatMillis(t.GetReportAgeMs()))
 	}
-	return fmt.Sprintf("; the last known lag is %d records, reported %s ago",
-		t.GetReport().GetLag(), formatMillis(t.GetReportAgeMs()))
 }

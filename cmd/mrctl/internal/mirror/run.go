@@ -28,11 +28,13 @@ func newRunCommand(o *cli.Options) *cobra.Command {
 
 Every record keeps its offset, timestamp, key and headers. New topics, partitions and
 settings follow the source. The topics are read-only here until they are promoted.
+Topics that brokers and MirrorMaker write are left out, unless --topic has their exact name.
 
 The command only reads from the source, and stores no state of its own. You can stop it
 at any time, and start it again on any machine.`,
 		Example: cli.FormatExamples(
 			"mrctl mirror run --source old.properties",
+			"mrctl mirror run --source old.properties --exclude-topic 'tmp-.*' --exclude-group 'console-consumer-.*'",
 			"mrctl mirror run --source old.properties --topic 'orders.*' --rate 20MB",
 		),
 		Args: cobra.NoArgs,

@@ -1,0 +1,201 @@
+package mirror
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/mirror"
+	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/proto/recordjson"
+)
+
+type resyncCommand struct {
+	*cli.Options
+	source  sourceFlag
+	confirm confirmFlag
+	saved   recordFile
+}
+
+// resyncResult is the JSON output of a resync.
+type resyncResult struct {
+	*mirror.ResyncPlan
+	File *string `json:"file"` // null if no record was saved
+}
+
+func newResyncCommand(o *cli.Options) *cobra.Command {
+	r := &resyncCommand{Options: o}
+	cmd := &cobra.Command{
+		Use:   "resync TOPIC --source FILE [--save FILE] [--yes]",
+		Short: "Make a topic that differs from the source follow it again",
+		Long: `Make a topic that differs from the source follow it again.
+
+The command compares all records with the source, and saves those that exist only here
+to a file, one JSON object per line. If the logs differ, it replaces the topic by an empty
+one, which "mrctl mirror run" fills. Otherwise the topic keeps its records.
+
+It first prints the differences and the effect on each consumer group's offsets, and asks.
+Without a terminal, it changes nothing unless you pass --yes. Stop the topic's producers
+and consumers in this cluster first.`,
+		Example: cli.FormatExamples("mrctl mirror resync orders --source old.properties --save orders.jsonl"),
+		Args:    cobra.ExactArgs(1),
+		RunE:    r.run,
+	}
+
+	r.source.bind(cmd)
+	r.confirm.bind(cmd)
+	cmd.Flags().StringVar(&r.saved.path, "save", "",
+		"new `file` for the records that exist only here (default TOPIC-TIME.jsonl)")
+	return cmd
+}
+
+func (r *resyncCommand) run(cmd *cobra.Command, args []string) error {
+	if err := r.saved.choosePath(args[0]); err != nil {
+		return cli.UsageError(fmt.Errorf("--save: %w", err))
+	}
+
+	return r.source.withClusters(cmd, r.Options, func(c *mirror.Clusters) error {
+		isConfirmed := false
+		fmt.Fprintf(r.Stderr, "comparing all records of topic %s with the source\n", quote.Printable(args[0]))
+		plan, err := mirror.Resync(cmd.Context(), c, mirror.ResyncConfig{
+			Topic: args[0],
+			Save:  r.saved.write,
+			Confirm: func(plan *mirror.ResyncPlan) error {
+				if err := r.saved.close(); err != nil {
+					return err
+				}
+
+				r.printPlan(r.Stderr, plan)
+				err := r.confirm.ask(cmd, r.Options, "Resync the topic?")
+				isConfirmed = err == nil
+				return err
+			},
+		})
+
+		switch {
+		case !isConfirmed:
+			return errors.Join(err, r.saved.remove())
+		case err != nil && r.saved.exists:
+			return fmt.Errorf("%w; the saved records are in %s", err, r.saved.path)
+		case err != nil:
+			return err
+		}
+		return r.printResult(cmd, plan)
+	})
+}
+
+func (r *resyncCommand) printPlan(w io.Writer, plan *mirror.ResyncPlan) {
+	for _, d := range plan.Differences {
+		fmt.Fprintf(w, "partition %d first differs at offset %d: %s\n", d.Partition, d.Offset, d.Cause)
+	}
+	if plan.CopiesAgain {
+		fmt.Fprintln(w, "the topic will be copied again")
+	} else {
+		fmt.Fprintln(w, "the source continues the topic, which keeps its records")
+	}
+
+	if plan.SavedRecords > 0 {
+		fmt.Fprintf(w, "records that exist only here: %d, to be saved in %s\n", plan.SavedRecords,
+			quote.Printable(r.saved.path))
+	}
+
+	for _, o := range plan.Offsets {
+		fmt.Fprintf(w, "group %s, partition %d: offset %d ", quote.Printable(o.Group), o.Partition, o.Before)
+		switch {
+		case o.After == nil:
+			fmt.Fprintln(w, "is deleted, because the source has none")
+		case o.FollowsSource:
+			fmt.Fprintf(w, "follows the source, now at %d; wait until mrctl mirror status shows the group as ready\n",
+				*o.After)
+		case *o.After == o.Before:
+			fmt.Fprintln(w, "is kept")
+		default:
+			fmt.Fprintf(w, "becomes %d, so that the group misses no record of the source\n", *o.After)
+		}
+	}
+	printFindings(w, "note", plan.Notes)
+}
+
+func (r *resyncCommand) printResult(cmd *cobra.Command, plan *mirror.ResyncPlan) error {
+	result := resyncResult{ResyncPlan: plan}
+	if r.saved.exists {
+		result.File = &r.saved.path
+	}
+
+	return r.PrintJSONOrText(cmd.OutOrStdout(), result, func(w io.Writer) {
+		fmt.Fprintf(w, "topic %s follows the source again; keep mrctl mirror run running\n", plan.Topic)
+		if r.saved.exists {
+			fmt.Fprintf(w, "saved %d records in %s\n", plan.SavedRecords, quote.Printable(r.saved.path))
+		}
+	})
+}
+
+// recordFile holds the saved records. It is created with the first one, and never replaces a file.
+type recordFile struct {
+	path   string
+	exists bool
+	file   *os.File // nil unless the file is open
+	buffer *bufio.Writer
+}
+
+func (f *recordFile) choosePath(topic string) (err error) {
+	if f.path == "" {
+		f.path = filepath.Base(topic) + time.Now().UTC().Format("-20060102T150405Z") + ".jsonl"
+	}
+
+	f.path, err = cliutil.ExpandHome(f.path)
+	if _, statErr := os.Lstat(f.path); err == nil && statErr == nil {
+		return fmt.Errorf("%s already exists; choose another name", f.path)
+	}
+	return err
+}
+
+func (f *recordFile) write(partition uint32, record *client.Record) (err error) {
+	if !f.exists {
+		f.file, err = os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return fmt.Errorf("save the records that exist only here: %w; choose a file with --save", err)
+		}
+		f.exists, f.buffer = true, bufio.NewWriter(f.file)
+	}
+	return recordjson.Write(f.buffer, partition, record)
+}
+
+// close makes the file and its name durable.
+func (f *recordFile) close() error {
+	if f.file == nil {
+		return nil
+	}
+
+	err := errors.Join(f.buffer.Flush(), f.file.Sync(), f.file.Close())
+	f.file = nil
+	if err != nil || runtime.GOOS == "windows" { // Windows cannot fsync a directory
+		return err
+	}
+
+	dir, err := os.Open(filepath.Dir(f.path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+func (f *recordFile) remove() (err error) {
+	if f.file != nil {
+		err = f.file.Close()
+	}
+	if f.exists {
+		err = errors.Join(err, os.Remove(f.path))
+	}
+	return err
+}

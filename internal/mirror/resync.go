@@ -1,0 +1,286 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// ResyncConfig configures Resync.
+type ResyncConfig struct {
+	Topic string
+	// Save receives each record that exists only in this cluster.
+	Save func(partition uint32, r *client.Record) error
+	// Confirm is called before any change. It must make the saved records durable. An error ends
+	// Resync.
+	Confirm func(*ResyncPlan) error
+}
+
+// ResyncPlan describes the changes of Resync.
+type ResyncPlan struct {
+	Topic string `json:"topic"`
+	// CopiesAgain is true if the topic is replaced by an empty one. Otherwise it keeps its records.
+	CopiesAgain  bool             `json:"copies_again"`
+	Differences  []LogDifference  `json:"differences"`
+	SavedRecords int64            `json:"saved_records"`
+	Offsets      []ResyncedOffset `json:"offsets"`
+	Notes        []Finding        `json:"notes"`
+}
+
+// resync holds the state of one call of Resync.
+type resync struct {
+	*Clusters
+	cfg         ResyncConfig
+	meta        *sourceMetadata
+	mirrors     *multiraftv1.ListMirrorsResponse
+	sourceTopic *sourceTopic
+	described   *multiraftv1.DescribeResponse
+	mirrored    *multiraftv1.MirroredTopic // has only a name and an ID if the topic is not mirrored
+	// hasSameSource is true if the topic is or was a mirror of the source topic.
+	hasSameSource bool
+	scans         []*logScan
+	plan          ResyncPlan
+}
+
+// Resync makes an existing topic follow the source again. It compares all records, and saves those
+// that exist only here. Unless the source continues the log, it replaces the topic by an empty one,
+// which the copier fills. It can be interrupted and repeated.
+func Resync(ctx context.Context, c *Clusters, cfg ResyncConfig) (*ResyncPlan, error) {
+	r := &resync{Clusters: c, cfg: cfg}
+	r.plan = ResyncPlan{Topic: cfg.Topic, Differences: []LogDifference{}, Notes: []Finding{}}
+
+	steps := []func(context.Context) error{r.describe, r.scan, r.planOffsets, r.addNotes, r.confirm, r.stopWrites,
+		r.planOffsets, r.follow}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return nil, fmt.Errorf("resync topic %s: %w", cfg.Topic, withAdvice(err, cfg.Topic))
+		}
+	}
+	return &r.plan, nil
+}
+
+func (r *resync) describe(ctx context.Context) (err error) {
+	r.meta, r.mirrors, err = r.describeBoth(ctx)
+	if err != nil {
+		return err
+	}
+
+	r.sourceTopic = r.meta.topics[r.cfg.Topic]
+	switch {
+	case !supportsRepair(r.mirrors):
+		return fmt.Errorf("the command needs cluster version 10: %w", client.UpgradeIncomplete)
+	case r.sourceTopic == nil:
+		return errors.New("the source has no such topic, or the user may not describe it")
+	case r.sourceTopic.err != nil:
+		return fmt.Errorf("describe the source topic: %w", r.sourceTopic.err)
+	}
+
+	r.described, err = r.describeLocal(ctx)
+	if err != nil {
+		return err
+	}
+
+	r.mirrored = &multiraftv1.MirroredTopic{Name: r.cfg.Topic, TopicId: r.described.GetTopicId()}
+	for _, t := range r.mirrors.GetTopics() {
+		if t.GetTopicId() == r.described.GetTopicId() {
+			_, sourceErr := r.meta.sourceOf(t)
+			r.mirrored, r.hasSameSource = t, sourceErr == nil
+		}
+	}
+	return nil
+}
+
+func (r *resync) describeLocal(ctx context.Context) (*multiraftv1.DescribeResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	return r.local.Describe(ctx, r.cfg.Topic, true)
+}
+
+func (r *resync) isFollowing() bool {
+	return r.mirrored.GetSource() != nil && !r.mirrored.GetPromoted()
+}
+
+func (r *resync) addNotes(ctx context.Context) error {
+	add := func(subject, message, fix string) {
+		r.plan.Notes = append(r.plan.Notes, Finding{subject, message, fix})
+	}
+	if !r.isFollowing() {
+		add("topic "+r.cfg.Topic, "the topic becomes read-only until its next promotion", "")
+	}
+	if !r.plan.CopiesAgain {
+		return nil
+	}
+
+	add("topic "+r.cfg.Topic, "the topic is deleted and created again, with a new topic ID",
+		"restart consumers that have no consumer group. While mrctl topic list --deleted shows the old topic, "+
+			"you can restore it under another name")
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	queues, err := r.local.Queues().List(ctx)
+	for _, q := range queues {
+		if slices.ContainsFunc(q.GetTopics(), func(t *multiraftv1.QueueTopic) bool {
+			return t.GetTopicId() == r.described.GetTopicId()
+		}) {
+			add("queue "+q.GetGroup(), "the queue loses its delivery state in the topic",
+				"add the topic again with mrctl queue alter, and set its position with mrctl queue reset")
+		}
+	}
+	return err
+}
+
+func (r *resync) confirm(context.Context) error { return r.cfg.Confirm(&r.plan) }
+
+// stopWrites makes the topic read-only, and checks that the scan has seen all its records. The faults
+// keep a copier from appending meanwhile, and prevent a promotion if Resync is interrupted.
+func (r *resync) stopWrites(ctx context.Context) error {
+	if r.isFollowing() {
+		return nil
+	}
+	if err := r.checkUnchanged(ctx); err != nil {
+		return err
+	}
+
+	req := &multiraftv1.StartMirrorRequest{TopicId: r.described.GetTopicId(), Source: r.identifySource()}
+	for i, s := range r.scans {
+		at := min(s.firstDifference, s.end)
+		req.Faults = append(req.Faults,
+			&multiraftv1.MirrorFault{Partition: uint32(i), Diverged: true, FromOffset: at, ToOffset: at + 1})
+	}
+
+	if err := r.start(ctx, req); err != nil {
+		return err
+	}
+	if !sleep(ctx, backQuietPeriod) { // each node rejects producers once it has the new metadata
+		return ctx.Err()
+	}
+	if err := r.checkUnchanged(ctx); err != nil {
+		return fmt.Errorf("the topic is now read-only, and keeps its records: %w", err)
+	}
+	return nil
+}
+
+func (r *resync) checkUnchanged(ctx context.Context) error {
+	now, err := r.describeLocal(ctx)
+	switch {
+	case err != nil:
+		return err
+	case now.GetTopicId() != r.described.GetTopicId():
+		return errLocalTopicReplaced
+	case !slices.EqualFunc(now.GetPartitions(), r.scans, func(p *multiraftv1.PartitionInfo, s *logScan) bool {
+		return p.GetHighWatermark() == s.end
+	}):
+		return errStillWriting
+	}
+	return nil
+}
+
+func (r *resync) identifySource() *multiraftv1.MirrorSource {
+	return r.meta.identify(r.sourceTopic, r.mirrored.GetSource().GetSelection())
+}
+
+func (r *resync) start(ctx context.Context, req *multiraftv1.StartMirrorRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	return r.local.Mirrors().StartWith(ctx, req)
+}
+
+// currentMirror returns the following topic that now has the name.
+func (r *resync) currentMirror(ctx context.Context) (*multiraftv1.MirroredTopic, error) {
+	mirrors, err := r.listMirrors(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, t := range following(mirrors.GetTopics()) {
+		if t.GetName() == r.cfg.Topic {
+			return t, nil
+		}
+	}
+	return nil, errLocalTopicReplaced
+}
+
+func (r *resync) follow(ctx context.Context) error {
+	t, err := r.currentMirror(ctx)
+	if err == nil && t.GetTopicId() != r.described.GetTopicId() {
+		err = errLocalTopicReplaced
+	}
+	if err != nil {
+		return err
+	}
+
+	if r.plan.CopiesAgain {
+		t, err = r.replaceTopic(ctx)
+	} else {
+		err = r.resolveFaults(ctx, t)
+	}
+	if err != nil {
+		return err
+	}
+	return r.storeOffsets(ctx, t.GetTopicId())
+}
+
+// resolveFaults keeps any fault that the copier has recorded since the start of the scan.
+func (r *resync) resolveFaults(ctx context.Context, current *multiraftv1.MirroredTopic) error {
+	seen := r.mirrored
+	if !r.isFollowing() {
+		seen = current
+	}
+
+	req := &multiraftv1.StartMirrorRequest{
+		TopicId:         current.GetTopicId(),
+		Source:          current.GetSource(),
+		OnlyIfFollowing: true,
+	}
+	for _, f := range seen.GetFaults() {
+		req.ResolvesFaultsUntilMs = max(req.ResolvesFaultsUntilMs, f.GetTimeMs())
+	}
+	return r.start(ctx, req)
+}
+
+// replaceTopic deletes the topic, which blocks the auto-creation of its name, and creates it again.
+func (r *resync) replaceTopic(ctx context.Context) (*multiraftv1.MirroredTopic, error) {
+	requestCtx, cancel := context.WithTimeout(ctx, 2*requestTimeout)
+	defer cancel()
+
+	// Nothing is deleted unless the new topic is known to be valid.
+	next, err := r.planTopic(requestCtx, r.mirrors, r.sourceTopic)
+	if err != nil {
+		return nil, err
+	}
+
+	summaries, err := r.listLocalTopics(ctx)
+	for _, t := range summaries {
+		if t.GetTopicId() == r.described.GetTopicId() {
+			next.Replicas = cmp.Or(t.GetReplicas(), next.Replicas)
+		}
+	}
+	if err == nil {
+		_, err = r.local.DeleteTopic(requestCtx, r.cfg.Topic)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	// A running copier may create the topic first.
+	err = r.local.Mirrors().CreateTopic(requestCtx, next, r.identifySource())
+	var created *multiraftv1.MirroredTopic
+	if err == nil || errors.Is(err, client.TopicExists) {
+		created, err = r.currentMirror(ctx)
+	}
+	if err != nil {
+		// The cause is not wrapped, because its remedy would be this command.
+		return nil, fmt.Errorf("the topic is deleted, but was not created again: %v; %s, and then set the "+
+			"offsets that were to be kept with mrctl consumer reset", err, safety.CopyOrExclude)
+	}
+	return created, nil
+}

@@ -1,0 +1,234 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func numbered(prefix string, count int) (values []string) {
+	for i := range count {
+		values = append(values, fmt.Sprint(prefix, i))
+	}
+	return values
+}
+
+func (s *scene) wantDifference(plan *ResyncPlan, offset int64) {
+	s.t.Helper()
+	if !plan.CopiesAgain || len(plan.Differences) != 1 || plan.Differences[0].Offset != offset {
+		s.t.Fatalf("Resync() = %+v, want one difference at offset %d", plan, offset)
+	}
+}
+
+// Both clusters have many more records after the cut than the comparison of the last ones covers.
+func TestResyncSavesFromFirstDifference(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.produce("orders", numbered("common", 121)...)
+		s.mustPromote()
+		s.here.produce("orders", numbered("lost", 500)...)
+		s.old.produce("orders", numbered("new", 600)...)
+
+		s.old.commit("shared", 130)
+		for group, offset := range map[string]int64{"shared": 600, "early": 100, "late": 400} {
+			s.here.commit(group, offset)
+		}
+
+		s.run(RunConfig{Existing: true})
+		s.awaitFinding("differ at offset 123")
+
+		plan, saved := s.resync()
+		s.wantDifference(plan, 123)
+		if len(saved) != 500 || saved[0] != 123 {
+			s.t.Errorf("saved %d records from offset %d, want 500 from 123", len(saved), saved[0])
+		}
+
+		s.finish()
+		got := []int64{s.here.committed("shared"), s.here.committed("early"), s.here.committed("late")}
+		if !slices.Equal(got, []int64{130, 100, 123}) {
+			s.t.Errorf("offsets of shared, early and late = %v, want [130 100 123]", got)
+		}
+	})
+}
+
+func TestRunRecordsFirstDifference(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.stop()
+		for offset := range int64(40) {
+			s.here.addLostRecord(2 + offset)
+		}
+		s.old.produce("orders", numbered("new", 50)...)
+
+		s.run(RunConfig{})
+		s.here.awaitProblem("orders has diverged", "differ at offset 2,")
+	})
+}
+
+// The source has compacted away its own record at the offset of one that it never received.
+func TestExistingRefusesCompactedDifference(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.configureOrders(eagerCompaction(3_600_000))
+		s.mustPromote()
+		s.here.produce("orders", "only here")
+		s.old.produce("orders", "c", "c")
+		s.old.awaitRecordCount(3)
+
+		s.run(RunConfig{Existing: true})
+		s.awaitFinding("differ at offset 2")
+		s.wantRefusal("after the cut")
+
+		plan, saved := s.resync()
+		s.wantDifference(plan, 2)
+		if !slices.Equal(saved, []int64{2}) {
+			s.t.Errorf("saved offsets = %v, want [2]", saved)
+		}
+		s.finish()
+	})
+}
+
+func TestResyncKeepsMovedGroup(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("billing", 0)
+		s.here.awaitGroupState(groupReady)
+		s.here.commit("billing", 1)
+		s.diverge()
+		s.awaitFinding("has diverged")
+
+		leave := s.here.join("billing")
+		_, _, err := s.tryResync(func(*ResyncPlan) error { return errors.New("must not ask") })
+		wantErrorWith(s.t, err, "stop them")
+		leave()
+
+		before := s.here.describe("orders").GetTopicId()
+		declined := errors.New("declined")
+		_, _, err = s.tryResync(func(*ResyncPlan) error { return declined })
+		if !errors.Is(err, declined) || s.here.describe("orders").GetTopicId() != before {
+			s.t.Fatalf("declined Resync() = %v, want that error and the same topic", err)
+		}
+
+		s.resync()
+		s.finish()
+		s.here.wantCommitted("billing", 1)
+	})
+}
+
+func TestResyncStopsForProducer(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.mustPromote()
+		_, _, err := s.tryResync(func(*ResyncPlan) error {
+			s.here.produce("orders", "not in the file")
+			return nil
+		})
+		wantErrorWith(s.t, err, "producers are still writing")
+		s.here.produce("orders", "still writable")
+
+		if _, saved := s.resync(); !slices.Equal(saved, []int64{2, 3}) {
+			s.t.Errorf("saved offsets = %v, want [2 3]", saved)
+		}
+		s.finish()
+	})
+}
+
+// The copier suspects a lost tombstone, but the source has only compacted a later value.
+func TestResyncResolvesHarmlessGap(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.configureOrders(eagerCompaction(1000))
+		s.wait(settingsInterval + roundInterval)
+		s.stop()
+		s.old.produce("orders", "a", "a", "a")
+		s.old.awaitRecordCount(2)
+
+		s.run(RunConfig{})
+		s.awaitFinding("before they were copied")
+		if plan, _ := s.resync(); plan.CopiesAgain {
+			s.t.Errorf("Resync() = %+v, want the topic kept", plan)
+		}
+		s.finish()
+	})
+}
+
+func TestDeletedMirrorKeepsItsName(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.stop()
+		_, err := s.here.DeleteTopic(s.t.Context(), "orders")
+		testkit.Must(s.t, err)
+
+		req := kmsg.NewPtrMetadataRequest()
+		req.AllowAutoTopicCreation = true
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("orders")}, {Topic: new("control")}}
+		resp, err := req.RequestWith(s.t.Context(), s.here.withSource(s.here).source.client)
+		testkit.Must(s.t, err)
+		for _, topic := range resp.Topics {
+			if err := kerr.ErrorForCode(topic.ErrorCode); (err == nil) != (*topic.Topic == "control") {
+				s.t.Errorf("auto-creation of %s = %v, want only control created", *topic.Topic, err)
+			}
+		}
+
+		s.run(RunConfig{})
+		s.finish()
+	})
+}
+
+func TestExistingEmptyTopicMissesNothing(t *testing.T) {
+	testkit.Integration(t)
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.produce("orders", "a", "b", "c")
+		old.deleteRecords(2)
+		here.createTopic("orders", 2)
+
+		s := newScene(t, old, here)
+		s.run(RunConfig{Existing: true})
+		s.finish()
+		if faults := s.status().GetTopics()[0].GetFaults(); len(faults) > 0 {
+			t.Errorf("faults = %v, want none", faults)
+		}
+	})
+}
+
+func TestSkipGivesUpOnlyLargeRecords(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.limitRecordBytes(1000)
+		large := client.Record{Value: make([]byte, 2000)}
+		_, err := s.old.AppendOnce(s.t.Context(), "orders", 0, client.Record{}, large, large, client.Record{})
+		testkit.Must(s.t, err)
+
+		s.awaitFinding("offset 3 cannot be copied")
+		if got := s.skip(); len(got) != 1 || got[0].From != 3 || got[0].To != 5 {
+			s.t.Fatalf("Skip() = %+v, want the offsets 3 and 4", got)
+		}
+
+		s.here.awaitRecordCount(4)
+		s.run(RunConfig{})
+		s.awaitFinding("skipped records within the offsets 3 to 4")
+		s.here.awaitNoProblem()
+
+		_, err = Skip(s.t.Context(), s.here.withSource(s.old), "orders", nil)
+		wantErrorWith(s.t, err, "no partition of topic orders has stopped")
+		if plan, _ := s.resync(); plan.CopiesAgain {
+			s.t.Errorf("Resync() after a skip = %+v, want the topic kept", plan)
+		}
+		wantText(s.t, s.mustPromote().Notes, "lacks skipped records")
+	})
+}
+
+func (s *scene) limitRecordBytes(bytes int) {
+	cfg := s.here.nodes.Configs[1]
+	cfg.RecordBytesMax = bytes
+	s.here.nodes.Configs[1] = cfg
+	s.here.nodes.Stop(1)
+	s.here.nodes.Start(1)
+	s.wait(2 * roundInterval)
+}
+
+func (s *scene) skip() []SkippedRange {
+	s.t.Helper()
+	skipped, err := Skip(s.t.Context(), s.here.withSource(s.old), "orders", func([]SkippedRange) error { return nil })
+	testkit.Must(s.t, err)
+	return skipped
+}

@@ -1,0 +1,250 @@
+package safety
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const (
+	// reportAgeMillisMax is the age up to which a report counts as current: four rounds of the copier.
+	reportAgeMillisMax = 20_000
+	// reportTimeoutMillis is how long a following topic may go without a report from its copier.
+	reportTimeoutMillis = 60_000
+
+	// TransactionWaitMillisMax is how long the other topics' committed offsets wait for an open
+	// transaction. It is the default timeout of Kafka's producers.
+	TransactionWaitMillisMax = 60_000
+	// hangingTransactionMillis is the longest transaction timeout that Kafka allows by default.
+	hangingTransactionMillis = 15 * 60_000
+)
+
+// Assess returns the risks of promoting t. For a promoted topic, it returns the risks of treating
+// the migration as finished. If o is nil, the copier's latest report stands in for it.
+func Assess(t *multiraftv1.MirroredTopic, o *Observation) Risks {
+	a := &assessment{topic: t, name: t.GetName()}
+	if !t.GetPromoted() {
+		a.assessFaults()
+	}
+
+	switch {
+	case o == nil:
+		a.assessReport()
+	case t.GetPromoted():
+		a.risks = append(a.risks, o.Errors...)
+		a.assessCut(o)
+	default:
+		a.risks = append(a.risks, o.Errors...)
+		a.assessPartitions(o)
+		a.assessSettings(o)
+		a.assessGroups(o)
+	}
+
+	for i := range a.risks {
+		a.risks[i].Topic = a.name
+	}
+	return a.risks
+}
+
+// HasCurrentReport reports whether a copier has reported on t in the last few rounds.
+func HasCurrentReport(t *multiraftv1.MirroredTopic) bool {
+	return t.GetReport() != nil && t.GetReportAgeMs() <= reportAgeMillisMax
+}
+
+type assessment struct {
+	topic *multiraftv1.MirroredTopic
+	name  string
+	risks Risks
+}
+
+// add adds a risk whose subject starts with "mirrored topic NAME".
+func (a *assessment) add(s Severity, predicate, why string, try Remedy) {
+	a.risks = append(a.risks, Risk{Severity: s, What: a.subject() + " " + predicate, Why: why, Try: try.For(a.name)})
+}
+
+// addUnknown adds a risk for a missing fact, unless an error already explains it.
+func (a *assessment) addUnknown(o *Observation, fact string) {
+	if o.Errors.Worst() < Pending {
+		a.add(Pending, "has not been checked", fact+" could not be read", FixCause)
+	}
+}
+
+func (a *assessment) subject() string { return "mirrored topic " + a.name }
+
+func (a *assessment) assessFaults() {
+	for _, f := range a.topic.GetFaults() {
+		r := Risk{Severity: Note, What: fmt.Sprintf("partition %d of %s ", f.GetPartition(), a.subject()), Fault: f}
+		offsets := fmt.Sprintf("within the offsets %d to %d", f.GetFromOffset(), f.GetToOffset()-1)
+
+		switch {
+		case f.GetDiverged():
+			r.Severity, r.Try = Failure, Resync.For(a.name)
+			r.What += "has diverged from its source"
+			r.Why = fmt.Sprintf("the two logs differ at offset %d, so copying has stopped. The source has probably "+
+				"lost records, for example in an unclean leader election", f.GetFromOffset())
+		case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED:
+			r.Severity, r.Try = Failure, Resync.For(a.name)
+			r.What += "may keep keys that the source has deleted"
+			r.Why = "the copy lagged for longer than delete.retention.ms, and the source compacted records " +
+				offsets + " before they were copied"
+		case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED:
+			r.What += "lacks skipped records"
+			r.Why = "an operator skipped records " + offsets + ", which cannot be copied"
+			r.Try = "check whether consumers in this cluster need those records"
+		default:
+			r.What += "has missed records"
+			r.Why = "the source deleted records " + offsets + " before they were copied"
+			r.Try = "check whether consumers in this cluster needed those records"
+		}
+		a.risks = append(a.risks, r)
+	}
+}
+
+func (a *assessment) assessReport() {
+	age, report := a.topic.GetReportAgeMs(), a.topic.GetReport()
+	add := func(s Severity, r *multiraftv1.HealthReason) {
+		a.risks = append(a.risks, Risk{Severity: s, What: r.GetWhat(), Why: r.GetWhy(), Try: r.GetTry()})
+	}
+
+	if age < reportTimeoutMillis {
+		for _, p := range report.GetProblems() {
+			add(Failure, p)
+		}
+		for _, r := range report.GetRisks() {
+			severity := Pending
+			if r.GetNeedsOperator() {
+				severity = Blocker
+			}
+			add(severity, r.GetReason())
+		}
+	}
+
+	silence := fmt.Sprintf("no copier has sent a report for %d s", age/1000)
+	switch {
+	case a.topic.GetPromoted():
+	case age >= reportTimeoutMillis:
+		a.add(Failure, "is not being copied", silence, StartCopier)
+	case !HasCurrentReport(a.topic):
+		a.add(Pending, "has an unknown lag", silence, StartCopier)
+	case !report.GetAssessed():
+		a.add(Pending, "has not been checked", "its copier is of an earlier release", "")
+	}
+}
+
+// assessCut finds records that the source has received since the promotion. A rehearsal and
+// `mrctl mirror back` leave a topic in that state.
+func (a *assessment) assessCut(o *Observation) {
+	var later int64
+	for i, p := range o.Partitions {
+		if !p.HasSourceEnd {
+			a.addUnknown(o, "the source's end offsets")
+			return
+		}
+
+		cut := int64(0) // the source may have added partitions
+		if i < len(a.topic.GetCut()) {
+			cut = a.topic.GetCut()[i]
+		}
+		later += max(0, p.SourceEnd-cut)
+	}
+
+	if later > 0 {
+		a.risks = append(a.risks, WrittenAfterPromotion(a.name,
+			fmt.Sprintf("the source has %d offsets after the cut, which are not being copied", later)))
+	}
+}
+
+// WrittenAfterPromotion returns the risk of a promoted topic whose source has other records.
+func WrittenAfterPromotion(topic, why string) Risk {
+	what := fmt.Sprintf("topic %s was written at the source after its promotion", topic)
+	return Risk{Severity: Failure, What: what, Why: why, Try: FollowAgainOrMove.For(topic)}
+}
+
+func (a *assessment) assessPartitions(o *Observation) {
+	if o.IsSourceWritten {
+		a.add(Pending, "is still being written at the source", "its end offsets have moved", StopProducers)
+	}
+
+	if here := int(a.topic.GetPartitions()); len(o.Partitions) > here {
+		a.add(Pending, "lacks partitions", fmt.Sprintf("the source has %d, and this cluster %d", len(o.Partitions), here),
+			AwaitCopier)
+	} else if len(o.Partitions) < here {
+		a.addUnknown(o, "the source's partitions")
+	}
+
+	// Each kind of risk is listed once, with its first partition.
+	var kinds Risks
+	more := map[string]int{}
+	for i, p := range o.Partitions[:min(len(o.Partitions), int(a.topic.GetPartitions()))] {
+		for _, r := range a.risksOfPartition(&p, o) {
+			key := fmt.Sprint(r.Severity, r.What)
+			more[key]++
+			if more[key] == 1 {
+				r.Why = fmt.Sprintf("partition %d %s", i, r.Why)
+				kinds = append(kinds, r)
+			}
+		}
+	}
+
+	for _, r := range kinds {
+		if n := more[fmt.Sprint(r.Severity, r.What)] - 1; n > 0 {
+			r.Why += fmt.Sprintf(" (and %d more partitions)", n)
+		}
+		a.risks = append(a.risks, r)
+	}
+}
+
+func (a *assessment) risksOfPartition(p *Partition, o *Observation) Risks {
+	one := &assessment{name: a.name}
+	isKnown := p.HasLog && p.HasSourceStart && p.HasSourceEnd
+	isExplained := o.Errors.Worst() >= Pending
+	ends := fmt.Sprintf("ends at offset %d here and at %d at the source", p.End, p.SourceEnd)
+
+	switch {
+	case !isKnown && isExplained:
+	case !isKnown:
+		one.add(Pending, "has an unknown lag", "has no current offsets from both clusters", FixCause)
+	case p.AwaitsTransaction && p.End < p.SourceEnd:
+		one.addTransaction(p, ends)
+	case p.End < p.SourceEnd:
+		one.add(Pending, "lacks records", ends, AwaitCopier)
+	case p.End > p.SourceEnd && !isExplained:
+		one.add(Pending, "is ahead of its source", ends, Resync)
+	case !p.IsCompared && !isExplained:
+		one.add(Pending, "has not been checked", "has not been compared with the source", AwaitCopier)
+	}
+
+	starts := fmt.Sprintf("starts at offset %d here and at %d at the source", p.Start, p.SourceStart)
+	switch {
+	case !isKnown:
+	case p.Start > p.SourceStart:
+		one.add(Blocker, "lacks its oldest records", starts, Resync)
+	case p.Start < p.SourceStart:
+		one.add(Adjustable, "has records that the source has deleted", starts, AwaitCopier)
+	}
+	return one.risks
+}
+
+func (a *assessment) addTransaction(p *Partition, ends string) {
+	severity := Pending
+	if p.TransactionWaitMillis > TransactionWaitMillisMax {
+		severity = Blocker
+		ends += ", and committed offsets are copied without waiting for it"
+	}
+	if p.TransactionWaitMillis > hangingTransactionMillis {
+		severity = Failure
+	}
+	a.add(severity, "waits for an open transaction at the source", ends, EndTransaction)
+}
+
+func (a *assessment) assessSettings(o *Observation) {
+	switch {
+	case !o.HasSettings:
+		a.addUnknown(o, "the source's settings")
+	case len(o.ChangedSettings) > 0:
+		a.add(Adjustable, "has other settings than its source",
+			"the values of "+strings.Join(slices.Sorted(slices.Values(o.ChangedSettings)), ", ")+" differ", AwaitCopier)
+	}
+}

@@ -1,0 +1,80 @@
+package safety
+
+import (
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+)
+
+func (a *assessment) assessGroups(o *Observation) {
+	if !o.HasGroups {
+		a.addUnknown(o, "the committed offsets")
+		return
+	}
+
+	hasUnread := false
+	for _, g := range o.Groups {
+		if g.HasSourceMembers {
+			a.risks = append(a.risks, Risk{
+				Severity: Note,
+				What:     fmt.Sprintf("consumer group %s still has members at the source", quote.Word(g.Name)),
+				Why:      "they will not receive the records that are produced here",
+				Try:      "keep the copier running until you have moved the consumer group",
+			})
+		}
+
+		var found Risks
+		for _, offset := range g.Offsets {
+			if offset.Partition >= len(o.Partitions) || !o.Partitions[offset.Partition].HasSourceEnd {
+				continue // assessPartitions reports it
+			}
+
+			end := o.Partitions[offset.Partition].SourceEnd
+			hasUnread = hasUnread || max(offset.Source, offset.Local) < end
+			if r, ok := a.riskOfOffset(&g, offset, end); ok && (len(found) == 0 || r.Severity > found[0].Severity) {
+				found = Risks{r}
+			}
+		}
+		a.risks = append(a.risks, found...)
+	}
+
+	if o.MayExpire && hasUnread {
+		a.add(Blocker, "could lose unread records to retention",
+			"the cluster version cannot hold retention after a promotion", Finalize)
+	}
+}
+
+func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, ok bool) {
+	format := func(offset int64) string {
+		if offset == NoOffset {
+			return "no offset"
+		}
+		return fmt.Sprint("offset ", offset)
+	}
+
+	r := Risk{
+		What: fmt.Sprintf("consumer group %s has other offsets here than at the source", quote.Word(g.Name)),
+		Why: fmt.Sprintf("in partition %d of topic %s, the group has %s here and %s at the source",
+			o.Partition, a.name, format(o.Local), format(o.Source)),
+		Try: ReplaceOffsets.For(g.Name),
+	}
+
+	switch {
+	case o.Source == NoOffset && g.HasMembers:
+		return r, false // the group exists only here
+	case o.Source == NoOffset && o.Origin == Earlier,
+		o.Origin == Moved && o.Local < min(o.Source, sourceEnd),
+		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && g.HasSourceMembers:
+		r.Severity = Blocker
+	case o.Source == NoOffset && o.Origin == UnknownOrigin,
+		o.Source != NoOffset && o.Origin == Moved && o.Local > o.Source:
+		r.Severity = Note
+		r.Why += ", which is expected if it has consumed here"
+	case o.NeedsCopy(sourceEnd) && !g.HasSourceMembers:
+		// The offsets of a running consumer group never stay equal, and it is not moving yet.
+		r.Severity = Adjustable
+	default:
+		return r, false
+	}
+	return r, true
+}

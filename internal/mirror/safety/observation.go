@@ -1,0 +1,79 @@
+package safety
+
+// Observation holds what a caller has read about one topic from both clusters.
+type Observation struct {
+	// Errors holds the operations on the topic that have failed.
+	Errors Risks
+	// Partitions has one element for each partition of the source topic.
+	Partitions []Partition
+	// IsSourceWritten is true if an end offset at the source has changed during the observation.
+	IsSourceWritten bool
+
+	HasSettings     bool
+	ChangedSettings []string // names of the settings whose values differ
+	// MayExpire is true if retention could delete copied records right after the promotion.
+	MayExpire bool
+
+	HasGroups bool
+	Groups    []Group // the selected consumer groups with offsets in the topic, in either cluster
+}
+
+// Partition describes both logs of a partition.
+type Partition struct {
+	HasLog     bool
+	Start, End int64
+
+	HasSourceStart, HasSourceEnd bool
+	SourceStart, SourceEnd       int64
+
+	// IsCompared is true if the last records here have matched the source.
+	IsCompared bool
+	// AwaitsTransaction is true if the copy has reached an open transaction at the source.
+	AwaitsTransaction     bool
+	TransactionWaitMillis int64
+}
+
+// Group holds a consumer group's committed offsets in one topic.
+type Group struct {
+	Name                         string
+	HasMembers, HasSourceMembers bool
+	Offsets                      []Offset
+}
+
+// NoOffset stands for a missing committed offset.
+const NoOffset = -1
+
+// Offset compares the committed offsets of one partition.
+type Offset struct {
+	Partition     int
+	Source, Local int64
+	Origin        Origin // of Local
+	// HasOtherMetadata is true if the two offsets were committed with different metadata.
+	HasOtherMetadata bool
+}
+
+// Origin is the way in which a committed offset got into this cluster.
+type Origin int
+
+// The origins.
+const (
+	// UnknownOrigin means that the node is of a release that does not report the origin.
+	UnknownOrigin Origin = iota
+	// Copied offsets were stored by a copier.
+	Copied
+	// Earlier offsets were committed before the topic began to follow. Copied ones replace them.
+	Earlier
+	// Moved offsets were committed by a consumer of the mirror, and are never replaced.
+	Moved
+)
+
+// NeedsCopy reports whether copying the source's offset would change the offset here.
+func (o Offset) NeedsCopy(sourceEnd int64) bool {
+	switch {
+	case o.Local == NoOffset:
+		return o.Source != NoOffset
+	case o.Source == NoOffset:
+		return o.Origin == Copied
+	}
+	return o.Origin != Moved && (o.Local != min(o.Source, sourceEnd) || o.HasOtherMetadata)
+}
