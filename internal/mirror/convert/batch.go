@@ -26,6 +26,8 @@ const (
 	attributesAt      = 21
 	flagsAt           = 22
 	lastOffsetDeltaAt = 23
+	firstTimestampAt  = 27
+	maxTimestampAt    = 35
 	producerIDAt      = 43
 	recordCountAt     = 57
 
@@ -39,14 +41,20 @@ var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // sourceBatch is a batch from a fetch response, with a verified checksum.
 type sourceBatch struct {
-	bytes                 []byte
+	bytes                 []byte            // in format 2
+	isConverted           bool              // from format 0 or 1; bytes is then uncompressed
+	fetchedBytes          int               // the size in the response
+	codec                 recordbatch.Codec // the codec at the source
 	baseOffset, endOffset int64
 	producerID            int64
+	// decodeErr is set for a message of format 0 or 1 that cannot be converted. bytes then holds a
+	// placeholder record, which must not be compared or copied.
+	decodeErr error
 }
 
 // parseFirstBatch parses the batch at the start of b. ok is false if b holds only a part of a
-// batch, as the end of a fetch response may.
-func parseFirstBatch(b []byte) (batch sourceBatch, ok bool, err error) {
+// batch, as the end of a fetch response may. from is the offset after the previous batch.
+func parseFirstBatch(b []byte, from, highWatermark int64) (batch sourceBatch, ok bool, err error) {
 	if len(b) <= magicAt {
 		return batch, false, nil
 	}
@@ -54,7 +62,7 @@ func parseFirstBatch(b []byte) (batch sourceBatch, ok bool, err error) {
 	length := int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + lengthEnd
 	switch {
 	case b[magicAt] < 2:
-		return batch, false, ErrOldFormat
+		return parseLegacyBatch(b, from, highWatermark)
 	case b[magicAt] > 2 || length < recordbatch.HeaderBytes:
 		return batch, false, fmt.Errorf("%w: format %d, length %d", recordbatch.ErrMalformed, b[magicAt], length)
 	case length > int64(len(b)):
@@ -74,10 +82,12 @@ func parseFirstBatch(b []byte) (batch sourceBatch, ok bool, err error) {
 	}
 
 	return sourceBatch{
-		bytes:      b,
-		baseOffset: base,
-		endOffset:  base + lastDelta + 1,
-		producerID: int64(binary.BigEndian.Uint64(b[producerIDAt:])),
+		bytes:        b,
+		fetchedBytes: len(b),
+		codec:        codecOf(b),
+		baseOffset:   base,
+		endOffset:    base + lastDelta + 1,
+		producerID:   int64(binary.BigEndian.Uint64(b[producerIDAt:])),
 	}, true, nil
 }
 
@@ -87,12 +97,17 @@ func (b *sourceBatch) recordCount() int64 {
 	return int64(binary.BigEndian.Uint32(b.bytes[recordCountAt:]))
 }
 
-// withoutProducer returns a copy of b that belongs to no producer and no transaction. A foreign
-// producer ID could collide with one of this cluster, whose batches would then count as duplicates.
+// withoutProducer returns the batch without its producer and transaction, in memory that does not
+// alias the response. A foreign producer ID could collide with one of this cluster, whose batches
+// would then count as duplicates.
 //
 // Clearing the delete horizon flag changes no timestamp, because the records' timestamps are
 // relative to the header field that holds the horizon.
 func (b *sourceBatch) withoutProducer() []byte {
+	if b.isConverted {
+		return b.bytes
+	}
+
 	clean := slices.Clone(b.bytes)
 	clean[flagsAt] &^= transactionalFlag | controlFlag | deleteHorizonFlag
 	recordbatch.SetProducer(clean, recordbatch.None)

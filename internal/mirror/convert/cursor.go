@@ -130,11 +130,11 @@ func (c *Cursor) sourceBehindError(highWatermark int64) error {
 func (c *Cursor) convertBatches(f Fetched) error {
 	filter := newCommitFilter(f.Aborted)
 	for rest := f.Batches; !c.isOutputFull(); {
-		b, ok, err := parseFirstBatch(rest)
+		b, ok, err := parseFirstBatch(rest, c.fetchOffset, f.HighWatermark)
 		if !ok {
 			return err
 		}
-		rest = rest[len(b.bytes):]
+		rest = rest[b.fetchedBytes:]
 
 		if b.endOffset > f.HighWatermark {
 			return c.postponeBatch(&b, f.HighWatermark)
@@ -165,6 +165,9 @@ func (c *Cursor) postponeBatch(b *sourceBatch, highWatermark int64) error {
 
 func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 	if isCommitted && max(b.baseOffset, c.fetchOffset) < c.tail.End {
+		if b.decodeErr != nil {
+			return b.decodeErr
+		}
 		if err := c.tail.compareBatch(b.withoutProducer(), c.fetchOffset, c.limits.BatchBytesMax); err != nil {
 			return err
 		}
@@ -183,7 +186,8 @@ func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 	}
 
 	from := max(c.fetchOffset, c.end)
-	if b.endOffset > from && (b.baseOffset > from || b.recordCount() < b.endOffset-b.baseOffset) {
+	hasGaps := b.decodeErr == nil && b.recordCount() < b.endOffset-b.baseOffset
+	if b.endOffset > from && (b.baseOffset > from || hasGaps) {
 		c.sawCompaction = true
 	}
 
@@ -203,14 +207,14 @@ func (c *Cursor) convertBatch(b *sourceBatch, isCommitted bool) error {
 // output became full.
 func (c *Cursor) copyRecords(b *sourceBatch, from int64) (isComplete bool, err error) {
 	batch := b.withoutProducer()
-	if b.baseOffset >= from && isStorable(batch, c.limits) {
+	if b.decodeErr == nil && b.baseOffset >= from && codecOf(batch) == b.codec && isStorable(batch, c.limits) {
 		c.addItem(batch, b.endOffset)
 		return true, nil
 	}
 
 	// All records are checked first, so that the range in the error does not depend on the parts.
 	plain, err := decodeAll(batch)
-	if err != nil {
+	if err := cmp.Or(b.decodeErr, err); err != nil {
 		return false, &UncopyableError{From: max(from, b.baseOffset), To: b.endOffset, Cause: err}
 	}
 
@@ -225,7 +229,7 @@ func (c *Cursor) copyRecords(b *sourceBatch, from int64) (isComplete bool, err e
 		if storable == nil {
 			return false, cutErr
 		}
-		return true, cmp.Or(c.addPart(storable, codecOf(batch)), cutErr)
+		return true, cmp.Or(c.addPart(storable, b.codec), cutErr)
 	})
 	return isComplete, err
 }

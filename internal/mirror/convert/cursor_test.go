@@ -122,7 +122,7 @@ func TestConvertBatches(t *testing.T) {
 		}, "10[10]11 11[13]14 14[15]16 16[]17", nil},
 		{"corrupt", [][]byte{batchAt(t, 1, 0, 10), corrupt, batchAt(t, 1, 0, 13)}, "10[10]11", recordbatch.ErrCorrupt},
 		{"wrong count", [][]byte{withField(batchAt(t, 1, 0, 10, 11), recordCountAt, 1)}, "", recordbatch.ErrMalformed},
-		{"format 0", [][]byte{make([]byte, 30)}, "", ErrOldFormat},
+		{"zeros", [][]byte{make([]byte, 30)}, "", recordbatch.ErrMalformed},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := NewCursor(Tail{From: 10, End: 10}, testBatchBytesMax)

@@ -6,7 +6,7 @@ import (
 )
 
 var (
-	// ErrOldFormat means that the source stores records in message format 0 or 1.
+	// ErrOldFormat is no longer returned, because message formats 0 and 1 are converted.
 	ErrOldFormat = errors.New("the source stores records in message format 0 or 1")
 	// ErrSourceBehind means that the source's log ends before the copy does. That is normal for a
 	// moment after a leader change at the source.
