@@ -22,7 +22,14 @@ var (
 	certificateKey = regexp.MustCompile(`^ssl\.((ca|certificate|key)\.(location|pem)|` +
 		`truststore\.(location|certificates)|keystore\.(location|key|certificate\.chain))$`)
 	optionKey = regexp.MustCompile(`^(security\.protocol|sasl\.mechanisms?|enable\.ssl\.certificate\.verification|` +
-		`ssl\.((trust|key)store\.type|endpoint\.identification\.algorithm|protocol|enabled\.protocols))$`)
+		`ssl\.((trust|key)store\.(type|password)|key\.password|endpoint\.identification\.algorithm|` +
+		`protocol|enabled\.protocols))$`)
+	// leftoverKey matches the settings of brokers, of the JVM and of other SASL mechanisms. Ignoring
+	// them changes neither the client's identity nor the servers that it trusts.
+	leftoverKey = regexp.MustCompile(`^(sasl\.(kerberos\..*|login\.(refresh|retry|connect|read)\..*|` +
+		`enabled\.mechanisms|mechanism\.inter\.broker\.protocol)|security\.inter\.broker\.protocol|` +
+		`ssl\.((key|trust)manager\.algorithm|secure\.random\.implementation|provider|client\.auth))$`)
+	storeType = regexp.MustCompile(`^(?i:PEM|JKS|PKCS12)$`)
 )
 
 // settings holds the properties of a file. Errors name keys and never quote values, because a
@@ -108,10 +115,9 @@ func (s settings) validate(useSASL, useTLS bool) error {
 			return fmt.Errorf("%s is unused; remove it or set security.protocol to SASL_SSL or SASL_PLAINTEXT", key)
 		case isCertificate && !useTLS:
 			return fmt.Errorf("%s is unused; remove it or set security.protocol to SSL or SASL_SSL", key)
-		case strings.HasSuffix(name, "store.type") && !strings.EqualFold(value, "PEM"),
-			strings.HasSuffix(name, "store.password"), key == "ssl.key.password":
-			return fmt.Errorf("%s: %s, and remove this setting", name, pemAdvice)
-		case name == "", isCredential, isCertificate, optionKey.MatchString(key):
+		case strings.HasSuffix(name, "store.type") && !storeType.MatchString(value):
+			return fmt.Errorf("%s is not supported; use JKS, PKCS12 or PEM", name)
+		case name == "", isCredential, isCertificate, optionKey.MatchString(key), leftoverKey.MatchString(key):
 		case strings.HasPrefix(key, "sasl."):
 			return fmt.Errorf("%s is not supported; remove it and %s", name, mechanismAdvice)
 		default:

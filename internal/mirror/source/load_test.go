@@ -94,7 +94,7 @@ func TestLoadErrorsNameTheSetting(t *testing.T) {
 		"sasl.mechanism=GSSAPI", "sasl.mechanism=AWS_MSK_IAM", "sasl.oauthbearer.client.secret=sécret",
 		"sasl.password=sécret ", "sasl.password=sécret2",
 		jaasLine, jaasLine + `username=u password="sécret`, jaasLine + `username=u password="${file:a:b}";`,
-		"ssl.truststore.type=JKS", "ssl.key.password=sécret", "ssl.crl.location=x", "ssl.ca.location=sécret",
+		"ssl.truststore.type=BCFKS", "ssl.crl.location=x", "ssl.ca.location=sécret",
 		"ssl.keystore.location=" + writeFile(t, "\xfe\xed\xfe\xed"), "ssl.enabled.protocols=TLSv1",
 		"ssl.key.pem=-----BEGIN ENCRYPTED PRIVATE KEY-----sécret", "enable.ssl.certificate.verification=false",
 	} {

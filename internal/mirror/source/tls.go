@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-const pemAdvice = "only unencrypted PEM is supported; convert JKS with `keytool -importkeystore`, " +
-	"PKCS12 with `openssl pkcs12 -nodes`, or an encrypted key with `openssl pkey`"
+const formatAdvice = "the format is not supported; use unencrypted PEM, which `openssl pkey` makes from an " +
+	"encrypted key, or a JKS or PKCS12 file in " + trustStoreLocation + " or " + keyStoreLocation
 
 var pemBoundary = regexp.MustCompile(`-----(BEGIN|END) [A-Z0-9 ]+-----`)
 
@@ -60,21 +60,33 @@ func (s settings) loadTLS() (func(string) *tls.Config, error) {
 }
 
 func (s settings) loadCertificates() (*tls.Config, error) {
-	caName, ca, caErr := s.readPEM("ssl.truststore.location", "ssl.truststore.certificates",
+	caName, ca, caErr := s.readCertificates(trustStoreLocation, "ssl.truststore.certificates",
 		"ssl.ca.location", "ssl.ca.pem")
-	chainName, chain, chainErr := s.readPEM("ssl.keystore.certificate.chain", "ssl.keystore.location",
+	chainName, chain, chainErr := s.readCertificates("ssl.keystore.certificate.chain", keyStoreLocation,
 		"ssl.certificate.location", "ssl.certificate.pem")
-	keyName, key, keyErr := s.readPEM("ssl.keystore.key", "ssl.keystore.location", "ssl.key.location", "ssl.key.pem")
+	keyName, key, keyErr := s.readCertificates("ssl.keystore.key", keyStoreLocation,
+		"ssl.key.location", "ssl.key.pem")
 	if err := cmp.Or(caErr, chainErr, keyErr); err != nil {
 		return nil, err
 	}
 
 	config := new(tls.Config)
 	if ca != nil {
+		if isStore(ca) {
+			if ca, caErr = s.readTrustStore(ca); caErr != nil {
+				return nil, caErr
+			}
+		}
+
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(ca) {
-			return nil, fmt.Errorf("%s has no valid certificate; provide the CA certificate as PEM", caName)
+			return nil, fmt.Errorf("%s has no valid certificate; provide the CA certificate", caName)
 		}
+	}
+
+	if isStore(key) {
+		config.Certificates, keyErr = s.readKeyStore(key)
+		return config, keyErr
 	}
 
 	if chain != nil || key != nil {
@@ -89,8 +101,9 @@ func (s settings) loadCertificates() (*tls.Config, error) {
 	return config, nil
 }
 
-// readPEM returns the synonym that is set and its PEM data, which is nil if none is set.
-func (s settings) readPEM(keys ...string) (string, []byte, error) {
+// readCertificates returns the synonym that is set and its data, which is nil if none is set. The
+// data is PEM, or the content of a JKS or PKCS12 store.
+func (s settings) readCertificates(keys ...string) (string, []byte, error) {
 	key, err := s.pick(keys...)
 	value := trimQuotes(strings.TrimSpace(s[key]))
 	if err != nil || value == "" || key == "ssl.ca.location" && value == "probe" {
@@ -103,12 +116,16 @@ func (s settings) readPEM(keys ...string) (string, []byte, error) {
 			return key, nil, fmt.Errorf("open the file in %s: %w", key, err)
 		}
 
+		if (key == trustStoreLocation || key == keyStoreLocation) && isStore(data) {
+			return key, data, nil
+		}
+
 		value = string(data)
 	}
 
 	isEncrypted := strings.Contains(value, "BEGIN ENCRYPTED") || strings.Contains(value, "4,ENCRYPTED")
 	if isEncrypted || !pemBoundary.MatchString(value) {
-		return key, nil, fmt.Errorf("%s: %s", key, pemAdvice)
+		return key, nil, fmt.Errorf("%s: %s", key, formatAdvice)
 	}
 
 	// Continued lines lose the line breaks that encoding/pem requires around a boundary.
