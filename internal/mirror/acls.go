@@ -21,25 +21,27 @@ import (
 
 const aclsPerRequest = 500
 
-var (
-	distinguishedName = regexp.MustCompile(`(?i)[:,] *CN=`)
-	// javaIPv6 is the only spelling of an IPv6 address that every Kafka release matches.
-	javaIPv6 = regexp.MustCompile(`^((0|[1-9a-f][0-9a-f]*)(:|$)){8}$`)
-)
+// javaIPv6 is the only spelling of an IPv6 address that every Kafka release matches.
+var javaIPv6 = regexp.MustCompile(`^((0|[1-9a-f][0-9a-f]*)(:|$)){8}$`)
 
-// ACLResult describes the source's ACLs and users. If it has problems, nothing was copied.
+// ACLResult describes the source's ACLs and users.
 type ACLResult struct {
 	HasAuthorizer bool     `json:"source_has_authorizer"`
-	ACLs          []string `json:"acls"`  // the ACLs that can be represented here
-	Added         int      `json:"added"` // how many of them this call has added
-	MissingUsers  []string `json:"missing_users"`
+	ACLs          []string `json:"acls"`    // the ACLs that can be represented here
+	Added         int      `json:"added"`   // how many of them this call has added
+	Omitted       int      `json:"omitted"` // the ALLOW ACLs that cannot be represented
+	// IsRefused is true if no ACL is copied, because a partial copy could grant too much.
+	IsRefused    bool     `json:"refused"`
+	MissingUsers []string `json:"missing_users"`
 	Findings
 
 	rules []acl.Rule
+	users map[string]bool // the source's users that may have a password
 }
 
 // CopyACLs adds the source's ACLs to this cluster, and removes none. It adds all DENY ACLs first,
-// so an interrupted call has not granted more than the source does.
+// so an interrupted call has not granted more than the source does. An omitted ALLOW is a problem
+// in the result, but the other ACLs are still added.
 func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, error) {
 	if _, _, err := c.describeBoth(ctx); err != nil {
 		return nil, err
@@ -49,8 +51,18 @@ func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, erro
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return nil, fmt.Errorf("%w; at the source, allow the user to Describe the cluster", err)
 	}
-	if err != nil || isDryRun || len(result.Problems) > 0 {
+	if err != nil {
 		return result, err
+	}
+
+	result.IsRefused = len(result.Problems) > 0
+	if result.Omitted > 0 {
+		result.addProblem("ACLs",
+			fmt.Sprintf("ALLOW ACLs that are omitted, so that their clients are denied here: %d", result.Omitted),
+			"read the note for each, and replace the ones that are needed with mrctl acl allow")
+	}
+	if isDryRun || result.IsRefused {
+		return result, nil
 	}
 
 	for chunk := range slices.Chunk(result.rules, aclsPerRequest) {
@@ -84,7 +96,7 @@ func (c *Clusters) addACLs(ctx context.Context, rules []acl.Rule) (added int, er
 	return int(resp.GetAdded()), err
 }
 
-func (c *Clusters) planACLs(ctx context.Context) (*ACLResult, error) {
+func (s *sourceCluster) listACLs(ctx context.Context) ([]kmsg.DescribeACLsResponseResource, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -93,37 +105,83 @@ func (c *Clusters) planACLs(ctx context.Context) (*ACLResult, error) {
 	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
 	req.Operation = kmsg.ACLOperationAny
 	req.PermissionType = kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, c.source.client)
+	resp, err := req.RequestWith(ctx, s.client)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+	if err != nil {
 		return nil, fmt.Errorf("list the source's ACLs: %w", err)
 	}
+	return resp.Resources, nil
+}
 
-	result := convertACLs(resp.Resources)
+func (s *sourceCluster) listSCRAMUsers(ctx context.Context) (names []string, err error) {
+	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, s.client)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, u := range resp.Results {
+		names = append(names, u.User)
+	}
+	return names, kerr.ErrorForCode(resp.ErrorCode)
+}
+
+func (c *Clusters) planACLs(ctx context.Context) (*ACLResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	resources, err := c.source.listACLs(ctx)
+	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		return nil, err
+	}
+
+	scramUsers, scramErr := c.source.listSCRAMUsers(ctx)
+	result := convertACLs(resources, scramUsers)
 	result.HasAuthorizer = err == nil
+	if scramErr != nil {
+		result.addNote("users", "list the source's SCRAM users: "+scramErr.Error(), "compare the users by hand")
+	}
 	return result, c.findMissingUsers(ctx, result)
 }
 
-func convertACLs(resources []kmsg.DescribeACLsResponseResource) *ACLResult {
-	result := &ACLResult{ACLs: []string{}, MissingUsers: []string{}, Findings: newFindings()}
+func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []string) *ACLResult {
+	result := &ACLResult{ACLs: []string{}, MissingUsers: []string{}, Findings: newFindings(), users: map[string]bool{}}
+	for _, name := range scramUsers {
+		result.users[name] = true
+	}
+
+	principals := newPrincipalMap(resources, scramUsers)
+	translated := map[string]string{}
 	for _, resource := range resources {
 		for _, entry := range resource.ACLs {
-			rule, err := convertACL(resource, entry)
+			rule, err := convertACL(resource, entry, principals)
 			subject := fmt.Sprintf("ACL %v %s %v on %v %s",
 				entry.PermissionType, entry.Principal, entry.Operation, resource.ResourceType, resource.ResourceName)
 
 			switch {
+			case err == nil && rule.Principal != entry.Principal:
+				result.rules = append(result.rules, rule)
+				translated[entry.Principal] = rule.Principal
 			case err == nil:
 				result.rules = append(result.rules, rule)
+				if rule.Principal != acl.AnyPrincipal && rule.Principal != acl.AnonymousPrincipal {
+					result.users[strings.TrimPrefix(rule.Principal, userPrefix)] = true
+				}
 			case entry.PermissionType == kmsg.ACLPermissionTypeAllow:
+				result.Omitted++
 				result.addNote(subject, "omitted: "+err.Error(), "if it is needed, replace it with mrctl acl allow")
 			default:
 				result.addProblem(subject, "cannot be represented: "+err.Error(),
 					"replace this ACL at the source, or create all ACLs by hand with mrctl acl")
 			}
 		}
+	}
+
+	for _, principal := range slices.Sorted(maps.Keys(translated)) {
+		result.addNote("principal "+principal,
+			"becomes "+translated[principal]+", which matches every certificate and user with that name",
+			"make sure that no other client has that name")
 	}
 
 	if len(result.rules) > metadata.RulesMax {
@@ -135,15 +193,17 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource) *ACLResult {
 	slices.SortFunc(result.rules, func(a, b acl.Rule) int {
 		return cmp.Or(rank[a.Deny]-rank[b.Deny], cmp.Compare(a.String(), b.String()))
 	})
+	result.rules = slices.Compact(result.rules) // several distinguished names can have one common name
 	for _, r := range result.rules {
 		result.ACLs = append(result.ACLs, r.String())
 	}
 	return result
 }
 
-func convertACL(resource kmsg.DescribeACLsResponseResource, e kmsg.DescribeACLsResponseResourceACL) (acl.Rule, error) {
-	r := acl.Rule{
-		Principal: e.Principal,
+func convertACL(
+	resource kmsg.DescribeACLsResponseResource, e kmsg.DescribeACLsResponseResourceACL, principals principalMap,
+) (r acl.Rule, err error) {
+	r = acl.Rule{
 		Host:      e.Host,
 		Operation: acl.Operation(e.Operation),
 		Deny:      e.PermissionType != kmsg.ACLPermissionTypeAllow,
@@ -153,11 +213,12 @@ func convertACL(resource kmsg.DescribeACLsResponseResource, e kmsg.DescribeACLsR
 		},
 	}
 
+	r.Principal, err = principals.translate(e.Principal, r.Deny)
 	switch {
+	case err != nil:
+		return r, err
 	case !r.Prefixed && resource.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral:
 		return r, errors.New("the pattern type is neither LITERAL nor PREFIXED")
-	case distinguishedName.MatchString(r.Principal):
-		return r, errors.New("this cluster identifies a certificate by its common name, not its distinguished name")
 	case !r.Deny && !isPortableHost(r.Host):
 		return r, fmt.Errorf("the host %q may match no client at the source", r.Host)
 	}
@@ -177,24 +238,7 @@ func isPortableHost(host string) bool {
 
 // findMissingUsers lists the source's SCRAM users and ACL principals that are not users here.
 func (c *Clusters) findMissingUsers(ctx context.Context, result *ACLResult) error {
-	names := map[string]bool{}
-	for _, r := range result.rules {
-		if r.Principal != acl.AnyPrincipal && r.Principal != acl.AnonymousPrincipal {
-			names[strings.TrimPrefix(r.Principal, "User:")] = true
-		}
-	}
-
-	scram, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, c.source.client)
-	if err == nil {
-		err = kerr.ErrorForCode(scram.ErrorCode)
-		for _, u := range scram.Results {
-			names[u.User] = true
-		}
-	}
-	if err != nil {
-		result.addNote("users", "list the source's SCRAM users: "+err.Error(), "compare the users by hand")
-	}
-
+	names := maps.Clone(result.users)
 	local, err := c.local.ListUsers(ctx)
 	if err != nil {
 		return err
