@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,10 @@ type sourceLog struct {
 	decoded      []client.Record
 	pending      []client.Record
 	pendingBytes int
+	// pendingCodec is the codec of the latest pending record that is compressed in this cluster.
+	// Producers leave small batches uncompressed, so splitting at each change would cost more.
+	pendingCodec recordbatch.Codec
+	rejectsZstd  bool
 }
 
 func (p *backPartition) openSourceLog(ctx context.Context) (*sourceLog, error) {
@@ -176,6 +181,7 @@ func (l *sourceLog) write(ctx context.Context, r client.Record) error {
 
 	l.pending = append(l.pending, r)
 	l.pendingBytes += r.EncodedBytesMax()
+	l.pendingCodec = cmp.Or(l.p.localCodec, l.pendingCodec)
 	l.next++
 	return nil
 }
@@ -186,11 +192,7 @@ func (l *sourceLog) flush(ctx context.Context) error {
 	}
 
 	want := l.next - int64(len(l.pending))
-	batch, err := recordbatch.Encode(nil, l.p.producerAt(want), l.pending)
-	if err == nil && len(batch) > l.p.parent.batchBytesMax {
-		// The limit applies after compression, which the record's producer may have relied on.
-		batch, err = recordbatch.Compress(batch, recordbatch.Gzip)
-	}
+	batch, err := l.encodePending(want)
 	if err != nil {
 		return err
 	}
@@ -202,6 +204,9 @@ func (l *sourceLog) flush(ctx context.Context) error {
 	})
 
 	switch {
+	case errors.Is(err, kerr.UnsupportedCompressionType) && !l.rejectsZstd:
+		l.rejectsZstd = true // the source uses the protocol of a release before Kafka 2.1
+		return l.flush(ctx)
 	case errors.Is(err, kerr.OutOfOrderSequenceNumber), errors.Is(err, kerr.DuplicateSequenceNumber):
 		return fmt.Errorf("another mrctl mirror back may be running; run the command again when it has ended: %w", err)
 	case errors.Is(err, kerr.MessageTooLarge):
@@ -215,7 +220,28 @@ func (l *sourceLog) flush(ctx context.Context) error {
 
 	l.pending = nil
 	l.pendingBytes = 0
+	l.pendingCodec = recordbatch.Plain
 	return nil
+}
+
+// encodePending returns the pending records as the batch for the given source offset.
+func (l *sourceLog) encodePending(offset int64) ([]byte, error) {
+	plain, err := recordbatch.Encode(nil, l.p.producerAt(offset), l.pending)
+	if err != nil {
+		return nil, err
+	}
+
+	codec := l.pendingCodec
+	if codec == recordbatch.Zstd && l.rejectsZstd {
+		codec = recordbatch.Gzip
+	}
+
+	batch, err := recordbatch.Compress(plain, codec)
+	if err == nil && len(batch) > l.p.parent.batchBytesMax && codec != recordbatch.Gzip {
+		// The limit applies after compression, and gzip may compress better than the record's codec.
+		return recordbatch.Compress(plain, recordbatch.Gzip)
+	}
+	return batch, err
 }
 
 // produce appends a batch with acks=all, and returns its base offset.

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"math"
 	"slices"
@@ -35,6 +36,9 @@ type backPartition struct {
 	cut       int64
 	isNew     bool          // the source lacked the partition at the start
 	positions []*backOffset // the committed offsets above the cut, in ascending order
+
+	// localCodec is the compression of the batch whose records localRecords is yielding.
+	localCodec recordbatch.Codec
 
 	copied, verified     int64
 	hasLaterRecords      bool
@@ -81,6 +85,7 @@ func (p *backPartition) localRecords(ctx context.Context) iter.Seq2[client.Recor
 			Partition:    uint32(p.partition),
 			From:         client.Offset(p.start()),
 			To:           client.Offset(p.end()),
+			Compressed:   true,
 			RetryTimeout: temporaryErrorPeriod,
 		})
 		if err != nil {
@@ -93,9 +98,50 @@ func (p *backPartition) localRecords(ctx context.Context) iter.Seq2[client.Recor
 			yield(client.Record{}, errLocalTopicReplaced)
 			return
 		}
-		r.All(ctx)(yield)
+
+		if err := p.yieldRecords(ctx, r, yield); err != nil {
+			yield(client.Record{}, err)
+		}
 		p.hasExpiredTombstones = r.Compaction().GetPurgedEnd() > p.cut
 	}
+}
+
+// yieldRecords decodes the batches itself, because a Reader's records do not reveal their codec.
+func (p *backPartition) yieldRecords(
+	ctx context.Context, r *client.Reader, yield func(client.Record, error) bool,
+) error {
+	for {
+		batch, err := r.NextBatch(ctx)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		info, records, err := decodeStoredBatch(batch)
+		if err != nil {
+			return err
+		}
+
+		p.localCodec = recordbatch.Codec(info.Compression)
+		for _, record := range records {
+			if record.Offset >= p.start() && record.Offset < p.end() && !yield(record, nil) {
+				return nil
+			}
+		}
+	}
+}
+
+func decodeStoredBatch(batch []byte) (info recordbatch.Info, records []client.Record, err error) {
+	info, err = recordbatch.ParseStoredHeader(batch)
+	if err == nil && info.Compression != 0 {
+		batch, err = recordbatch.Inflate(batch)
+	}
+	if err == nil {
+		records, err = recordbatch.Decode(batch)
+	}
+	return info, records, err
 }
 
 // verify compares the source's records after the cut with the local ones, and writes nothing.

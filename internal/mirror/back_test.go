@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -131,6 +133,29 @@ func TestBackPreparesBothTopics(t *testing.T) {
 		if d := here.describe("orders"); d.GetCompacting() || d.GetRetentionMs() != 0 {
 			t.Fatalf("topic = %v, want neither compaction nor retention", d)
 		}
+	})
+}
+
+func TestBackKeepsCompression(t *testing.T) {
+	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
+		for i, codec := range []string{"zstd", "uncompressed", "lz4", "gzip", "snappy"} {
+			here.configureOrders(map[string]string{"compression.type": codec})
+			here.produce("orders", strings.Repeat("compressible", 100))
+			here.goBack(old, 1, int64(i))
+
+			cfg := client.ReadConfig{From: client.Offset(int64(2 + i)), Compressed: true}
+			r, err := old.NewReader(t.Context(), "orders", cfg)
+			testkit.Must(t, err)
+			batch, err := r.NextBatch(t.Context())
+			testkit.Must(t, errors.Join(err, r.Close()))
+
+			info, err := recordbatch.ParseStoredHeader(batch)
+			got := recordbatch.Codec(info.Compression).String()
+			if want := strings.Replace(codec, "uncompressed", "none", 1); err != nil || got != want {
+				t.Errorf("codec at the source = %s, %v, want %s", got, err, want)
+			}
+		}
+		old.wantOrders(here.ordersWithoutOffsets())
 	})
 }
 
