@@ -3,40 +3,211 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	"github.com/multiraftd/multiraftd/internal/mirror/source"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// checkRecords converts the oldest batch of each partition, which is where old formats remain.
+// scanRetryPause is the pause of a scan after a response without new records.
+const scanRetryPause = 100 * time.Millisecond
+
+// uncopiedRange is the part of a source partition that this cluster does not have yet.
+type uncopiedRange struct {
+	sourcePartition
+	logStart, from, end int64
+}
+
+// partitionCheck is the result of reading a source partition.
+type partitionCheck struct {
+	hasTransaction bool
+	unscanned      int64 // the number of offsets that the scan had no time for
+	err            error
+}
+
+// checkRecords converts the first batch of each partition that is not copied yet. If the topic
+// allows larger records than this cluster, it converts the other batches too, until c.scanDeadline.
 func (c *checker) checkRecords(ctx context.Context, t *sourceTopic) {
-	partitions := partitionsOf(t)
-	starts, err := c.source.listOffsets(ctx, logStart, partitions...)
+	subject := "topic " + t.name
+	ranges, err := c.findUncopied(ctx, t)
 	if err != nil {
-		c.result.addError("topic "+t.name, err)
+		c.result.addError(subject, err)
 		return
 	}
 
-	hasTransaction := make([]bool, len(partitions))
-	errs := forEach(ctx, partitions, func(ctx context.Context, i int, p sourcePartition) error {
-		start := starts[p.topicPartition]
-		r := c.source.fetchStored(ctx, fetchPosition{p, start}, 1)
-		if r.err != nil {
-			return r.err
-		}
-
-		hasTransaction[i] = r.lastStableOffset >= 0 && r.lastStableOffset < r.HighWatermark
-		cursor := convert.NewCursor(convert.Tail{From: start, End: start}, int(c.mirrors.GetBatchBytesMax()))
-		_, err := c.convert(ctx, cursor, r.Fetched)
-		return err
+	checks := make([]partitionCheck, len(ranges))
+	forEach(ctx, ranges, func(ctx context.Context, i int, r uncopiedRange) error {
+		fetched, err := c.convertNext(ctx, r, c.newCursor(r), 1)
+		checks[i].hasTransaction = fetched.hasOpenTransaction()
+		checks[i].err = err
+		return nil
 	})
 
-	if err := cmp.Or(errs...); err != nil {
-		c.result.addError("topic "+t.name, err)
+	isScanned := !c.scanDeadline.IsZero() && c.mayHaveLargeRecords(ctx, t.name)
+	if isScanned {
+		c.scanPartitions(ctx, ranges, checks)
 	}
-	if i := slices.Index(hasTransaction, true); i >= 0 {
-		c.result.addNote("topic "+t.name, fmt.Sprintf("an open transaction in partition %d delays the copy", i),
+	c.reportPartitions(subject, checks, isScanned)
+}
+
+func (c *checker) reportPartitions(subject string, checks []partitionCheck, isScanned bool) {
+	var otherErr error // usually the same in all partitions, so it is reported once
+	var unscanned int64
+	for i, check := range checks {
+		unscanned += check.unscanned
+		if isUncopyableBatch(check.err) || errors.Is(check.err, source.ErrResponseRejected) {
+			c.result.addError(subject, fmt.Errorf("partition %d: %w", i, check.err))
+		} else {
+			otherErr = cmp.Or(otherErr, check.err)
+		}
+	}
+
+	if otherErr != nil {
+		c.result.addError(subject, otherErr)
+	}
+	if unscanned > 0 {
+		c.result.addNote(subject,
+			fmt.Sprintf("the scan for records above the size limits is unfinished: %d offsets were not read", unscanned),
+			"run the command again with a higher --timeout")
+	}
+
+	if i := slices.IndexFunc(checks, func(p partitionCheck) bool { return p.hasTransaction }); i >= 0 {
+		message := fmt.Sprintf("an open transaction in partition %d delays the copy", i)
+		if isScanned {
+			message += ", and ends the scan for records above the size limits"
+		}
+		c.result.addNote(subject, message,
 			"if the transaction does not end, look for it with kafka-transactions.sh find-hanging")
 	}
+}
+
+func isUncopyableBatch(err error) bool {
+	_, ok := errors.AsType[*convert.UncopyableError](err)
+	return ok
+}
+
+// isMirrored reports whether this cluster has a copy of t.
+func (c *checker) isMirrored(t *sourceTopic) bool {
+	return slices.ContainsFunc(c.mirrors.GetTopics(), func(m *multiraftv1.MirroredTopic) bool {
+		if m.GetName() != t.name {
+			return false
+		}
+
+		_, err := c.meta.sourceOf(m) // checkTopics reports the error
+		return err == nil
+	})
+}
+
+// findUncopied returns a range for each partition of t.
+func (c *checker) findUncopied(ctx context.Context, t *sourceTopic) ([]uncopiedRange, error) {
+	partitions := partitionsOf(t)
+	starts, err := c.source.listOffsets(ctx, logStart, partitions...)
+	if err != nil {
+		return nil, err
+	}
+
+	ends, err := c.source.listOffsets(ctx, highWatermark, partitions...)
+	if err != nil {
+		return nil, err
+	}
+
+	copiedEnds := map[int32]int64{}
+	if c.isMirrored(t) {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+
+		local, err := c.local.Describe(ctx, t.name, true)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range local.GetPartitions() {
+			copiedEnds[int32(p.GetPartition())] = p.GetHighWatermark()
+		}
+	}
+
+	ranges := make([]uncopiedRange, len(partitions))
+	for i, p := range partitions {
+		start, end := starts[p.topicPartition], ends[p.topicPartition]
+		ranges[i] = uncopiedRange{p, start, min(max(start, copiedEnds[p.partition]), end), end}
+	}
+	return ranges, nil
+}
+
+func (c *checker) newCursor(r uncopiedRange) *convert.Cursor {
+	cursor := convert.NewCursor(convert.Tail{From: r.from, End: r.from}, int(c.mirrors.GetBatchBytesMax()))
+	cursor.LimitRecordBytes(int(c.mirrors.GetRecordBytesMax()))
+	return cursor
+}
+
+// convertNext advances a cursor by one fetch, and discards the converted records.
+func (c *checker) convertNext(
+	ctx context.Context, r uncopiedRange, cursor *convert.Cursor, bytesMax int,
+) (fetched fetchResult, err error) {
+	offset := cursor.FetchOffset()
+	fetched = c.source.fetchStored(ctx, fetchPosition{r.sourcePartition, offset}, bytesMax)
+	switch err = fetched.err; {
+	case err == nil:
+		_, err = c.convert(ctx, cursor, fetched.Fetched)
+	case errors.Is(err, kerr.OffsetOutOfRange):
+		_, err = c.source.handleOutOfRange(ctx, r.sourcePartition, cursor)
+	case errors.Is(err, source.ErrResponseRejected):
+		err = fmt.Errorf("read the batch at offset %d: %w", offset, err)
+	}
+	return fetched, err
+}
+
+func (r *fetchResult) hasOpenTransaction() bool {
+	return r.err == nil && r.lastStableOffset >= 0 && r.lastStableOffset < r.HighWatermark
+}
+
+// scanPartitions reads one partition at a time. A batch above the limit for a response closes the
+// connection, which would also fail the fetches for other partitions.
+func (c *checker) scanPartitions(ctx context.Context, ranges []uncopiedRange, checks []partitionCheck) {
+	ctx, cancel := context.WithDeadline(ctx, c.scanDeadline)
+	defer cancel()
+
+	for i, r := range ranges {
+		if isUncopyableBatch(checks[i].err) || r.from == r.end {
+			continue
+		}
+
+		cursor := c.newCursor(r)
+		err := c.scanPartition(ctx, r, cursor, &checks[i])
+		if err != nil && !isUncopyableBatch(err) && !time.Now().Before(c.scanDeadline) {
+			checks[i].unscanned = r.end - cursor.FetchOffset()
+		} else {
+			checks[i].err = err
+		}
+	}
+}
+
+// scanPartition returns the error at which a copier would stop.
+func (c *checker) scanPartition(
+	ctx context.Context, r uncopiedRange, cursor *convert.Cursor, check *partitionCheck,
+) error {
+	for cursor.FetchOffset() < r.end {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+
+		offset := cursor.FetchOffset()
+		fetched, err := c.convertNext(ctx, r, cursor, partitionFetchBytesMax)
+		switch {
+		case err != nil:
+			return err
+		case cursor.FetchOffset() > offset:
+		case fetched.hasOpenTransaction() && offset >= fetched.lastStableOffset:
+			check.hasTransaction = true
+			return nil
+		default:
+			sleep(ctx, scanRetryPause)
+		}
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -24,6 +25,30 @@ func (c *checker) checkSettings(ctx context.Context, topic string) {
 	c.result.merge(reviewSettings("topic "+topic, described, c.mirrors))
 }
 
+// mayHaveLargeRecords reports whether a topic's max.message.bytes is above the record limit here.
+// That limit is the lowest, so it also covers the limits on batches.
+func (c *checker) mayHaveLargeRecords(ctx context.Context, topic string) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	described, err := c.source.describeSettings(ctx, topic)
+	if err != nil {
+		c.result.addError("topic "+topic, err)
+	}
+	return slices.ContainsFunc(described, func(d kmsg.DescribeConfigsResponseResourceConfig) bool {
+		return allowsLargeRecords(d, c.mirrors)
+	})
+}
+
+func allowsLargeRecords(d kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse) bool {
+	if d.Name != settings.MaxMessageBytes || d.Value == nil {
+		return false
+	}
+
+	bytes, err := strconv.ParseInt(*d.Value, 10, 64)
+	return err == nil && bytes > int64(cluster.GetRecordBytesMax())+recordbatch.HeaderBytes
+}
+
 func reviewSettings(
 	subject string, described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
 ) (f Findings) {
@@ -42,7 +67,7 @@ func reviewSettings(
 		s, isKnown := settings.FindByName(d.Name)
 
 		switch {
-		case d.Name == settings.MaxMessageBytes && exceeds(cluster.GetRecordBytesMax()+recordbatch.HeaderBytes):
+		case allowsLargeRecords(d, cluster):
 			f.addNote(subject, fmt.Sprintf("%s allows records above this cluster's limit of %d bytes",
 				text, cluster.GetRecordBytesMax()),
 				"if the topic has such records, raise --record-bytes-max on all nodes, to at most 7MiB")

@@ -76,6 +76,12 @@ var layouts = map[kmsg.Key]struct {
 				since(1, array[kmsg.DescribeConfigsResponseResourceConfigConfigSynonym](text, text, i8)),
 				since(3, i8, text))))},
 
+	kmsg.DescribeLogDirs: {5, object(i32, since(3, i16),
+		array[kmsg.DescribeLogDirsResponseDir](i16, text,
+			array[kmsg.DescribeLogDirsResponseDirTopic](text,
+				array[kmsg.DescribeLogDirsResponseDirTopicPartition](i32, i64, i64, i8)),
+			since(4, i64, i64), since(5, i8)))},
+
 	kmsg.CreatePartitions: {3, object(i32, array[kmsg.CreatePartitionsResponseTopic](text, i16, text))},
 
 	kmsg.IncrementalAlterConfigs: {1, object(i32,

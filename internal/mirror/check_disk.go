@@ -1,0 +1,178 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+const mebibyte = 1 << 20
+
+// checkDiskSpace compares the size of the records that are not copied yet with the free space here.
+func (c *checker) checkDiskSpace(ctx context.Context, topics []*sourceTopic) {
+	bytes, err := c.estimateUncopiedBytes(ctx, topics)
+	if err != nil {
+		c.result.addNote("disk space", "not checked: "+err.Error(),
+			"at the source, allow the user to Describe the cluster, or compare the sizes by hand")
+		return
+	}
+	if bytes < mebibyte {
+		return
+	}
+
+	free, err := c.readFreeBytes(ctx)
+	if err != nil {
+		c.result.addNote("disk space",
+			fmt.Sprintf("each replica of the copy needs about %.0f MiB, but the free space here is unknown: %v",
+				bytes/mebibyte, err),
+			"compare the sizes by hand")
+		return
+	}
+	c.result.merge(reviewDiskSpace(bytes, c.mirrors.GetDefaultReplicas(), free))
+}
+
+// reviewDiskSpace takes the size of one replica of all partitions, and the free bytes of each node.
+func reviewDiskSpace(bytes float64, replicas uint32, free []float64) (f Findings) {
+	var total, usable float64
+	for _, nodeFree := range free {
+		total += nodeFree
+		usable += min(nodeFree, bytes) // a node holds at most one replica of each partition
+	}
+
+	message := fmt.Sprintf("the copy needs about %.0f MiB for each of %d replicas, and %d nodes have %.0f MiB free",
+		bytes/mebibyte, replicas, len(free), total/mebibyte)
+	if usable < bytes*float64(replicas) {
+		f.addProblem("disk space", message+", which is too little, or on too few nodes",
+			"add disk space or nodes, lower the retention at the source, or select fewer topics")
+	} else {
+		f.addNote("disk space", message,
+			"leave space for new records, and for any that the source keeps only in tiered storage")
+	}
+	return f
+}
+
+// estimateUncopiedBytes assumes that all offsets of a partition take the same space. It returns a
+// float, so that no size in a response can cause an overflow.
+func (c *checker) estimateUncopiedBytes(ctx context.Context, topics []*sourceTopic) (bytes float64, err error) {
+	sizes, err := c.source.readPartitionSizes(ctx, partitionsOf(topics...))
+	if err != nil {
+		return 0, err
+	}
+
+	for _, t := range topics {
+		var ranges []uncopiedRange
+		if c.isMirrored(t) {
+			if ranges, err = c.findUncopied(ctx, t); err != nil {
+				return 0, err
+			}
+		}
+
+		for i, p := range partitionsOf(t) {
+			share := 1.0
+			if ranges != nil {
+				share = float64(ranges[i].end-ranges[i].from) / float64(max(1, ranges[i].end-ranges[i].logStart))
+			}
+			bytes += share * float64(sizes[p.topicPartition])
+		}
+	}
+	return bytes, nil
+}
+
+// readPartitionSizes returns the size of each partition on its leader's disk.
+func (s *sourceCluster) readPartitionSizes(
+	ctx context.Context, partitions []sourcePartition,
+) (map[topicPartition]int64, error) {
+	byBroker := map[int32][]sourcePartition{}
+	for _, p := range partitions {
+		byBroker[p.leader.broker] = append(byBroker[p.leader.broker], p)
+	}
+
+	sizes := map[topicPartition]int64{}
+	for _, broker := range slices.Sorted(maps.Keys(byBroker)) {
+		found, err := s.describeLogDirs(ctx, broker, byBroker[broker])
+		for _, p := range byBroker[broker] {
+			size, ok := found[p.topicPartition]
+			if !ok {
+				return nil, fmt.Errorf("read the size of %v at the source: %w", p.topicPartition,
+					cmp.Or(err, errors.New("the response omits the partition")))
+			}
+			sizes[p.topicPartition] = size
+		}
+	}
+	return sizes, nil
+}
+
+func (s *sourceCluster) describeLogDirs(
+	ctx context.Context, broker int32, led []sourcePartition,
+) (map[topicPartition]int64, error) {
+	if broker < 0 {
+		return nil, kerr.LeaderNotAvailable
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	for i, p := range led {
+		if i == 0 || led[i-1].topic != p.topic {
+			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: p.topic})
+		}
+		last := &req.Topics[len(req.Topics)-1]
+		last.Partitions = append(last.Partitions, p.partition)
+	}
+
+	resp, err := req.RequestWith(ctx, s.client.Broker(int(broker)))
+	if err != nil {
+		return nil, err
+	}
+
+	// A partition that is moving between two directories is listed in both.
+	sizes := map[topicPartition]int64{}
+	for _, dir := range resp.Dirs {
+		for _, t := range dir.Topics {
+			for _, p := range t.Partitions {
+				at := topicPartition{t.Topic, p.Partition}
+				sizes[at] = max(sizes[at], p.Size)
+			}
+		}
+	}
+	return sizes, kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// readFreeBytes returns the free disk space of each node that accepts new replicas.
+func (c *checker) readFreeBytes(ctx context.Context) (free []float64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	cluster, err := c.local.ClusterStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, node := range cluster.GetNodes() {
+		if node.GetDraining() {
+			continue
+		}
+		if !node.GetAlive() {
+			return nil, fmt.Errorf("node %d does not respond", node.GetNodeId())
+		}
+
+		status, err := c.local.NodeStatus(ctx, node.GetNodeId(), uint64(raftcore.MetadataGroup))
+		if err != nil {
+			return nil, err
+		}
+		if status.GetDiskBytes() == 0 {
+			return nil, fmt.Errorf("node %d does not report the size of its disk", node.GetNodeId())
+		}
+		free = append(free, float64(status.GetDiskFreeBytes()))
+	}
+	return free, nil
+}
