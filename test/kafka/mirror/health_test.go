@@ -81,7 +81,7 @@ func checkCopiesAfterFailures(t *testing.T, f *fixture) {
 		checkEqual(t, "values of "+topic, valuesOf(f.target.read(t, topic)), []string{"a", "b", "c", "d"})
 	}
 
-	for _, topic := range []string{"intact", "expired"} {
+	for _, topic := range []string{"intact", "expired", "old-format"} {
 		f.source.produce(t, topic, keyed("after the failures")...)
 		f.waitForCopy(t, topic)
 		f.checkIdentical(t, topic)
@@ -112,7 +112,6 @@ func (h *healthWatcher) changeSourceLogs(t *testing.T) {
 	writeOldFormat(t, h.broker.firstSegment("old-format"))
 	h.broker.start(t)
 
-	h.expect("topic old-format is not being copied", "message format 0 or 1")
 	h.expect("topic shortened is not being copied", "log is shorter than the copy")
 	h.expect("topic replaced has diverged", "offset 2")
 	h.source.produce(t, "replaced", keyed("x", "y", "z")...)
