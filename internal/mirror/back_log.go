@@ -238,7 +238,7 @@ func (l *sourceLog) encodePending(offset int64) ([]byte, error) {
 
 	batch, err := recordbatch.Compress(plain, codec)
 	if err == nil && len(batch) > l.p.parent.batchBytesMax && codec != recordbatch.Gzip {
-		// The limit applies after compression, and gzip may compress better than the record's codec.
+		// The limit applies after compression, and gzip may compress better than the codec.
 		return recordbatch.Compress(plain, recordbatch.Gzip)
 	}
 	return batch, err

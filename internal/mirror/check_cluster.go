@@ -171,7 +171,7 @@ func (c *checker) checkHiddenTopics(ctx context.Context, broker int32) error {
 	return nil
 }
 
-// isInternalTopicName reports whether Kafka keeps its own state in the topic, which is never copied.
+// isInternalTopicName reports whether Kafka keeps its own state in the topic.
 func isInternalTopicName(name string) bool {
 	return slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, name)
 }

@@ -73,14 +73,14 @@ func (c *checker) reportPartitions(subject string, checks []partitionCheck, isSc
 	}
 	if unscanned > 0 {
 		c.result.addNote(subject,
-			fmt.Sprintf("the scan for records above the size limits is unfinished: %d offsets were not read", unscanned),
+			fmt.Sprintf("the scan for oversized records is unfinished: %d offsets were not read", unscanned),
 			"run the command again with a higher --timeout")
 	}
 
 	if i := slices.IndexFunc(checks, func(p partitionCheck) bool { return p.hasTransaction }); i >= 0 {
 		message := fmt.Sprintf("an open transaction in partition %d delays the copy", i)
 		if isScanned {
-			message += ", and ends the scan for records above the size limits"
+			message += ", and ends the scan for oversized records"
 		}
 		c.result.addNote(subject, message,
 			"if the transaction does not end, look for it with kafka-transactions.sh find-hanging")

@@ -125,8 +125,8 @@ func TestConvertOldFormats(t *testing.T) {
 		{"format 1", withTimes, messagesAt(1, 0, 8, 11, 14)},
 		{"partial message", "11@-1", absolute[:len(absolute)-1]},
 		{"above the high watermark", "11@-1", messagesAt(0, 0, 11, 100)},
-		{"all formats", "10@-1 11@1011 | 14@1014 | 15@1015", slices.Concat(
-			messagesAt(0, 0, 10), messagesAt(1, 0, 11), snappyWrapperAt(14, messagesAt(1, 14, 14)), batchAt(t, 1, 0, 15))},
+		{"all formats", "10@-1 11@1011 | 14@1014 | 15@1015", slices.Concat(messagesAt(0, 0, 10),
+			messagesAt(1, 0, 11), snappyWrapperAt(14, messagesAt(1, 14, 14)), batchAt(t, 1, 0, 15))},
 		{"LogAppendTime", "10@1010 | 11@5* 12@5* | 13@6* | 14@1014", slices.Concat(
 			messagesAt(1, 0, 10), appendedAt(11, 5), appendedAt(12, 5), appendedAt(13, 6), messagesAt(1, 0, 14))},
 		{"gzip 0", withoutTimes, wrapperAt(0, gzipCodec, 14, gzipped(t, absolute))},

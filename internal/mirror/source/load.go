@@ -24,8 +24,8 @@ var (
 	optionKey = regexp.MustCompile(`^(security\.protocol|sasl\.mechanisms?|enable\.ssl\.certificate\.verification|` +
 		`ssl\.((trust|key)store\.(type|password)|key\.password|endpoint\.identification\.algorithm|` +
 		`protocol|enabled\.protocols))$`)
-	// leftoverKey matches the settings of brokers, of the JVM and of other SASL mechanisms. Ignoring
-	// them changes neither the client's identity nor the servers that it trusts.
+	// leftoverKey matches the settings of brokers, of the JVM and of other SASL mechanisms.
+	// Ignoring them changes neither the client's identity nor the servers that it trusts.
 	leftoverKey = regexp.MustCompile(`^(sasl\.(kerberos\..*|login\.(refresh|retry|connect|read)\..*|` +
 		`enabled\.mechanisms|mechanism\.inter\.broker\.protocol)|security\.inter\.broker\.protocol|` +
 		`ssl\.((key|trust)manager\.algorithm|secure\.random\.implementation|provider|client\.auth))$`)
