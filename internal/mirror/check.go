@@ -63,6 +63,7 @@ func Check(ctx context.Context, clusters *Clusters, cfg CheckConfig) (*CheckResu
 		c.result.addError("consumer groups", err)
 	}
 
+	c.checkCluster(ctx, topics)
 	c.checkACLs(ctx)
 	return &c.result, ctx.Err()
 }

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
 	"github.com/multiraftd/multiraftd/internal/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -43,7 +41,7 @@ func (c *checker) checkRecords(ctx context.Context, t *sourceTopic) {
 
 	checks := make([]partitionCheck, len(ranges))
 	forEach(ctx, ranges, func(ctx context.Context, i int, r uncopiedRange) error {
-		fetched, err := c.convertNext(ctx, r, c.newCursor(r), 1)
+		fetched, err := c.convertNext(ctx, r, limitsOf(c.mirrors).newCursorAt(r.from), 1)
 		checks[i].hasTransaction = fetched.hasOpenTransaction()
 		checks[i].err = err
 		return nil
@@ -61,7 +59,7 @@ func (c *checker) reportPartitions(subject string, checks []partitionCheck, isSc
 	var unscanned int64
 	for i, check := range checks {
 		unscanned += check.unscanned
-		if isUncopyableBatch(check.err) || errors.Is(check.err, source.ErrResponseRejected) {
+		if needsSkip(check.err) {
 			c.result.addError(subject, fmt.Errorf("partition %d: %w", i, check.err))
 		} else {
 			otherErr = cmp.Or(otherErr, check.err)
@@ -99,7 +97,7 @@ func (c *checker) isMirrored(t *sourceTopic) bool {
 			return false
 		}
 
-		_, err := c.meta.sourceOf(m) // checkTopics reports the error
+		_, err := c.meta.sourceOf(m) // the inspection reports the error
 		return err == nil
 	})
 }
@@ -139,24 +137,13 @@ func (c *checker) findUncopied(ctx context.Context, t *sourceTopic) ([]uncopiedR
 	return ranges, nil
 }
 
-func (c *checker) newCursor(r uncopiedRange) *convert.Cursor {
-	cursor := convert.NewCursor(convert.Tail{From: r.from, End: r.from}, int(c.mirrors.GetBatchBytesMax()))
-	cursor.LimitRecordBytes(int(c.mirrors.GetRecordBytesMax()))
-	return cursor
-}
-
 // convertNext advances a cursor by one fetch, and discards the converted records.
 func (c *checker) convertNext(
 	ctx context.Context, r uncopiedRange, cursor *convert.Cursor, bytesMax int,
 ) (fetched fetchResult, err error) {
 	offset := cursor.FetchOffset()
-	fetched = c.source.fetchStored(ctx, fetchPosition{r.sourcePartition, offset}, bytesMax)
-	switch err = fetched.err; {
-	case err == nil:
-		_, err = c.convert(ctx, cursor, fetched.Fetched)
-	case errors.Is(err, kerr.OffsetOutOfRange):
-		_, err = c.source.handleOutOfRange(ctx, r.sourcePartition, cursor)
-	case errors.Is(err, source.ErrResponseRejected):
+	_, fetched, err = c.advanceCursor(ctx, r.sourcePartition, cursor, bytesMax)
+	if errors.Is(err, source.ErrResponseRejected) {
 		err = fmt.Errorf("read the batch at offset %d: %w", offset, err)
 	}
 	return fetched, err
@@ -177,7 +164,7 @@ func (c *checker) scanPartitions(ctx context.Context, ranges []uncopiedRange, ch
 			continue
 		}
 
-		cursor := c.newCursor(r)
+		cursor := limitsOf(c.mirrors).newCursorAt(r.from)
 		err := c.scanPartition(ctx, r, cursor, &checks[i])
 		if err != nil && !isUncopyableBatch(err) && !time.Now().Before(c.scanDeadline) {
 			checks[i].unscanned = r.end - cursor.FetchOffset()

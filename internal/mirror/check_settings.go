@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -53,7 +54,7 @@ func reviewSettings(
 	subject string, described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
 ) (f Findings) {
 	if _, err := settingsToCopy(described, cluster); err != nil {
-		f.addProblem(subject, err.Error(), "change the setting at the source, or exclude the topic with --topic")
+		f.addProblem(subject, err.Error(), safety.ChangeSource.For(""))
 	}
 
 	for _, d := range described {

@@ -131,8 +131,7 @@ func diagnose(err error) diagnosis {
 
 // needsSkip reports whether err is about source records that cannot be copied.
 func needsSkip(err error) bool {
-	_, isUncopyable := errors.AsType[*convert.UncopyableError](err)
-	return isUncopyable || isAnyOf(err, source.ErrResponseRejected, recordbatch.ErrRecordTooLarge,
+	return isUncopyableBatch(err) || isAnyOf(err, source.ErrResponseRejected, recordbatch.ErrRecordTooLarge,
 		recordbatch.ErrBatchTooLarge, recordbatch.ErrMalformed, recordbatch.ErrCorrupt)
 }
 

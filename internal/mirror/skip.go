@@ -107,9 +107,8 @@ func (c *Clusters) findUncopyableEnd(ctx context.Context, p comparison, offset i
 
 	for next := offset + 1; next-offset <= unreadableOffsetsMax; next++ {
 		items, _, err := c.advanceCursor(ctx, p.source, p.limits.newCursorAt(next), 1)
-		_, isReadable := errors.AsType[*convert.UncopyableError](err)
 		switch {
-		case err == nil || isReadable || len(items) > 0:
+		case err == nil || isUncopyableBatch(err) || len(items) > 0:
 			return next, nil
 		case !needsSkip(err):
 			return 0, err

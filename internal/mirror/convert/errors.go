@@ -5,13 +5,9 @@ import (
 	"fmt"
 )
 
-var (
-	// ErrOldFormat is no longer returned, because message formats 0 and 1 are converted.
-	ErrOldFormat = errors.New("the source stores records in message format 0 or 1")
-	// ErrSourceBehind means that the source's log ends before the copy does. That is normal for a
-	// moment after a leader change at the source.
-	ErrSourceBehind = errors.New("the source's log is shorter than the copy")
-)
+// ErrSourceBehind means that the source's log ends before the copy does. That is normal for a moment
+// after a leader change at the source.
+var ErrSourceBehind = errors.New("the source's log is shorter than the copy")
 
 // DivergedError means that the source and the copy differ at an offset.
 type DivergedError struct{ Offset int64 }

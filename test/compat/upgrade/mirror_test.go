@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -107,6 +108,45 @@ func TestMirrorRequiresFinalize(t *testing.T) {
 			r.migrateAndGoBack(source, properties)
 		})
 	}
+}
+
+// The copier of release 9 keeps running through the upgrade. Each mrctl promotes one of its topics,
+// and the new one also does so before the upgrade.
+func TestMirrorOfRelease9SurvivesUpgrade(t *testing.T) {
+	source, properties := startMirrorSource(t)
+	for _, topic := range []string{"early", "late"} {
+		source.runMrctl("", "topic", "create", topic, "--partitions", "1", "--replicas", "1")
+	}
+
+	r := startOldRelease(t, release{clusterVersion: 9}, localcluster.Config{Dir: t.TempDir(), Nodes: 3},
+		mirrorTestTimeout)
+	addrs := strings.Join([]string{r.ClientAddr(1), r.ClientAddr(2), r.ClientAddr(3)}, ",")
+	copier, err := localcluster.StartProcess(r.Command(r.ctx, filepath.Join("v9", "mrctl"), "--addr", addrs,
+		"mirror", "run", "--source", properties), filepath.Join(t.TempDir(), "copier.log"))
+	r.must(err)
+	defer func() { r.must(copier.Stop()) }()
+
+	awaitStatus := func(pattern string) {
+		testkit.Eventually(t, "the status matches "+pattern, func() bool {
+			return regexp.MustCompile(pattern).MatchString(r.runMrctl("", "mirror", "status"))
+		})
+	}
+	awaitStatus(`orders +following +1 +100%`)
+	r.runMrctl("", "mirror", "promote", "--source", properties, "early", "--quiet", "1s")
+	if out, _ := r.tryMrctl("mrctl", 1, "mirror", "resync", "early", "--source", properties); !strings.Contains(
+		out, "cluster finalize") {
+		t.Errorf("mirror resync at version 9 printed %q, want the advice to finalize", out)
+	}
+
+	r.rollingRestart("", 1, 2, 3)
+	r.runMrctl("", "cluster", "finalize")
+	source.runMrctl("", "topic", "alter", "late", "--partitions", "2")
+	awaitStatus(`late +following +2 +100%`)
+
+	r.runOldMrctl("", "mirror", "promote", "--source", properties, "late", "--quiet", "1s")
+	r.runMrctl("", "mirror", "promote", "--source", properties, "--all", "--quiet", "1s")
+	r.runMrctl("third\n", "append", "orders")
+	r.verifyOldAndNewMrctlRead("orders", mirroredValues+"third\n")
 }
 
 func (r *upgradeCluster) migrateAndGoBack(source *upgradeCluster, properties string) {

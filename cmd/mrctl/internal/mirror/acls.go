@@ -20,8 +20,9 @@ func newACLsCommand(o *cli.Options) *cobra.Command {
 		Long: `Copy the ACLs of the source, and list the users to create.
 
 The command only adds ACLs, and can be repeated. If a DENY ACL cannot be represented in
-this cluster, it copies nothing and exits with code 10. Kafka does not export passwords,
-so the command prints one "mrctl user create" line for each missing user.`,
+this cluster, it copies nothing. If an ALLOW cannot, it copies the others. In both cases,
+it exits with code 10. Kafka does not export passwords, so the command prints one
+"mrctl user create" line for each missing user.`,
 		Example: cli.FormatExamples("mrctl mirror acls --source old.properties --dry-run"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -47,7 +48,7 @@ func printACLs(w io.Writer, result *mirror.ACLResult, isDryRun bool) {
 	switch {
 	case !result.HasAuthorizer:
 		fmt.Fprintln(w, "the source has no authorizer, so there are no ACLs to copy")
-	case len(result.Problems) > 0:
+	case result.IsRefused:
 		fmt.Fprintln(w, "no ACL was copied, because a partial copy could grant more than the source does")
 	case isDryRun:
 		fmt.Fprintf(w, "ACLs to copy: %d\n", len(result.ACLs))
