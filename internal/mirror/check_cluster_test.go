@@ -40,7 +40,7 @@ func checkAllRecords(c *checker, ctx context.Context, topics []*sourceTopic) {
 
 func startNodeWith(t *testing.T, options ...nodes.Option) *testCluster {
 	c := nodes.Start(t, 1, options...)
-	return &testCluster{c.Client(client.Config{}), t, c}
+	return &testCluster{c.Client(client.Config{}), t, c, nil}
 }
 
 func (c *testCluster) produceSized(partition int, sizes ...int) {

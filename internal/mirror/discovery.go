@@ -257,18 +257,18 @@ func (d *discovery) followWithExisting(
 
 	partitions := partitionsOf(p.source)[:p.local.GetPartitions()]
 	ends := make([]int64, len(partitions))
-	errs := forEachWithin(ctx, comparisonTimeout, partitions, func(ctx context.Context, i int, at sourcePartition) error {
-		c := newComparison(p.mirrored, at, limitsOf(cluster))
+	compare := func(ctx context.Context, i int, s sourcePartition) error {
+		c := newComparison(p.mirrored, s, limitsOf(cluster))
 		c.topicID, c.needsMatch = p.local.GetTopicId(), true
 		result, err := d.compare(ctx, c)
 		if err != nil {
-			return fmt.Errorf("compare %v with the source: %w", at.topicPartition, err)
+			return fmt.Errorf("compare %v with the source: %w", s.topicPartition, err)
 		}
 
 		ends[i] = result.end
 		return nil
-	})
-	if err := cmp.Or(errs...); err != nil {
+	}
+	if err := cmp.Or(forEachWithin(ctx, comparisonTimeout, partitions, compare)...); err != nil {
 		return err
 	}
 

@@ -96,11 +96,11 @@ func (all groupPairs) add(
 	name string, topics map[string]*multiraftv1.MirroredTopic, source *sourceGroup,
 	local *multiraftv1.DescribeConsumerGroupResponse,
 ) {
+	group := safety.Group{Name: name, HasMembers: len(local.GetMembers()) > 0, HasSourceMembers: source.hasMembers}
 	indexes := map[topicPartition]int{}
 	find := func(t *multiraftv1.MirroredTopic, partition int32) (*safety.Offset, *offsetMetadata) {
 		id := t.GetTopicId()
 		if len(all[id]) == 0 || all[id][len(all[id])-1].Name != name {
-			group := safety.Group{Name: name, HasMembers: len(local.GetMembers()) > 0, HasSourceMembers: source.hasMembers}
 			all[id] = append(all[id], &groupPair{Group: group})
 		}
 

@@ -158,8 +158,7 @@ func TestMirrorSurvivesCompaction(t *testing.T) {
 						continue
 					}
 
-					// This call can alter a following topic too.
-					testkit.Must(t, c.Mirrors().CopySettings(t.Context(), c.describe("orders").GetTopicId(), eager, nil))
+					c.copyToOrders(eager)
 					c.awaitRecordCount(2)
 				}
 

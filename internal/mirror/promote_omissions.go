@@ -85,7 +85,7 @@ func (p *promoter) topicFiltersOf(r *inspection) (filters []*Filter) {
 
 func risksOfSkipped(t *multiraftv1.MirrorTopicReport) (risks safety.Risks) {
 	for _, p := range t.GetProblems() {
-		risks = append(risks, safety.Risk{Severity: safety.Failure, What: p.GetWhat(), Why: p.GetWhy(), Try: p.GetTry()})
+		risks = append(risks, safety.RiskOf(safety.Failure, p))
 	}
 	return risks
 }

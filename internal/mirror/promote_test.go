@@ -120,9 +120,8 @@ func TestPromoteCopiesLastChanges(t *testing.T) {
 func TestPromoteHoldsRetention(t *testing.T) {
 	withScene(t, func(s *scene) {
 		// As in Kafka's active segment, the source keeps records beyond this limit.
-		id := s.here.describe("orders").GetTopicId()
 		s.stop()
-		testkit.Must(s.t, s.here.Mirrors().CopySettings(s.t.Context(), id, map[string]string{"retention.ms": "5000"}, nil))
+		s.here.copyToOrders(map[string]string{"retention.ms": "5000"})
 		s.force()
 
 		s.here.produce("orders", "new")
@@ -141,7 +140,7 @@ func TestPromoteHoldsRetention(t *testing.T) {
 func TestPromoteRefusesIncompleteCopy(t *testing.T) {
 	for text, cause := range map[string]func(*scene){
 		"lacks its oldest records": func(s *scene) {
-			testkit.Must(s.t, s.here.Mirrors().AdvanceLogStart(s.t.Context(), s.here.describe("orders").GetTopicId(), 0, 1))
+			s.trim()
 		},
 		"may keep keys that the source has deleted": func(s *scene) {
 			s.missTombstone()

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// TestPromotionTestFindsFaults removes one safeguard at a time, and expects TestPromotionIsSafe to fail.
+// TestPromotionTestFindsFaults removes one safeguard at a time. TestPromotionIsSafe must fail.
 func TestPromotionTestFindsFaults(t *testing.T) {
 	testkit.SkipUnlessLong(t, "compiles the package once per safeguard")
 	for _, m := range []struct{ name, file, from, to, want string }{

@@ -39,7 +39,7 @@ var remedyCases = map[string]func(s *scene){
 		s.finish()
 	},
 	"Resync/trimmed": func(s *scene) {
-		testkit.Must(s.t, s.here.Mirrors().AdvanceLogStart(s.t.Context(), s.here.describe("orders").GetTopicId(), 0, 1))
+		s.trim()
 		s.run(RunConfig{})
 		s.wantAdvice(safety.Resync)
 		s.resync()

@@ -150,6 +150,11 @@ func (s *scene) diverge() {
 	s.run(RunConfig{})
 }
 
+// trim deletes the first record here, which the source keeps.
+func (s *scene) trim() {
+	testkit.Must(s.t, s.here.Mirrors().AdvanceLogStart(s.t.Context(), s.here.describe("orders").GetTopicId(), 0, 1))
+}
+
 func (s *scene) recreateSource() {
 	_, err := s.old.DeleteTopic(s.t.Context(), "orders")
 	testkit.Must(s.t, err)
@@ -193,6 +198,12 @@ func (s *scene) reportVersion9() (undo func()) {
 			return err
 		})}})
 	return func() { s.here.Client = current }
+}
+
+// copyToOrders changes settings as a copier does, which also works on a following topic.
+func (c *testCluster) copyToOrders(settings map[string]string) {
+	c.t.Helper()
+	testkit.Must(c.t, c.Mirrors().CopySettings(c.t.Context(), c.describe("orders").GetTopicId(), settings, nil))
 }
 
 // put appends one record to partition 0 of "orders".

@@ -19,10 +19,11 @@ func TestOpenTransactionHoldsNoOtherTopic(t *testing.T) {
 		inHeld := &multiraftv1.OffsetToCommit{TopicId: s.old.describe("held").GetTopicId(), Offset: 1}
 		testkit.Must(s.t, s.old.CommitOffsets(s.t.Context(), "billing", inHeld))
 
+		const reason = "topic held is not yet copied up to offset 2, because of an open transaction"
 		s.here.awaitStatus("the wait has a reason and an age", func(status *multiraftv1.ListMirrorsResponse) bool {
 			groups := status.GetGroups()
 			return len(groups) == 1 && groups[0].GetWaitingMs() >= 10_000 &&
-				strings.Contains(groups[0].GetWaitingReason(), "topic held is not yet copied up to offset 2, because of an open")
+				strings.Contains(groups[0].GetWaitingReason(), reason)
 		})
 		wantText(s.t, s.forceDryRun().Obstacles, "billing lacks its last offsets")
 
@@ -106,9 +107,8 @@ func TestMirrorKeepsSourcesActiveSegment(t *testing.T) {
 		s.here.awaitCopyOf(s.old, "orders")
 		s.stop()
 
-		id := s.here.describe("orders").GetTopicId()
 		compact := map[string]string{"cleanup.policy": "compact"}
-		testkit.Must(s.t, s.here.Mirrors().CopySettings(s.t.Context(), id, compact, nil))
+		s.here.copyToOrders(compact)
 		s.old.configureOrders(compact)
 		s.wait(20 * time.Minute)
 		s.old.awaitRecordCount(2)

@@ -57,7 +57,11 @@ func cleanupPoliciesOf(t *metav1.Topic, index int) actors.SetRetention {
 	p := actors.SetRetention{Retention: RetentionPolicyOf(t), Compaction: compaction.PolicyOf(t.GetConfig())}
 	holdEnd := holdEndOf(t)
 	if cut := t.GetMirror().GetCut(); holdEnd > 0 && index < len(cut) && p.Retention != (partition.Retention{}) {
-		p.Retention.Hold = partition.Hold{UntilMillis: holdEnd, Cut: raftcore.Offset(cut[index]), BytesMax: holdBytesMax}
+		p.Retention.Hold = partition.Hold{
+			UntilMillis: holdEnd,
+			Cut:         raftcore.Offset(cut[index]),
+			BytesMax:    holdBytesMax,
+		}
 	}
 
 	if p.Compaction.Enabled {

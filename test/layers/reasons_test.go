@@ -12,7 +12,8 @@ import (
 
 // healthFindingPatterns returns a regular expression for each problem message that `mrctl cluster
 // health` and `mrctl node can-stop` can print. It finds the messages in the source: in calls of
-// health.FindingList.Add, and in the What field of struct literals.
+// health.FindingList.Add and of add in package safety, and in the What field of struct
+// literals.
 func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 	t.Helper()
 	var all []string
@@ -32,7 +33,8 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 
 	for _, f := range tree.files {
 		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
-		hasLiterals := f.dir == "router/internal/inspect" || f.dir == "internal/controller" ||
+		isMirror := f.dir == "internal/mirror/safety"
+		hasLiterals := isMirror || f.dir == "router/internal/inspect" || f.dir == "internal/controller" ||
 			f.dir == "node/internal/registryapi"
 		if f.isTest || !lists && !hasLiterals {
 			continue
@@ -43,6 +45,9 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 			case *ast.CallExpr:
 				if s, ok := n.Fun.(*ast.SelectorExpr); ok && s.Sel.Name == "Add" && len(n.Args) == 3 && lists {
 					take(f, n.Args[0])
+				} else if ok && s.Sel.Name == "add" && isMirror {
+					take(f, n.Args[1])
+					all[len(all)-1] = `mirrored topic \S+ ` + all[len(all)-1]
 				}
 			case *ast.KeyValueExpr:
 				if key, ok := n.Key.(*ast.Ident); ok && key.Name == "What" {

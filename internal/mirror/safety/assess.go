@@ -61,7 +61,8 @@ type assessment struct {
 
 // add adds a risk whose subject starts with "mirrored topic NAME".
 func (a *assessment) add(s Severity, predicate, why string, try Remedy) {
-	a.risks = append(a.risks, Risk{Severity: s, What: a.subject() + " " + predicate, Why: why, Try: try.For(a.name)})
+	what := "mirrored topic " + a.name + " " + predicate
+	a.risks = append(a.risks, Risk{Severity: s, What: what, Why: why, Try: try.For(a.name)})
 }
 
 // addUnknown adds a risk for a missing fact, unless an error already explains it.
@@ -71,53 +72,65 @@ func (a *assessment) addUnknown(o *Observation, fact string) {
 	}
 }
 
-func (a *assessment) subject() string { return "mirrored topic " + a.name }
-
 func (a *assessment) assessFaults() {
 	for _, f := range a.topic.GetFaults() {
-		r := Risk{Severity: Note, What: fmt.Sprintf("partition %d of %s ", f.GetPartition(), a.subject()), Fault: f}
-		offsets := fmt.Sprintf("within the offsets %d to %d", f.GetFromOffset(), f.GetToOffset()-1)
-
-		switch {
-		case f.GetDiverged():
-			r.Severity, r.Try = Failure, Resync.For(a.name)
-			r.What += "has diverged from its source"
-			r.Why = fmt.Sprintf("the two logs differ at offset %d, so copying has stopped. The source has probably "+
-				"lost records, for example in an unclean leader election", f.GetFromOffset())
-		case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED:
-			r.Severity, r.Try = Failure, Resync.For(a.name)
-			r.What += "may keep keys that the source has deleted"
-			r.Why = "the copy lagged for longer than delete.retention.ms, and the source compacted records " +
-				offsets + " before they were copied"
-		case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED:
-			r.What += "lacks skipped records"
-			r.Why = "an operator skipped records " + offsets + ", which cannot be copied"
-			r.Try = "check whether consumers in this cluster need those records"
-		default:
-			r.What += "has missed records"
-			r.Why = "the source deleted records " + offsets + " before they were copied"
-			r.Try = "check whether consumers in this cluster needed those records"
-		}
+		r := a.riskOfFault(f)
+		r.Fault = f
 		a.risks = append(a.risks, r)
+	}
+}
+
+func (a *assessment) riskOfFault(f *multiraftv1.MirrorFault) Risk {
+	p := f.GetPartition()
+	offsets := fmt.Sprintf("within the offsets %d to %d", f.GetFromOffset(), f.GetToOffset()-1)
+
+	switch {
+	case f.GetDiverged():
+		return Risk{
+			Severity: Failure,
+			What:     fmt.Sprintf("partition %d of mirrored topic %s has diverged from its source", p, a.name),
+			Why: fmt.Sprintf("the two logs differ at offset %d, so copying has stopped. The source has probably "+
+				"lost records, for example in an unclean leader election", f.GetFromOffset()),
+			Try: Resync.For(a.name),
+		}
+	case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED:
+		return Risk{
+			Severity: Failure,
+			What: fmt.Sprintf("partition %d of mirrored topic %s may keep keys that the source has deleted",
+				p, a.name),
+			Why: "the copy lagged for longer than delete.retention.ms, and the source compacted records " +
+				offsets + " before they were copied",
+			Try: Resync.For(a.name),
+		}
+	case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED:
+		return Risk{
+			Severity: Note,
+			What:     fmt.Sprintf("partition %d of mirrored topic %s lacks skipped records", p, a.name),
+			Why:      "an operator skipped records " + offsets + ", which cannot be copied",
+			Try:      "check whether consumers in this cluster need those records",
+		}
+	}
+
+	return Risk{
+		Severity: Note,
+		What:     fmt.Sprintf("partition %d of mirrored topic %s has missed records", p, a.name),
+		Why:      "the source deleted records " + offsets + " before they were copied",
+		Try:      "check whether consumers in this cluster needed those records",
 	}
 }
 
 func (a *assessment) assessReport() {
 	age, report := a.topic.GetReportAgeMs(), a.topic.GetReport()
-	add := func(s Severity, r *multiraftv1.HealthReason) {
-		a.risks = append(a.risks, Risk{Severity: s, What: r.GetWhat(), Why: r.GetWhy(), Try: r.GetTry()})
-	}
-
 	if age < reportTimeoutMillis {
 		for _, p := range report.GetProblems() {
-			add(Failure, p)
+			a.risks = append(a.risks, RiskOf(Failure, p))
 		}
 		for _, r := range report.GetRisks() {
 			severity := Pending
 			if r.GetNeedsOperator() {
 				severity = Blocker
 			}
-			add(severity, r.GetReason())
+			a.risks = append(a.risks, RiskOf(severity, r.GetReason()))
 		}
 	}
 
@@ -158,8 +171,12 @@ func (a *assessment) assessCut(o *Observation) {
 
 // WrittenAfterPromotion returns the risk of a promoted topic whose source has other records.
 func WrittenAfterPromotion(topic, why string) Risk {
-	what := fmt.Sprintf("topic %s was written at the source after its promotion", topic)
-	return Risk{Severity: Failure, What: what, Why: why, Try: FollowAgainOrMove.For(topic)}
+	return Risk{
+		Severity: Failure,
+		What:     fmt.Sprintf("topic %s was written at the source after its promotion", topic),
+		Why:      why,
+		Try:      FollowAgainOrMove.For(topic),
+	}
 }
 
 func (a *assessment) assessPartitions(o *Observation) {
@@ -168,8 +185,8 @@ func (a *assessment) assessPartitions(o *Observation) {
 	}
 
 	if here := int(a.topic.GetPartitions()); len(o.Partitions) > here {
-		a.add(Pending, "lacks partitions", fmt.Sprintf("the source has %d, and this cluster %d", len(o.Partitions), here),
-			AwaitCopier)
+		a.add(Pending, "lacks partitions",
+			fmt.Sprintf("the source has %d, and this cluster %d", len(o.Partitions), here), AwaitCopier)
 	} else if len(o.Partitions) < here {
 		a.addUnknown(o, "the source's partitions")
 	}

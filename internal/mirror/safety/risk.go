@@ -32,6 +32,12 @@ type Risk struct {
 	Fault *multiraftv1.MirrorFault
 }
 
+// RiskOf is the inverse of Risk.Reason.
+func RiskOf(s Severity, r *multiraftv1.HealthReason) Risk {
+	what, why, try := r.GetWhat(), r.GetWhy(), r.GetTry()
+	return Risk{Severity: s, What: what, Why: why, Try: try}
+}
+
 // Reason returns r in the form of the health report.
 func (r Risk) Reason() *multiraftv1.HealthReason {
 	return &multiraftv1.HealthReason{What: r.What, Why: r.Why, Try: r.Try}

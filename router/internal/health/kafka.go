@@ -114,17 +114,15 @@ func blockedAutoCreationNotes(blocks metadata.AutoCreateBlocks) []*multiraftv1.H
 	}
 
 	for _, b := range blocks.Listed {
-		what := fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName())
+		why := "a Kafka client tried to create the topic with rejected settings: " + b.GetReason()
+		advice := "create the topic with supported settings. To auto-create it with the default settings instead, " +
+			"run mrctl topic unblock NAME. To list all blocked names, run mrctl topic list --blocked"
 		if b.GetReason() == metadata.MirrorNameReserved {
-			notes.Add(what, b.GetReason(), "if the topic is not to be copied again, run "+
-				quote.Command("mrctl topic unblock %s", b.GetName()))
-			continue
+			why = b.GetReason()
+			advice = "if the topic is not to be copied again, run " +
+				quote.Command("mrctl topic unblock %s", b.GetName())
 		}
-
-		notes.Add(what,
-			"a Kafka client tried to create the topic with rejected settings: "+b.GetReason(),
-			"create the topic with supported settings. To auto-create it with the default settings instead, "+
-				"run mrctl topic unblock NAME. To list all blocked names, run mrctl topic list --blocked")
+		notes.Add(fmt.Sprintf("auto-creation of topic %s is blocked", b.GetName()), why, advice)
 	}
 
 	return notes.findingsWithOverflowSummary()

@@ -178,7 +178,8 @@ func (p *promoteCommand) printDryRun(cmd *cobra.Command, result *mirror.Promotio
 		return findings
 	}
 
-	r := dryRunResult{Findings: mirror.Findings{Problems: toFindings(result.Obstacles), Notes: toFindings(result.Notes)}}
+	var r dryRunResult
+	r.Problems, r.Notes = toFindings(result.Obstacles), toFindings(result.Notes)
 	for _, t := range result.Topics {
 		r.Topics = append(r.Topics, t.GetName())
 	}

@@ -196,7 +196,7 @@ func (t *topicStatus) formatObstacle() string {
 	if len(t.Obstacles) == 0 {
 		return "none"
 	}
-	return quote.Printable(strings.TrimPrefix(t.Obstacles[0].What, "mirrored topic "+t.Topic+" "))
+	return quote.Printable(strings.TrimPrefix(t.Obstacles[0].Problem, "mirrored topic "+t.Topic+" "))
 }
 
 func formatProgress(t *multiraftv1.MirroredTopic) string {
