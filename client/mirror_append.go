@@ -21,9 +21,18 @@ const (
 // Append stores conditional items of one partition in order, without waiting between them. It tries
 // the node preferredNodeID first.
 //
-// Append retries after temporary errors, which is safe only because every item has an expected offset.
-// After any error, including [OffsetInUse], some items may have been stored.
+// Append retries after temporary errors, which is safe only because every item has an expected
+// offset. After any error, including [OffsetInUse], some items may have been stored.
 func (m Mirrors) Append(ctx context.Context, preferredNodeID uint64, items []*multiraftv1.AppendItem) error {
+	return m.appendWith(ctx, appendOnNewStream, preferredNodeID, items)
+}
+
+// appendAttempt sends items to a node, and returns how many were stored before the first error.
+type appendAttempt func(context.Context, *grpc.ClientConn, []*multiraftv1.AppendItem) (stored int, err error)
+
+func (m Mirrors) appendWith(
+	ctx context.Context, attempt appendAttempt, preferredNodeID uint64, items []*multiraftv1.AppendItem,
+) error {
 	for _, it := range items {
 		if it.ExpectedOffset == nil {
 			return newClientSideAppendError(InvalidArgument, codes.InvalidArgument, "an item has no expected offset")
@@ -36,7 +45,7 @@ func (m Mirrors) Append(ctx context.Context, preferredNodeID uint64, items []*mu
 			preferredNodeID: preferredNodeID,
 			attemptTimeout:  appendTimeout,
 			call: func(ctx context.Context, conn *grpc.ClientConn) error {
-				stored, err := appendOnNewStream(ctx, conn, itemsForOneRequest(items))
+				stored, err := attempt(ctx, conn, itemsForOneRequest(items))
 				items = items[stored:]
 				return err
 			},
