@@ -168,11 +168,11 @@ func (p *partitionCopier) findSource(ctx context.Context) (none sourcePartition,
 }
 
 func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *fetchResult) error {
-	appends := p.currentSlots().appends
-	if err := appends.Acquire(ctx, 1); err != nil {
+	slot, err := p.currentSlots().acquireAppend(ctx)
+	if err != nil {
 		return err
 	}
-	defer appends.Release(1)
+	defer slot.release()
 
 	if errors.Is(r.err, kerr.OffsetOutOfRange) {
 		return p.skipDeletedRecords(ctx, a)
@@ -183,6 +183,7 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 
 	p.tracker.setSourceEnd(r.HighWatermark)
 	items, convertErr := p.convert(ctx, a.cursor, r.Fetched)
+	slot.shrinkTo(items)
 	if convertErr == nil {
 		a.subscription.request(a.cursor.FetchOffset()) // the next fetch overlaps with the append
 	}
