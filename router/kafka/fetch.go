@@ -382,6 +382,10 @@ func (f *activeFetch) readPartition(ctx context.Context, r *fetchResult) error {
 		f.awaitAcknowledgedRecords(ctx)
 	}
 
+	if isAhead, err := checkAheadOfMirror(ctx, topic, replica.Led, r); isAhead || err != nil {
+		return err
+	}
+
 	if isLeaderEpochSet(p.LastFetchedEpoch) {
 		if err := f.checkLastFetchedEpoch(ctx, replica.Led, r); err != nil || r.divergence != nil {
 			return err

@@ -272,7 +272,9 @@ func (s *Session) RecordReadResult(p *Partition, o ReadResult) (include bool) {
 	p.sentLogStart = o.LogStart
 	p.sentLastStable = o.LastStable
 	p.sentHighWatermark = o.HighWatermark
-	if o.Failed || p.Offset < o.HighWatermark {
+	// An offset above the end of a mirror becomes an error at the promotion, which need not change
+	// the replica.
+	if o.Failed || p.Offset != o.HighWatermark {
 		p.markNeedsRead()
 	}
 	if o.HasRecords && s.incremental {
