@@ -27,12 +27,12 @@ func (b *benchmark) runLag(ctx context.Context) error {
 		if err := t.startMirror(ctx); err != nil {
 			return err
 		}
-		return b.measureLag(ctx, t)
+		return b.measureLag(ctx, t, lagGoalMillis)
 	})
 }
 
 // measureLag reports the time from the source's acknowledgment to the receipt at the target.
-func (b *benchmark) measureLag(ctx context.Context, t *target) error {
+func (b *benchmark) measureLag(ctx context.Context, t *target, goalMillis float64) error {
 	ctx, cancel := context.WithTimeout(ctx, b.duration+waitTimeout)
 	defer cancel()
 
@@ -40,12 +40,23 @@ func (b *benchmark) measureLag(ctx context.Context, t *target) error {
 	ackedAt := make([]time.Time, warmUpRecords+int(b.duration/recordInterval))
 	receivedAt := make([]time.Time, len(ackedAt))
 
+	cpu, err := t.startCPUMeter()
+	if err != nil {
+		return err
+	}
+
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return t.produceOnSchedule(ctx, ackedAt) })
 	group.Go(func() error { return t.consume(ctx, first, receivedAt) })
 	if err := group.Wait(); err != nil {
 		return err
 	}
+
+	cores, err := cpu.formatCores()
+	if err != nil {
+		return err
+	}
+	b.results.Add(fmt.Sprintf("CPU cores at 1 MB/s, %d partitions", t.topic.partitions), cores)
 
 	var millis []float64
 	for i := warmUpRecords; i < len(ackedAt); i++ {
@@ -55,7 +66,7 @@ func (b *benchmark) measureLag(ctx context.Context, t *target) error {
 
 	name := fmt.Sprintf("Lag at 1 MB/s, %d partitions", t.topic.partitions)
 	b.results.Add(name+", p50 in ms", harness.FormatNumber(harness.Median(millis)))
-	b.goals.AddUpperLimitGoal(name+", p99 in ms", lagGoalMillis, millis[len(millis)*99/100])
+	b.goals.AddUpperLimitGoal(name+", p99 in ms", goalMillis, millis[len(millis)*99/100])
 	return nil
 }
 

@@ -25,7 +25,7 @@ func (b *benchmark) runPartitions(ctx context.Context) error {
 			run  func(context.Context) error
 		}{
 			{"during catch-up", t.startMirror},
-			{"at 1 MB/s", func(ctx context.Context) error { return b.measureLag(ctx, t) }},
+			{"at 1 MB/s", func(ctx context.Context) error { return b.measureLag(ctx, t, manyPartitionsLagGoalMillis) }},
 			{"after a restart", t.restartMirror},
 		} {
 			t.Logf("measuring %s", phase.name)

@@ -18,7 +18,10 @@ const (
 	// waitTimeout limits one wait for a copy or a promotion.
 	waitTimeout = 3 * time.Minute
 
-	lagGoalMillis     = 100
+	lagGoalMillis = 100
+	// manyPartitionsLagGoalMillis is higher, because every record then needs its own Raft entry.
+	manyPartitionsLagGoalMillis = 200
+
 	memoryGoalMB      = 150
 	resumeGoalSeconds = 2
 )
