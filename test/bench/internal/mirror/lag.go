@@ -33,55 +33,90 @@ func (b *benchmark) runLag(ctx context.Context) error {
 
 // measureLag reports the time from the source's acknowledgment to the receipt at the target.
 func (b *benchmark) measureLag(ctx context.Context, t *target, goalMillis float64) error {
-	ctx, cancel := context.WithTimeout(ctx, b.duration+waitTimeout)
-	defer cancel()
-
-	first := t.topic.records
-	ackedAt := make([]time.Time, warmUpRecords+int(b.duration/recordInterval))
-	receivedAt := make([]time.Time, len(ackedAt))
-
-	cpu, err := t.startCPUMeter()
-	if err != nil {
-		return err
-	}
-
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return t.produceOnSchedule(ctx, ackedAt) })
-	group.Go(func() error { return t.consume(ctx, first, receivedAt) })
-	if err := group.Wait(); err != nil {
-		return err
-	}
-
-	cores, err := cpu.formatCores()
-	if err != nil {
-		return err
-	}
-	b.results.Add(fmt.Sprintf("CPU cores at 1 MB/s, %d partitions", t.topic.partitions), cores)
-
-	var millis []float64
-	for i := warmUpRecords; i < len(ackedAt); i++ {
-		millis = append(millis, 1000*receivedAt[i].Sub(ackedAt[i]).Seconds())
-	}
-	slices.Sort(millis)
-
 	name := fmt.Sprintf("Lag at 1 MB/s, %d partitions", t.topic.partitions)
-	b.results.Add(name+", p50 in ms", harness.FormatNumber(harness.Median(millis)))
+	millis, err := b.runLoad(ctx, t, name, t.source.client, func(r recordTimes) time.Time { return r.acked })
+	if err != nil {
+		return err
+	}
+
 	b.goals.AddUpperLimitGoal(name+", p99 in ms", goalMillis, millis[len(millis)*99/100])
 	return nil
 }
 
-// produceOnSchedule sends one record to the source for each element of ackedAt, and sets it.
-func (t *target) produceOnSchedule(ctx context.Context, ackedAt []time.Time) error {
+// measureDirectLatency produces the same load to the promoted topic. The time from sending to the
+// receipt is the part of the lag that no copier can avoid.
+func (b *benchmark) measureDirectLatency(ctx context.Context, t *target) error {
+	producer, err := t.Connect(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(5*time.Millisecond))
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+
+	name := fmt.Sprintf("Latency without the mirror at 1 MB/s, %d partitions", t.topic.partitions)
+	millis, err := b.runLoad(ctx, t, name, producer, func(r recordTimes) time.Time { return r.sent })
+	if err != nil {
+		return err
+	}
+
+	b.results.Add(name+", p99 in ms", harness.FormatNumber(millis[len(millis)*99/100]))
+	return nil
+}
+
+type recordTimes struct{ sent, acked time.Time }
+
+// runLoad produces 1 MB/s, and consumes it from the target. It returns the sorted milliseconds from
+// each record's start to its receipt, and reports their median and the CPU use.
+func (b *benchmark) runLoad(
+	ctx context.Context, t *target, name string, producer *kgo.Client, startOf func(recordTimes) time.Time,
+) (millis []float64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, b.duration+waitTimeout)
+	defer cancel()
+
+	first := t.topic.records
+	produced := make([]recordTimes, warmUpRecords+int(b.duration/recordInterval))
+	receivedAt := make([]time.Time, len(produced))
+
+	cpu, err := t.startCPUMeter()
+	if err != nil {
+		return nil, err
+	}
+
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { return t.produceOnSchedule(ctx, producer, produced) })
+	group.Go(func() error { return t.consume(ctx, first, receivedAt) })
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+
+	cores, err := cpu.formatCores()
+	if err != nil {
+		return nil, err
+	}
+
+	for i := warmUpRecords; i < len(produced); i++ {
+		millis = append(millis, 1000*receivedAt[i].Sub(startOf(produced[i])).Seconds())
+	}
+	slices.Sort(millis)
+
+	b.results.Add(name+", p50 in ms", harness.FormatNumber(harness.Median(millis)))
+	b.results.Add(name+", CPU cores", cores)
+	return millis, nil
+}
+
+// produceOnSchedule sends one record for each element of times, and sets it.
+func (t *target) produceOnSchedule(ctx context.Context, producer *kgo.Client, times []recordTimes) error {
 	var result kgo.FirstErrPromise
 	start := time.Now()
-	for i := range ackedAt {
+	for i := range times {
 		if err := harness.Sleep(ctx, time.Duration(i)*recordInterval-time.Since(start)); err != nil {
 			return err
 		}
 
 		done := result.Promise()
-		t.source.client.Produce(ctx, t.topic.nextRecord(), func(r *kgo.Record, err error) {
-			ackedAt[i] = time.Now()
+		times[i].sent = time.Now()
+		producer.Produce(ctx, t.topic.nextRecord(), func(r *kgo.Record, err error) {
+			times[i].acked = time.Now()
 			done(r, err)
 		})
 	}

@@ -44,10 +44,13 @@ func (b *benchmark) runPartitions(ctx context.Context) error {
 
 		t.Logf("promoting")
 		p, err := t.promote(ctx, defaultQuietPeriod)
-		if err == nil {
-			b.reportPromotions(b.partitions, p)
+		if err != nil {
+			return err
 		}
-		return err
+		b.reportPromotions(b.partitions, p)
+
+		t.Logf("measuring without the mirror")
+		return b.measureDirectLatency(ctx, t)
 	})
 }
 
