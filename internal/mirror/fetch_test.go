@@ -177,14 +177,14 @@ func TestFetcherPollsForMissingRecords(t *testing.T) {
 }
 
 // throttleFirst imitates Kafka's response to a client that is over its quota, for count requests.
-func throttleFirst(count int64, throttle time.Duration) func(*proxiedFetch) *kmsg.FetchResponse {
+func throttleFirst(t *testing.T, count int64, throttle time.Duration) func(*proxiedFetch) *kmsg.FetchResponse {
 	var requests atomic.Int64
 	return func(f *proxiedFetch) *kmsg.FetchResponse {
 		if requests.Add(1) > count {
 			return f.forward()
 		}
 
-		time.Sleep(time.Millisecond) // concurrent requests are sent before the response arrives
+		testkit.AdvanceClock(t, time.Millisecond) // concurrent requests are sent before the response arrives
 		f.muteFor = throttle
 		return &kmsg.FetchResponse{ThrottleMillis: int32(throttle.Milliseconds())}
 	}
@@ -192,7 +192,7 @@ func throttleFirst(count int64, throttle time.Duration) func(*proxiedFetch) *kms
 
 func TestFetchStoredWaitsForQuota(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
-		f.proxy.handle(throttleFirst(2, 3*requestTimeout))
+		f.proxy.handle(throttleFirst(t, 2, 3*requestTimeout))
 		var calls sync.WaitGroup
 		for range 3 {
 			calls.Go(func() {
@@ -203,7 +203,7 @@ func TestFetchStoredWaitsForQuota(t *testing.T) {
 		}
 		calls.Wait()
 
-		f.proxy.handle(throttleFirst(1, time.Hour))
+		f.proxy.handle(throttleFirst(t, 1, time.Hour))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := f.source.fetchStored(ctx, f.at(0, 0), 1).err; !errors.Is(err, errThrottled) ||
@@ -232,7 +232,7 @@ func TestFetchStoredRetriesWithheldRecords(t *testing.T) {
 
 func TestFetcherWaitsForQuota(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
-		f.proxy.handle(throttleFirst(2, 3*requestTimeout))
+		f.proxy.handle(throttleFirst(t, 2, 3*requestTimeout))
 		f.wantResult(f.startFetcher().subscribe(f.at(0, 0)), "1+")
 	})
 }
