@@ -40,7 +40,7 @@ func (c *checker) checkRecords(ctx context.Context, t *sourceTopic) {
 	}
 
 	checks := make([]partitionCheck, len(ranges))
-	forEach(ctx, ranges, func(ctx context.Context, i int, r uncopiedRange) error {
+	forEachWithin(ctx, comparisonTimeout, ranges, func(ctx context.Context, i int, r uncopiedRange) error {
 		fetched, err := c.convertNext(ctx, r, limitsOf(c.mirrors).newCursorAt(r.from), 1)
 		checks[i].hasTransaction = fetched.hasOpenTransaction()
 		checks[i].err = err

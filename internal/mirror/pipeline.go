@@ -26,16 +26,14 @@ type pipeline struct {
 	streams client.AppendStreams
 	// slotsAfterTimeout keeps the partitions that are unavailable here from delaying the others.
 	slots, slotsAfterTimeout slots
-	batchBytesMax            int
 }
 
-func newPipeline(ctx context.Context, clusters *Clusters, bytesPerSecond, batchBytesMax int) *pipeline {
+func newPipeline(ctx context.Context, clusters *Clusters, bytesPerSecond int) *pipeline {
 	return &pipeline{
 		Clusters:          clusters,
 		fetcher:           newFetcher(ctx, clusters.source, bytesPerSecond),
 		slots:             newSlots(concurrentAppendsMax),
 		slotsAfterTimeout: newSlots(concurrentRequestsMax),
-		batchBytesMax:     batchBytesMax,
 	}
 }
 

@@ -32,7 +32,7 @@ type RunConfig struct {
 // if a cluster cannot be used at the start, or if this cluster is replaced by another. It reports
 // and retries all other errors.
 func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
-	meta, mirrors, err := clusters.describeBoth(ctx)
+	meta, _, err := clusters.describeBoth(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -42,7 +42,7 @@ func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
 	cfg.Logger.Info("connected to the source", "cluster_id", meta.clusterID)
 
 	ctx, cancel := context.WithCancel(ctx)
-	c := newCopier(ctx, clusters, cfg, int(mirrors.GetBatchBytesMax()))
+	c := newCopier(ctx, clusters, cfg)
 	c.sourceClusterID = meta.clusterID
 	var reporting sync.WaitGroup
 	reporting.Go(func() { c.reporter.run(ctx) })
@@ -89,7 +89,7 @@ type roundResult struct {
 	finishedAt             time.Time
 }
 
-func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig, batchBytesMax int) *copier {
+func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig) *copier {
 	return &copier{
 		Clusters: clusters,
 		cfg:      cfg,
@@ -103,7 +103,7 @@ func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig, batchByte
 			hasFollowed:  map[uint64]bool{},
 			hasSelection: map[uint64]bool{},
 		},
-		pool:         copierPool{pipeline: newPipeline(ctx, clusters, cfg.BytesPerSecond, batchBytesMax)},
+		pool:         copierPool{pipeline: newPipeline(ctx, clusters, cfg.BytesPerSecond)},
 		checkpointer: checkpointer{local: clusters.local, appliedAt: time.Now()},
 		reporter:     newReporter(clusters.local, cfg.Logger),
 	}
