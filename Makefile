@@ -110,7 +110,7 @@ gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handl
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
 	go test ./router/internal/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
-	go test ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestThePageOn' -update
+	go test -p 1 ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestThePageOn' -update # two of them rewrite one page
 
 gen-kubernetes: $(HELM) ## regenerate deploy/kubernetes from the Helm chart
 	cd test/tools/manifests && go test -count 1 -run '^TestManifestsMatchChart$$' . -update
