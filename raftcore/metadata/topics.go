@@ -226,11 +226,12 @@ func (m *topicCommandHandler) deleteTopic(
 	m.state = withoutTopic(m.state, t)
 	delete(m.topicIDByCreateRequest, string(t.GetRequestId()))
 	b.Delete(m.storeKeyForIDs(topicKeySpace, id))
-	m.reserveMirrorName(t, entryVersion, b)
 	if retain {
 		m.retainForUndelete(t, c, b)
 	} else {
 		m.dropShareSubscriptions(t, b)
 	}
+
+	m.reserveMirrorName(t, entryVersion, b)
 	return raftcore.Outcome{Value: t}
 }
