@@ -30,16 +30,49 @@ type Plan struct {
 // offsets the pass may cover.
 func (p *Policy) Plan(s *Source, nowMillis int64) (Plan, error) {
 	plan := Plan{RecheckAtMillis: addMillis(nowMillis, p.HeadMillis/2)}
-	if err := p.at(nowMillis).planDirtyRange(&plan, s, nowMillis); err != nil {
+	current, keptFrom, err := p.withSourceHead(s, nowMillis)
+	if err == nil {
+		err = current.planDirtyRange(&plan, s, nowMillis)
+	}
+	if err != nil {
 		return Plan{}, err
 	}
 	if !plan.Due {
 		plan.Limit = 0
 	}
-	if err := p.planTombstones(&plan, s, nowMillis); err != nil {
+	if err := p.planTombstones(&plan, s, keptFrom, nowMillis); err != nil {
 		return Plan{}, err
 	}
 	return plan, nil
+}
+
+// withSourceHead returns the policy that applies at nowMillis, and the offset from which tombstones
+// are kept. Kafka rolls a segment only for a new record, so the age of the source's head counts from
+// the last record. A maximum lag still applies to the other records, because it limits how long
+// replaced values may stay.
+func (p *Policy) withSourceHead(s *Source, nowMillis int64) (current *Policy, keptFrom raftcore.Offset, err error) {
+	if nowMillis >= p.Source.UntilMillis {
+		return p, s.HighWatermark, nil
+	}
+
+	lastMillis, hasLast, err := partition.AppendTimeAtOffset(s.view, s.keyPrefix, s.entries, s.HighWatermark-1)
+	if err != nil {
+		return nil, 0, err
+	}
+
+	headMillis := min(p.Source.Millis, p.MaxLagMillis)
+	if hasLast {
+		headMillis += max(0, nowMillis-lastMillis)
+	}
+
+	extended := *p
+	extended.HeadMillis, extended.HeadBytes = min(p.Source.Millis, p.MaxLagMillis/2), p.Source.Bytes
+	if p.MaxLagMillis == math.MaxInt64 {
+		extended.HeadMillis = headMillis
+	}
+
+	keptFrom, err = s.endOfRecordsOlderThan(headMillis, nowMillis)
+	return &extended, keptFrom, err
 }
 
 func (p *Policy) planDirtyRange(plan *Plan, s *Source, nowMillis int64) error {
@@ -92,7 +125,7 @@ func (p *Policy) cleanableEnd(s *Source, nowMillis int64) (raftcore.Offset, erro
 	return min(byLag, max(byAge, bySize), s.LastStable), err
 }
 
-func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
+func (p *Policy) planTombstones(plan *Plan, s *Source, keptFrom raftcore.Offset, nowMillis int64) error {
 	history, err := partition.LoadCompactionHistory(s.view, s.keyPrefix)
 	for _, pass := range history {
 		if plan.checkDeadline(addMillis(max(pass.CompletedAtMillis, p.UndeletedMillis), p.DeleteRetentionMillis),
@@ -103,7 +136,7 @@ func (p *Policy) planTombstones(plan *Plan, s *Source, nowMillis int64) error {
 
 	// Never remove the partition's last record, even if it is an expired tombstone. Some
 	// applications keep reading until they have received the record just before the end offset.
-	plan.ExpiredEnd = min(plan.ExpiredEnd, s.HighWatermark-1)
+	plan.ExpiredEnd = min(plan.ExpiredEnd, s.HighWatermark-1, keptFrom)
 	if err != nil || plan.ExpiredEnd <= s.LogStart {
 		return err
 	}

@@ -77,18 +77,6 @@ func SourceHeadOf(c *metav1.TopicConfig) SourceHead {
 	}
 }
 
-// at returns the policy that applies at nowMillis.
-func (p *Policy) at(nowMillis int64) *Policy {
-	if nowMillis >= p.Source.UntilMillis {
-		return p
-	}
-
-	extended := *p
-	extended.HeadMillis = min(p.Source.Millis, p.MaxLagMillis/2)
-	extended.HeadBytes = p.Source.Bytes
-	return &extended
-}
-
 // PolicyOf returns the policy of a topic with config c, which may be nil.
 func PolicyOf(c *metav1.TopicConfig) Policy {
 	if !c.GetCompacting() {
