@@ -257,6 +257,7 @@ func TestBackReportsExpiredTombstones(t *testing.T) {
 		testkit.Must(t, err)
 		_, err = here.AppendOnce(t.Context(), "orders", 0, client.Record{Key: []byte("a")})
 		testkit.Must(t, err)
+		testkit.AdvanceClock(t, roundInterval) // the source would keep a tombstone in its last segment
 		here.produce("orders", "c")
 		testkit.Eventually(t, "the tombstone has expired", func() bool {
 			testkit.AdvanceClock(t, roundInterval)

@@ -151,7 +151,9 @@ func withAdvice(err error, topic string) error {
 	if advice == safety.FixCause || strings.Contains(string(advice), "mirror resync") {
 		return err
 	}
-	return fmt.Errorf("%w; %s", err, advice.For(topic))
+
+	text, _, _ := strings.Cut(advice.For(topic), ", or leave ") // Resync has only one topic
+	return fmt.Errorf("%w; %s", err, text)
 }
 
 func isDiverged(err error) bool {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/mirror/convert"
@@ -96,15 +97,25 @@ func (s *sourceCluster) fetch(
 	return results, throttleOf(resp)
 }
 
+// reconnectsMax limits how often fetchStored repeats a request whose connection has closed.
+const reconnectsMax = 3
+
 // fetchStored reads records that a partition already has, outside the copier's fetch loop. It waits
 // while the broker enforces a quota, until ctx ends.
 func (s *sourceCluster) fetchStored(ctx context.Context, position fetchPosition, bytesMax int) fetchResult {
 	limits := storedLimits(bytesMax)
 	limits.responseTimeout = throttledResponseTimeout
 
-	for {
+	for reconnects := 0; ; {
 		results, throttle := s.fetch(ctx, limits, []fetchPosition{position})
 		r := results[0]
+
+		// A rejected response closes its connection, which can fail the next request too.
+		if kgo.IsRetryableBrokerErr(r.err) && !needsSkip(r.err) && ctx.Err() == nil && reconnects < reconnectsMax {
+			reconnects++
+			continue
+		}
+
 		// Under a quota, multiraftd returns the partition's offsets without its records.
 		isWithheld := throttle > 0 && r.err == nil && len(r.Batches) == 0 && position.offset < r.readableEnd()
 		if !isWithheld && !errors.Is(r.err, errThrottled) {

@@ -176,13 +176,23 @@ func (all groupPairs) deletedAtSource() offsetsByName {
 
 // copyOffsets stores offsets as copied ones, and returns the errors by consumer group.
 func (c *Clusters) copyOffsets(ctx context.Context, offsets offsetsByName) map[string]error {
-	names := slices.Collect(maps.Keys(offsets))
-	errs := forEach(ctx, names, func(ctx context.Context, _ int, name string) error {
+	return offsets.forEachGroup(ctx, func(ctx context.Context, name string) error {
 		_, err := copyGroupOffsets(ctx, c.local, name, offsets[name])
 		return err
 	})
+}
 
+// commitOffsets is like copyOffsets, but stores them as the consumer groups' own.
+func (c *Clusters) commitOffsets(ctx context.Context, offsets offsetsByName) map[string]error {
+	return offsets.forEachGroup(ctx, func(ctx context.Context, name string) error {
+		return c.local.CommitOffsets(ctx, name, offsets[name]...)
+	})
+}
+
+func (all offsetsByName) forEachGroup(ctx context.Context, f func(context.Context, string) error) map[string]error {
+	names := slices.Collect(maps.Keys(all))
 	failed := map[string]error{}
+	errs := forEach(ctx, names, func(ctx context.Context, _ int, name string) error { return f(ctx, name) })
 	for i, err := range errs {
 		if err != nil {
 			failed[names[i]] = err

@@ -22,8 +22,9 @@ const retentionMargin = 24 * time.Hour
 // inspections, it remembers which partitions were written and which have been compared.
 type inspector struct {
 	*Clusters
-	groups  Filter // applies in addition to the copier's filter, or replaces it if it has Include
-	filters storedFilters
+	groups      Filter // applies in addition to the copier's filter, or replaces it if it has Include
+	filters     storedFilters
+	resetGroups []string
 	// writtenFor is how long a topic counts as being written after an end offset has moved.
 	writtenFor time.Duration
 
@@ -79,7 +80,7 @@ func (in *inspector) inspect(
 	}
 
 	in.inspectGroups(ctx, result)
-	forEach(ctx, result.following(), func(ctx context.Context, _ int, t *inspectedTopic) error {
+	forEach(ctx, result.withOffsets(), func(ctx context.Context, _ int, t *inspectedTopic) error {
 		t.addError("cannot be described", in.readLocalTopic(ctx, t, mirrors))
 		t.addError("has settings that cannot be copied", in.readSettings(ctx, t, mirrors))
 		return nil
@@ -93,6 +94,7 @@ func (in *inspector) inspect(
 
 func newInspectedTopic(meta *sourceMetadata, m *multiraftv1.MirroredTopic) *inspectedTopic {
 	t := &inspectedTopic{MirroredTopic: m}
+	t.ChecksPromoted = true
 	source, err := meta.sourceOf(m)
 	switch {
 	case m.GetPromoted():
@@ -129,6 +131,13 @@ func (t *inspectedTopic) partitionID(index int) convert.Partition {
 func (r *inspection) following() []*inspectedTopic {
 	return slices.DeleteFunc(slices.Clone(r.topics), func(t *inspectedTopic) bool {
 		return t.GetPromoted() || t.source == nil
+	})
+}
+
+// withOffsets returns the topics whose committed offsets can still be copied from the source.
+func (r *inspection) withOffsets() []*inspectedTopic {
+	return slices.DeleteFunc(slices.Clone(r.topics), func(t *inspectedTopic) bool {
+		return t.GetForced() || t.source == nil
 	})
 }
 
@@ -294,8 +303,8 @@ func (r *inspection) risks() safety.Risks {
 
 		// Only the copier knows why it is behind. Before cluster version 10, it also cannot record a
 		// compacted gap.
-		mayHideGap := !supportsRepair(r.mirrors) && t.DeleteRetentionMs != nil && !t.GetPromoted()
-		if t.lag() == 0 && !mayHideGap || t.Errors.Worst() >= safety.Blocker {
+		mayHideGap := !supportsRepair(r.mirrors) && t.DeleteRetentionMs != nil
+		if t.lag() == 0 && !mayHideGap || t.GetPromoted() || t.Errors.Worst() >= safety.Blocker {
 			continue
 		}
 

@@ -27,7 +27,7 @@ func (in *inspector) newGroupSelector(r *inspection) *groupSelector {
 		s.isReported[g.GetGroup()] = true
 	}
 
-	for _, t := range r.following() {
+	for _, t := range r.withOffsets() {
 		f := in.filters.compile(t.GetSource().GetSelection().GetGroups())
 		if len(in.groups.Include) > 0 {
 			f = &s.flags
@@ -58,7 +58,7 @@ func (s *groupSelector) selects(t *inspectedTopic, group string) (isSelected, is
 
 func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	var topics []*multiraftv1.MirroredTopic
-	for _, t := range r.following() {
+	for _, t := range r.withOffsets() {
 		topics = append(topics, t.MirroredTopic)
 	}
 	if len(topics) == 0 {
@@ -68,7 +68,7 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	selector := in.newGroupSelector(r)
 	atSource, here, err := in.readGroups(ctx, r, selector, topics)
 	if err != nil {
-		for _, t := range r.following() {
+		for _, t := range r.withOffsets() {
 			t.Errors = append(t.Errors, riskOfError("the consumer groups cannot be read", t.GetName(), err))
 		}
 		return
@@ -76,10 +76,11 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 
 	r.groups = pairGroups(topics, atSource, here)
 	unread := slices.DeleteFunc(slices.Clone(atSource), func(g sourceGroup) bool { return g.err == nil })
-	for _, t := range r.following() {
+	for _, t := range r.withOffsets() {
 		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
+			g.IsReset = slices.Contains(in.resetGroups, g.Name)
 			isSelected, isKnown := selector.selects(t, g.Name)
-			if !isKnown {
+			if !isKnown && !t.GetPromoted() {
 				t.Errors = append(t.Errors, safety.Risk{
 					Severity: safety.Pending,
 					What:     "the copier's --group is unknown",

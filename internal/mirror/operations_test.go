@@ -213,13 +213,11 @@ func TestMirrorUndeletedUnderOtherName(t *testing.T) {
 		_, err = here.UndeleteTopic(t.Context(), client.Undelete{ID: id, As: "earlier"})
 		testkit.Must(t, err)
 		old.produceWithGaps()
-		here.awaitProblem("earlier", "source topic was deleted")
 		if got, err := here.dump("earlier"); got != want {
 			t.Fatalf("undeleted topic = %s, %v, want %s", got, err, want)
 		}
 
-		_, err = ForcePromote(t.Context(), here.Client, PromoteConfig{Topics: []string{"earlier"}})
-		testkit.Must(t, err)
+		here.produce("earlier", "an ordinary topic")
 		here.wantWorkingMirror(old)
 	})
 }

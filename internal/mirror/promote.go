@@ -21,6 +21,8 @@ type PromoteConfig struct {
 	ExcludeTopics Patterns
 	// Groups narrows the consumer groups that the copier selects. Its Include replaces them.
 	Groups Filter
+	// ResetGroups names consumer groups whose own offsets are replaced by the source's.
+	ResetGroups []string
 	// DryRun makes the call change nothing, and return the risks instead of an UnsafeError.
 	DryRun bool
 

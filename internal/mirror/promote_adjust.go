@@ -30,7 +30,9 @@ func (p *promoter) adjust(ctx context.Context, r *inspection) (failed safety.Ris
 		}
 	}
 
-	errByGroup := p.copyOffsets(ctx, finalOffsets(r))
+	copied, reset := finalOffsets(r)
+	errByGroup := p.copyOffsets(ctx, copied)
+	maps.Copy(errByGroup, p.commitOffsets(ctx, reset))
 	for _, name := range slices.Sorted(maps.Keys(errByGroup)) {
 		failed = append(failed, riskOfGroupError(name, errByGroup[name]))
 	}
@@ -52,23 +54,26 @@ func keptOffsetRisks(r *inspection) (kept safety.Risks) {
 	return kept
 }
 
-func finalOffsets(r *inspection) offsetsByName {
-	offsets := r.groups.deletedAtSource()
-	for _, t := range r.following() {
+// finalOffsets returns the offsets to store as copied ones, and those that replace a local commit.
+func finalOffsets(r *inspection) (copied, reset offsetsByName) {
+	copied, reset = offsetsByName{}, offsetsByName{}
+	for _, t := range r.withOffsets() {
 		for _, g := range r.groups[t.GetTopicId()] {
 			for i, o := range g.Offsets {
-				if o.Source == safety.NoOffset || o.Partition >= len(t.partitions()) {
+				if o.Partition >= len(t.partitions()) || !g.NeedsCopy(o, t.partitions()[o.Partition].SourceEnd) {
 					continue
 				}
 
-				// Kafka lets a client commit any number.
-				if end := t.partitions()[o.Partition].SourceEnd; o.NeedsCopy(end) {
-					offsets.add(g.Name, t.GetTopicId(), o.Partition, min(o.Source, end), g.metadata[i].source)
+				// Kafka lets a client commit any number. A missing offset stays -1, which deletes it.
+				offset, to := min(o.Source, t.partitions()[o.Partition].SourceEnd), copied
+				if o.Origin == safety.Moved {
+					to = reset
 				}
+				to.add(g.Name, t.GetTopicId(), o.Partition, offset, g.metadata[i].source)
 			}
 		}
 	}
-	return offsets
+	return copied, reset
 }
 
 func (p *promoter) followDeletions(ctx context.Context, topics []*inspectedTopic) (failed safety.Risks) {

@@ -118,6 +118,11 @@ func reportedRisks(
 		add("consumer groups may have old offsets or none", "no copier has reported that it has copied them")
 	}
 
+	// The reports do not show which topics a consumer group reads.
+	if !isAll {
+		return risks
+	}
+
 	for _, g := range mirrors.GetGroups() {
 		what := fmt.Sprintf("consumer group %s lacks its last offsets", quote.Word(g.GetGroup()))
 		switch {
@@ -131,7 +136,7 @@ func reportedRisks(
 	}
 
 	for _, t := range mirrors.GetSkippedTopics() {
-		if isAll && !excluded.match(t.GetName()) {
+		if !excluded.match(t.GetName()) {
 			risks = append(risks, risksOfSkipped(t)...)
 		}
 	}

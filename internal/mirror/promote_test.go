@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -95,6 +96,53 @@ func TestPromoteRefusesSecondAttempt(t *testing.T) {
 		if !s.here.describe("orders").GetCompacting() {
 			s.t.Error("compaction is off after the second promotion, want on")
 		}
+	})
+}
+
+// The topic gets no record between the two attempts, but its consumer groups go on at the source.
+func TestPromoteChecksGroupsOfPromotedTopic(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("billing", 1)
+		s.mustPromote()
+		s.here.commit("audit", 0)
+		s.stop()
+		s.here.goBack(s.old, 0, 0)
+
+		s.old.commit("billing", 2)
+		s.old.commit("audit", 2)
+		s.wantRefusal("--reset-group audit")
+
+		s.cfg.ResetGroups = []string{"audit"}
+		wantText(s.t, s.mustPromote().Notes, "was already promoted")
+		s.here.wantCommitted("billing", 2)
+		s.here.wantCommitted("audit", 2)
+	})
+}
+
+func TestPromoteWaitsForPendingOffset(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("billing", 1)
+		producer := s.old.withSource(s.old).source.client
+
+		session := kmsg.NewPtrInitProducerIDRequest()
+		session.TransactionalID, session.TransactionTimeoutMillis = new("app"), 30_000
+		id, err := session.RequestWith(s.t.Context(), producer)
+		testkit.Must(s.t, errors.Join(err, kerr.ErrorForCode(id.ErrorCode)))
+
+		commit := kmsg.NewPtrTxnOffsetCommitRequest()
+		commit.TransactionalID, commit.Group = "app", "billing"
+		commit.ProducerID, commit.ProducerEpoch = id.ProducerID, id.ProducerEpoch
+		commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
+			Topic:      "orders",
+			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: -1}},
+		}}
+		resp, err := commit.RequestWith(s.t.Context(), producer)
+		testkit.Must(s.t, err)
+		testkit.Must(s.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+
+		s.wantRefusal("billing", "UNSTABLE_OFFSET_COMMIT")
+		s.wait(time.Minute) // the transaction times out
+		s.mustPromote()
 	})
 }
 

@@ -28,11 +28,9 @@ type assessment struct {
 }
 
 func newPromoter(c *Clusters, cfg PromoteConfig, writtenFor time.Duration) *promoter {
-	return &promoter{
-		inspector: newInspector(c, cfg.Groups, writtenFor),
-		cfg:       cfg,
-		deadline:  time.Now().Add(cfg.Quiet + cfg.Timeout),
-	}
+	in := newInspector(c, cfg.Groups, writtenFor)
+	in.resetGroups = cfg.ResetGroups
+	return &promoter{inspector: in, cfg: cfg, deadline: time.Now().Add(cfg.Quiet + cfg.Timeout)}
 }
 
 // withDeadline bounds requests, unless progress can extend the deadline.

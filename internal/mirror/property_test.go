@@ -58,7 +58,8 @@ func (h *history) play() {
 			h.deleteSourceRecords, h.changeSetting, h.pass, h.toggleCopier)
 		h.migrate()
 
-		h.apply(1+h.random.IntN(3), h.writeHere, h.writeBoth, h.writeBoth, h.writeSource, h.commitHere, h.goBack)
+		h.apply(1+h.random.IntN(3), h.writeHere, h.writeBoth, h.writeBoth, h.writeSource, h.commitHere,
+			h.commitAtSource, h.goBack)
 		h.pass()
 		h.attempt()
 		if h.random.IntN(3) == 0 {
@@ -237,7 +238,13 @@ func (h *history) attempt() bool {
 		h.t.Fatalf("unsafe promotion: the cut is %d, but the source ends at offset %d", cut, end)
 	}
 	if wasPromoted {
-		return true // the topic has had a life of its own since
+		// The topic has had a life of its own since, but no consumer group may be behind the source.
+		for _, group := range propertyGroups {
+			if got, want := h.here.committed(group), h.old.committed(group); got < want {
+				h.t.Fatalf("unsafe promotion: %s has offset %d, want at least %d", group, got, want)
+			}
+		}
+		return true
 	}
 
 	here := h.here.describe("orders")

@@ -82,6 +82,16 @@ var remedyCases = map[string]func(s *scene){
 		s.run(RunConfig{Existing: true})
 		s.finish()
 	},
+	"FollowAgain/forced": func(s *scene) {
+		s.old.commit("billing", 2)
+		s.here.awaitGroupState(groupReady)
+		s.force()
+		s.old.commit("billing", 0)
+		s.wantRefusal("was promoted by force", safety.FollowAgain.For("orders"))
+		s.resync()
+		s.finish()
+		s.here.wantCommitted("billing", 0)
+	},
 	"FollowAgain/exclude": func(s *scene) {
 		s.takeName("unrelated")
 		s.exclude("orders")
@@ -238,7 +248,7 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"ReplaceOffsets/replace": func(s *scene) {
 		s.fallBehindSource()
-		s.here.deleteGroup("billing")
+		s.cfg.ResetGroups = []string{"billing"}
 		s.finish()
 		s.here.wantCommitted("billing", 2)
 	},

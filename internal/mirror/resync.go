@@ -15,6 +15,8 @@ import (
 // ResyncConfig configures Resync.
 type ResyncConfig struct {
 	Topic string
+	// KeepGroups names consumer groups that keep their own offsets in any case.
+	KeepGroups []string
 	// Save receives each record that exists only in this cluster.
 	Save func(partition uint32, r *client.Record) error
 	// Confirm is called before any change. It must make the saved records durable. An error ends
@@ -119,8 +121,16 @@ func (r *resync) addNotes(ctx context.Context) error {
 	}
 
 	add("topic "+r.cfg.Topic, "the topic is deleted and created again, with a new topic ID",
-		"restart consumers that have no consumer group. While mrctl topic list --deleted shows the old topic, "+
-			"you can restore it under another name")
+		"rewind consumers that store their own offsets to the first difference in each partition, and restart "+
+			"them. While mrctl topic list --deleted shows the old topic, you can restore it under another name")
+
+	space, fits := r.describeDiskSpace(ctx)
+	purge := fmt.Sprintf("after the resync, free the old topic's space with mrctl topic delete --now --id %d",
+		r.described.GetTopicId())
+	if !fits {
+		purge += ", or add disk space; otherwise the copy stops when a disk is full"
+	}
+	add("disk space", "the old topic keeps its space until it is purged"+space, purge)
 
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -135,6 +145,19 @@ func (r *resync) addNotes(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// describeDiskSpace returns a clause that compares the size of the new copy with the free space.
+func (r *resync) describeDiskSpace(ctx context.Context) (clause string, fits bool) {
+	// Without the list of mirrored topics, all records of the source count as uncopied.
+	mirrors := &multiraftv1.ListMirrorsResponse{DefaultReplicas: r.mirrors.GetDefaultReplicas()}
+	c := &checker{Clusters: r.Clusters, meta: r.meta, mirrors: mirrors}
+	c.checkDiskSpace(ctx, []*sourceTopic{r.sourceTopic})
+
+	for _, f := range slices.Concat(c.result.Problems, c.result.Notes) {
+		clause += "; " + f.Message
+	}
+	return clause, len(c.result.Problems) == 0
 }
 
 func (r *resync) confirm(context.Context) error { return r.cfg.Confirm(&r.plan) }
@@ -184,7 +207,8 @@ func (r *resync) checkUnchanged(ctx context.Context) error {
 }
 
 func (r *resync) identifySource() *multiraftv1.MirrorSource {
-	return r.meta.identify(r.sourceTopic, r.mirrored.GetSource().GetSelection())
+	selection := cmp.Or(r.mirrored.GetSource().GetSelection(), &multiraftv1.MirrorSelection{})
+	return r.meta.identify(r.sourceTopic, selection)
 }
 
 func (r *resync) start(ctx context.Context, req *multiraftv1.StartMirrorRequest) error {

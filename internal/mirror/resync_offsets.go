@@ -9,10 +9,9 @@ import (
 	"math"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
 
 // ResyncedOffset describes what Resync does with one committed offset.
@@ -41,26 +40,54 @@ func (r *resync) planOffsets(ctx context.Context) error {
 		return !slices.ContainsFunc(g.GetPositions(), usesTopic)
 	})
 
-	// Every commit in a topic that did not follow is from before it begins to follow.
-	topic := proto.CloneOf(r.mirrored)
-	if !r.isFollowing() {
-		topic.StartMs = math.MaxInt64
-	}
-
 	atSource, err := r.readSourceGroups(ctx, here)
 	if err != nil {
 		return err
 	}
 
+	isAtSource := map[string]bool{}
+	for _, g := range atSource {
+		isAtSource[g.name] = len(g.offsets) > 0
+	}
+
+	moved := r.movedGroups(here)
 	r.plan.Offsets = []ResyncedOffset{}
-	for _, g := range pairGroups([]*multiraftv1.MirroredTopic{topic}, atSource, here)[topic.GetTopicId()] {
+	for _, g := range pairGroups([]*multiraftv1.MirroredTopic{r.mirrored}, atSource, here)[r.mirrored.GetTopicId()] {
 		for i, o := range g.Offsets {
+			// In a topic that has not been following, a group may have gone back to the source.
+			hasMoved := moved[groupPartition{g.Name, o.Partition}] && (r.isFollowing() || o.Local >= o.Source)
+			isKept := o.Origin != safety.Copied &&
+				(hasMoved || !isAtSource[g.Name] || slices.Contains(r.cfg.KeepGroups, g.Name))
 			if o.Local != safety.NoOffset {
-				r.plan.Offsets = append(r.plan.Offsets, r.planOffset(g, i))
+				r.plan.Offsets = append(r.plan.Offsets, r.planOffset(g, i, isKept))
 			}
 		}
 	}
 	return r.checkConsumersStopped(here)
+}
+
+type groupPartition struct {
+	group     string
+	partition int
+}
+
+// movedGroups returns the offsets that were committed here while the topic followed. A later commit may
+// be from a rehearsal, and keeping it would skip records.
+func (r *resync) movedGroups(here localGroups) map[groupPartition]bool {
+	from, to := r.mirrored.GetStartMs(), r.mirrored.GetPromotedMs()
+	if r.isFollowing() {
+		to = math.MaxInt64
+	}
+
+	moved := map[groupPartition]bool{}
+	for _, g := range here {
+		for _, p := range g.GetPositions() {
+			if at := p.GetCommittedTimeMs(); p.GetTopicId() == r.mirrored.GetTopicId() && at >= from && at < to {
+				moved[groupPartition{g.GetGroup(), int(p.GetPartition())}] = true
+			}
+		}
+	}
+	return moved
 }
 
 func (r *resync) readSourceGroups(ctx context.Context, here localGroups) ([]sourceGroup, error) {
@@ -79,18 +106,18 @@ func (r *resync) readSourceGroups(ctx context.Context, here localGroups) ([]sour
 	return groups, err
 }
 
-func (r *resync) planOffset(g *groupPair, index int) ResyncedOffset {
+func (r *resync) planOffset(g *groupPair, index int, isKept bool) ResyncedOffset {
 	o := g.Offsets[index]
 	planned := ResyncedOffset{Group: g.Name, Partition: o.Partition, Before: o.Local}
 	switch {
 	case o.Partition >= min(len(r.sourceTopic.leaders), len(r.scans)):
-	case o.Origin == safety.Moved || o.Origin == safety.Earlier && o.Source == safety.NoOffset:
+	case isKept:
 		planned.After = new(o.Local)
 		if r.plan.CopiesAgain {
 			planned.After = new(r.scans[o.Partition].resumeOffset(o.Local))
 		}
 		planned.metadata = g.metadata[index].local
-		planned.isLocal = r.plan.CopiesAgain || o.Origin == safety.Earlier
+		planned.isLocal = r.plan.CopiesAgain || !r.isFollowing() || o.Origin == safety.Earlier
 	case o.Source != safety.NoOffset:
 		planned.After, planned.FollowsSource = new(o.Source), true
 	}
@@ -119,18 +146,19 @@ func (r *resync) checkConsumersStopped(here localGroups) error {
 // storeOffsets commits the offsets that consumer groups keep. The copier stores the others once their
 // records are here.
 func (r *resync) storeOffsets(ctx context.Context, topicID uint64) error {
-	kept := offsetsByName{}
+	kept, deleted := offsetsByName{}, offsetsByName{}
 	for _, o := range r.plan.Offsets {
-		if o.isLocal {
+		switch {
+		case o.isLocal:
 			kept.add(o.Group, topicID, o.Partition, *o.After, o.metadata)
+		case o.After == nil && !r.plan.CopiesAgain:
+			deleted.add(o.Group, topicID, o.Partition, coordinator.NoSourceOffset, "")
 		}
 	}
 
-	names := slices.Sorted(maps.Keys(kept))
-	err := errors.Join(forEach(ctx, names, func(ctx context.Context, _ int, name string) error {
-		return r.local.CommitOffsets(ctx, name, kept[name]...)
-	})...)
-	if err != nil {
+	errByGroup := r.commitOffsets(ctx, kept)
+	maps.Copy(errByGroup, r.copyOffsets(ctx, deleted))
+	if err := errors.Join(slices.Collect(maps.Values(errByGroup))...); err != nil {
 		return fmt.Errorf("the topic follows the source, but offsets were not kept; "+
 			"set them as listed with mrctl consumer reset: %w", err)
 	}

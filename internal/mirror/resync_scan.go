@@ -51,11 +51,17 @@ func (r *resync) scan(ctx context.Context) error {
 	for i := range r.described.GetPartitions() {
 		s := &logScan{isSourceCompacted: settings.isCompacting}
 		s.logPair, err = r.openPartition(ctx, i)
+
+		var saveErr error
 		if err == nil {
 			err = s.run(ctx, func(record *client.Record) error {
 				r.plan.SavedRecords++
-				return r.cfg.Save(uint32(i), record)
+				saveErr = r.cfg.Save(uint32(i), record)
+				return saveErr
 			})
+		}
+		if saveErr != nil {
+			return fmt.Errorf("save the records that exist only here: %w", saveErr)
 		}
 		if err != nil {
 			return fmt.Errorf("compare partition %d with the source: %w", i, err)

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -43,8 +45,10 @@ func TestResyncSavesFromFirstDifference(t *testing.T) {
 		s.run(RunConfig{Existing: true})
 		s.awaitFinding("differ at offset 123")
 
+		replaced := s.here.describe("orders").GetTopicId()
 		plan, saved := s.resync()
 		s.wantDifference(plan, 123)
+		wantText(s.t, plan.Notes, fmt.Sprint("mrctl topic delete --now --id ", replaced))
 		if len(saved) != 500 || saved[0] != 123 {
 			s.t.Errorf("saved %d records from offset %d, want 500 from 123", len(saved), saved[0])
 		}
@@ -115,6 +119,52 @@ func TestResyncKeepsMovedGroup(t *testing.T) {
 		s.resync()
 		s.finish()
 		s.here.wantCommitted("billing", 1)
+	})
+}
+
+func TestResyncAfterRehearsalDecidesOffsets(t *testing.T) {
+	for _, hasTestRecords := range []bool{false, true} {
+		t.Run(fmt.Sprint("records=", hasTestRecords), func(t *testing.T) {
+			withScene(t, func(s *scene) {
+				for _, group := range []string{"moved", "rehearsed", "kept"} {
+					s.old.commit(group, 1)
+				}
+				elsewhere := &multiraftv1.OffsetToCommit{TopicId: s.old.describe("orders").GetTopicId(), Partition: 1}
+				testkit.Must(s.t, s.old.CommitOffsets(s.t.Context(), "partial", elsewhere))
+				s.here.commit("moved", 2)
+				s.wait(time.Second)
+
+				s.force()
+				s.wait(time.Second)
+				if hasTestRecords {
+					s.here.produce("orders", "test")
+				}
+				for _, group := range []string{"rehearsed", "kept", "partial", "local"} {
+					s.here.commit(group, 2)
+				}
+
+				s.resync()
+				s.finish()
+				wanted := map[string]int64{"moved": 2, "rehearsed": 1, "kept": 2, "partial": -1, "local": 2}
+				for group, want := range wanted {
+					if got := s.here.committed(group); got != want {
+						s.t.Errorf("offset of %s = %d, want %d", group, got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The copier still has the partition's position from before the promotion.
+func TestResyncRightAfterPromotion(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.force()
+		s.old.keepWriting("orders")
+		if plan, _ := s.resync(); plan.CopiesAgain {
+			s.t.Errorf("Resync() = %+v, want the topic kept", plan)
+		}
+		s.here.awaitNoProblem()
 	})
 }
 

@@ -154,6 +154,10 @@ func (c *copier) runRound(ctx context.Context) error {
 	}
 
 	topics := c.last.topics
+	if all := topics.sourcePartitions(); len(all) > len(starts) && startsErr == nil {
+		starts, startsErr = c.source.listOffsets(ctx, logStart, all...) // for the status of new topics
+	}
+
 	ends, endsErr := c.source.listOffsets(ctx, highWatermark, topics.sourcePartitions()...)
 	r.highWatermarks = ends
 	for _, t := range topics {

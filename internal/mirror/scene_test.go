@@ -118,7 +118,8 @@ func (s *scene) finish() {
 // tryResync returns the offsets of the saved records of "orders".
 func (s *scene) tryResync(confirm func(*ResyncPlan) error) (plan *ResyncPlan, saved []int64, err error) {
 	plan, err = Resync(s.t.Context(), s.here.withSource(s.old), ResyncConfig{
-		Topic: "orders",
+		Topic:      "orders",
+		KeepGroups: []string{"kept"},
 		Save: func(_ uint32, r *client.Record) error {
 			saved = append(saved, r.Offset)
 			return nil

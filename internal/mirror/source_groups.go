@@ -142,16 +142,22 @@ func (s *sourceCluster) readGroup(ctx context.Context, listed kadm.ListedGroup) 
 		listed.Coordinator = found[g.name].NodeID
 	}
 
-	g.offsets, err = s.fetchOffsets(ctx, listed)
+	g.offsets, err = s.fetchOffsets(ctx, listed, !g.hasMembers)
 	return g, err
 }
 
 // fetchOffsets addresses the coordinator directly. Otherwise franz-go would add the topics of the
 // response to its cache, which has no size limit.
-func (s *sourceCluster) fetchOffsets(ctx context.Context, g kadm.ListedGroup) (offsets []committedOffset, err error) {
+//
+// If mustBeStable is set, an offset in an open transaction is an error. The next consumer would wait
+// for that transaction, so the stored offset is not the final one.
+func (s *sourceCluster) fetchOffsets(
+	ctx context.Context, g kadm.ListedGroup, mustBeStable bool,
+) (offsets []committedOffset, err error) {
 	// Version 8 moved the fields of both messages into a list of groups.
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = g.Group
+	req.RequireStable = mustBeStable
 	req.Groups = []kmsg.OffsetFetchRequestGroup{kmsg.NewOffsetFetchRequestGroup()}
 	req.Groups[0].Group = g.Group
 

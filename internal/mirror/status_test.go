@@ -115,3 +115,22 @@ func TestMirrorKeepsSourcesActiveSegment(t *testing.T) {
 		s.here.awaitRecordCount(5)
 	})
 }
+
+// Kafka keeps the active segment of an idle topic for ever. This source does not, so the copier stops.
+func TestMirrorKeepsTombstoneOfIdleTopic(t *testing.T) {
+	for maxLag, want := range map[string]int{"9223372036854775807": 4, "10000": 3} {
+		t.Run("max.compaction.lag.ms="+maxLag, func(t *testing.T) {
+			withScene(t, func(s *scene) {
+				s.old.put("a", nil)
+				s.old.produce("orders", "c")
+				s.here.awaitCopyOf(s.old, "orders")
+				s.stop()
+
+				s.here.copyToOrders(map[string]string{"cleanup.policy": "compact", "segment.ms": "10000",
+					"delete.retention.ms": "1000", "max.compaction.lag.ms": maxLag})
+				s.wait(2 * time.Minute)
+				s.here.awaitRecordCount(want)
+			})
+		})
+	}
+}

@@ -9,7 +9,7 @@ import (
 // it does not expire while the source still has it.
 const copiedOffsetRefreshMillis = 24 * 60 * 60 * 1000
 
-// NoSourceOffset in a copied commit deletes the copied offset, because the source no longer has one.
+// NoSourceOffset in a copied commit deletes the offset, because the source has none.
 // It requires raftcore.FeatureMirrorRepair.
 const NoSourceOffset = -1
 
@@ -45,7 +45,7 @@ func (r *CopyOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 		case m.hasLocalCommit(r.Group, e):
 			hasMoved = true
 		case e.GetOffset().GetOffset() == NoSourceOffset:
-			if m.mayDeleteCopiedOffset(r.Group, e.GetOffset()) {
+			if m.mayDeleteOffset(r.Group, e.GetOffset()) {
 				commit.Entries = append(commit.Entries, e)
 			}
 		case !r.isStored(m, e.GetOffset()):
@@ -83,7 +83,7 @@ func (m *StateMachine) applyCopiedCommit(c *coordinatorv1.CopiedCommit, now int6
 		case o.GetOffset() != NoSourceOffset:
 			o.Copied = true
 			m.storeOffset(c.GetGroup(), o, now, b)
-		case m.mayDeleteCopiedOffset(c.GetGroup(), o):
+		case m.mayDeleteOffset(c.GetGroup(), o):
 			m.applyGroupOrOffsetDeletion(
 				&coordinatorv1.Forget{Group: c.GetGroup(), Offsets: []*coordinatorv1.Committed{o}}, b)
 		}
@@ -91,10 +91,10 @@ func (m *StateMachine) applyCopiedCommit(c *coordinatorv1.CopiedCommit, now int6
 	return true
 }
 
-// mayDeleteCopiedOffset is false while the consumer group has members, which may have started from
+// mayDeleteOffset is false while the consumer group has members, which may have started from
 // the offset without committing yet.
-func (m *StateMachine) mayDeleteCopiedOffset(group string, o *coordinatorv1.Committed) bool {
-	return m.committedOffset(group, partitionOf(o)).GetCopied() && !m.hasStoredMembers(group)
+func (m *StateMachine) mayDeleteOffset(group string, o *coordinatorv1.Committed) bool {
+	return m.committedOffset(group, partitionOf(o)) != nil && !m.hasStoredMembers(group)
 }
 
 // hasLocalCommit reports whether a commit in this cluster takes precedence over e. A check for

@@ -168,6 +168,11 @@ func (m *topicCommandHandler) undeleteTopic(c *metav1.UndeleteTopic, b *store.Ba
 	t := shallowCopyTopic(d.GetTopic())
 	t.Name = cmp.Or(c.GetName(), t.GetName())
 	t.UndeletedMs = c.GetTimeMs()
+	if t.GetName() != d.GetTopic().GetName() && IsFollowing(t) && t.GetMirror().GetSelection() != nil {
+		// The source has no topic of the new name. Only cluster version 10 stores a selection.
+		t.Mirror = nil
+	}
+
 	t.RequestId = m.unusedCreateRequestID(t.GetRequestId())
 	if err := m.validateUndelete(t); err != nil {
 		return refusedOutcome(err)

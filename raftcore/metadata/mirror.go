@@ -36,6 +36,13 @@ func IsFollowing(t *metav1.Topic) bool { return t.GetMirror() != nil && !IsPromo
 // IsPromoted reports whether t is a mirrored topic that has been promoted. t may be nil.
 func IsPromoted(t *metav1.Topic) bool { return len(t.GetMirror().GetCut()) > 0 }
 
+// HasDiverged reports whether a divergence is recorded for a partition of t, which may be nil.
+func HasDiverged(t *metav1.Topic, partition uint32) bool {
+	return slices.ContainsFunc(t.GetMirror().GetFaults(), func(f *metav1.MirrorFault) bool {
+		return f.GetDiverged() && f.GetPartition() == partition
+	})
+}
+
 // AcceptsAppend reports whether t accepts an append from a copier (isCopy) or from a producer.
 //
 // Partitions store no mirror state, so each node decides by its own metadata. Stale metadata only
@@ -174,7 +181,7 @@ func (m *topicCommandHandler) promoteMirrors(
 			next.Cut = e.GetCut()
 			next.Forced = c.GetForced()
 			if entryVersion.Has(raftcore.FeatureMirrorRepair) {
-				next.HoldStartMs = c.GetTimeMs()
+				next.PromotedMs = c.GetTimeMs()
 			}
 			m.storeMirror(t, next, b)
 			outcome.Verdict = raftcore.Accepted
@@ -248,13 +255,13 @@ func addMirrorFault(t *metav1.Topic, next *metav1.Mirror, f *metav1.MirrorFault)
 func mirrorAfterAlter(t *metav1.Topic, after *metav1.TopicConfig) *metav1.Mirror {
 	isLower := func(limit, previous int64) bool { return limit > 0 && (previous == 0 || limit < previous) }
 	before := t.GetConfig()
-	if t.GetMirror().GetHoldStartMs() == 0 || !isLower(after.GetRetentionMs(), before.GetRetentionMs()) &&
+	if t.GetMirror().GetPromotedMs() == 0 || !isLower(after.GetRetentionMs(), before.GetRetentionMs()) &&
 		!isLower(after.GetRetentionBytes(), before.GetRetentionBytes()) {
 		return t.GetMirror()
 	}
 
 	next := proto.CloneOf(t.GetMirror())
-	next.HoldStartMs = 0
+	next.HoldEnded = true
 	return next
 }
 

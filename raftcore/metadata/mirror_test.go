@@ -119,7 +119,7 @@ func TestMirrorRepairNeedsVersion10(t *testing.T) {
 		w.mustApplyCommand(startMirrorCmd(1, mirrorOf("old")))
 		w.mustApplyCommand(promote)
 		topic, _ := w.machine.State().Topic(1)
-		isHeld := topic.GetMirror().GetHoldStartMs() == 7
+		isHeld := topic.GetMirror().GetPromotedMs() == 7
 
 		w.mustApplyCommand(startMirrorCmd(1, mirrorOf("old")))
 		w.mustApplyCommand(softDeleteCmd(1, 5))

@@ -32,6 +32,11 @@ func (s *batchValidator) checkExpectedOffset(it *multiraftv1.AppendItem) error {
 func (s *batchValidator) checkMirrorState(it *multiraftv1.AppendItem) error {
 	t, _ := s.backend.Table().Meta.Topic(it.GetTopicId())
 	switch {
+	case isCopy(it) && metadata.HasDiverged(t, it.GetPartition()):
+		// A copier learns of a resync only in its next round.
+		return reason.InvalidField("keep_offsets",
+			"partition %d of topic %s differs from its source, and accepts no copied records",
+			it.GetPartition(), t.GetName())
 	case metadata.AcceptsAppend(t, isCopy(it)):
 		return nil
 	case isCopy(it):

@@ -43,10 +43,10 @@ const (
 // holdEndOf returns the Unix time until which t keeps the records that its source would have kept,
 // or 0 if it has no source.
 func holdEndOf(t *metav1.Topic) int64 {
-	switch start := t.GetMirror().GetHoldStartMs(); {
+	switch start := t.GetMirror().GetPromotedMs(); {
 	case metadata.IsFollowing(t):
 		return math.MaxInt64
-	case start > 0:
+	case start > 0 && !t.GetMirror().GetHoldEnded():
 		return start + max(holdMillisMin, compaction.SourceHeadOf(t.GetConfig()).Millis)
 	}
 	return 0

@@ -35,6 +35,9 @@ func Assess(t *multiraftv1.MirroredTopic, o *Observation) Risks {
 	case t.GetPromoted():
 		a.risks = append(a.risks, o.Errors...)
 		a.assessCut(o)
+		if o.ChecksPromoted && len(o.Partitions) > 0 && a.risks.Worst() < Blocker {
+			a.assessPromoted(o)
+		}
 	default:
 		a.risks = append(a.risks, o.Errors...)
 		a.assessPartitions(o)
@@ -89,8 +92,8 @@ func (a *assessment) riskOfFault(f *multiraftv1.MirrorFault) Risk {
 		return Risk{
 			Severity: Failure,
 			What:     fmt.Sprintf("partition %d of mirrored topic %s has diverged from its source", p, a.name),
-			Why: fmt.Sprintf("the two logs differ at offset %d, so copying has stopped. The source has probably "+
-				"lost records, for example in an unclean leader election", f.GetFromOffset()),
+			Why: fmt.Sprintf("the two logs differ at offset %d, so copying has stopped. The source may have lost "+
+				"records in an unclean leader election, or a resync was interrupted", f.GetFromOffset()),
 			Try: Resync.For(a.name),
 		}
 	case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED:
@@ -169,6 +172,27 @@ func (a *assessment) assessCut(o *Observation) {
 	}
 }
 
+// assessPromoted covers a promoted topic whose source still exists, and has no later records.
+func (a *assessment) assessPromoted(o *Observation) {
+	if a.topic.GetForced() {
+		a.add(Blocker, "was promoted by force", "its committed offsets and settings have not followed the source since",
+			FollowAgain)
+		return
+	}
+
+	var own int64
+	for i, cut := range a.topic.GetCut()[:min(len(a.topic.GetCut()), len(o.Partitions))] {
+		own += max(0, o.Partitions[i].End-cut)
+	}
+
+	why := fmt.Sprintf("it has %d offsets after the cut", own)
+	if len(o.ChangedSettings) > 0 {
+		why += ", and the values of " + strings.Join(o.ChangedSettings, ", ") + " differ from the source's"
+	}
+	a.add(Note, "was already promoted", why, "")
+	a.assessGroups(o)
+}
+
 // WrittenAfterPromotion returns the risk of a promoted topic whose source has other records.
 func WrittenAfterPromotion(topic, why string) Risk {
 	return Risk{
@@ -225,6 +249,7 @@ func (a *assessment) risksOfPartition(p *Partition, o *Observation) Risks {
 		one.add(Pending, "has an unknown lag", "has no current offsets from both clusters", FixCause)
 	case p.AwaitsTransaction && p.End < p.SourceEnd:
 		one.addTransaction(p, ends)
+	case p.End < p.SourceEnd && o.Errors.Worst() >= Blocker:
 	case p.End < p.SourceEnd:
 		one.add(Pending, "lacks records", ends, AwaitCopier)
 	case p.End > p.SourceEnd && !isExplained:

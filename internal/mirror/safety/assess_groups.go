@@ -26,7 +26,10 @@ func (a *assessment) assessGroups(o *Observation) {
 		var found Risks
 		for _, offset := range g.Offsets {
 			if offset.Partition >= len(o.Partitions) || !o.Partitions[offset.Partition].HasSourceEnd {
-				continue // assessPartitions reports it
+				continue // reported for the partition
+			}
+			if a.topic.GetPromoted() && offset.Partition >= len(a.topic.GetCut()) {
+				continue // the partition was never mirrored
 			}
 
 			end := o.Partitions[offset.Partition].SourceEnd
@@ -38,7 +41,7 @@ func (a *assessment) assessGroups(o *Observation) {
 		a.risks = append(a.risks, found...)
 	}
 
-	if o.MayExpire && hasUnread {
+	if o.MayExpire && hasUnread && !a.topic.GetPromoted() {
 		a.add(Blocker, "could lose unread records to retention",
 			"the cluster version cannot hold retention after a promotion", Finalize)
 	}
@@ -56,23 +59,24 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 		What: fmt.Sprintf("consumer group %s has other offsets here than at the source", quote.Word(g.Name)),
 		Why: fmt.Sprintf("in partition %d of topic %s, the group has %s here and %s at the source",
 			o.Partition, a.name, format(o.Local), format(o.Source)),
-		Try: ReplaceOffsets.For(g.Name),
 	}
 
 	switch {
-	case o.Source == NoOffset && g.HasMembers:
+	case o.Source == NoOffset && (g.HasMembers || a.topic.GetPromoted()):
 		return r, false // the group exists only here
+	case g.NeedsCopy(o, sourceEnd):
+		// The offsets of a running consumer group never stay equal, and it is not moving yet.
+		r.Severity = Adjustable
+		return r, !g.HasSourceMembers
 	case o.Source == NoOffset && o.Origin == Earlier,
 		o.Origin == Moved && o.Local < min(o.Source, sourceEnd),
 		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && g.HasSourceMembers:
-		r.Severity = Blocker
+		r.Severity, r.Try = Blocker, ReplaceOffsets.For(g.Name)
 	case o.Source == NoOffset && o.Origin == UnknownOrigin,
 		o.Source != NoOffset && o.Origin == Moved && o.Local > o.Source:
-		r.Severity = Note
 		r.Why += ", which is expected if it has consumed here"
-	case o.NeedsCopy(sourceEnd) && !g.HasSourceMembers:
-		// The offsets of a running consumer group never stay equal, and it is not moving yet.
-		r.Severity = Adjustable
+	case o.Source > sourceEnd && o.Origin != Moved:
+		r.Why += ", which is beyond the end of the log, so a consumer would have been reset there"
 	default:
 		return r, false
 	}

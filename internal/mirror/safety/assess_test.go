@@ -56,7 +56,8 @@ func TestAssessObservation(t *testing.T) {
 		{offset(NoOffset, 5, Copied), Adjustable, "no offset at the source"},
 		{offset(NoOffset, 5, Earlier), Blocker, "no offset at the source"},
 		{offset(4, 5, Earlier), Adjustable, "offset 4 at the source"},
-		{offset(6, 5, Moved), Blocker, "consumer delete g"},
+		{offset(6, 5, Moved), Blocker, "--reset-group g"},
+		{offset(50, 9, Copied), Note, "beyond the end of the log"},
 		{offset(4, 5, Moved), Note, "has consumed here"},
 	} {
 		o := safeObservation()

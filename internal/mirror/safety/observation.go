@@ -2,6 +2,9 @@ package safety
 
 // Observation holds what a caller has read about one topic from both clusters.
 type Observation struct {
+	// ChecksPromoted extends the assessment of a promoted topic to its consumer groups and settings. A
+	// new attempt to migrate needs that, and the copier does not: the topic has a life of its own.
+	ChecksPromoted bool
 	// Errors holds the operations on the topic that have failed.
 	Errors Risks
 	// Partitions has one element for each partition of the source topic.
@@ -37,7 +40,9 @@ type Partition struct {
 type Group struct {
 	Name                         string
 	HasMembers, HasSourceMembers bool
-	Offsets                      []Offset
+	// IsReset is true if the operator wants the source's offsets to replace the group's own.
+	IsReset bool
+	Offsets []Offset
 }
 
 // NoOffset stands for a missing committed offset.
@@ -67,13 +72,14 @@ const (
 	Moved
 )
 
-// NeedsCopy reports whether copying the source's offset would change the offset here.
-func (o Offset) NeedsCopy(sourceEnd int64) bool {
+// NeedsCopy reports whether one of g's offsets is to be replaced by the source's, or deleted.
+func (g *Group) NeedsCopy(o Offset, sourceEnd int64) bool {
+	isReset := g.IsReset && !g.HasMembers
 	switch {
 	case o.Local == NoOffset:
 		return o.Source != NoOffset
 	case o.Source == NoOffset:
-		return o.Origin == Copied
+		return o.Origin == Copied && !g.HasMembers || o.Origin == Earlier && isReset
 	}
-	return o.Origin != Moved && (o.Local != min(o.Source, sourceEnd) || o.HasOtherMetadata)
+	return (o.Origin != Moved || isReset) && (o.Local != min(o.Source, sourceEnd) || o.HasOtherMetadata)
 }

@@ -44,8 +44,8 @@ const (
 	GrantAtSource    Remedy = "at the source, allow the copier's user to Read and DescribeConfigs on the topic"
 	GrantHere        Remedy = "grant the permission with mrctl acl"
 
-	ReplaceOffsets Remedy = "to use the source's offsets, stop the consumers here and run " +
-		"`mrctl consumer delete %s`. To keep the offsets here, leave the group out with --exclude-group"
+	ReplaceOffsets Remedy = "to use the source's offsets, stop the consumers here and promote with " +
+		"`--reset-group %s`. To keep the offsets here, leave the group out with --exclude-group"
 	FixOrExcludeGroup Remedy = "fix the cause, or leave the consumer group out with --exclude-group"
 	NameGroups        Remedy = "start mrctl mirror run, or select the consumer groups with --group"
 	Finalize          Remedy = "upgrade all nodes, then run mrctl cluster finalize"

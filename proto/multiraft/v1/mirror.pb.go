@@ -351,8 +351,10 @@ type MirroredTopic struct {
 	Forced bool `protobuf:"varint,11,opt,name=forced,proto3" json:"forced,omitempty"`
 	// Value of delete.retention.ms. Absent unless the topic is compacted.
 	DeleteRetentionMs *int64 `protobuf:"varint,12,opt,name=delete_retention_ms,json=deleteRetentionMs,proto3,oneof" json:"delete_retention_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Time of the promotion, in Unix milliseconds. 0 if that was before cluster version 10.
+	PromotedMs    int64 `protobuf:"varint,13,opt,name=promoted_ms,json=promotedMs,proto3" json:"promoted_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirroredTopic) Reset() {
@@ -465,6 +467,13 @@ func (x *MirroredTopic) GetForced() bool {
 func (x *MirroredTopic) GetDeleteRetentionMs() int64 {
 	if x != nil && x.DeleteRetentionMs != nil {
 		return *x.DeleteRetentionMs
+	}
+	return 0
+}
+
+func (x *MirroredTopic) GetPromotedMs() int64 {
+	if x != nil {
+		return x.PromotedMs
 	}
 	return 0
 }
@@ -1304,8 +1313,8 @@ type CopyOffsetsRequest struct {
 	// Consumer group name.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Offsets in mirrored topics. The node lowers an offset in a promoted topic to the cut. From
-	// cluster version 10, the offset -1 deletes a copied offset in a following topic, unless the
-	// consumer group has members here.
+	// cluster version 10, the offset -1 deletes an offset that a copied one could replace, if the
+	// topic follows and the consumer group has no members here.
 	Offsets       []*OffsetToCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1522,7 +1531,7 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x10default_replicas\x18\n" +
 	" \x01(\rR\x0fdefaultReplicas\x12'\n" +
 	"\x0fexcluded_topics\x18\v \x03(\tR\x0eexcludedTopics\x12'\n" +
-	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\xd0\x03\n" +
+	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\xf1\x03\n" +
 	"\rMirroredTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -1538,7 +1547,9 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\rreport_age_ms\x18\n" +
 	" \x01(\x03R\vreportAgeMs\x12\x16\n" +
 	"\x06forced\x18\v \x01(\bR\x06forced\x123\n" +
-	"\x13delete_retention_ms\x18\f \x01(\x03H\x00R\x11deleteRetentionMs\x88\x01\x01B\x16\n" +
+	"\x13delete_retention_ms\x18\f \x01(\x03H\x00R\x11deleteRetentionMs\x88\x01\x01\x12\x1f\n" +
+	"\vpromoted_ms\x18\r \x01(\x03R\n" +
+	"promotedMsB\x16\n" +
 	"\x14_delete_retention_ms\"\xd2\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +

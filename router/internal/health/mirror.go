@@ -59,7 +59,7 @@ func MirrorFindings(
 			onBothSides.Add(fmt.Sprintf("consumer group %s is in use in both clusters", quote.Word(g.GetGroup())),
 				"the group has members at the source, and members or its own offsets here, "+
 					"so records can be processed twice",
-				"stop the consumers at the source. If the group has not really moved: "+
+				"stop the consumers in one of the clusters. If the group has not really moved: "+
 					safety.ReplaceOffsets.For(g.GetGroup()))
 		}
 	}

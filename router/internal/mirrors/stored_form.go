@@ -58,6 +58,7 @@ func describeTopic(t *metav1.Topic) *multiraftv1.MirroredTopic {
 		Promoted:   metadata.IsPromoted(t),
 		Cut:        m.GetCut(),
 		Forced:     m.GetForced(),
+		PromotedMs: m.GetPromotedMs(),
 	}
 
 	if s := m.GetSelection(); s != nil {

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,18 +14,25 @@ import (
 
 var skipCommandPattern = regexp.MustCompile(`mrctl (mirror skip \S+ --source) FILE`)
 
-// TestSkipUnblocksPromotion runs the printed command for a record above the record limit, and for one
-// above the limit of a response.
+// TestSkipUnblocksPromotion runs the printed command for a record above the record limit, and for a
+// batch above the limit of a response.
 func TestSkipUnblocksPromotion(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, startBroker(t))
 	f.source.CreateTopic(t, "orders", 1, harness.Settings{"max.message.bytes": "60000000"})
-	producer := f.source.newProducer(t, "orders", kgo.ProducerBatchMaxBytes(32<<20))
-	for _, r := range []*kgo.Record{
-		kgo.StringRecord("a"), kgo.SliceRecord(make([]byte, 10<<20)), kgo.StringRecord("b"),
-		kgo.SliceRecord(make([]byte, 20<<20)), kgo.StringRecord("c"),
+	producer := f.source.newProducer(t, "orders", kgo.ProducerBatchMaxBytes(32<<20), kgo.ManualFlushing())
+	var result kgo.FirstErrPromise
+	largeBatch := make([]*kgo.Record, 2000)
+	for i := range largeBatch {
+		largeBatch[i] = kgo.SliceRecord(make([]byte, 10<<10))
+	}
+	for _, batch := range [][]*kgo.Record{
+		keyed("a"), {kgo.SliceRecord(make([]byte, 10<<20))}, keyed("b"), largeBatch, keyed("c"),
 	} {
-		testkit.Must(t, send(testkit.Context(t), producer, r))
+		for _, r := range batch {
+			producer.Produce(t.Context(), r, result.Promise())
+		}
+		testkit.Must(t, errors.Join(producer.Flush(testkit.Context(t)), result.Err()))
 	}
 	f.source.commit(t, "", "orders", 0, 1) // must not block the promotion
 
@@ -35,7 +43,7 @@ func TestSkipUnblocksPromotion(t *testing.T) {
 
 	f.startCopier(t)
 	f.waitForState(t, "orders", "following")
-	for _, want := range []string{"skipped offsets 1 to 1", "skipped offsets 3 to 3"} {
+	for _, want := range []string{"skipped offsets 1 to 1", "skipped offsets 3 to 2002"} {
 		out, err := f.tryMrctl(t, "mirror", "promote", "--source", sourceFile, "--all", "--quiet", "1s")
 		match := skipCommandPattern.FindStringSubmatch(out)
 		if err == nil || match == nil {

@@ -66,6 +66,8 @@ each one from its start offsets.`,
 
 	p.source.bind(cmd)
 	p.filters.bindWithoutTopic(cmd)
+	cmd.Flags().StringArrayVar(&p.cfg.ResetGroups, "reset-group", nil,
+		"give the consumer group with this `name` the source's offsets in place of its own; can be repeated")
 	cmd.Flags().BoolVar(&p.all, "all", false, "promote all mirrored topics")
 	cmd.Flags().BoolVar(&p.force, "force", false, "promote despite all obstacles, and list what that gives up")
 	cmd.Flags().BoolVar(&p.cfg.DryRun, "dry-run", false, "change nothing, and list what would block the promotion")
@@ -109,8 +111,8 @@ func (p *promoteCommand) run(cmd *cobra.Command, names []string) error {
 }
 
 func (p *promoteCommand) runWithoutSource(cmd *cobra.Command) error {
-	if slices.ContainsFunc([]string{"quiet", "group", "exclude-group"}, cmd.Flags().Changed) {
-		return cli.UsageError(errors.New("--quiet, --group and --exclude-group need --source"))
+	if slices.ContainsFunc([]string{"quiet", "group", "exclude-group", "reset-group"}, cmd.Flags().Changed) {
+		return cli.UsageError(errors.New("--quiet and the flags for consumer groups need --source"))
 	}
 
 	c, err := p.OpenClient(cmd.Context())

@@ -22,9 +22,10 @@ import (
 
 type resyncCommand struct {
 	*cli.Options
-	source  sourceFlag
-	confirm confirmFlag
-	saved   recordFile
+	source     sourceFlag
+	confirm    confirmFlag
+	saved      recordFile
+	keepGroups []string
 }
 
 // resyncResult is the JSON output of a resync.
@@ -54,6 +55,8 @@ and consumers in this cluster first.`,
 
 	r.source.bind(cmd)
 	r.confirm.bind(cmd)
+	cmd.Flags().StringArrayVar(&r.keepGroups, "keep-group", nil,
+		"keep the offsets that the consumer group with this `name` has committed here; can be repeated")
 	cmd.Flags().StringVar(&r.saved.path, "save", "",
 		"new `file` for the records that exist only here (default TOPIC-TIME.jsonl)")
 	return cmd
@@ -68,8 +71,9 @@ func (r *resyncCommand) run(cmd *cobra.Command, args []string) error {
 		isConfirmed := false
 		fmt.Fprintf(r.Stderr, "comparing all records of topic %s with the source\n", quote.Printable(args[0]))
 		plan, err := mirror.Resync(cmd.Context(), c, mirror.ResyncConfig{
-			Topic: args[0],
-			Save:  r.saved.write,
+			Topic:      args[0],
+			KeepGroups: r.keepGroups,
+			Save:       r.saved.write,
 			Confirm: func(plan *mirror.ResyncPlan) error {
 				if err := r.saved.close(); err != nil {
 					return err
@@ -83,10 +87,13 @@ func (r *resyncCommand) run(cmd *cobra.Command, args []string) error {
 		})
 
 		switch {
+		case !isConfirmed && cmd.Context().Err() != nil:
+			return errors.Join(fmt.Errorf("nothing was changed: %w", cmd.Context().Err()), r.saved.remove())
 		case !isConfirmed:
 			return errors.Join(err, r.saved.remove())
 		case err != nil && r.saved.exists:
-			return fmt.Errorf("%w; the saved records are in %s", err, r.saved.path)
+			return fmt.Errorf("%w; the saved records are in %s, so a new attempt needs another --save",
+				err, r.saved.path)
 		case err != nil:
 			return err
 		}
@@ -114,6 +121,9 @@ func (r *resyncCommand) printPlan(w io.Writer, plan *mirror.ResyncPlan) {
 		switch {
 		case o.After == nil:
 			fmt.Fprintln(w, "is deleted, because the source has none")
+		case o.FollowsSource && *o.After < o.Before:
+			fmt.Fprintf(w, "goes back to the source's offset %d; if the group has really moved, use --keep-group\n",
+				*o.After)
 		case o.FollowsSource:
 			fmt.Fprintf(w, "follows the source, now at %d; wait until mrctl mirror status shows the group as ready\n",
 				*o.After)
@@ -155,7 +165,8 @@ func (f *recordFile) choosePath(topic string) (err error) {
 
 	f.path, err = cliutil.ExpandHome(f.path)
 	if _, statErr := os.Lstat(f.path); err == nil && statErr == nil {
-		return fmt.Errorf("%s already exists; choose another name", f.path)
+		return fmt.Errorf("%s already exists, and may hold the records of an earlier attempt; choose another name",
+			f.path)
 	}
 	return err
 }
@@ -164,7 +175,7 @@ func (f *recordFile) write(partition uint32, record *client.Record) (err error) 
 	if !f.exists {
 		f.file, err = os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
-			return fmt.Errorf("save the records that exist only here: %w; choose a file with --save", err)
+			return fmt.Errorf("%w; choose a file with --save", err)
 		}
 		f.exists, f.buffer = true, bufio.NewWriter(f.file)
 	}

@@ -1300,7 +1300,7 @@ func (x *Assigned) GetSince() []int32 {
 // Entry is the offset of one partition.
 type CopiedCommit_Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The offset. Since version 10, -1 deletes a copied offset of a consumer group without members.
+	// The offset. Since version 10, -1 deletes the offset, unless the consumer group has members.
 	Offset *Committed `protobuf:"bytes,1,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The offset also replaces a local commit from before this time, in Unix milliseconds.
 	ReplacesBeforeMs int64 `protobuf:"varint,2,opt,name=replaces_before_ms,json=replacesBeforeMs,proto3" json:"replaces_before_ms,omitempty"`

@@ -1216,11 +1216,13 @@ type Mirror struct {
 	Faults []*MirrorFault `protobuf:"bytes,6,rep,name=faults,proto3" json:"faults,omitempty"`
 	// True if the topic was promoted without a comparison with the source.
 	Forced bool `protobuf:"varint,7,opt,name=forced,proto3" json:"forced,omitempty"`
-	// Time of the promotion in Unix milliseconds, from which retention is on hold for a while. 0 if
-	// there is no hold. Since version 10.
-	HoldStartMs int64 `protobuf:"varint,8,opt,name=hold_start_ms,json=holdStartMs,proto3" json:"hold_start_ms,omitempty"`
+	// Time of the promotion in Unix milliseconds, from which retention is on hold for a while. Since
+	// version 10.
+	PromotedMs int64 `protobuf:"varint,8,opt,name=promoted_ms,json=promotedMs,proto3" json:"promoted_ms,omitempty"`
 	// Filters of the topic's copier. Since version 10.
-	Selection     *MirrorSelection `protobuf:"bytes,9,opt,name=selection,proto3" json:"selection,omitempty"`
+	Selection *MirrorSelection `protobuf:"bytes,9,opt,name=selection,proto3" json:"selection,omitempty"`
+	// True if an operator has ended the hold on retention. Since version 10.
+	HoldEnded     bool `protobuf:"varint,10,opt,name=hold_ended,json=holdEnded,proto3" json:"hold_ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1304,9 +1306,9 @@ func (x *Mirror) GetForced() bool {
 	return false
 }
 
-func (x *Mirror) GetHoldStartMs() int64 {
+func (x *Mirror) GetPromotedMs() int64 {
 	if x != nil {
-		return x.HoldStartMs
+		return x.PromotedMs
 	}
 	return 0
 }
@@ -1316,6 +1318,13 @@ func (x *Mirror) GetSelection() *MirrorSelection {
 		return x.Selection
 	}
 	return nil
+}
+
+func (x *Mirror) GetHoldEnded() bool {
+	if x != nil {
+		return x.HoldEnded
+	}
+	return false
 }
 
 // MirrorSelection is the stored form of multiraft.v1.MirrorSelection.
@@ -1599,7 +1608,7 @@ type PromoteMirrors struct {
 	Topics []*PromoteMirrors_Entry `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// See Mirror.forced.
 	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
-	// See Mirror.hold_start_ms. Since version 10.
+	// See Mirror.promoted_ms. Since version 10.
 	TimeMs        int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5374,7 +5383,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12B\n" +
 	"\tsubscribe\x18\x06 \x01(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\"&\n" +
 	"\x10DeleteShareGroup\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xd9\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf5\x02\n" +
 	"\x06Mirror\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\tR\x0fsourceClusterId\x12&\n" +
 	"\x0fsource_topic_id\x18\x02 \x01(\fR\rsourceTopicId\x12\x19\n" +
@@ -5382,9 +5391,13 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\aexisted\x18\x04 \x01(\bR\aexisted\x12\x10\n" +
 	"\x03cut\x18\x05 \x03(\x03R\x03cut\x126\n" +
 	"\x06faults\x18\x06 \x03(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x06faults\x12\x16\n" +
-	"\x06forced\x18\a \x01(\bR\x06forced\x12\"\n" +
-	"\rhold_start_ms\x18\b \x01(\x03R\vholdStartMs\x12@\n" +
-	"\tselection\x18\t \x01(\v2\".multiraft.meta.v1.MirrorSelectionR\tselection\"\x7f\n" +
+	"\x06forced\x18\a \x01(\bR\x06forced\x12\x1f\n" +
+	"\vpromoted_ms\x18\b \x01(\x03R\n" +
+	"promotedMs\x12@\n" +
+	"\tselection\x18\t \x01(\v2\".multiraft.meta.v1.MirrorSelectionR\tselection\x12\x1d\n" +
+	"\n" +
+	"hold_ended\x18\n" +
+	" \x01(\bR\tholdEnded\"\x7f\n" +
 	"\x0fMirrorSelection\x125\n" +
 	"\x06topics\x18\x01 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06topics\x125\n" +
 	"\x06groups\x18\x02 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06groups\"@\n" +
