@@ -163,6 +163,10 @@ func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filt
 		return err
 	}
 
+	if err := c.meta.coordinatorErr; err != nil {
+		c.result.addError("consumer groups", err)
+	}
+
 	c.result.Groups = len(groups)
 	for _, g := range groups {
 		if g.err != nil {

@@ -173,7 +173,7 @@ func (c *checker) checkHiddenTopics(ctx context.Context, broker int32) error {
 
 // isInternalTopicName reports whether Kafka keeps its own state in the topic.
 func isInternalTopicName(name string) bool {
-	return slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, name)
+	return slices.Contains([]string{offsetsTopic, "__transaction_state", "__share_group_state"}, name)
 }
 
 // findDeniedTopics returns the names that the user may not describe. It creates no topic.

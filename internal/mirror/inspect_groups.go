@@ -74,6 +74,12 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 		return
 	}
 
+	if err := r.meta.coordinatorErr; err != nil {
+		for _, t := range r.following() {
+			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
+		}
+	}
+
 	r.groups = pairGroups(topics, atSource, here)
 	unread := slices.DeleteFunc(slices.Clone(atSource), func(g sourceGroup) bool { return g.err == nil })
 	for _, t := range r.withOffsets() {

@@ -215,7 +215,7 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []convert.Item) error {
 	status := p.tracker.status()
 	isRecorded := time.Since(status.compactedGapAt) < roundInterval
-	if !status.exceedsTombstoneRetention(0) || isRecorded {
+	if !status.exceededTombstoneRetention() || isRecorded {
 		return nil
 	}
 

@@ -39,9 +39,9 @@ type partitionStatus struct {
 	caughtUpAt, targetAt time.Time
 	targetEnd            int64
 
-	tombstoneRetentionMillis *int64    // nil unless the topic is compacted
-	compactedGapAt           time.Time // when a compacted gap was last found
-	mayLackTombstones        bool      // a compacted gap could not be recorded as a fault
+	tombstoneRetention tombstoneRetention
+	compactedGapAt     time.Time // when a compacted gap was last found
+	mayLackTombstones  bool      // a compacted gap could not be recorded as a fault
 }
 
 func (s *partitionStatus) lag() int64 { return max(0, s.sourceEnd-max(s.end, s.sourceStart)) }
@@ -66,8 +66,18 @@ func (s *partitionStatus) lagMillis() int64 {
 // exceedsTombstoneRetention reports whether the source may have removed tombstones of copied
 // records. It ignores a lag of up to tolerance.
 func (s *partitionStatus) exceedsTombstoneRetention(tolerance time.Duration) bool {
-	return s.isStarted && s.end > s.logStart && s.lag() > 0 && s.tombstoneRetentionMillis != nil &&
-		s.lagMillis() >= max(*s.tombstoneRetentionMillis, tolerance.Milliseconds())
+	millis := s.tombstoneRetention.millis
+	return s.lagsWithRecords() && millis != nil && s.lagMillis() >= max(*millis, tolerance.Milliseconds())
+}
+
+// exceededTombstoneRetention also considers the earlier values of the setting.
+func (s *partitionStatus) exceededTombstoneRetention() bool {
+	return s.exceedsTombstoneRetention(0) ||
+		s.lagsWithRecords() && s.caughtUpAt.UnixMilli() <= s.tombstoneRetention.expiredUntilMillis
+}
+
+func (s *partitionStatus) lagsWithRecords() bool {
+	return s.isStarted && s.end > s.logStart && s.lag() > 0
 }
 
 func (s *partitionStatus) transactionWaitMillis() int64 {
@@ -207,8 +217,8 @@ func (t *partitionTracker) setLogStart(start int64) {
 	t.update(func(s *partitionStatus) { s.logStart = start })
 }
 
-func (t *partitionTracker) setTombstoneRetention(millis *int64) {
-	t.update(func(s *partitionStatus) { s.tombstoneRetentionMillis = millis })
+func (t *partitionTracker) setTombstoneRetention(r tombstoneRetention) {
+	t.update(func(s *partitionStatus) { s.tombstoneRetention = r })
 }
 
 func (t *partitionTracker) setCompactedGap(isRecorded bool) {

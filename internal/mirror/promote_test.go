@@ -355,3 +355,22 @@ func TestFollowingTopicRefusesChanges(t *testing.T) {
 		wantErrorWith(s.t, err, "has been promoted")
 	})
 }
+
+func TestPromoteWaitsForCoordinators(t *testing.T) {
+	withScene(t, func(s *scene) {
+		c := s.here.withSource(s.old)
+		resp, err := c.source.requestAllTopics(s.t.Context())
+		testkit.Must(s.t, err)
+		resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{
+			Topic:      new(offsetsTopic),
+			IsInternal: true,
+			Partitions: []kmsg.MetadataResponseTopicPartition{{Partition: 0, Leader: 1}, {Partition: 1, Leader: -1}},
+		})
+
+		meta, err := newSourceMetadata(resp)
+		testkit.Must(s.t, err)
+		mirrors := s.status()
+		found := newInspector(c, Filter{}, 0).inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())
+		wantText(s.t, found.risks().Obstacles(), "a group coordinator is down: topic __consumer_offsets, partition 1")
+	})
+}

@@ -51,6 +51,14 @@ var remedyCases = map[string]func(s *scene){
 		s.resync()
 		s.finish()
 	},
+	"Resync/tombstone, then a higher retention": func(s *scene) {
+		s.expireUncopiedTombstone()
+		s.old.configureOrders(eagerCompaction(86_400_000))
+		s.run(RunConfig{})
+		s.wantAdvice(safety.Resync)
+		s.resync()
+		s.finish()
+	},
 	"Resync/extra partitions": func(s *scene) {
 		testkit.Must(s.t, s.here.Mirrors().AddPartitions(s.t.Context(), s.here.describe("orders").GetTopicId(), 3))
 		s.wantAdvice(safety.Resync)

@@ -227,6 +227,7 @@ func (c *copier) updateTopics(ctx context.Context) error {
 		return errors.Join(errOtherCluster, c.dropFinishedTopics(ctx))
 	}
 
+	c.pool.retentions = c.pool.retentions.changedTo(mirrors) // the update may replace them
 	mirrors, err = c.discovery.update(ctx, meta, mirrors)
 	if err != nil {
 		return err

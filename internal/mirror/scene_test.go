@@ -175,6 +175,11 @@ func eagerCompaction(tombstoneMillis int) map[string]string {
 
 // missTombstone deletes the key "a" while the copier is down, and starts it when the tombstone is gone.
 func (s *scene) missTombstone() {
+	s.expireUncopiedTombstone()
+	s.run(RunConfig{})
+}
+
+func (s *scene) expireUncopiedTombstone() {
 	s.old.configureOrders(eagerCompaction(1000))
 	s.wait(settingsInterval + roundInterval)
 	s.stop()
@@ -182,7 +187,6 @@ func (s *scene) missTombstone() {
 	s.old.put("a", nil)
 	s.old.produce("orders", "c")
 	s.old.awaitRecordCount(2)
-	s.run(RunConfig{})
 }
 
 // reportVersion9 makes this cluster look like one whose upgrade is not finalized, until undo is called.

@@ -17,6 +17,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
+// offsetsTopic is the topic whose leaders are Kafka's group coordinators.
+const offsetsTopic = "__consumer_offsets"
+
 // sourceCluster sends the administrative requests to the source.
 type sourceCluster struct {
 	client *kgo.Client
@@ -37,6 +40,8 @@ type metadataCall struct {
 type sourceMetadata struct {
 	clusterID string
 	topics    map[string]*sourceTopic
+	// coordinatorErr is set if some consumer groups have no coordinator. A listing omits them silently.
+	coordinatorErr error
 }
 
 type sourceTopic struct {
@@ -85,13 +90,17 @@ func (s *sourceCluster) requestMetadata(ctx context.Context) (*sourceMetadata, e
 	if err != nil {
 		return nil, fmt.Errorf("list the source's topics: %w", err)
 	}
+	return newSourceMetadata(resp)
+}
+
+func newSourceMetadata(resp *kmsg.MetadataResponse) (*sourceMetadata, error) {
 	if resp.ClusterID == nil || *resp.ClusterID == "" {
 		return nil, errors.New("list the source's topics: the response has no cluster ID")
 	}
 
 	m := &sourceMetadata{clusterID: *resp.ClusterID, topics: map[string]*sourceTopic{}}
 	for _, rt := range resp.Topics {
-		if rt.Topic == nil || rt.IsInternal && *rt.Topic != "_schemas" {
+		if rt.Topic == nil {
 			continue
 		}
 
@@ -102,7 +111,13 @@ func (s *sourceCluster) requestMetadata(ctx context.Context) (*sourceMetadata, e
 				t.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
 			}
 		}
-		m.topics[t.name] = t
+
+		if err := t.leaderlessError(); err != nil && t.name == offsetsTopic {
+			m.coordinatorErr = fmt.Errorf("a group coordinator is down: topic %s, %w", offsetsTopic, err)
+		}
+		if !rt.IsInternal || t.name == "_schemas" {
+			m.topics[t.name] = t
+		}
 	}
 	return m, nil
 }

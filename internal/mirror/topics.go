@@ -98,6 +98,7 @@ func (t *mirroredTopic) observeSourceBounds(starts, ends map[topicPartition]int6
 type copierPool struct {
 	pipeline   *pipeline
 	running    map[copierKey]runningCopier
+	retentions tombstoneRetentions
 	goroutines sync.WaitGroup
 }
 
@@ -120,6 +121,7 @@ type runningCopier struct {
 
 // update starts and stops copiers, and sets the field copiers of each topic.
 func (p *copierPool) update(ctx context.Context, topics topicSet, cluster *multiraftv1.ListMirrorsResponse) {
+	p.retentions = p.retentions.changedTo(cluster)
 	previous := p.running
 	p.running = map[copierKey]runningCopier{}
 	for id, t := range topics {
@@ -148,7 +150,7 @@ func (p *copierPool) update(ctx context.Context, topics topicSet, cluster *multi
 				c = p.start(ctx, t.MirroredTopic, key)
 			}
 
-			c.tracker.setTombstoneRetention(t.DeleteRetentionMs)
+			c.tracker.setTombstoneRetention(p.retentions[id])
 			delete(previous, key)
 			p.running[key] = c
 			t.copiers = append(t.copiers, c.partitionCopier)
@@ -164,6 +166,7 @@ func (p *copierPool) start(ctx context.Context, t *multiraftv1.MirroredTopic, ke
 	ctx, stop := context.WithCancel(ctx)
 	c := &partitionCopier{pipeline: p.pipeline, topic: t, index: int(key.Index), limits: key.limits}
 	c.canRecordCause = key.canRepair
+	c.tracker.setTombstoneRetention(p.retentions[key.TopicID])
 	if key.hasDiverged {
 		c.tracker.setDiverged()
 	} else {
