@@ -139,7 +139,8 @@ type sourceReading struct {
 
 func (c *copier) runRound(ctx context.Context) error {
 	// If the source is down, fail before the other requests time out one after another.
-	if _, err := c.source.metadata(ctx, 0); err != nil {
+	meta, err := c.source.metadata(ctx, 0)
+	if err != nil {
 		return errors.Join(err, c.dropFinishedTopics(ctx))
 	}
 
@@ -165,14 +166,14 @@ func (c *copier) runRound(ctx context.Context) error {
 	}
 
 	latest := newCheckpoint(&r, &c.last)
-	err := c.checkpointer.advance(ctx, latest, topics)
+	err = c.checkpointer.advance(ctx, latest, topics)
 	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets, latest.waitExplainer(&c.last))
 	c.last.offsetsReadAt = c.checkpointer.readAt
 	if r.groupsErr == nil && localErr == nil {
 		c.last.groupPairs = pairGroups(topics.following(), r.groups, c.localGroups)
 		localErr = c.deleteOffsets(ctx, r.groups)
 	}
-	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr)
+	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr, meta.coordinatorErr)
 }
 
 func (c *copier) refreshLocalGroups(ctx context.Context) error {

@@ -113,7 +113,8 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) (*sourceMetadata, error) {
 		}
 
 		if err := t.leaderlessError(); err != nil && t.name == offsetsTopic {
-			m.coordinatorErr = fmt.Errorf("a group coordinator is down: topic %s, %w", offsetsTopic, err)
+			m.coordinatorErr = fmt.Errorf("a group coordinator is down: topic %s, %w; start its broker",
+				offsetsTopic, err)
 		}
 		if !rt.IsInternal || t.name == "_schemas" {
 			m.topics[t.name] = t
