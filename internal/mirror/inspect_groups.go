@@ -1,11 +1,13 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	"github.com/multiraftd/multiraftd/internal/quote"
@@ -81,10 +83,12 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	}
 
 	r.groups = pairGroups(topics, atSource, here)
-	unread := slices.DeleteFunc(slices.Clone(atSource), func(g sourceGroup) bool { return g.err == nil })
+	unread := slices.DeleteFunc(slices.Clone(atSource), func(g sourceGroup) bool {
+		return g.err == nil && len(g.unstableTopics) == 0
+	})
 	for _, t := range r.withOffsets() {
 		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
-			g.IsReset = slices.Contains(in.resetGroups, g.Name)
+			g.IsReset, g.IsPromoted = slices.Contains(in.resetGroups, g.Name), t.GetPromoted()
 			isSelected, isKnown := selector.selects(t, g.Name)
 			if !isKnown && !t.GetPromoted() {
 				t.Errors = append(t.Errors, safety.Risk{
@@ -99,8 +103,12 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 
 		// A consumer group that cannot be read may have offsets in any topic.
 		for _, g := range unread {
-			if isSelected, isKnown := selector.selects(t, g.name); isSelected || !isKnown {
-				t.Errors = append(t.Errors, riskOfGroupError(g.name, g.err))
+			err := g.err
+			if g.unstableTopics[t.GetName()] {
+				err = cmp.Or(err, error(kerr.UnstableOffsetCommit))
+			}
+			if isSelected, isKnown := selector.selects(t, g.name); err != nil && (isSelected || !isKnown) {
+				t.Errors = append(t.Errors, riskOfGroupError(g.name, err))
 			}
 		}
 		t.HasGroups, t.Groups = true, r.groups.groupsOf(t.GetTopicId())

@@ -119,9 +119,23 @@ func TestPromoteChecksGroupsOfPromotedTopic(t *testing.T) {
 	})
 }
 
+func TestResetKeepsProgressInPromotedTopic(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("billing", 1)
+		s.mustPromote()
+		s.here.commit("billing", 2)
+
+		s.cfg.ResetGroups = []string{"billing"}
+		s.mustPromote()
+		s.here.wantCommitted("billing", 2)
+	})
+}
+
 func TestPromoteWaitsForPendingOffset(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.commit("billing", 1)
+		s.old.createTopic("events", 1)
+		s.here.awaitCopyOf(s.old, "events")
 		producer := s.old.withSource(s.old).source.client
 
 		session := kmsg.NewPtrInitProducerIDRequest()
@@ -140,6 +154,10 @@ func TestPromoteWaitsForPendingOffset(t *testing.T) {
 		testkit.Must(s.t, err)
 		testkit.Must(s.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
 
+		s.cfg.Topics = []string{"events"}
+		s.mustPromote()
+
+		s.cfg.Topics = nil
 		s.wantRefusal("billing", "UNSTABLE_OFFSET_COMMIT")
 		s.wait(time.Minute) // the transaction times out
 		s.mustPromote()

@@ -266,6 +266,21 @@ var remedyCases = map[string]func(s *scene){
 		s.finish()
 		s.here.wantCommitted("billing", 1)
 	},
+	"AdvanceOrExclude/advance": func(s *scene) {
+		s.rewindAfterPromotion()
+		s.cfg.ResetGroups = []string{"billing"}
+		s.mustPromote()
+		s.here.wantCommitted("billing", 2)
+	},
+	"AdvanceOrExclude/exclude": func(s *scene) {
+		s.rewindAfterPromotion()
+		s.old.createTopic("events", 1)
+		s.here.awaitCopyOf(s.old, "events")
+		s.cfg.ExcludeTopics = patterns(s.t, "orders")
+		s.mustPromote()
+		s.here.produce("events", "writable")
+		s.here.wantCommitted("billing", 1)
+	},
 	"FixOrExcludeGroup/fix": func(s *scene) {
 		s.takeGroupName()
 		testkit.Must(s.t, s.here.Queues().Delete(s.t.Context(), "billing"))
@@ -478,4 +493,11 @@ func (c *rewritingConn) Read(p []byte) (int, error) {
 	c.count.Add(int64(bytes.Count(p[:n], c.from)))
 	copy(p, bytes.ReplaceAll(p[:n], c.from, c.to))
 	return n, err
+}
+
+func (s *scene) rewindAfterPromotion() {
+	s.old.commit("billing", 2)
+	s.mustPromote()
+	s.here.commit("billing", 1)
+	s.wantRefusal(safety.AdvanceOrExclude.For("billing"))
 }

@@ -40,6 +40,13 @@ func (r *resync) planOffsets(ctx context.Context) error {
 		return !slices.ContainsFunc(g.GetPositions(), usesTopic)
 	})
 
+	for _, name := range r.cfg.KeepGroups {
+		isNamed := func(g *multiraftv1.DescribeConsumerGroupResponse) bool { return g.GetGroup() == name }
+		if !slices.ContainsFunc(here, isNamed) {
+			return fmt.Errorf("--keep-group: consumer group %q has no offset in the topic here", name)
+		}
+	}
+
 	atSource, err := r.readSourceGroups(ctx, here)
 	if err != nil {
 		return err

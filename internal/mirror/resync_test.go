@@ -143,6 +143,11 @@ func TestResyncAfterRehearsalDecidesOffsets(t *testing.T) {
 					s.here.commit(group, 2)
 				}
 
+				s.keepGroups = []string{"kpet"}
+				_, _, err := s.tryResync(func(*ResyncPlan) error { return errors.New("must not ask") })
+				wantErrorWith(s.t, err, `"kpet" has no offset`)
+
+				s.keepGroups = []string{"kept"}
 				s.resync()
 				s.finish()
 				wanted := map[string]int64{"moved": 2, "rehearsed": 1, "kept": 2, "partial": -1, "local": 2}

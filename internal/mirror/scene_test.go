@@ -23,7 +23,8 @@ type scene struct {
 	old, here *testCluster
 	stop      func()
 	// cfg is the configuration of the next promotion.
-	cfg PromoteConfig
+	cfg        PromoteConfig
+	keepGroups []string // for the next resync
 }
 
 // withScene runs an integration test once the records "a" and "b" have been copied.
@@ -119,7 +120,7 @@ func (s *scene) finish() {
 func (s *scene) tryResync(confirm func(*ResyncPlan) error) (plan *ResyncPlan, saved []int64, err error) {
 	plan, err = Resync(s.t.Context(), s.here.withSource(s.old), ResyncConfig{
 		Topic:      "orders",
-		KeepGroups: []string{"kept"},
+		KeepGroups: s.keepGroups,
 		Save: func(_ uint32, r *client.Record) error {
 			saved = append(saved, r.Offset)
 			return nil

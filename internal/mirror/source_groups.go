@@ -29,6 +29,8 @@ type sourceGroup struct {
 	hasMembers bool
 	offsets    []committedOffset // sorted by topic and partition
 	err        error             // why the offsets could not be read
+	// unstableTopics holds the topics in which an open transaction has committed an offset.
+	unstableTopics map[string]bool
 }
 
 type committedOffset struct {
@@ -142,18 +144,21 @@ func (s *sourceCluster) readGroup(ctx context.Context, listed kadm.ListedGroup) 
 		listed.Coordinator = found[g.name].NodeID
 	}
 
-	g.offsets, err = s.fetchOffsets(ctx, listed, !g.hasMembers)
+	g.offsets, g.unstableTopics, err = s.fetchOffsets(ctx, listed, !g.hasMembers)
+	if err == nil && len(g.unstableTopics) > 0 {
+		g.offsets, _, err = s.fetchOffsets(ctx, listed, false)
+	}
 	return g, err
 }
 
 // fetchOffsets addresses the coordinator directly. Otherwise franz-go would add the topics of the
 // response to its cache, which has no size limit.
 //
-// If mustBeStable is set, an offset in an open transaction is an error. The next consumer would wait
-// for that transaction, so the stored offset is not the final one.
+// If mustBeStable is set, it omits the offsets in an open transaction, and returns their topics. The
+// next consumer would wait for that transaction, so the stored offset is not the final one.
 func (s *sourceCluster) fetchOffsets(
 	ctx context.Context, g kadm.ListedGroup, mustBeStable bool,
-) (offsets []committedOffset, err error) {
+) (offsets []committedOffset, unstableTopics map[string]bool, err error) {
 	// Version 8 moved the fields of both messages into a list of groups.
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = g.Group
@@ -163,11 +168,17 @@ func (s *sourceCluster) fetchOffsets(
 
 	resp, err := req.RequestWith(ctx, s.client.Broker(int(g.Coordinator)))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	errorCode := resp.ErrorCode
+	unstableTopics = map[string]bool{}
 	add := func(at topicPartition, offset int64, metadata *string, code int16) {
+		if mustBeStable && code == kerr.UnstableOffsetCommit.Code {
+			unstableTopics[at.topic] = true
+			return
+		}
+
 		errorCode = cmp.Or(errorCode, code)
 		if offset >= 0 {
 			offsets = append(offsets, committedOffset{at, offset, *cmp.Or(metadata, new(""))})
@@ -189,10 +200,10 @@ func (s *sourceCluster) fetchOffsets(
 	}
 
 	if errorCode != 0 {
-		return nil, kerr.ErrorForCode(errorCode)
+		return nil, nil, kerr.ErrorForCode(errorCode)
 	}
 	sortOffsets(offsets)
-	return offsets, nil
+	return offsets, unstableTopics, nil
 }
 
 func sortOffsets(offsets []committedOffset) {

@@ -42,7 +42,9 @@ type Group struct {
 	HasMembers, HasSourceMembers bool
 	// IsReset is true if the operator wants the source's offsets to replace the group's own.
 	IsReset bool
-	Offsets []Offset
+	// IsPromoted is true if the topic is promoted. A reset then never undoes the group's progress.
+	IsPromoted bool
+	Offsets    []Offset
 }
 
 // NoOffset stands for a missing committed offset.
@@ -74,7 +76,8 @@ const (
 
 // NeedsCopy reports whether one of g's offsets is to be replaced by the source's, or deleted.
 func (g *Group) NeedsCopy(o Offset, sourceEnd int64) bool {
-	isReset := g.IsReset && !g.HasMembers
+	isAhead := g.IsPromoted && o.Origin == Moved && o.Local >= min(o.Source, sourceEnd)
+	isReset := g.IsReset && !g.HasMembers && !isAhead
 	switch {
 	case o.Local == NoOffset:
 		return o.Source != NoOffset

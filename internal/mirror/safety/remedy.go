@@ -46,6 +46,8 @@ const (
 
 	ReplaceOffsets Remedy = "to use the source's offsets, stop the consumers here and promote with " +
 		"`--reset-group %s`. To keep the offsets here, leave the group out with --exclude-group"
+	AdvanceOrExclude Remedy = "if the group was rewound here after the promotion, leave the topic out with " +
+		"--exclude-topic. If it went on at the source, stop the consumers here and promote with `--reset-group %s`"
 	FixOrExcludeGroup Remedy = "fix the cause, or leave the consumer group out with --exclude-group"
 	NameGroups        Remedy = "start mrctl mirror run, or select the consumer groups with --group"
 	Finalize          Remedy = "upgrade all nodes, then run mrctl cluster finalize"
