@@ -75,6 +75,10 @@ func (r *rollback) run(ctx context.Context) error {
 		}
 	}
 
+	if err := r.recordReturn(ctx); err != nil {
+		return fmt.Errorf("record the return in this cluster: %w", err)
+	}
+
 	groups, err := r.readLocalGroups(ctx)
 	if err != nil {
 		return err

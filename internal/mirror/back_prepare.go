@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -39,6 +41,30 @@ func (r *rollback) prepare(ctx context.Context, t *backTopic) error {
 		return err
 	}
 	return r.pauseLocalCleanup(ctx, t)
+}
+
+// recordReturn makes a later promotion distrust the offsets that were committed here.
+func (r *rollback) recordReturn(ctx context.Context) error {
+	req := &multiraftv1.PromoteMirrorsRequest{Returned: true}
+	for _, t := range r.topics {
+		if t.GetPromotedMs() > 0 { // an earlier cluster version cannot store the return
+			req.Cuts = append(req.Cuts, &multiraftv1.MirrorCut{TopicId: t.GetTopicId()})
+		}
+	}
+	if len(req.Cuts) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	err := r.local.Mirrors().Promote(ctx, req)
+	if errors.Is(err, client.NotAllowed) {
+		r.result.addNote("topics", "the return is not recorded here: "+err.Error(),
+			"resync each topic before a second attempt")
+		return nil
+	}
+	return err
 }
 
 func (r *rollback) overrideSourceSettings(ctx context.Context, t *backTopic) error {

@@ -88,7 +88,8 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	})
 	for _, t := range r.withOffsets() {
 		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
-			g.IsReset, g.IsPromoted = slices.Contains(in.resetGroups, g.Name), t.GetPromoted()
+			g.IsReset = slices.Contains(in.resetGroups, g.Name)
+			g.IsPromoted = t.GetPromoted() && !t.GetReturned()
 			isSelected, isKnown := selector.selects(t, g.Name)
 			if !isKnown && !t.GetPromoted() {
 				t.Errors = append(t.Errors, safety.Risk{

@@ -105,17 +105,20 @@ func TestPromoteChecksGroupsOfPromotedTopic(t *testing.T) {
 		s.old.commit("billing", 1)
 		s.mustPromote()
 		s.here.commit("audit", 0)
+		s.here.commit("replay", 2)
 		s.stop()
 		s.here.goBack(s.old, 0, 0)
 
 		s.old.commit("billing", 2)
 		s.old.commit("audit", 2)
-		s.wantRefusal("--reset-group audit")
+		s.old.commit("replay", 1)
+		s.wantRefusal("--reset-group audit", "--reset-group replay")
 
-		s.cfg.ResetGroups = []string{"audit"}
+		s.cfg.ResetGroups = []string{"audit", "replay"}
 		wantText(s.t, s.mustPromote().Notes, "was already promoted")
 		s.here.wantCommitted("billing", 2)
 		s.here.wantCommitted("audit", 2)
+		s.here.wantCommitted("replay", 1)
 	})
 }
 

@@ -128,7 +128,8 @@ func (r *resync) addNotes(ctx context.Context) error {
 	purge := fmt.Sprintf("after the resync, free the old topic's space with mrctl topic delete --now --id %d",
 		r.described.GetTopicId())
 	if !fits {
-		purge += ", or add disk space; otherwise the copy stops when a disk is full"
+		purge = "add disk space first, unless purging the old topic frees enough. A nearly full disk purges it " +
+			"without asking, and the copy stops when a disk is full"
 	}
 	add("disk space", "the old topic keeps its space until it is purged"+space, purge)
 

@@ -176,13 +176,20 @@ func (m *topicCommandHandler) promoteMirrors(
 
 	outcome := raftcore.Outcome{Verdict: raftcore.Duplicate}
 	for _, e := range c.GetTopics() {
-		if t, _ := m.state.Topic(e.GetTopicId()); IsFollowing(t) {
-			next := proto.CloneOf(t.GetMirror())
+		t, _ := m.state.Topic(e.GetTopicId())
+		next := proto.CloneOf(t.GetMirror())
+		switch {
+		case c.GetReturned() && entryVersion.Has(raftcore.FeatureMirrorRepair):
+			next.Returned = IsPromoted(t)
+		case IsFollowing(t):
 			next.Cut = e.GetCut()
 			next.Forced = c.GetForced()
 			if entryVersion.Has(raftcore.FeatureMirrorRepair) {
 				next.PromotedMs = c.GetTimeMs()
 			}
+		}
+
+		if !proto.Equal(next, t.GetMirror()) {
 			m.storeMirror(t, next, b)
 			outcome.Verdict = raftcore.Accepted
 		}

@@ -68,9 +68,10 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 		// The offsets of a running consumer group never stay equal, and it is not moving yet.
 		r.Severity = Adjustable
 		return r, !g.HasSourceMembers
-	case a.topic.GetPromoted() && o.Origin == Moved && o.Local < min(o.Source, sourceEnd):
+	case g.IsPromoted && o.Origin == Moved && o.Local < min(o.Source, sourceEnd):
 		r.Severity, r.Try = Blocker, AdvanceOrExclude.For(g.Name)
 	case o.Source == NoOffset && o.Origin == Earlier,
+		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && a.topic.GetReturned(),
 		o.Origin == Moved && o.Local < min(o.Source, sourceEnd),
 		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && g.HasSourceMembers && !g.IsPromoted:
 		r.Severity, r.Try = Blocker, ReplaceOffsets.For(g.Name)

@@ -42,7 +42,8 @@ type Group struct {
 	HasMembers, HasSourceMembers bool
 	// IsReset is true if the operator wants the source's offsets to replace the group's own.
 	IsReset bool
-	// IsPromoted is true if the topic is promoted. A reset then never undoes the group's progress.
+	// IsPromoted is true if the topic is promoted, and has not gone back to the source. A reset then
+	// never undoes the group's progress.
 	IsPromoted bool
 	Offsets    []Offset
 }

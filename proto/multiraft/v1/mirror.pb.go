@@ -352,7 +352,9 @@ type MirroredTopic struct {
 	// Value of delete.retention.ms. Absent unless the topic is compacted.
 	DeleteRetentionMs *int64 `protobuf:"varint,12,opt,name=delete_retention_ms,json=deleteRetentionMs,proto3,oneof" json:"delete_retention_ms,omitempty"`
 	// Time of the promotion, in Unix milliseconds. 0 if that was before cluster version 10.
-	PromotedMs    int64 `protobuf:"varint,13,opt,name=promoted_ms,json=promotedMs,proto3" json:"promoted_ms,omitempty"`
+	PromotedMs int64 `protobuf:"varint,13,opt,name=promoted_ms,json=promotedMs,proto3" json:"promoted_ms,omitempty"`
+	// See PromoteMirrorsRequest.returned.
+	Returned      bool `protobuf:"varint,14,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -476,6 +478,13 @@ func (x *MirroredTopic) GetPromotedMs() int64 {
 		return x.PromotedMs
 	}
 	return 0
+}
+
+func (x *MirroredTopic) GetReturned() bool {
+	if x != nil {
+		return x.Returned
+	}
+	return false
 }
 
 // MirrorFault describes how a partition differs from its source.
@@ -1028,7 +1037,10 @@ type PromoteMirrorsRequest struct {
 	Cuts []*MirrorCut `protobuf:"bytes,1,rep,name=cuts,proto3" json:"cuts,omitempty"`
 	// True if the source may have more records. The topics then accept no more copied offsets, because
 	// the output that an application wrote before such an offset may be missing.
-	Forced        bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
+	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
+	// True to record that the applications of promoted topics went back to the source. The request then
+	// promotes no topic. It needs cluster version 10.
+	Returned      bool `protobuf:"varint,3,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1073,6 +1085,13 @@ func (x *PromoteMirrorsRequest) GetCuts() []*MirrorCut {
 func (x *PromoteMirrorsRequest) GetForced() bool {
 	if x != nil {
 		return x.Forced
+	}
+	return false
+}
+
+func (x *PromoteMirrorsRequest) GetReturned() bool {
+	if x != nil {
+		return x.Returned
 	}
 	return false
 }
@@ -1531,7 +1550,7 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x10default_replicas\x18\n" +
 	" \x01(\rR\x0fdefaultReplicas\x12'\n" +
 	"\x0fexcluded_topics\x18\v \x03(\tR\x0eexcludedTopics\x12'\n" +
-	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\xf1\x03\n" +
+	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\x8d\x04\n" +
 	"\rMirroredTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -1549,7 +1568,8 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x06forced\x18\v \x01(\bR\x06forced\x123\n" +
 	"\x13delete_retention_ms\x18\f \x01(\x03H\x00R\x11deleteRetentionMs\x88\x01\x01\x12\x1f\n" +
 	"\vpromoted_ms\x18\r \x01(\x03R\n" +
-	"promotedMsB\x16\n" +
+	"promotedMs\x12\x1a\n" +
+	"\breturned\x18\x0e \x01(\bR\breturnedB\x16\n" +
 	"\x14_delete_retention_ms\"\xd2\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
@@ -1595,10 +1615,11 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x13StartMirrorResponse\"@\n" +
 	"\tMirrorCut\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x18\n" +
-	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\"\\\n" +
+	"\aoffsets\x18\x02 \x03(\x03R\aoffsets\"x\n" +
 	"\x15PromoteMirrorsRequest\x12+\n" +
 	"\x04cuts\x18\x01 \x03(\v2\x17.multiraft.v1.MirrorCutR\x04cuts\x12\x16\n" +
-	"\x06forced\x18\x02 \x01(\bR\x06forced\"\x18\n" +
+	"\x06forced\x18\x02 \x01(\bR\x06forced\x12\x1a\n" +
+	"\breturned\x18\x03 \x01(\bR\breturned\"\x18\n" +
 	"\x16PromoteMirrorsResponse\"f\n" +
 	"\x18RecordMirrorFaultRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12/\n" +

@@ -135,7 +135,13 @@ func (s *Service) PromoteMirrors(
 		return nil, reason.InvalidField("cuts", "the request must list at least one topic")
 	}
 
-	c := &metav1.PromoteMirrors{Forced: req.GetForced(), TimeMs: s.nowMillis()}
+	if req.GetReturned() {
+		if err := CheckRepairSupported(s.deps.Backend); err != nil {
+			return nil, err
+		}
+	}
+
+	c := &metav1.PromoteMirrors{Forced: req.GetForced(), Returned: req.GetReturned(), TimeMs: s.nowMillis()}
 	for _, cut := range req.GetCuts() {
 		c.Topics = append(c.Topics, &metav1.PromoteMirrors_Entry{TopicId: cut.GetTopicId(), Cut: cut.GetOffsets()})
 	}

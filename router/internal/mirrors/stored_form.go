@@ -58,6 +58,7 @@ func describeTopic(t *metav1.Topic) *multiraftv1.MirroredTopic {
 		Promoted:   metadata.IsPromoted(t),
 		Cut:        m.GetCut(),
 		Forced:     m.GetForced(),
+		Returned:   m.GetReturned(),
 		PromotedMs: m.GetPromotedMs(),
 	}
 

@@ -100,7 +100,7 @@ func promoteMirrorsActions(meta *metadata.State, r *multiraftv1.PromoteMirrorsRe
 	return func(yield func(audit.Action) bool) {
 		for _, cut := range r.GetCuts() {
 			action := audit.NewAction(promoteMirrorOperation, audit.TopicTargetByID(meta, cut.GetTopicId()))
-			if !yield(action.WithFlag("forced", r.GetForced())) {
+			if !yield(action.WithFlag("forced", r.GetForced()).WithFlag("returned", r.GetReturned())) {
 				return
 			}
 		}

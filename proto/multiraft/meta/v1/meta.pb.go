@@ -1222,7 +1222,9 @@ type Mirror struct {
 	// Filters of the topic's copier. Since version 10.
 	Selection *MirrorSelection `protobuf:"bytes,9,opt,name=selection,proto3" json:"selection,omitempty"`
 	// True if an operator has ended the hold on retention. Since version 10.
-	HoldEnded     bool `protobuf:"varint,10,opt,name=hold_ended,json=holdEnded,proto3" json:"hold_ended,omitempty"`
+	HoldEnded bool `protobuf:"varint,10,opt,name=hold_ended,json=holdEnded,proto3" json:"hold_ended,omitempty"`
+	// True if the applications went back to the source after the promotion. Since version 10.
+	Returned      bool `protobuf:"varint,11,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1323,6 +1325,13 @@ func (x *Mirror) GetSelection() *MirrorSelection {
 func (x *Mirror) GetHoldEnded() bool {
 	if x != nil {
 		return x.HoldEnded
+	}
+	return false
+}
+
+func (x *Mirror) GetReturned() bool {
+	if x != nil {
+		return x.Returned
 	}
 	return false
 }
@@ -1609,7 +1618,9 @@ type PromoteMirrors struct {
 	// See Mirror.forced.
 	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
 	// See Mirror.promoted_ms. Since version 10.
-	TimeMs        int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Sets Mirror.returned in the topics that are already promoted, and promotes none. Since version 10.
+	Returned      bool `protobuf:"varint,4,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1663,6 +1674,13 @@ func (x *PromoteMirrors) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *PromoteMirrors) GetReturned() bool {
+	if x != nil {
+		return x.Returned
+	}
+	return false
 }
 
 // RecordMirrorFault adds a fault to a following topic. Since version 9.
@@ -5383,7 +5401,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12B\n" +
 	"\tsubscribe\x18\x06 \x01(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\"&\n" +
 	"\x10DeleteShareGroup\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xf5\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x91\x03\n" +
 	"\x06Mirror\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\tR\x0fsourceClusterId\x12&\n" +
 	"\x0fsource_topic_id\x18\x02 \x01(\fR\rsourceTopicId\x12\x19\n" +
@@ -5397,7 +5415,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\tselection\x18\t \x01(\v2\".multiraft.meta.v1.MirrorSelectionR\tselection\x12\x1d\n" +
 	"\n" +
 	"hold_ended\x18\n" +
-	" \x01(\bR\tholdEnded\"\x7f\n" +
+	" \x01(\bR\tholdEnded\x12\x1a\n" +
+	"\breturned\x18\v \x01(\bR\breturned\"\x7f\n" +
 	"\x0fMirrorSelection\x125\n" +
 	"\x06topics\x18\x01 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06topics\x125\n" +
 	"\x06groups\x18\x02 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06groups\"@\n" +
@@ -5417,11 +5436,12 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x121\n" +
 	"\x06mirror\x18\x02 \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\x127\n" +
 	"\x18resolves_faults_until_ms\x18\x03 \x01(\x03R\x15resolvesFaultsUntilMs\x12*\n" +
-	"\x11only_if_following\x18\x04 \x01(\bR\x0fonlyIfFollowing\"\xb8\x01\n" +
+	"\x11only_if_following\x18\x04 \x01(\bR\x0fonlyIfFollowing\"\xd4\x01\n" +
 	"\x0ePromoteMirrors\x12?\n" +
 	"\x06topics\x18\x01 \x03(\v2'.multiraft.meta.v1.PromoteMirrors.EntryR\x06topics\x12\x16\n" +
 	"\x06forced\x18\x02 \x01(\bR\x06forced\x12\x17\n" +
-	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x1a4\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1a\n" +
+	"\breturned\x18\x04 \x01(\bR\breturned\x1a4\n" +
 	"\x05Entry\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03cut\x18\x02 \x03(\x03R\x03cut\"d\n" +
