@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
 
 const mebibyte = 1 << 20
@@ -147,8 +148,9 @@ func (s *sourceCluster) describeLogDirs(
 	return sizes, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// readFreeBytes returns the free disk space of each node that accepts new replicas.
-func (c *checker) readFreeBytes(ctx context.Context) (free []float64, err error) {
+// readFreeBytes returns the disk space that records can still use, on each node that accepts new
+// replicas.
+func (c *Clusters) readFreeBytes(ctx context.Context) (free []float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -172,7 +174,9 @@ func (c *checker) readFreeBytes(ctx context.Context) (free []float64, err error)
 		if status.GetDiskBytes() == 0 {
 			return nil, fmt.Errorf("node %d does not report the size of its disk", node.GetNodeId())
 		}
-		free = append(free, float64(status.GetDiskFreeBytes()))
+
+		low := diskspace.ThresholdsFor(status.GetDiskBytes()).Low
+		free = append(free, max(0, float64(status.GetDiskFreeBytes())-float64(low)))
 	}
 	return free, nil
 }

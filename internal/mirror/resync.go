@@ -124,6 +124,12 @@ func (r *resync) addNotes(ctx context.Context) error {
 		"rewind consumers that store their own offsets to the first difference in each partition, and restart "+
 			"them. While mrctl topic list --deleted shows the old topic, you can restore it under another name")
 
+	// If the free space is unknown, describeDiskSpace says so.
+	if free, err := r.readFreeBytes(ctx); err == nil && slices.Contains(free, 0) {
+		return errors.New("a disk is nearly full, so the old topic would be purged at once, and the new copy " +
+			"could not finish; free or add disk space first")
+	}
+
 	space, fits := r.describeDiskSpace(ctx)
 	purge := fmt.Sprintf("after the resync, free the old topic's space with mrctl topic delete --now --id %d",
 		r.described.GetTopicId())

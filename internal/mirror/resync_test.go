@@ -96,6 +96,25 @@ func TestExistingRefusesCompactedDifference(t *testing.T) {
 	})
 }
 
+func TestResyncRefusesNearlyFullDisk(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.diverge()
+		s.awaitFinding("has diverged")
+
+		addSpace := s.changeResponses(func(resp any) {
+			if status, ok := resp.(*multiraftv1.NodeStatusResponse); ok {
+				status.DiskBytes, status.DiskFreeBytes = 100<<30, 500<<20
+			}
+		})
+		_, _, err := s.tryResync(func(*ResyncPlan) error { return errors.New("must not ask") })
+		wantErrorWith(s.t, err, "a disk is nearly full")
+
+		addSpace()
+		s.resync()
+		s.finish()
+	})
+}
+
 func TestResyncKeepsMovedGroup(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.commit("billing", 0)

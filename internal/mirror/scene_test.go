@@ -192,15 +192,22 @@ func (s *scene) expireUncopiedTombstone() {
 
 // reportVersion9 makes this cluster look like one whose upgrade is not finalized, until undo is called.
 func (s *scene) reportVersion9() (undo func()) {
+	return s.changeResponses(func(resp any) {
+		if mirrors, ok := resp.(*multiraftv1.ListMirrorsResponse); ok {
+			mirrors.ClusterVersion = 9
+		}
+	})
+}
+
+// changeResponses edits the responses of this cluster, until undo is called.
+func (s *scene) changeResponses(change func(resp any)) (undo func()) {
 	current := s.here.Client
 	s.here.Client = s.here.nodes.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker,
 			options ...grpc.CallOption,
 		) error {
 			err := invoke(ctx, method, req, resp, conn, options...)
-			if mirrors, ok := resp.(*multiraftv1.ListMirrorsResponse); ok {
-				mirrors.ClusterVersion = 9
-			}
+			change(resp)
 			return err
 		})}})
 	return func() { s.here.Client = current }

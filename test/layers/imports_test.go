@@ -77,6 +77,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "internal/mirror",
 		allowedImports: "internal/mirror/... client router/settings raftcore raftcore/compaction raftcore/metadata " +
+			"raftcore/diskspace " +
 			"raftcore/acl raftcore/coordinator proto/...",
 		allowedTestImports: "node client/backup raftcore/partition raftcore/recovery raftcore/store test/testkit/nodes",
 	},
