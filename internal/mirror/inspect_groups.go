@@ -106,7 +106,8 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 		for _, g := range unread {
 			err := g.err
 			if g.unstableTopics[t.GetName()] {
-				err = cmp.Or(err, error(kerr.UnstableOffsetCommit))
+				err = cmp.Or(err, fmt.Errorf("an open transaction at the source has committed an offset in topic %s: %w",
+					t.GetName(), kerr.UnstableOffsetCommit))
 			}
 			if isSelected, isKnown := selector.selects(t, g.name); err != nil && (isSelected || !isKnown) {
 				t.Errors = append(t.Errors, riskOfGroupError(g.name, err))
