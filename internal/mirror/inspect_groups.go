@@ -106,7 +106,7 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 		for _, g := range unread {
 			err := g.err
 			if g.unstableTopics[t.GetName()] {
-				err = cmp.Or(err, fmt.Errorf("an open transaction at the source has committed an offset in topic %s: %w",
+				err = cmp.Or(err, fmt.Errorf("an open transaction has committed an offset in topic %s: %w",
 					t.GetName(), kerr.UnstableOffsetCommit))
 			}
 			if isSelected, isKnown := selector.selects(t, g.name); err != nil && (isSelected || !isKnown) {

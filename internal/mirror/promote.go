@@ -204,6 +204,12 @@ func promoteAt(
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
+	for _, t := range selected {
+		if t.GetReturned() { // the applications move here again
+			cuts = append(cuts, &multiraftv1.MirrorCut{TopicId: t.GetTopicId(), Offsets: t.GetCut()})
+		}
+	}
+
 	if len(cuts) > 0 {
 		err := local.Mirrors().Promote(ctx, &multiraftv1.PromoteMirrorsRequest{Cuts: cuts, Forced: isForced})
 		if err != nil {

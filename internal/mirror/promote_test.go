@@ -119,6 +119,11 @@ func TestPromoteChecksGroupsOfPromotedTopic(t *testing.T) {
 		s.here.wantCommitted("billing", 2)
 		s.here.wantCommitted("audit", 2)
 		s.here.wantCommitted("replay", 1)
+
+		// The applications run here again, so their progress is neither an obstacle nor reset.
+		s.here.commit("replay", 2)
+		s.mustPromote()
+		s.here.wantCommitted("replay", 2)
 	})
 }
 

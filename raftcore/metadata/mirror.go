@@ -187,6 +187,8 @@ func (m *topicCommandHandler) promoteMirrors(
 			if entryVersion.Has(raftcore.FeatureMirrorRepair) {
 				next.PromotedMs = c.GetTimeMs()
 			}
+		default:
+			next.Returned = false
 		}
 
 		if !proto.Equal(next, t.GetMirror()) {

@@ -1039,7 +1039,7 @@ type PromoteMirrorsRequest struct {
 	// the output that an application wrote before such an offset may be missing.
 	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
 	// True to record that the applications of promoted topics went back to the source. The request then
-	// promotes no topic. It needs cluster version 10.
+	// promotes no topic, and the next promotion clears the mark. It needs cluster version 10.
 	Returned      bool `protobuf:"varint,3,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1613,7 +1613,7 @@ func (x *StartMirror) GetOnlyIfFollowing() bool {
 // PromoteMirrors records the cuts of following topics, atomically. Since version 9.
 type PromoteMirrors struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Topics to promote. Topics that are already promoted do not change.
+	// Topics to promote. In a topic that is already promoted, only Mirror.returned is cleared.
 	Topics []*PromoteMirrors_Entry `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// See Mirror.forced.
 	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
