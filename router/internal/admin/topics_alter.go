@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -135,7 +137,8 @@ func (s *TopicAdmin) alterTopicAsLeader(
 		return nil, err
 	}
 
-	if current, _ := s.deps.Backend.Table().Meta.Topic(id); current.GetMirror() != nil {
+	current, _ := s.deps.Backend.Table().Meta.Topic(id)
+	if current.GetMirror() != nil {
 		err := checkMirrorChange(current, "settings", req.GetFromSource(), s.changesBehavior(current, change))
 		if err != nil {
 			return nil, err
@@ -154,6 +157,12 @@ func (s *TopicAdmin) alterTopicAsLeader(
 		return nil, reason.Errorf(reason.ReplicaFailed,
 			"internal error: the metadata state machine returned %T for AlterTopic", o.Value)
 	}
+
+	awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
+		now, ok := meta.Topic(id)
+		return !ok || proto.Equal(now.GetConfig(), topic.GetConfig()) ||
+			!proto.Equal(now.GetConfig(), current.GetConfig())
+	})
 	if affectsRetentionOrCompaction(change, topic.GetConfig(), s.deps.Backend.Version()) {
 		err = s.reloadSettingsOnLeaders(ctx, topic)
 	}
