@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
 )
 
 // withPromotedTopic runs a test after "orders" was promoted with the cut 2 in partition 0.
