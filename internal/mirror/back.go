@@ -75,10 +75,6 @@ func (r *rollback) run(ctx context.Context) error {
 		}
 	}
 
-	if err := r.recordReturn(ctx); err != nil {
-		return fmt.Errorf("record the return in this cluster: %w", err)
-	}
-
 	groups, err := r.readLocalGroups(ctx)
 	if err != nil {
 		return err
@@ -94,7 +90,13 @@ func (r *rollback) run(ctx context.Context) error {
 	}
 
 	r.summarize()
-	return r.commitGroups(ctx, groups)
+	if err := r.commitGroups(ctx, groups); err != nil {
+		return err
+	}
+	if err := r.recordReturn(ctx); err != nil {
+		return fmt.Errorf("record the return in this cluster: %w", err)
+	}
+	return nil
 }
 
 func (r *rollback) selectTopics(ctx context.Context, names []string) error {

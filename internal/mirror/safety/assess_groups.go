@@ -60,6 +60,9 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 		Why: fmt.Sprintf("in partition %d of topic %s, the group has %s here and %s at the source",
 			o.Partition, a.name, format(o.Local), format(o.Source)),
 	}
+	if a.topic.GetReturned() {
+		r.Why += ", after mrctl mirror back"
+	}
 
 	switch {
 	case o.Source == NoOffset && (g.HasMembers || a.topic.GetPromoted()):
