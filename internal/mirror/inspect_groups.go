@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	"github.com/multiraftd/multiraftd/internal/quote"
@@ -106,8 +105,7 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 		for _, g := range unread {
 			err := g.err
 			if g.unstableTopics[t.GetName()] {
-				err = cmp.Or(err, fmt.Errorf("an open transaction has committed an offset in topic %s: %w",
-					t.GetName(), kerr.UnstableOffsetCommit))
+				err = cmp.Or(err, unstableOffsetError(t.GetName()))
 			}
 			if isSelected, isKnown := selector.selects(t, g.name); err != nil && (isSelected || !isKnown) {
 				t.Errors = append(t.Errors, riskOfGroupError(g.name, err))

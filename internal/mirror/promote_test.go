@@ -162,6 +162,11 @@ func TestPromoteWaitsForPendingOffset(t *testing.T) {
 		testkit.Must(s.t, err)
 		testkit.Must(s.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
 
+		s.wait(2 * roundInterval)
+		if groups := s.status().GetGroups(); len(groups) != 1 || groups[0].GetState() == groupReady {
+			s.t.Errorf("groups = %v, want one that is not ready", groups)
+		}
+
 		s.cfg.Topics = []string{"events"}
 		s.mustPromote()
 

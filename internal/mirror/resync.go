@@ -124,7 +124,7 @@ func (r *resync) addNotes(ctx context.Context) error {
 		"rewind consumers that store their own offsets to the first difference in each partition, and restart "+
 			"them. While mrctl topic list --deleted shows the old topic, you can restore it under another name")
 
-	// If the free space is unknown, describeDiskSpace says so.
+	// If the free space is unknown, describeDiskSpace reports that.
 	if free, err := r.readFreeBytes(ctx); err == nil && slices.Contains(free, 0) {
 		return errors.New("a disk is nearly full, so the old topic would be purged at once, and the new copy " +
 			"could not finish; free or add disk space first")

@@ -215,7 +215,15 @@ func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
 	}
 
 	c.logShareGroups(listed)
-	return c.source.readConsumerGroups(ctx, listed, c.localGroups.withCopiedOffsets(c.last.topics.following())...)
+	expected := c.localGroups.withCopiedOffsets(c.last.topics.following())
+	groups, err := c.source.readConsumerGroups(ctx, listed, expected...)
+	for i, g := range groups {
+		// A consumer group is not ready to move until all its offsets are final.
+		if topics := slices.Sorted(maps.Keys(g.unstableTopics)); len(topics) > 0 {
+			groups[i].offsets, groups[i].err = nil, unstableOffsetError(topics[0])
+		}
+	}
+	return groups, err
 }
 
 // updateTopics makes this cluster's topics and the running partition copiers match the source.

@@ -206,6 +206,10 @@ func (s *sourceCluster) fetchOffsets(
 	return offsets, unstableTopics, nil
 }
 
+func unstableOffsetError(topic string) error {
+	return fmt.Errorf("an open transaction has committed an offset in topic %s: %w", topic, kerr.UnstableOffsetCommit)
+}
+
 func sortOffsets(offsets []committedOffset) {
 	slices.SortFunc(offsets, func(a, b committedOffset) int {
 		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))

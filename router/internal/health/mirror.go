@@ -60,7 +60,8 @@ func MirrorFindings(
 				"the group has members at the source, and members or its own offsets here, "+
 					"so records can be processed twice",
 				"stop the consumers in one of the clusters. If the group has not really moved: "+
-					safety.ReplaceOffsets.For(g.GetGroup()))
+					safety.ReplaceOffsets.For(g.GetGroup())+
+					". To rewind it in a promoted topic, use mrctl consumer reset")
 		}
 	}
 
