@@ -137,7 +137,7 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 	if err != nil {
 		return nil, err
 	}
-	p.tracker.restart(local)
+	p.tracker.restart(local, local.caughtUpAt(p.topic))
 
 	a := &copyAttempt{
 		from:        from,

@@ -261,7 +261,13 @@ func addMirrorFault(t *metav1.Topic, next *metav1.Mirror, f *metav1.MirrorFault)
 
 // mirrorAfterAlter returns t's mirror for the new config. A lower retention limit ends the retention
 // hold, because the operator then wants to free space.
-func mirrorAfterAlter(t *metav1.Topic, after *metav1.TopicConfig) *metav1.Mirror {
+func mirrorAfterAlter(t *metav1.Topic, after *metav1.TopicConfig, c *metav1.AlterTopic) *metav1.Mirror {
+	if IsFollowing(t) && c.GetTombstonesExpiredMs() > t.GetMirror().GetTombstonesExpiredMs() {
+		next := proto.CloneOf(t.GetMirror())
+		next.TombstonesExpiredMs = c.GetTombstonesExpiredMs()
+		return next
+	}
+
 	isLower := func(limit, previous int64) bool { return limit > 0 && (previous == 0 || limit < previous) }
 	before := t.GetConfig()
 	if t.GetMirror().GetPromotedMs() == 0 || !isLower(after.GetRetentionMs(), before.GetRetentionMs()) &&

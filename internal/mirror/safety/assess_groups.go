@@ -65,7 +65,7 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 	}
 
 	switch {
-	case o.Source == NoOffset && (g.HasMembers || a.topic.GetPromoted()):
+	case o.Source == NoOffset && (g.HasMembers || a.topic.GetPromoted()) && !a.topic.GetReturned():
 		return r, false // the group exists only here
 	case g.NeedsCopy(o, sourceEnd):
 		// The offsets of a running consumer group never stay equal, and it is not moving yet.
@@ -73,7 +73,7 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 		return r, !g.HasSourceMembers
 	case g.IsPromoted && o.Origin == Moved && o.Local < min(o.Source, sourceEnd):
 		r.Severity, r.Try = Blocker, AdvanceOrExclude.For(g.Name)
-	case o.Source == NoOffset && o.Origin == Earlier,
+	case o.Source == NoOffset && (o.Origin == Earlier || a.topic.GetReturned()),
 		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && a.topic.GetReturned(),
 		o.Origin == Moved && o.Local < min(o.Source, sourceEnd),
 		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && g.HasSourceMembers && !g.IsPromoted:

@@ -354,7 +354,12 @@ type MirroredTopic struct {
 	// Time of the promotion, in Unix milliseconds. 0 if that was before cluster version 10.
 	PromotedMs int64 `protobuf:"varint,13,opt,name=promoted_ms,json=promotedMs,proto3" json:"promoted_ms,omitempty"`
 	// See PromoteMirrorsRequest.returned.
-	Returned      bool `protobuf:"varint,14,opt,name=returned,proto3" json:"returned,omitempty"`
+	Returned bool `protobuf:"varint,14,opt,name=returned,proto3" json:"returned,omitempty"`
+	// Time up to which the source's tombstones may have expired under earlier values of
+	// delete.retention.ms, in Unix milliseconds. 0 before cluster version 10.
+	TombstonesExpiredMs int64 `protobuf:"varint,15,opt,name=tombstones_expired_ms,json=tombstonesExpiredMs,proto3" json:"tombstones_expired_ms,omitempty"`
+	// True if the topic existed before start_ms.
+	Existed       bool `protobuf:"varint,16,opt,name=existed,proto3" json:"existed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -483,6 +488,20 @@ func (x *MirroredTopic) GetPromotedMs() int64 {
 func (x *MirroredTopic) GetReturned() bool {
 	if x != nil {
 		return x.Returned
+	}
+	return false
+}
+
+func (x *MirroredTopic) GetTombstonesExpiredMs() int64 {
+	if x != nil {
+		return x.TombstonesExpiredMs
+	}
+	return 0
+}
+
+func (x *MirroredTopic) GetExisted() bool {
+	if x != nil {
+		return x.Existed
 	}
 	return false
 }
@@ -1332,8 +1351,8 @@ type CopyOffsetsRequest struct {
 	// Consumer group name.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Offsets in mirrored topics. The node lowers an offset in a promoted topic to the cut. From
-	// cluster version 10, the offset -1 deletes an offset that a copied one could replace, if the
-	// topic follows and the consumer group has no members here.
+	// cluster version 10, the offset -1 deletes an offset if the consumer group has no members here:
+	// in a following topic one that a copied offset could replace, and in a returned topic any.
 	Offsets       []*OffsetToCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1550,7 +1569,7 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x10default_replicas\x18\n" +
 	" \x01(\rR\x0fdefaultReplicas\x12'\n" +
 	"\x0fexcluded_topics\x18\v \x03(\tR\x0eexcludedTopics\x12'\n" +
-	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\x8d\x04\n" +
+	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\xdb\x04\n" +
 	"\rMirroredTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -1569,7 +1588,9 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x13delete_retention_ms\x18\f \x01(\x03H\x00R\x11deleteRetentionMs\x88\x01\x01\x12\x1f\n" +
 	"\vpromoted_ms\x18\r \x01(\x03R\n" +
 	"promotedMs\x12\x1a\n" +
-	"\breturned\x18\x0e \x01(\bR\breturnedB\x16\n" +
+	"\breturned\x18\x0e \x01(\bR\breturned\x122\n" +
+	"\x15tombstones_expired_ms\x18\x0f \x01(\x03R\x13tombstonesExpiredMs\x12\x18\n" +
+	"\aexisted\x18\x10 \x01(\bR\aexistedB\x16\n" +
 	"\x14_delete_retention_ms\"\xd2\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +

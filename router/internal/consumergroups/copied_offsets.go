@@ -2,6 +2,7 @@ package consumergroups
 
 import (
 	"context"
+	"math"
 	"time"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
@@ -76,7 +77,8 @@ func (s *ConsumerGroups) parseCopiedOffsets(
 		}
 
 		// After a migration, deleting a consumer group at the source is only a cleanup.
-		if mirror.GetForced() || metadata.IsPromoted(t) && o.GetOffset() == coordinator.NoSourceOffset {
+		isDeletion := o.GetOffset() == coordinator.NoSourceOffset
+		if mirror.GetForced() || isDeletion && metadata.IsPromoted(t) && !mirror.GetReturned() {
 			continue
 		}
 
@@ -90,7 +92,9 @@ func (s *ConsumerGroups) parseCopiedOffsets(
 		// In a topic that was created as a mirror, every local commit is newer than the mirror, so
 		// no clocks need to be compared.
 		entry := &coordinatorv1.CopiedCommit_Entry{Offset: o}
-		if mirror.GetExisted() {
+		if isDeletion && mirror.GetReturned() {
+			entry.ReplacesBeforeMs = math.MaxInt64
+		} else if mirror.GetExisted() {
 			entry.ReplacesBeforeMs = mirror.GetStartMs()
 		}
 		entries = append(entries, entry)
