@@ -76,8 +76,10 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	}
 
 	if err := r.meta.coordinatorErr; err != nil {
-		for _, t := range r.following() {
-			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
+		for _, t := range r.withOffsets() {
+			if !t.GetPromoted() || t.GetReturned() {
+				t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
+			}
 		}
 	}
 
@@ -88,7 +90,7 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	for _, t := range r.withOffsets() {
 		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
 			g.IsReset = slices.Contains(in.resetGroups, g.Name)
-			g.IsPromoted = t.GetPromoted() && !t.GetReturned()
+			g.IsPromoted, g.IsReturned = t.GetPromoted() && !t.GetReturned(), t.GetReturned()
 			isSelected, isKnown := selector.selects(t, g.Name)
 			if !isKnown && !t.GetPromoted() {
 				t.Errors = append(t.Errors, safety.Risk{
@@ -144,7 +146,16 @@ func (in *inspector) readGroups(
 		})
 	}
 
-	atSource, err = in.source.readConsumerGroups(ctx, listed, here.withCopiedOffsets(topics)...)
+	var sources []*sourceTopic
+	for _, t := range r.withOffsets() {
+		sources = append(sources, t.source)
+	}
+	sources, err = in.source.topicsToLookUp(ctx, r.meta, len(listed), sources)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	atSource, err = in.source.readGroupsIn(ctx, sources, listed, here.withCopiedOffsets(topics))
 	return atSource, here, err
 }
 

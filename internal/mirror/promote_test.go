@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -124,6 +125,29 @@ func TestPromoteChecksGroupsOfPromotedTopic(t *testing.T) {
 		s.here.commit("replay", 2)
 		s.mustPromote()
 		s.here.wantCommitted("replay", 2)
+	})
+}
+
+// Deleting a consumer group makes it read the topic again, which must also hold after a second attempt.
+func TestPromoteSeesGroupDeletedAfterReturn(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("copied", 1)
+		s.mustPromote()
+		s.here.commit("moved", 2)
+		s.stop()
+		s.here.goBack(s.old, 0, 0)
+
+		s.old.deleteGroup("copied")
+		s.old.deleteGroup("moved")
+		s.wantRefusal(safety.ReplaceOffsets.For("moved"))
+
+		s.cfg.ResetGroups = []string{"moved"}
+		s.mustPromote()
+		for _, group := range []string{"copied", "moved"} {
+			if got := s.here.committed(group); got != safety.NoOffset {
+				s.t.Errorf("offset of %s = %d, want none", group, got)
+			}
+		}
 	})
 }
 
@@ -400,6 +424,7 @@ func TestPromoteWaitsForCoordinators(t *testing.T) {
 
 		meta, err := newSourceMetadata(resp)
 		testkit.Must(s.t, err)
+		meta.coordinatorErr = c.source.checkCoordinators(s.t.Context(), meta)
 		mirrors := s.status()
 		found := newInspector(c, Filter{}, 0).inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())
 		wantText(s.t, found.risks().Obstacles(), "a group coordinator is down: topic __consumer_offsets, partition 1")

@@ -144,7 +144,7 @@ func (p *promoter) settle(
 		Severity: safety.Pending,
 		What:     "all records are copied",
 		Why:      fmt.Sprintf("the source must stay unchanged for %v", p.cfg.Quiet),
-		Try:      "stop the source's producers, or raise --timeout",
+		Try:      "raise --timeout",
 	}}
 }
 

@@ -17,9 +17,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// offsetsTopic is the topic whose leaders are Kafka's group coordinators.
-const offsetsTopic = "__consumer_offsets"
-
 // sourceCluster sends the administrative requests to the source.
 type sourceCluster struct {
 	client *kgo.Client
@@ -42,6 +39,10 @@ type sourceMetadata struct {
 	topics    map[string]*sourceTopic
 	// coordinatorErr is set if some consumer groups have no coordinator. A listing omits them silently.
 	coordinatorErr error
+	// offsetsTopic is nil if the source has none, or the user may not describe it.
+	offsetsTopic *sourceTopic
+	// downBrokers holds the brokers that have a replica, but are not listed.
+	downBrokers []int32
 }
 
 type sourceTopic struct {
@@ -90,7 +91,12 @@ func (s *sourceCluster) requestMetadata(ctx context.Context) (*sourceMetadata, e
 	if err != nil {
 		return nil, fmt.Errorf("list the source's topics: %w", err)
 	}
-	return newSourceMetadata(resp)
+
+	m, err := newSourceMetadata(resp)
+	if err == nil {
+		m.coordinatorErr = s.checkCoordinators(ctx, m)
+	}
+	return m, err
 }
 
 func newSourceMetadata(resp *kmsg.MetadataResponse) (*sourceMetadata, error) {
@@ -98,7 +104,7 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) (*sourceMetadata, error) {
 		return nil, errors.New("list the source's topics: the response has no cluster ID")
 	}
 
-	m := &sourceMetadata{clusterID: *resp.ClusterID, topics: map[string]*sourceTopic{}}
+	m := &sourceMetadata{clusterID: *resp.ClusterID, topics: map[string]*sourceTopic{}, downBrokers: downBrokers(resp)}
 	for _, rt := range resp.Topics {
 		if rt.Topic == nil {
 			continue
@@ -112,9 +118,8 @@ func newSourceMetadata(resp *kmsg.MetadataResponse) (*sourceMetadata, error) {
 			}
 		}
 
-		if err := t.leaderlessError(); err != nil && t.name == offsetsTopic {
-			m.coordinatorErr = fmt.Errorf("a group coordinator is down: topic %s, %w; start its broker",
-				offsetsTopic, err)
+		if t.name == offsetsTopic {
+			m.offsetsTopic = t
 		}
 		if !rt.IsInternal || t.name == "_schemas" {
 			m.topics[t.name] = t
@@ -208,6 +213,8 @@ type logBound int64
 const (
 	highWatermark logBound = -1
 	logStart      logBound = -2
+	// lastStableOffset is not a timestamp: it is the high watermark of a read_committed consumer.
+	lastStableOffset logBound = 0
 )
 
 // listOffsets returns one bound of each partition. If the error is not nil, the result lacks the
@@ -238,6 +245,10 @@ func (s *sourceCluster) listOffsetsOfBroker(
 	ctx context.Context, bound logBound, led []sourcePartition,
 ) (map[topicPartition]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
+	if bound == lastStableOffset {
+		req.IsolationLevel, bound = 1, highWatermark
+	}
+
 	for i, p := range led {
 		if i == 0 || led[i-1].topic != p.topic {
 			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: p.topic})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -68,6 +69,14 @@ func (s *sourceCluster) consumerGroups(
 func (s *sourceCluster) readConsumerGroups(
 	ctx context.Context, listed []kadm.ListedGroup, expected ...string,
 ) ([]sourceGroup, error) {
+	return s.readGroupsIn(ctx, nil, listed, expected)
+}
+
+// readGroupsIn is like readConsumerGroups, but also looks up each partition of the given topics. Kafka
+// reveals a consumer group's first commit in a partition in no other way until its transaction ends.
+func (s *sourceCluster) readGroupsIn(
+	ctx context.Context, topics []*sourceTopic, listed []kadm.ListedGroup, expected []string,
+) ([]sourceGroup, error) {
 	isListed := map[string]bool{}
 	for _, g := range listed {
 		isListed[g.Group] = true
@@ -97,7 +106,7 @@ func (s *sourceCluster) readConsumerGroups(
 	errs := forEach(ctx, selected, func(ctx context.Context, i int, g kadm.ListedGroup) (err error) {
 		groups[i].name = g.Group
 		if bytes.Load() <= sourceOffsetsBytesMax {
-			groups[i], err = s.readGroup(ctx, g)
+			groups[i], err = s.readGroup(ctx, g, topics)
 			bytes.Add(int64(groups[i].offsetBytes()))
 		}
 		return err
@@ -126,7 +135,9 @@ func (g *sourceGroup) offsetBytes() (bytes int) {
 	return bytes
 }
 
-func (s *sourceCluster) readGroup(ctx context.Context, listed kadm.ListedGroup) (g sourceGroup, err error) {
+func (s *sourceCluster) readGroup(
+	ctx context.Context, listed kadm.ListedGroup, topics []*sourceTopic,
+) (g sourceGroup, err error) {
 	g = sourceGroup{name: listed.Group, hasMembers: listed.State != "Empty" && listed.State != "Dead"}
 	if listed.State == "" { // before Kafka 2.6
 		described, err := kadm.NewClient(s.client).DescribeGroups(ctx, g.name)
@@ -144,11 +155,44 @@ func (s *sourceCluster) readGroup(ctx context.Context, listed kadm.ListedGroup) 
 		listed.Coordinator = found[g.name].NodeID
 	}
 
-	g.offsets, g.unstableTopics, err = s.fetchOffsets(ctx, listed, !g.hasMembers)
-	if err == nil && len(g.unstableTopics) > 0 {
-		g.offsets, _, err = s.fetchOffsets(ctx, listed, false)
+	// In this order, a transaction that ends in between is seen by the second request.
+	var withFirstCommit map[string]bool
+	if len(topics) > 0 && !g.hasMembers {
+		if _, withFirstCommit, err = s.fetchOffsets(ctx, listed, topics, true); err != nil {
+			return g, err
+		}
 	}
+
+	g.offsets, g.unstableTopics, err = s.fetchOffsets(ctx, listed, nil, !g.hasMembers)
+	if err != nil {
+		return g, err
+	}
+	if len(g.unstableTopics) > 0 {
+		g.offsets, _, err = s.fetchOffsets(ctx, listed, nil, false)
+	}
+	maps.Copy(g.unstableTopics, withFirstCommit)
 	return g, err
+}
+
+// newOffsetFetchRequest requests all committed offsets if topics is empty.
+func newOffsetFetchRequest(group string, topics []*sourceTopic) *kmsg.OffsetFetchRequest {
+	// Version 8 moved the fields of both messages into a list of groups.
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Group = group
+	req.Groups = []kmsg.OffsetFetchRequestGroup{kmsg.NewOffsetFetchRequestGroup()}
+	req.Groups[0].Group = group
+
+	for _, t := range topics {
+		partitions := make([]int32, len(t.leaders))
+		for i := range partitions {
+			partitions[i] = int32(i)
+		}
+
+		req.Topics = append(req.Topics, kmsg.OffsetFetchRequestTopic{Topic: t.name, Partitions: partitions})
+		req.Groups[0].Topics = append(req.Groups[0].Topics,
+			kmsg.OffsetFetchRequestGroupTopic{Topic: t.name, Partitions: partitions})
+	}
+	return req
 }
 
 // fetchOffsets addresses the coordinator directly. Otherwise franz-go would add the topics of the
@@ -157,15 +201,10 @@ func (s *sourceCluster) readGroup(ctx context.Context, listed kadm.ListedGroup) 
 // If mustBeStable is set, it omits the offsets in an open transaction, and returns their topics. The
 // next consumer would wait for that transaction, so the stored offset is not the final one.
 func (s *sourceCluster) fetchOffsets(
-	ctx context.Context, g kadm.ListedGroup, mustBeStable bool,
+	ctx context.Context, g kadm.ListedGroup, topics []*sourceTopic, mustBeStable bool,
 ) (offsets []committedOffset, unstableTopics map[string]bool, err error) {
-	// Version 8 moved the fields of both messages into a list of groups.
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Group = g.Group
+	req := newOffsetFetchRequest(g.Group, topics)
 	req.RequireStable = mustBeStable
-	req.Groups = []kmsg.OffsetFetchRequestGroup{kmsg.NewOffsetFetchRequestGroup()}
-	req.Groups[0].Group = g.Group
-
 	resp, err := req.RequestWith(ctx, s.client.Broker(int(g.Coordinator)))
 	if err != nil {
 		return nil, nil, err
