@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -22,6 +21,7 @@ type ResyncConfig struct {
 	// Confirm is called before any change. It must make the saved records durable. An error ends
 	// Resync.
 	Confirm func(*ResyncPlan) error
+	Pending PendingStore
 }
 
 // ResyncPlan describes the changes of Resync.
@@ -57,8 +57,10 @@ func Resync(ctx context.Context, c *Clusters, cfg ResyncConfig) (*ResyncPlan, er
 	r := &resync{Clusters: c, cfg: cfg}
 	r.plan = ResyncPlan{Topic: cfg.Topic, Differences: []LogDifference{}, Notes: []Finding{}}
 
-	steps := []func(context.Context) error{r.describe, r.scan, r.planOffsets, r.addNotes, r.confirm, r.stopWrites,
-		r.planOffsets, r.follow}
+	steps := []func(context.Context) error{
+		r.describeClusters, r.finishEarlierAttempt, r.describeTopic, r.scan, r.planOffsets, r.addNotes, r.confirm,
+		r.stopWrites, r.planOffsets, r.follow,
+	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return nil, fmt.Errorf("resync topic %s: %w", cfg.Topic, withAdvice(err, cfg.Topic))
@@ -67,7 +69,7 @@ func Resync(ctx context.Context, c *Clusters, cfg ResyncConfig) (*ResyncPlan, er
 	return &r.plan, nil
 }
 
-func (r *resync) describe(ctx context.Context) (err error) {
+func (r *resync) describeClusters(ctx context.Context) (err error) {
 	r.meta, r.mirrors, err = r.describeBoth(ctx)
 	if err != nil {
 		return err
@@ -82,7 +84,10 @@ func (r *resync) describe(ctx context.Context) (err error) {
 	case r.sourceTopic.err != nil:
 		return fmt.Errorf("describe the source topic: %w", r.sourceTopic.err)
 	}
+	return nil
+}
 
+func (r *resync) describeTopic(ctx context.Context) (err error) {
 	r.described, err = r.describeLocal(ctx)
 	if err != nil {
 		return err
@@ -249,6 +254,8 @@ func (r *resync) follow(ctx context.Context) error {
 		return err
 	}
 
+	// The remaining requests are few, and belong together.
+	ctx = context.WithoutCancel(ctx)
 	if r.plan.CopiesAgain {
 		t, err = r.replaceTopic(ctx)
 	} else {
@@ -257,7 +264,11 @@ func (r *resync) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.storeOffsets(ctx, t.GetTopicId())
+
+	if err := r.storeOffsets(ctx, t.GetTopicId()); err != nil {
+		return err
+	}
+	return r.cfg.Pending.Clear()
 }
 
 // resolveFaults keeps any fault that the copier has recorded since the start of the scan.
@@ -296,22 +307,31 @@ func (r *resync) replaceTopic(ctx context.Context) (*multiraftv1.MirroredTopic, 
 		}
 	}
 	if err == nil {
+		err = r.storePending(next.Replicas)
+	}
+	if err == nil {
 		_, err = r.local.DeleteTopic(requestCtx, r.cfg.Topic)
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	// A running copier may create the topic first.
-	err = r.local.Mirrors().CreateTopic(requestCtx, next, r.identifySource())
-	var created *multiraftv1.MirroredTopic
-	if err == nil || errors.Is(err, client.TopicExists) {
-		created, err = r.currentMirror(ctx)
-	}
+	created, err := r.createTopic(ctx, next)
 	if err != nil {
-		// The cause is not wrapped, because its remedy would be this command.
-		return nil, fmt.Errorf("the topic is deleted, but was not created again: %v; %s, and then set the "+
-			"offsets that were to be kept with mrctl consumer reset", err, safety.CopyOrExclude)
+		// The cause is not wrapped, because its own remedy may not apply to a deleted topic.
+		return nil, fmt.Errorf("the topic is deleted, but was not created again: %v; run the command again", err)
 	}
 	return created, nil
+}
+
+func (r *resync) createTopic(ctx context.Context, topic client.NewTopic) (*multiraftv1.MirroredTopic, error) {
+	requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	// A running copier may create the topic first.
+	err := r.local.Mirrors().CreateTopic(requestCtx, topic, r.identifySource())
+	if err != nil && !errors.Is(err, client.TopicExists) {
+		return nil, err
+	}
+	return r.currentMirror(ctx)
 }

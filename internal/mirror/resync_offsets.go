@@ -166,8 +166,7 @@ func (r *resync) storeOffsets(ctx context.Context, topicID uint64) error {
 	errByGroup := r.commitOffsets(ctx, kept)
 	maps.Copy(errByGroup, r.copyOffsets(ctx, deleted))
 	if err := errors.Join(slices.Collect(maps.Values(errByGroup))...); err != nil {
-		return fmt.Errorf("the topic follows the source, but offsets were not kept; "+
-			"set them as listed with mrctl consumer reset: %w", err)
+		return fmt.Errorf("the topic follows the source, but offsets were not stored: %w; run the command again", err)
 	}
 	return nil
 }

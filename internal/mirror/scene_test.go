@@ -25,6 +25,7 @@ type scene struct {
 	// cfg is the configuration of the next promotion.
 	cfg        PromoteConfig
 	keepGroups []string // for the next resync
+	pending    memoryPending
 }
 
 // withScene runs an integration test once the records "a" and "b" have been copied.
@@ -126,6 +127,7 @@ func (s *scene) tryResync(confirm func(*ResyncPlan) error) (plan *ResyncPlan, sa
 			return nil
 		},
 		Confirm: confirm,
+		Pending: &s.pending,
 	})
 	return plan, saved, err
 }

@@ -1,23 +1,15 @@
 package mirror
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"runtime"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/mirror"
 	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/proto/recordjson"
 )
 
 type resyncCommand struct {
@@ -74,6 +66,7 @@ func (r *resyncCommand) run(cmd *cobra.Command, args []string) error {
 			Topic:      args[0],
 			KeepGroups: r.keepGroups,
 			Save:       r.saved.write,
+			Pending:    newPendingFile(args[0], r.saved.path),
 			Confirm: func(plan *mirror.ResyncPlan) error {
 				if err := r.saved.close(); err != nil {
 					return err
@@ -92,7 +85,8 @@ func (r *resyncCommand) run(cmd *cobra.Command, args []string) error {
 		case !isConfirmed:
 			return errors.Join(err, r.saved.remove())
 		case err != nil && r.saved.exists:
-			return fmt.Errorf("%w; the saved records are in %s, so a new attempt needs another --save",
+			return fmt.Errorf("%w; the saved records are in %s, so a new attempt needs another --save "+
+				"in the same directory",
 				err, r.saved.path)
 		case err != nil:
 			return err
@@ -148,65 +142,4 @@ func (r *resyncCommand) printResult(cmd *cobra.Command, plan *mirror.ResyncPlan)
 			fmt.Fprintf(w, "saved %d records in %s\n", plan.SavedRecords, quote.Printable(r.saved.path))
 		}
 	})
-}
-
-// recordFile holds the saved records. It is created with the first one, and never replaces a file.
-type recordFile struct {
-	path   string
-	exists bool
-	file   *os.File // nil unless the file is open
-	buffer *bufio.Writer
-}
-
-func (f *recordFile) choosePath(topic string) (err error) {
-	if f.path == "" {
-		f.path = filepath.Base(topic) + time.Now().UTC().Format("-20060102T150405Z") + ".jsonl"
-	}
-
-	f.path, err = cliutil.ExpandHome(f.path)
-	if _, statErr := os.Lstat(f.path); err == nil && statErr == nil {
-		return fmt.Errorf("%s already exists, and may hold the records of an earlier attempt; choose another name",
-			f.path)
-	}
-	return err
-}
-
-func (f *recordFile) write(partition uint32, record *client.Record) (err error) {
-	if !f.exists {
-		f.file, err = os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return fmt.Errorf("%w; choose a file with --save", err)
-		}
-		f.exists, f.buffer = true, bufio.NewWriter(f.file)
-	}
-	return recordjson.Write(f.buffer, partition, record)
-}
-
-// close makes the file and its name durable.
-func (f *recordFile) close() error {
-	if f.file == nil {
-		return nil
-	}
-
-	err := errors.Join(f.buffer.Flush(), f.file.Sync(), f.file.Close())
-	f.file = nil
-	if err != nil || runtime.GOOS == "windows" { // Windows cannot fsync a directory
-		return err
-	}
-
-	dir, err := os.Open(filepath.Dir(f.path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
-
-func (f *recordFile) remove() (err error) {
-	if f.file != nil {
-		err = f.file.Close()
-	}
-	if f.exists {
-		err = errors.Join(err, os.Remove(f.path))
-	}
-	return err
 }

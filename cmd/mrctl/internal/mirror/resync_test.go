@@ -3,9 +3,11 @@ package mirror
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/mirror"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -25,5 +27,22 @@ func TestRecordFileNeverReplacesFile(t *testing.T) {
 	const want = `{"partition":1,"offset":7,"timestamp_ms":0,"key":null,"value_base64":"/w=="}` + "\n"
 	if got, err := os.ReadFile(path); string(got) != want {
 		t.Errorf("ReadFile() = %s, %v, want %s", got, err, want)
+	}
+}
+
+func TestPendingFileIsFoundWithAnotherSavePath(t *testing.T) {
+	dir := t.TempDir()
+	want := &mirror.PendingOffsets{ClusterID: "c", Offsets: []mirror.PendingOffset{{Group: "billing", Offset: 7}}}
+	testkit.Must(t, newPendingFile("orders", filepath.Join(dir, "first.jsonl")).Store(want))
+
+	second := newPendingFile("orders", filepath.Join(dir, "second.jsonl"))
+	if got, err := second.Load(); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("Load() = %+v, %v, want %+v", got, err, want)
+	}
+
+	testkit.Must(t, second.Clear())
+	testkit.Must(t, second.Clear())
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("files after Clear() = %v, %v, want none", left, err)
 	}
 }
