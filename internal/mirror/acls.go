@@ -59,7 +59,8 @@ func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, erro
 	if result.Omitted > 0 {
 		result.addProblem("ACLs",
 			fmt.Sprintf("ALLOW ACLs that are omitted, so that their clients are denied here: %d", result.Omitted),
-			"read the note for each, and replace the ones that are needed with mrctl acl allow")
+			"read the note for each, and replace the ones that are needed with mrctl acl allow. "+
+				"They are reported for as long as the source has them")
 	}
 	if isDryRun || result.IsRefused {
 		return result, nil
@@ -170,9 +171,10 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 				}
 			case entry.PermissionType == kmsg.ACLPermissionTypeAllow:
 				result.Omitted++
-				result.addNote(subject, "omitted: "+err.Error(), "if it is needed, replace it with mrctl acl allow")
+				result.addNote(subject, "omitted: "+withoutInternalPrefix(err).Error(),
+					"if it is needed, replace it with mrctl acl allow")
 			default:
-				result.addProblem(subject, "cannot be represented: "+err.Error(),
+				result.addProblem(subject, "cannot be represented: "+withoutInternalPrefix(err).Error(),
 					"replace this ACL at the source, or create all ACLs by hand with mrctl acl")
 			}
 		}
@@ -184,11 +186,6 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 			"make sure that no other client has that name")
 	}
 
-	if len(result.rules) > metadata.RulesMax {
-		result.addProblem("ACLs", fmt.Sprintf("%d ACLs exceed the limit of %d", len(result.rules), metadata.RulesMax),
-			"combine ACLs at the source, with prefixes")
-	}
-
 	rank := map[bool]int{true: 0, false: 1}
 	slices.SortFunc(result.rules, func(a, b acl.Rule) int {
 		return cmp.Or(rank[a.Deny]-rank[b.Deny], cmp.Compare(a.String(), b.String()))
@@ -197,7 +194,20 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 	for _, r := range result.rules {
 		result.ACLs = append(result.ACLs, r.String())
 	}
+
+	if len(result.rules) > metadata.RulesMax {
+		result.addProblem("ACLs", fmt.Sprintf("%d ACLs exceed the limit of %d", len(result.rules), metadata.RulesMax),
+			"combine ACLs at the source, with prefixes")
+	}
 	return result
+}
+
+// withoutInternalPrefix reduces a validation error to its reason, which is written for an operator.
+func withoutInternalPrefix(err error) error {
+	if invalid, ok := errors.AsType[*metadata.InvalidError](err); ok {
+		return errors.New(invalid.Reason)
+	}
+	return err
 }
 
 func convertACL(
@@ -249,7 +259,8 @@ func (c *Clusters) findMissingUsers(ctx context.Context, result *ACLResult) erro
 
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if err := metadata.ValidateUserName(name); err != nil {
-			result.addNote("user "+name, err.Error(), "if the user needs a password, choose another name")
+			result.addNote("user "+name, withoutInternalPrefix(err).Error(),
+				"if the user needs a password, choose another name")
 			continue
 		}
 		result.MissingUsers = append(result.MissingUsers, name)
