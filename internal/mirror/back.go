@@ -239,7 +239,8 @@ func (r *rollback) summarize() {
 			if p.hasExpiredTombstones {
 				r.result.addProblem(p.String(),
 					"tombstones after the cut have expired here, so the source may keep keys that were deleted",
-					"compare the keys of the two topics, and produce a tombstone at the source for each extra key")
+					"after the last mrctl mirror back, which reports this every time, compare the keys of the "+
+						"two topics, and produce a tombstone at the source for each extra key")
 			}
 			if p.hasLaterRecords {
 				r.result.addNote(p.String(), "the source also has later records from other producers", "")

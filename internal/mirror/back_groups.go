@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // backGroup is a consumer group of this cluster with offsets in the selected topics.
@@ -84,9 +86,17 @@ func (r *rollback) readLocalGroup(
 }
 
 func (r *rollback) commitGroups(ctx context.Context, groups map[string]*backGroup) error {
-	listed, err := r.source.consumerGroups(ctx, func(name string) bool { return groups[name] != nil })
+	meta, err := r.source.metadata(ctx, 0)
 	if err != nil {
 		return err
+	}
+
+	// A listing omits the groups of a coordinator that is down. If they counted as new, a commit
+	// could lower their offsets.
+	names := slices.Sorted(maps.Keys(groups))
+	listed, err := r.source.consumerGroups(ctx, func(name string) bool { return groups[name] != nil }, names...)
+	if err != nil {
+		return meta.explainCoordinatorError(err)
 	}
 
 	atSource := map[string]sourceGroup{}
@@ -94,14 +104,29 @@ func (r *rollback) commitGroups(ctx context.Context, groups map[string]*backGrou
 		atSource[g.name] = g
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(groups)) {
+	for _, name := range names {
 		if err := r.commitGroup(ctx, name, groups[name], atSource[name]); err != nil {
-			r.result.addError("group "+name, fmt.Errorf("copy the committed offsets: %w", err))
+			r.result.addError("group "+name,
+				fmt.Errorf("copy the committed offsets: %w", meta.explainCoordinatorError(err)))
 			continue
 		}
 		r.result.Groups = append(r.result.Groups, name)
 	}
 	return ctx.Err()
+}
+
+// explainCoordinatorError adds the cause to an error of a request to a group coordinator. The Kafka
+// client retries while a coordinator is down, and may then return nothing but a timeout.
+func (m *sourceMetadata) explainCoordinatorError(err error) error {
+	_, isNetworkError := errors.AsType[net.Error](err) // includes context.DeadlineExceeded
+	if !isNetworkError && !isAnyOf(err, kerr.CoordinatorNotAvailable, kerr.NotCoordinator) {
+		return err
+	}
+
+	// The source hides its offsets topic from a user who may not describe it.
+	cause := cmp.Or(m.coordinatorErr,
+		errors.New("a group coordinator of the source does not respond; make sure that all its brokers are running"))
+	return fmt.Errorf("%w (%w)", cause, err)
 }
 
 // commitGroup never lowers an offset, because the group may have resumed at the source since an

@@ -163,7 +163,8 @@ func (r *rollback) noteQueues(ctx context.Context) error {
 		}) {
 			r.result.addNote("queue "+q.GetGroup(),
 				"the delivery state stays here, so the source's share group repeats the jobs that were finished here",
-				"finish all jobs here, and then run kafka-share-groups.sh --reset-offsets --to-latest at the source")
+				"finish all jobs here. After the last mrctl mirror back, and before the source's producers start, "+
+					"reset the share group there with kafka-share-groups.sh --reset-offsets --to-latest --execute")
 		}
 	}
 	return err
