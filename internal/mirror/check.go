@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -98,7 +99,8 @@ func (c *checker) selectTopics(filter Filter) (topics []*sourceTopic, mirrored [
 
 	if len(c.result.ExcludedTopics) > 0 {
 		c.result.addNote("topics", "excluded: "+summarizeNames(c.result.ExcludedTopics),
-			"to copy a topic that is excluded by default, give its exact name with --topic")
+			"to copy a topic that is excluded by default, give its exact name with --topic. "+
+				"Add --topic '.*' to keep the other topics selected")
 	}
 	return topics, mirrored
 }
@@ -127,7 +129,7 @@ func (c *checker) checkTopics(ctx context.Context, topics []*sourceTopic) error 
 		c.result.Partitions += len(t.leaders)
 		total += max(0, len(t.leaders)-partitionsHere[name])
 		if err := cmp.Or(t.err, conflicts[name], metadata.ValidateTopicName(name)); err != nil {
-			c.result.addError("topic "+name, err)
+			c.result.addError("topic "+name, withoutInternalPrefix(err))
 		}
 		if len(t.leaders) > metadata.PartitionsMax {
 			c.result.addProblem("topic "+name,
@@ -169,9 +171,13 @@ func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filt
 
 	c.result.Groups = len(groups)
 	for _, g := range groups {
-		if g.err != nil {
+		switch {
+		case errors.Is(g.err, kerr.GroupAuthorizationFailed):
 			c.result.addProblem("group "+g.name, g.err.Error(),
 				"at the source, allow the user to Describe the group, or leave it out with --exclude-group")
+		case g.err != nil:
+			c.result.addProblem("group "+g.name, c.meta.explainCoordinatorError(g.err).Error(),
+				safety.FixOrExcludeGroup.For(g.name))
 		}
 	}
 

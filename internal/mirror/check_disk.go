@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
@@ -51,8 +52,12 @@ func reviewDiskSpace(bytes float64, replicas uint32, free []float64) (f Findings
 	message := fmt.Sprintf("the copy needs about %.0f MiB for each of %d replicas, and %d nodes have %.0f MiB free",
 		bytes/mebibyte, replicas, len(free), total/mebibyte)
 	if usable < bytes*float64(replicas) {
-		f.addProblem("disk space", message+", which is too little, or on too few nodes",
-			"add disk space or nodes, lower the retention at the source, or select fewer topics")
+		fix := "add disk space or nodes, lower the retention at the source, or select fewer topics"
+		if replicas < topicdefaults.ReplicationFactor {
+			fix += fmt.Sprintf(". Up to %d nodes, each new node also adds a replica, so only further nodes help",
+				topicdefaults.ReplicationFactor)
+		}
+		f.addProblem("disk space", message+", which is too little, or on too few nodes", fix)
 	} else {
 		f.addNote("disk space", message,
 			"leave space for new records, and for any that the source keeps only in tiered storage")

@@ -3,14 +3,18 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/mirror/safety"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -72,6 +76,11 @@ func reviewSettings(
 			f.addNote(subject, fmt.Sprintf("%s allows records above this cluster's limit of %d bytes",
 				text, cluster.GetRecordBytesMax()),
 				"if the topic has such records, raise --record-bytes-max on all nodes, to at most 7MiB")
+		case d.Name == compaction.SettingMinLagMs && err == nil && number == math.MaxInt64:
+			f.addNote(subject, text+" suspends compaction, and is copied; mrctl mirror back leaves this value",
+				"restore the settings with the command that mrctl mirror back printed, or use the broker's default: "+
+					quote.Command("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic %s --delete-config %s",
+						strings.TrimPrefix(subject, "topic "), d.Name))
 		case d.Source != kmsg.ConfigSourceDynamicTopicConfig:
 		case !isKnown, s.Support == settings.Unsupported && *d.Value != s.Default(settings.TopicProperties{}):
 			f.addNote(subject, text+" is not supported, and is omitted", "make sure that you do not depend on it")
