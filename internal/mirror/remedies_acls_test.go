@@ -1,0 +1,181 @@
+package mirror
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestACLFixesWork(t *testing.T) {
+	runFixCases(t, startOpenCluster, map[string]func(*scene){
+		"omitted allow": func(s *scene) {
+			omitted := client.Allow("CN=shop,O=a", "read", "topic:orders")
+			s.old.addACLs(omitted)
+			result := s.runACLs()
+			s.wantFix(result.Problems, "mrctl acl allow. They are reported for as long as the source has them")
+			s.wantFix(result.Notes, "replace it with mrctl acl allow")
+
+			s.enableAuthorization()
+			s.wantAccess("shop", false)
+			s.here.addACLs(client.Allow("shop", "read", "topic:orders"))
+			s.wantAccess("shop", true)
+
+			s.wantFix(s.runACLs().Problems, "for as long as the source has them")
+			s.old.removeACL(omitted)
+			s.wantSolved(s.runACLs().Findings, "omitted")
+		},
+		"deny/replace": func(s *scene) {
+			s.old.removeACL(s.addUnrepresentableDeny())
+			s.old.addACLs(client.Deny("CN=guest,OU=guests", "read", "topic:orders"))
+			s.wantSolved(s.runACLs().Findings, "represented")
+			s.wantOnlyGuestDenied()
+		},
+		"deny/by hand": func(s *scene) {
+			s.addUnrepresentableDeny()
+			s.here.addACLs(client.Deny("guest", "read", "topic:orders"), client.Allow("*", "read", "topic:*"))
+			s.wantOnlyGuestDenied()
+		},
+		"authorization off": func(s *scene) {
+			s.old.addACLs(client.Allow("shop", "read", "topic:orders"))
+			s.wantFix(s.runACLs().Notes, "run mrctl cluster authorization on")
+			s.enableAuthorization()
+			s.wantSolved(s.runACLs().Findings, "authorization is disabled")
+			s.wantAccess("shop", true)
+			s.wantAccess("guest", false)
+		},
+		"missing users": func(s *scene) {
+			testkit.Must(s.t, s.old.CreateUser(s.t.Context(), "shop", testPassword))
+			s.wantFix(s.runCheck(CheckConfig{}).Notes, "run the commands that mrctl mirror acls prints")
+			for _, name := range s.runACLs().MissingUsers {
+				testkit.Must(s.t, s.here.CreateUser(s.t.Context(), name, testPassword))
+			}
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "passwords")
+		},
+		"invalid user name": func(s *scene) {
+			invalid := client.Allow("team:shop", "read", "topic:orders")
+			s.old.addACLs(invalid)
+			note := s.wantFix(s.runACLs().Notes, "choose another name")
+			if !strings.HasPrefix(note.Message, "the name of a user with a password must not") {
+				s.t.Errorf("message = %q, want only the reason", note.Message)
+			}
+
+			s.old.removeACL(invalid)
+			s.old.addACLs(client.Allow("team-shop", "read", "topic:orders"))
+			testkit.Must(s.t, s.here.CreateUser(s.t.Context(), "team-shop", testPassword))
+			s.wantSolved(s.runACLs().Findings, "choose another name")
+			s.enableAuthorization()
+			s.wantAccess("team-shop", true)
+		},
+	})
+}
+
+func TestACLLimitFixWorks(t *testing.T) {
+	var literal []kmsg.DescribeACLsResponseResource
+	for _, name := range numbered("orders-", metadata.RulesMax+1) {
+		literal = append(literal, topicACL(name, "User:shop", kmsg.ACLPermissionTypeAllow))
+	}
+	wantFinding(t, convertACLs(literal, nil).Problems, "combine ACLs at the source, with prefixes")
+
+	prefixed := topicACL("orders-", "User:shop", kmsg.ACLPermissionTypeAllow)
+	prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
+	if got := convertACLs([]kmsg.DescribeACLsResponseResource{prefixed}, nil); len(got.Problems) > 0 ||
+		len(got.rules) != 1 || !got.rules[0].Prefixed {
+		t.Errorf("convertACLs(a prefix) = %+v, want one prefixed ACL and no problem", got)
+	}
+}
+
+// Distinguished names with the same common name become one ACL, and count once towards the limit.
+func TestACLLimitCountsMergedACLs(t *testing.T) {
+	var resources []kmsg.DescribeACLsResponseResource
+	for _, principal := range numbered("User:CN=guest,OU=", metadata.RulesMax+1) {
+		resources = append(resources, topicACL("orders", principal, kmsg.ACLPermissionTypeDeny))
+	}
+
+	if got := convertACLs(resources, nil); len(got.Problems) > 0 || len(got.rules) != 1 {
+		t.Errorf("convertACLs() = %d ACLs and %v, want one ACL and no problem", len(got.rules), got.Problems)
+	}
+}
+
+func TestACLMessagesHaveNoInternalPrefix(t *testing.T) {
+	const reason = `the ACL principal "Group:staff" must be User:NAME`
+	result := convertACLs([]kmsg.DescribeACLsResponseResource{
+		topicACL("orders", "Group:staff", kmsg.ACLPermissionTypeAllow),
+		topicACL("orders", "Group:staff", kmsg.ACLPermissionTypeDeny),
+	}, nil)
+
+	wantFinding(t, result.Notes, "omitted: "+reason)
+	wantFinding(t, result.Problems, "cannot be represented: "+reason)
+}
+
+func topicACL(topic, principal string, permission kmsg.ACLPermissionType) kmsg.DescribeACLsResponseResource {
+	return kmsg.DescribeACLsResponseResource{
+		ResourceType:        kmsg.ACLResourceTypeTopic,
+		ResourceName:        topic,
+		ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		ACLs: []kmsg.DescribeACLsResponseResourceACL{
+			{Principal: principal, Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: permission},
+		},
+	}
+}
+
+func (s *scene) runACLs() *ACLResult {
+	s.t.Helper()
+	result, err := CopyACLs(s.t.Context(), s.here.withSource(s.old), false)
+	testkit.Must(s.t, err)
+	return result
+}
+
+func (c *testCluster) removeACL(rule *multiraftv1.AccessRule) {
+	_, err := c.ChangeRules(c.t.Context(), nil, []*multiraftv1.AccessRule{rule})
+	testkit.Must(c.t, err)
+}
+
+func (s *scene) addUnrepresentableDeny() *multiraftv1.AccessRule {
+	deny := client.Deny("OU=guests", "read", "topic:orders")
+	s.old.addACLs(deny, client.Allow("*", "read", "topic:*"))
+	s.wantFix(s.runACLs().Problems, "replace this ACL at the source, or create all ACLs by hand with mrctl acl")
+	return deny
+}
+
+// enableAuthorization also creates "orders" here, and logs in as an administrator.
+func (s *scene) enableAuthorization() {
+	s.here.createTopic("orders", 1)
+	testkit.Must(s.t, s.here.CreateUser(s.t.Context(), "root", testPassword))
+	s.here.restartWith(func(cfg *node.Config) { cfg.Admins = []string{"User:root"} })
+	s.here.Client = s.here.nodes.Client(client.Config{User: "root", Password: testPassword})
+	testkit.Must(s.t, s.here.SetAuthorization(s.t.Context(), true))
+}
+
+// wantAccess checks whether a user may read "orders" here. It creates the user if necessary.
+func (s *scene) wantAccess(user string, want bool) {
+	s.t.Helper()
+	users, err := s.here.ListUsers(s.t.Context())
+	testkit.Must(s.t, err)
+	isUser := func(u *multiraftv1.UserSummary) bool { return u.GetName() == user }
+	if !slices.ContainsFunc(users.GetUsers(), isUser) {
+		testkit.Must(s.t, s.here.CreateUser(s.t.Context(), user, testPassword))
+	}
+
+	s.wait(roundInterval)
+	reader := &testCluster{s.here.nodes.Client(client.Config{User: user, Password: testPassword}), s.t, nil, nil}
+	_, err = reader.dump("orders")
+	if want && err != nil || !want && !errors.Is(err, client.NotAllowed) {
+		s.t.Fatalf("read as %s = %v, want access = %t", user, err, want)
+	}
+}
+
+func (s *scene) wantOnlyGuestDenied() {
+	s.t.Helper()
+	s.enableAuthorization()
+	s.wantAccess("shop", true)
+	s.wantAccess("guest", false)
+}
