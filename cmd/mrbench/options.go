@@ -21,8 +21,6 @@ import (
 
 const (
 	defaultAddrs           = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
-	addrEnv                = "MULTIRAFT_ADDR"
-	tlsEnvPrefix           = "MULTIRAFT_TLS_" // followed by CA, CERT, KEY or SERVER_NAME
 	defaultRunDuration     = 10 * time.Second // when neither --records nor --duration is given
 	valueBytesMax          = 64 << 20
 	inFlightRecordsFlagMax = 1 << 24
@@ -58,17 +56,17 @@ type options struct {
 }
 
 func (o *options) bindFlags(f *pflag.FlagSet) {
-	f.StringVar(&o.nodeAddrs, "addr", cmp.Or(os.Getenv(addrEnv), defaultAddrs),
-		"comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.LocalNodeTLSFile("ca.crt")),
-		"PEM `file` with the CA that signed the node certificates; enables TLS (environment "+tlsEnvPrefix+"CA)")
-	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.LocalNodeTLSFile("node.crt")),
-		"PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
-	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.LocalNodeTLSFile("node.key")),
-		"PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
-	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"),
+	f.StringVar(&o.nodeAddrs, "addr", cmp.Or(os.Getenv(cliutil.AddrEnv), defaultAddrs),
+		"comma-separated client (gRPC) addresses of one or more nodes (environment "+cliutil.AddrEnv+")")
+	f.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(cliutil.TLSCAEnv), cliutil.LocalNodeTLSFile("ca.crt")),
+		"PEM `file` with the CA that signed the node certificates; enables TLS (environment "+cliutil.TLSCAEnv+")")
+	f.StringVar(&o.tls.Cert, "tls-cert", cmp.Or(os.Getenv(cliutil.TLSCertEnv), cliutil.LocalNodeTLSFile("node.crt")),
+		"PEM `file` with the client certificate for mutual TLS (environment "+cliutil.TLSCertEnv+")")
+	f.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(cliutil.TLSKeyEnv), cliutil.LocalNodeTLSFile("node.key")),
+		"PEM `file` with the private key for --tls-cert (environment "+cliutil.TLSKeyEnv+")")
+	f.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(cliutil.TLSServerNameEnv),
 		"host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; "+
-			"without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
+			"without --tls-ca, the system CAs are used (environment "+cliutil.TLSServerNameEnv+")")
 	o.login.Bind(f)
 	f.StringVar(&o.topic, "topic", "", "topic name (required)")
 	f.BoolVar(&o.createTopic, "create", false, "create the topic if it does not exist (append and mixed commands only)")

@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -28,13 +27,6 @@ const envVarOriginPrefix = "environment "
 // envVarName returns the name of the environment variable for a setting.
 func envVarName(key string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
-}
-
-// clientEnvVars lists the environment variables of mrctl and mrbench. The server ignores them,
-// although it rejects other unknown MULTIRAFT_ variables.
-var clientEnvVars = []string{
-	"MULTIRAFT_ADDR", "MULTIRAFT_TLS_CA", "MULTIRAFT_TLS_CERT", "MULTIRAFT_TLS_KEY",
-	"MULTIRAFT_TLS_SERVER_NAME", passwordEnv,
 }
 
 // loadConfig merges the defaults, the file, the environment and the flags, in increasing order of
@@ -95,11 +87,14 @@ func defaultSettings() mergedSettings {
 func (e mergedSettings) applyEnvVars() (problems []string) {
 	for _, kv := range os.Environ() {
 		name, text, _ := strings.Cut(kv, "=")
-		if !strings.HasPrefix(name, envPrefix) || slices.Contains(clientEnvVars, name) {
+		if !strings.HasPrefix(name, envPrefix) {
 			continue
 		}
 
 		key := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")
+		if !isSetting(key) && cliutil.IsClientEnv(name) {
+			continue
+		}
 		if !isSetting(key) {
 			problems = append(problems,
 				fmt.Sprintf("unknown environment variable %s%s", name, suggestSimilarEnvVars(name)))

@@ -6,8 +6,11 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 var updateDocs = flag.Bool("update", false, "rewrite the pages in docs that are made from code")
@@ -192,5 +195,19 @@ func TestSettingsAreDocumented(t *testing.T) {
 				"setting %s has flagUsage %q and docsDescription %q, want both set and the latter "+
 					"ending in a period", s.name, s.flagUsage, s.docsDescription)
 		}
+	}
+}
+
+func TestConfigAcceptsDocumentedVariablesOfMrctl(t *testing.T) {
+	for _, page := range []string{"mrctl.md", "queues.md", "registry.md"} {
+		text, err := os.ReadFile("../../docs/" + page)
+		testkit.Must(t, err)
+		for _, variable := range regexp.MustCompile(`MULTIRAFT_[A-Z_]*[A-Z]\b`).FindAllString(string(text), -1) {
+			t.Setenv(variable, "x")
+		}
+	}
+
+	if problems := defaultSettings().applyEnvVars(); len(problems) > 0 || os.Getenv("MULTIRAFT_REGISTRY") == "" {
+		t.Errorf("applyEnvVars() = %q, want no problem with MULTIRAFT_REGISTRY and the others set", problems)
 	}
 }

@@ -7,12 +7,6 @@ import (
 	"github.com/spf13/pflag"
 )
 
-const (
-	userEnv         = "MULTIRAFT_USER"
-	passwordEnv     = "MULTIRAFT_PASSWORD"
-	passwordFileEnv = "MULTIRAFT_PASSWORD_FILE"
-)
-
 // LoginFlags holds the --user and --password-file flags. There is no flag for the password itself,
 // because command lines are visible to other users and are saved in shell history.
 type LoginFlags struct {
@@ -22,11 +16,11 @@ type LoginFlags struct {
 
 // Bind adds --user and --password-file to f.
 func (l *LoginFlags) Bind(f *pflag.FlagSet) {
-	f.StringVar(&l.User, "user", os.Getenv(userEnv),
-		"user `name` to authenticate as, if authorization is enabled (environment "+userEnv+")")
-	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(passwordFileEnv),
-		"`file` that contains the password for --user (environment "+passwordFileEnv+
-			"); you can instead put the password in the environment variable "+passwordEnv)
+	f.StringVar(&l.User, "user", os.Getenv(UserEnv),
+		"user `name` to authenticate as, if authorization is enabled (environment "+UserEnv+")")
+	f.StringVar(&l.PasswordFile, "password-file", os.Getenv(PasswordFileEnv),
+		"`file` that contains the password for --user (environment "+PasswordFileEnv+
+			"); you can instead put the password in the environment variable "+PasswordEnv)
 }
 
 // Password returns the user's password, or "" if no user or no password was given. It ignores
@@ -39,8 +33,8 @@ func (l *LoginFlags) Password() (string, error) {
 		return "", nil
 	case l.PasswordFile != "":
 		return ReadPasswordFile(l.PasswordFile)
-	case os.Getenv(userEnv) != "" && os.Getenv(userEnv) != l.User:
+	case os.Getenv(UserEnv) != "" && os.Getenv(UserEnv) != l.User:
 		return "", nil
 	}
-	return os.Getenv(passwordEnv), nil
+	return os.Getenv(PasswordEnv), nil
 }

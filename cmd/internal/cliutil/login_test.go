@@ -28,8 +28,8 @@ func TestEnvPasswordIgnoredForOtherUser(t *testing.T) {
 		{args: []string{"--password-file", file}, wrong: true},
 		{args: []string{"--user", "eve", "--password-file", file + "2"}, wantUser: "eve", wrong: true},
 	} {
-		t.Setenv(userEnv, tt.user)
-		t.Setenv(passwordEnv, tt.password)
+		t.Setenv(UserEnv, tt.user)
+		t.Setenv(PasswordEnv, tt.password)
 		var l LoginFlags
 		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 		l.Bind(flags)

@@ -26,8 +26,6 @@ import (
 
 const (
 	defaultAddrs = "127.0.0.1:7071,127.0.0.1:7072,127.0.0.1:7073"
-	addrEnv      = "MULTIRAFT_ADDR"
-	tlsEnvPrefix = "MULTIRAFT_TLS_" // followed by CA, CERT, KEY or SERVER_NAME
 	// unreachableTimeout is how long a command retries when no node is reachable. It is short
 	// because mrctl is used interactively.
 	unreachableTimeout = 2 * time.Second
@@ -81,19 +79,19 @@ func NewOptions(version string, stdout, stderr io.Writer) *Options {
 
 // BindFlags defines the global flags.
 func (o *Options) BindFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&o.NodeAddrs, "addr", cmp.Or(os.Getenv(addrEnv), defaultAddrs),
-		"comma-separated client (gRPC) addresses of one or more nodes (environment "+addrEnv+")")
-	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(tlsEnvPrefix+"CA"), cliutil.LocalNodeTLSFile("ca.crt")),
+	flags.StringVar(&o.NodeAddrs, "addr", cmp.Or(os.Getenv(cliutil.AddrEnv), defaultAddrs),
+		"comma-separated client (gRPC) addresses of one or more nodes (environment "+cliutil.AddrEnv+")")
+	flags.StringVar(&o.tls.CA, "tls-ca", cmp.Or(os.Getenv(cliutil.TLSCAEnv), cliutil.LocalNodeTLSFile("ca.crt")),
 		"PEM `file` with the CA certificate that signed the nodes' certificates; enables TLS (environment "+
-			tlsEnvPrefix+"CA)")
+			cliutil.TLSCAEnv+")")
 	flags.StringVar(&o.tls.Cert, "tls-cert",
-		cmp.Or(os.Getenv(tlsEnvPrefix+"CERT"), cliutil.LocalNodeTLSFile("node.crt")),
-		"PEM `file` with the client certificate for mutual TLS (environment "+tlsEnvPrefix+"CERT)")
-	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(tlsEnvPrefix+"KEY"), cliutil.LocalNodeTLSFile("node.key")),
-		"PEM `file` with the private key for --tls-cert (environment "+tlsEnvPrefix+"KEY)")
-	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(tlsEnvPrefix+"SERVER_NAME"),
+		cmp.Or(os.Getenv(cliutil.TLSCertEnv), cliutil.LocalNodeTLSFile("node.crt")),
+		"PEM `file` with the client certificate for mutual TLS (environment "+cliutil.TLSCertEnv+")")
+	flags.StringVar(&o.tls.Key, "tls-key", cmp.Or(os.Getenv(cliutil.TLSKeyEnv), cliutil.LocalNodeTLSFile("node.key")),
+		"PEM `file` with the private key for --tls-cert (environment "+cliutil.TLSKeyEnv+")")
+	flags.StringVar(&o.tlsServerName, "tls-server-name", os.Getenv(cliutil.TLSServerNameEnv),
 		"host `name` that the nodes' certificates must match, instead of the host in --addr. Enables TLS; "+
-			"without --tls-ca, the system CAs are used (environment "+tlsEnvPrefix+"SERVER_NAME)")
+			"without --tls-ca, the system CAs are used (environment "+cliutil.TLSServerNameEnv+")")
 	o.Login.Bind(flags)
 	cliutil.DurationVar(flags, &o.Timeout, "timeout", 30*time.Second,
 		"time limit for the command; the append, read, backup and restore commands time out only after this "+
@@ -219,10 +217,11 @@ func (o *Options) ClusterUnreachableHint(cmd *cobra.Command) string {
 	switch {
 	case cmd.Flags().Changed("addr"):
 		return "check the node addresses that you passed with --addr"
-	case os.Getenv(addrEnv) != "":
-		return "check the node addresses in the environment variable " + addrEnv + ", or override them with --addr"
+	case os.Getenv(cliutil.AddrEnv) != "":
+		return "check the node addresses in the environment variable " + cliutil.AddrEnv +
+			", or override them with --addr"
 	}
-	return "tried the default node addresses; to connect to different addresses, use --addr or set " + addrEnv
+	return "tried the default node addresses; to connect to different addresses, use --addr or set " + cliutil.AddrEnv
 }
 
 // newClientLogger returns a logger that prints the client's messages, such as retry warnings, to

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/internal/jobjson"
 	"github.com/multiraftd/multiraftd/internal/quote"
 )
@@ -82,11 +83,11 @@ func (r *jobRunner) run(ctx context.Context, job client.Job) error {
 	cmd.Stderr = r.stderr
 	cmd.WaitDelay = killDelay
 	cmd.Env = append(os.Environ(),
-		"MULTIRAFT_JOB_QUEUE="+r.queue,
-		"MULTIRAFT_JOB_TOPIC="+job.Topic,
-		fmt.Sprint("MULTIRAFT_JOB_PARTITION=", job.Partition),
-		fmt.Sprint("MULTIRAFT_JOB_OFFSET=", job.Offset),
-		fmt.Sprint("MULTIRAFT_JOB_ATTEMPT=", job.Attempt),
+		cliutil.JobQueueEnv+"="+r.queue,
+		cliutil.JobTopicEnv+"="+job.Topic,
+		fmt.Sprint(cliutil.JobPartitionEnv+"=", job.Partition),
+		fmt.Sprint(cliutil.JobOffsetEnv+"=", job.Offset),
+		fmt.Sprint(cliutil.JobAttemptEnv+"=", job.Attempt),
 	)
 
 	err = runInProcessGroup(cmd)

@@ -16,11 +16,11 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
 const (
-	urlEnv = "MULTIRAFT_REGISTRY"
 
 	// The default ports of the first node. Each further node on a machine adds 1.
 	firstClientPort = 7071
@@ -39,7 +39,7 @@ type Config struct {
 // BindFlag defines --registry.
 func BindFlag(flags *pflag.FlagSet, registryURL *string) {
 	flags.StringVar(registryURL, "registry", "", "`URL` of the schema registry, such as http://node1:7091/registry; "+
-		"the default is the first node of --addr (environment "+urlEnv+")")
+		"the default is the first node of --addr (environment "+cliutil.RegistryEnv+")")
 }
 
 // Open returns a client for this cluster's registry, with the global TLS and login flags.
@@ -54,10 +54,10 @@ func Open(ctx context.Context, o *cli.Options, registryURL string) (_ *Client, e
 		return nil, err
 	}
 
-	cfg.URL = cmp.Or(registryURL, os.Getenv(urlEnv), defaultURL(o.NodeAddrs, cfg.TLS != nil))
+	cfg.URL = cmp.Or(registryURL, os.Getenv(cliutil.RegistryEnv), defaultURL(o.NodeAddrs, cfg.TLS != nil))
 	if cfg.URL == "" {
 		return nil, cli.UsageError(errors.New(
-			"cannot derive the registry's URL from --addr; use --registry or set " + urlEnv))
+			"cannot derive the registry's URL from --addr; use --registry or set " + cliutil.RegistryEnv))
 	}
 
 	cfg.Password, err = o.LoginPassword(ctx)
