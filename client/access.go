@@ -21,8 +21,9 @@ import (
 // Allow returns an ACL that allows a user to perform an operation on a resource, for example
 // Allow("billing", "read", "topic:orders.*").
 //
-// The resource is "topic:NAME", "group:NAME" (a consumer group), "transactional-id:NAME" or
-// "cluster". A trailing * in NAME matches every name with that prefix. The user "*" matches all
+// The resource is "topic:NAME", "group:NAME" (a consumer group), "transactional-id:NAME",
+// "subject:NAME" or "cluster".
+// A trailing * in NAME matches every name with that prefix. The user "*" matches all
 // users. [multiraftv1.AccessRule] lists the operations.
 func Allow(user, operation, resource string) *multiraftv1.AccessRule {
 	kind, pattern, _ := strings.Cut(resource, ":")

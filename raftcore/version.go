@@ -167,6 +167,9 @@ const (
 	// It also lets faults be resolved and copied offsets be deleted, and reserves the name of a
 	// deleted following topic. An earlier build would do none of that.
 	FeatureMirrorRepair = Feature(Version10)
+	// FeatureSubjectACLs allows ACLs on the subjects of the schema registry. An earlier build rejects
+	// that resource type.
+	FeatureSubjectACLs = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.

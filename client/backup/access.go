@@ -21,6 +21,9 @@ const cidrACLMinClusterVersion = 8
 // IDs.
 const txnACLMinClusterVersion = 8
 
+// subjectACLMinClusterVersion is the first cluster version that supports ACLs on subjects.
+const subjectACLMinClusterVersion = 10
+
 // Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
 	usersMax           = 100_000
@@ -301,6 +304,13 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; "+
 			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
 			client.UpgradeIncomplete, txnACLMinClusterVersion)
+	}
+
+	hasSubjectACLs := slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.Kind == "subject" })
+	if hasSubjectACLs && existing.GetVersion() < subjectACLMinClusterVersion {
+		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on subjects require cluster version %d; "+
+			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
+			client.UpgradeIncomplete, subjectACLMinClusterVersion)
 	}
 
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {

@@ -42,10 +42,14 @@ func CheckLineEnding(rule *multiraftv1.AccessRule) error {
 		rule.GetKind(), rule.GetName(), namecheck.Mistake("\r"))
 }
 
-// ResourceWarning returns a warning if an ACL for a consumer group or a transactional ID probably
-// matches other names than intended. Otherwise it returns "".
+// ResourceWarning returns a warning if an ACL for a consumer group, transactional ID or subject
+// probably matches other names than intended. Otherwise it returns "".
 func ResourceWarning(rule *multiraftv1.AccessRule) string {
-	resources := map[string]string{"group": "consumer groups", "transactional-id": "transactional IDs"}[rule.GetKind()]
+	resources := map[string]string{
+		"group":            "consumer groups",
+		"transactional-id": "transactional IDs",
+		"subject":          "subjects",
+	}[rule.GetKind()]
 	name := rule.GetName()
 	if resources == "" || name == "*" && !rule.GetPrefixed() {
 		return ""

@@ -286,7 +286,7 @@ var aclPermissions = []string{"allow", "deny"}
 
 func addACLForm(*http.Request, *visitor) (*formPage, error) {
 	var kinds, operations []string
-	for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.TransactionalID, acl.Cluster} {
+	for _, kind := range []acl.Kind{acl.Topic, acl.Group, acl.TransactionalID, acl.Subject, acl.Cluster} {
 		kinds = append(kinds, kind.String())
 		for _, op := range kind.Operations() {
 			if !slices.Contains(operations, op.String()) {
@@ -347,9 +347,9 @@ func aclFromForm(r *http.Request) (*multiraftv1.AccessRule, error) {
 	}
 
 	pattern := field("resource")
-	if rule.GetKind() == acl.Group.String() || rule.GetKind() == acl.TransactionalID.String() {
-		// Do not trim the name: consumer group names and transactional IDs can start or end with a
-		// space.
+	if rule.GetKind() != acl.Topic.String() && rule.GetKind() != acl.Cluster.String() {
+		// Do not trim the name: consumer group names, transactional IDs and subjects can start or end
+		// with a space.
 		pattern = r.FormValue("resource")
 	}
 

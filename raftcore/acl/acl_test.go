@@ -227,3 +227,28 @@ func BenchmarkDecide(b *testing.B) {
 		r.Decide(who, Read, Resource{Topic, "ccccc.orders.of.the.north"})
 	}
 }
+
+func TestSubjectHasOwnACLsAndThoseOfItsTopic(t *testing.T) {
+	long := strings.Repeat("a", NameBytesMax) + "/long.proto"
+	rule := func(kind Kind, name string, deny bool) Rule {
+		return Rule{Principal: "User:a", Host: AnyHost, Operation: Write, Pattern: Pattern{Resource{kind, name}, false},
+			Deny: deny}
+	}
+	rules := New([]Rule{
+		rule(Subject, "acme/money.proto", false), rule(Subject, "own-value", false),
+		rule(Subject, ExactSubjectName(long), false), rule(Subject, ExactSubjectName("*"), false),
+		rule(Topic, "orders", false), rule(Subject, "orders-key", true),
+		rule(Subject, "secret-value", false), rule(Topic, "secret", true),
+	})
+
+	for resource, want := range map[Resource]bool{
+		{Subject, "acme/money.proto"}: true, {Subject, "acme/other.proto"}: false,
+		{Subject, "own-value"}: true, {Subject, "own-key"}: false, {Topic, "own"}: false,
+		{Subject, long}: true, {Subject, long + "x"}: false, {Subject, "*"}: true,
+		{Subject, "orders-value"}: true, {Subject, "orders-key"}: false, {Subject, "secret-value"}: false,
+	} {
+		if got := rules.Decide(Caller{Principal: "User:a"}, Write, resource).Allowed; got != want {
+			t.Errorf("Decide(write %.40v) = %v, want %v", resource, got, want)
+		}
+	}
+}

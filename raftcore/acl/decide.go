@@ -14,7 +14,14 @@ type Decision struct {
 }
 
 // Decide returns whether a caller may perform op on a resource.
-func (r *Rules) Decide(caller Caller, op Operation, resource Resource) (d Decision) {
+func (r *Rules) Decide(caller Caller, op Operation, resource Resource) Decision {
+	if resource.Kind == Subject {
+		return r.decideSubject(caller, op, resource.Name)
+	}
+	return r.decideExactly(caller, op, resource)
+}
+
+func (r *Rules) decideExactly(caller Caller, op Operation, resource Resource) (d Decision) {
 	for _, principal := range []string{caller.Principal, AnyPrincipal} {
 		r.rulesOf(principal).forEachRuleMatching(resource, func(rule Rule) bool {
 			switch {

@@ -30,6 +30,8 @@ const (
 	Group           Kind = 3 // a consumer group
 	Cluster         Kind = 4
 	TransactionalID Kind = 5
+	// Subject is a subject of the schema registry. The Kafka protocol has no such type.
+	Subject Kind = 100
 )
 
 // ClusterName is the name of the only resource of kind Cluster.
@@ -65,6 +67,7 @@ var resourceTypeNames = map[Kind]string{
 	Group:           "group",
 	Cluster:         "cluster",
 	TransactionalID: "transactional-id",
+	Subject:         "subject",
 }
 
 // String returns the operation's command-line name, or "" if it is unknown.
@@ -101,6 +104,7 @@ var operationsByResourceType = map[Kind][]Operation{
 	Cluster: {All, Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite},
 
 	TransactionalID: {All, Write, Describe},
+	Subject:         {All, Read, Write, Delete, Describe, AlterConfigs},
 }
 
 // Operations returns the valid operations for k in numeric order.

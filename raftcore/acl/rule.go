@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Resource is a topic, a consumer group, a transactional ID or the cluster.
+// Resource is a topic, a consumer group, a transactional ID, a subject or the cluster.
 type Resource struct {
 	Kind Kind
 	Name string

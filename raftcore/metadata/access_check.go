@@ -109,8 +109,8 @@ func ValidateRule(r *metav1.Rule) error {
 
 	switch operations := rule.Kind.Operations(); {
 	case r.GetKind() > 0xff || r.GetOperation() > 0xff || len(operations) == 0:
-		return invalidFieldErrorf("kind", "ACL resource type %d is not topic, group, transactional-id or cluster",
-			r.GetKind())
+		return invalidFieldErrorf("kind",
+			"ACL resource type %d is not topic, group, transactional-id, subject or cluster", r.GetKind())
 	case !slices.Contains(operations, rule.Operation):
 		return invalidFieldErrorf("operation", "the ACL operation with code %d does not apply to resource type %s",
 			r.GetOperation(), rule.Kind)

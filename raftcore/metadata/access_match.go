@@ -54,6 +54,10 @@ func checkRuleSupported(r acl.Rule, v raftcore.Version) error {
 		return invalidFieldErrorf("kind", "cluster version %d does not support ACLs on transactional IDs; "+
 			"upgrade all nodes, then run mrctl cluster finalize", v)
 	}
+	if r.Kind == acl.Subject && !v.Has(raftcore.FeatureSubjectACLs) {
+		return invalidFieldErrorf("kind", "cluster version %d does not support ACLs on subjects; "+
+			"upgrade all nodes, then run mrctl cluster finalize", v)
+	}
 
 	isOnGroupConfigs := r.Kind == acl.Group && (r.Operation == acl.DescribeConfigs || r.Operation == acl.AlterConfigs)
 	if isOnGroupConfigs && !v.Has(raftcore.FeatureShareGroups) {

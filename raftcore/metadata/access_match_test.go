@@ -116,3 +116,22 @@ func TestTransactionalIDRuleNeedsVersion8(t *testing.T) {
 		t.Error("Decide(ada, Describe, transactional ID app-1) after a restart is denied, want allowed")
 	}
 }
+
+func TestSubjectRuleNeedsVersion10(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	rule := allowReadRule("ada", "acme/")
+	rule.Kind = uint32(acl.Subject)
+
+	command := changeUsersAndACLsCmd(&metav1.ChangeAccess{Rules: []*metav1.Rule{rule}})
+	w.entryClusterVersion = raftcore.Version9
+	if err := mustBeRejected(t, w.applyCommand(command)); !errors.Is(err, ErrInvalid) {
+		t.Errorf("ChangeAccess(subject ACL) at cluster version 9 = %v, want ErrInvalid", err)
+	}
+
+	w.entryClusterVersion = raftcore.Version10
+	w.mustApplyCommand(command)
+	w.reopenStateMachine()
+	if got := w.machine.State().Access().Rules().List(); len(got) != 1 || got[0].Kind != acl.Subject {
+		t.Errorf("ACLs after a restart = %v, want the one on a subject", got)
+	}
+}

@@ -25,6 +25,18 @@ type DeniedError struct {
 	AuthenticationRequired bool
 }
 
+// resourceToGrant returns the resource that a denial names. The subject of a topic's keys or values
+// is usually granted with that topic.
+func resourceToGrant(r acl.Resource) acl.Resource {
+	if r.Kind != acl.Subject {
+		return r
+	}
+	if topic := acl.TopicOfSubject(r.Name); topic != r.Name && metadata.ValidateTopicName(topic) == nil {
+		return acl.Resource{Kind: acl.Topic, Name: topic}
+	}
+	return acl.Resource{Kind: acl.Subject, Name: acl.ExactSubjectName(r.Name)}
+}
+
 // deniedNameBytesMax limits how much of a resource name a denial message includes. No valid name is
 // longer.
 const deniedNameBytesMax = 1024

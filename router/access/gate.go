@@ -45,11 +45,14 @@ func (g *Gate) On() bool {
 
 	// Call CaughtUp before Meta. In the other order, the node could catch up between the calls, and
 	// stale metadata would count as current.
-	caughtUp := g.cfg.CaughtUp == nil || g.cfg.CaughtUp()
+	caughtUp := g.HasCaughtUp()
 	meta := g.cfg.Meta()
 	return g.cfg.Insists || meta.Access().Authorization() ||
 		!caughtUp && (len(meta.Access().Users()) > 0 || len(meta.Nodes()) == 0)
 }
+
+// HasCaughtUp is false while a starting node may not know the current users and passwords.
+func (g *Gate) HasCaughtUp() bool { return g == nil || g.cfg.CaughtUp == nil || g.cfg.CaughtUp() }
 
 // RequiresAuthentication reports whether the cluster rejects unauthenticated clients.
 func (g *Gate) RequiresAuthentication() bool {
@@ -99,7 +102,7 @@ func (g *Gate) State() State {
 // alternatives. Otherwise it returns a *DeniedError for the resource. The node itself is always
 // authorized.
 func (g *Gate) May(ctx context.Context, op acl.Operation, resource acl.Resource, alternatives ...acl.Resource) error {
-	return g.authorize(ctx, op, resource, func(r *acl.Rules, caller acl.Caller) acl.Decision {
+	return g.authorize(ctx, op, resourceToGrant(resource), func(r *acl.Rules, caller acl.Caller) acl.Decision {
 		for _, other := range alternatives {
 			if d := r.Decide(caller, op, other); d.Allowed {
 				return d
@@ -121,6 +124,16 @@ func (g *Gate) MayAll(ctx context.Context, op acl.Operation, kind acl.Kind) erro
 func (g *Gate) MaySome(ctx context.Context, op acl.Operation, kind acl.Kind) error {
 	return g.authorize(ctx, op, acl.Resource{Kind: kind}, func(r *acl.Rules, who acl.Caller) acl.Decision {
 		return r.Somewhere(who, op, kind)
+	})
+}
+
+// MaySomeSubject is MaySome for subjects, which topic ACLs cover too.
+func (g *Gate) MaySomeSubject(ctx context.Context, op acl.Operation) error {
+	return g.authorize(ctx, op, acl.Resource{Kind: acl.Topic}, func(r *acl.Rules, who acl.Caller) acl.Decision {
+		if d := r.Somewhere(who, op, acl.Subject); d.Allowed {
+			return d
+		}
+		return r.Somewhere(who, op, acl.Topic)
 	})
 }
 

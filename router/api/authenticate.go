@@ -71,6 +71,7 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 			"password rejected: remote clients must connect with TLS to send a password")
 	}
 
+	hasCaughtUp := ai.deps.cfg.Gate.HasCaughtUp() // before the check, which could overlap with catching up
 	user, err := ai.deps.cfg.Passwords.Check(userName, password)
 	switch {
 	case err == nil:
@@ -80,6 +81,9 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 	// The cluster is still bootstrapping and has not created its first user.
 	case ai.deps.cfg.Core.Table().Meta.Access().Revision() == 0:
 		return caller, userName, rpcErrorf(reason.NoLeader, "cannot log in: the cluster has no users yet")
+	case !hasCaughtUp:
+		return caller, userName, rpcErrorf(reason.NoLeader,
+			"cannot log in: the node is starting, and may not know the current password yet")
 	default:
 		return caller, userName, rpcErrorf(reason.LoginFailed, "%v", err)
 	}

@@ -187,7 +187,8 @@ type AccessRule struct {
 	// Operation: read, write, create, delete, alter, describe, cluster-action, describe-configs,
 	// alter-configs, idempotent-write or all.
 	Operation string `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
-	// Resource type: topic, group (a consumer group), transactional-id or cluster.
+	// Resource type: topic, group (a consumer group), transactional-id, subject (of the schema
+	// registry, from cluster version 10) or cluster.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Resource name, or * for all resources of the type. Ignored for the cluster.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`

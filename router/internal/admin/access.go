@@ -55,6 +55,10 @@ func (s *AccessAdmin) commitAccessChange(
 			return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameTransactionalIDACLs,
 				raftcore.FeatureTransactions)
 		}
+		if slices.ContainsFunc(c.GetRules(), isSubjectRule) &&
+			!s.deps.Backend.Version().Has(raftcore.FeatureSubjectACLs) {
+			return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
+		}
 
 		revision := before.Revision()
 		c.Revision = &revision
@@ -102,6 +106,7 @@ func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() (re
 }
 
 func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(acl.TransactionalID) }
+func isSubjectRule(r *metav1.Rule) bool         { return r.GetKind() == uint32(acl.Subject) }
 
 // runAccessChangeOnLeader runs a request that modifies users or ACLs on the metadata leader. If
 // this node is the leader, it calls serveLocally. Otherwise it forwards req.

@@ -91,6 +91,8 @@ func normalizeNewACLs(
 		switch {
 		case rule.Kind == acl.TransactionalID && !known.Has(raftcore.FeatureTransactions):
 			return nil, clienterr.NeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
+		case rule.Kind == acl.Subject && !known.Has(raftcore.FeatureSubjectACLs):
+			return nil, clienterr.NeedsUpgrade(backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
 		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
 			return nil, clienterr.NeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
 		// Older builds stored ACLs with CIDR ranges, but such ACLs had no effect. Restoring one

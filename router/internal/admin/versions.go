@@ -23,6 +23,7 @@ const (
 	featureNameUndelete            = "keeping and undeleting deleted topics"
 	featureNameAccessControl       = "managing users and ACLs"
 	featureNameTransactionalIDACLs = "an ACL on a transactional ID"
+	featureNameSubjectACLs         = "an ACL on a subject"
 	featureNameACLHostRanges       = "an ACL for a CIDR range"
 
 	featureNameRequiredAuthentication = "requiring authentication"

@@ -23,7 +23,8 @@ OPERATION is read, write, create, delete, alter, describe, describe-configs,
 alter-configs, cluster-action, idempotent-write or all, as in Kafka. An ACL that allows
 read, write, alter or delete also allows describe.
 
-RESOURCE is topic:NAME, group:NAME (a consumer group), transactional-id:NAME or cluster.
+RESOURCE is topic:NAME, group:NAME (a consumer group), transactional-id:NAME, subject:NAME
+(of the schema registry) or cluster.
 A trailing * matches every name with that prefix, as in 'topic:orders.*'. A * is not
 allowed elsewhere.`
 
@@ -67,7 +68,7 @@ func completeACLArgs(_ *cobra.Command, args []string, _ string) ([]string, cobra
 	case 1:
 		return aclOperations, cobra.ShellCompDirectiveNoFileComp
 	case 2:
-		return []string{"topic:", "group:", "transactional-id:", "cluster"},
+		return []string{"topic:", "group:", "transactional-id:", "subject:", "cluster"},
 			cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	}
 	return nil, cobra.ShellCompDirectiveNoFileComp
@@ -80,7 +81,8 @@ func parseACL(
 ) (*multiraftv1.AccessRule, error) {
 	if !strings.Contains(args[2], ":") && args[2] != "cluster" {
 		return nil, cli.UsageError(fmt.Errorf(
-			"invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME or cluster", args[2]))
+			"invalid resource %q: want topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster",
+			args[2]))
 	}
 
 	user, err := aclspec.ParsePrincipal(args[0])

@@ -48,8 +48,14 @@ func (h *SecurityHandler) DescribeACLs(ctx context.Context, req *kmsg.DescribeAC
 	}
 
 	resp.ErrorCode, resp.ErrorMessage = securityErrorCodeAndMessage(err)
-	resp.Resources = groupACLsByResourcePattern(f.selectMatching(all))
+	resp.Resources = groupACLsByResourcePattern(withKafkaTypes(f.selectMatching(all)))
 	return resp
+}
+
+// withKafkaTypes omits the ACLs on subjects from a response, because Kafka clients fail on an unknown
+// resource type. A filter for any type still deletes them.
+func withKafkaTypes(rules []acl.Rule) []acl.Rule {
+	return slices.DeleteFunc(rules, func(r acl.Rule) bool { return r.Kind == acl.Subject })
 }
 
 // groupACLsByResourcePattern groups ACLs by resource pattern, as a DescribeAcls response lists
@@ -172,7 +178,7 @@ func (h *SecurityHandler) DeleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 		}
 		result := kmsg.NewDeleteACLsResponseResult()
 		result.ErrorCode, result.ErrorMessage = errcode.WithMessage(mapSecurityError(errs[i]))
-		result.MatchingACLs = toDeletedACLResults(matched[i])
+		result.MatchingACLs = toDeletedACLResults(withKafkaTypes(matched[i]))
 		resp.Results = append(resp.Results, result)
 	}
 
