@@ -33,6 +33,18 @@ type memoryBudget struct {
 	compactionKeyMapBytes int
 }
 
+// httpLimitsFor returns the limits on all request bodies together, and on the header of one request.
+// A handler needs about four times the size of a body, and a header up to ten times its size. The
+// smallest budget holds the largest body, both compressed and decompressed.
+func httpLimitsFor(bytes int64) (bodyBytesMax int64, headerBytesMax int) {
+	if bytes <= 0 {
+		bytes = memoryBytesForFullBuffers
+	}
+
+	bytes = min(bytes, memoryBytesForFullBuffers)
+	return max(bytes/16, 16<<20), int(max(bytes/4096, 64<<10))
+}
+
 // compactionMemoryDivisor sizes the map of record keys that log compaction builds. The map gets the
 // node's memory divided by this number.
 const compactionMemoryDivisor = 16

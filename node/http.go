@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/node/console"
 	"github.com/multiraftd/multiraftd/node/httpapi"
+	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -76,8 +77,10 @@ func (p *httpHandlers) newHTTPServer() (*http.Server, error) {
 
 	_, openFilesMax := memoryAndOpenFileLimits()
 	conns := newHTTPConnLimiter(openFilesMax)
+	bodyBytesMax, headerBytesMax := httpLimitsFor(p.cfg.MemoryBytes)
 	return &http.Server{
-		Handler:           handler,
+		Handler:           bodybudget.Handler(bodyBytesMax, handler),
+		MaxHeaderBytes:    headerBytesMax,
 		ReadHeaderTimeout: httpHeaderTimeout,
 		IdleTimeout:       httpIdleTimeout,
 		ConnState:         conns.onStateChange,

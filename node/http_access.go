@@ -242,10 +242,12 @@ func (p *httpHandlers) requirePermission(
 }
 
 // writeAuthError responds with 403, or with 401 if the caller has not logged in, which makes
-// browsers show a login prompt.
+// browsers show a login prompt. It responds with 503 if the node cannot decide yet.
 func (reject rejectFunc) writeAuthError(w http.ResponseWriter, r *http.Request, caller access.Caller, err error) {
 	code := http.StatusForbidden
-	if caller.User == "" {
+	if denial, ok := errors.AsType[*access.DeniedError](err); ok && denial.ACLsMayBeStale || api.IsRetriable(err) {
+		code = http.StatusServiceUnavailable
+	} else if caller.User == "" {
 		w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
 		code = http.StatusUnauthorized
 	}

@@ -10,21 +10,28 @@ import (
 
 func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 	return registryapi.Config{
-		Node:      h.self.NodeID,
-		ClusterID: h.self.Cluster,
-		Recovery:  h.self.Recovery,
-		Conn:      h.grpcServices.Inside(),
-		Meta:      func() *metadata.State { return h.core.Table().Meta },
-		Version:   h.core.Version,
-		Gate:      h.authorizer,
-		Parse:     formats.Parse,
-		Logger:    h.cfg.Logger,
+		Node:        h.self.NodeID,
+		ClusterID:   h.self.Cluster,
+		Recovery:    h.self.Recovery,
+		Conn:        h.grpcServices.Inside(),
+		Meta:        func() *metadata.State { return h.core.Table().Meta },
+		Version:     h.core.Version,
+		Gate:        h.authorizer,
+		Parse:       formats.Parse,
+		Logger:      h.cfg.Logger,
+		MemoryBytes: h.cfg.MemoryBytes,
 	}
 }
 
 func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {
 	serve := func(w http.ResponseWriter, r *http.Request) { p.schemaRegistry.ServeHTTP(w, r) }
-	authenticated := p.authenticateAPI(registryapi.Reject, http.HandlerFunc(serve))
+	reject := func(w http.ResponseWriter, r *http.Request, message string, status int) {
+		if status == http.StatusServiceUnavailable {
+			panic(http.ErrAbortHandler) // as below
+		}
+		registryapi.Reject(w, r, message, status)
+	}
+	authenticated := p.authenticateAPI(reject, http.HandlerFunc(serve))
 
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !p.actorsStarted.Load() || len(p.core.Table().Meta.Nodes()) == 0 {
@@ -37,4 +44,14 @@ func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {
 
 	mux.Handle(registryapi.PathPrefix, handler)
 	mux.Handle(registryapi.PathPrefix+"/", handler)
+
+	// The console has the page /schemas.
+	for _, path := range []string{
+		"/subjects", "/subjects/", "/schemas/", "/compatibility/", "/config", "/config/", "/mode", "/mode/",
+	} {
+		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+			const message = "check the URL of the schema registry, which ends in " + registryapi.PathPrefix
+			registryapi.Reject(w, r, message, http.StatusNotFound)
+		})
+	}
 }

@@ -92,7 +92,15 @@ var registryScriptMacros = strings.NewReplacer(
 	"$string", `"schema":"\"string\""`,
 	"$inner", `"schema":"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}"`,
 	"$outer", `"schema":"[\"null\",\"F\"]","references":[{"name":"F","subject":"inner","version":1}]`,
+	// These are spellings of one Protobuf file.
+	"$file", `"schemaType":"PROTOBUF","schema":"`+protobufFile+`"`,
+	"$java", `"schemaType":"PROTOBUF","schema":"syntax = 'proto3'; message M { repeated .M.XEntry x = 1; `+
+		`message XEntry { option map_entry = true; int32 key = 1; int32 value = 2; } message A {} }"`,
+	"$python", `"schemaType":"PROTOBUF","schema":"IkgKAU0SFAoBeBgBIAMoCzIJLk0uWEVudHJ5GigKBlhFbnRyeRILCgNrZXkY`+
+		`ASABKAUSDQoFdmFsdWUYAiABKAU6AjgBGgMKAUFiBnByb3RvMw=="`,
 )
+
+const protobufFile = "syntax = 'proto3'; message M { map<int32, int32> x = 1; message A {} }"
 
 // run runs lines of the form "METHOD PATH [BODY] => STATUS TEXT". The response must contain TEXT.
 func (c registryClient) run(script ...string) {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -22,6 +23,19 @@ func TestRegistryAPI(t *testing.T) {
 		script, err := os.ReadFile("testdata/registry_api.txt")
 		must(t, err)
 		f.through(1, 2, 3).run(strings.Split(string(script), "\n")...)
+	})
+}
+
+func TestRegistryBehavesAsConfluent(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		script, err := os.ReadFile("testdata/registry_confluent.txt")
+		must(t, err)
+		c := f.through(1)
+		c.run(strings.Split(string(script), "\n")...)
+
+		c.run(`PUT /config/a {"defaultMetadata":"` + strings.Repeat("a", 16<<10) + `"} => 413 16 KiB`)
+		c.urls[0] = strings.TrimSuffix(c.urls[0], "/registry")
+		c.run(`GET /subjects => 404 ends in /registry`, `GET /schemas/ids/1 => 404 ends in /registry`)
 	})
 }
 
@@ -69,6 +83,7 @@ func TestRegistryEnforcesACLs(t *testing.T) {
 				{Principal: "User:ada", Operation: "write", Kind: "topic", Name: "orders"},
 				{Principal: "User:bob", Operation: "read", Kind: "topic", Name: "orders"},
 				{Principal: "User:eve", Operation: "all", Kind: "topic", Name: "own"},
+				{Principal: "User:lib", Operation: "write", Kind: "subject", Name: "acme/money.proto"},
 			},
 		})
 		must(t, err)
@@ -109,6 +124,13 @@ func TestRegistryEnforcesACLs(t *testing.T) {
 			`PUT /mode/own {"mode":"IMPORT"} => 200 IMPORT`,
 			`POST /subjects/own/versions {$long,"id":2147483647} => 403 cluster`)
 
+		as("lib").run(
+			`POST /subjects/acme%2Fmoney.proto/versions {$int} => 200 {"id":1}`,
+			`GET /subjects => 200 ["acme/money.proto"]`,
+			`GET /config => 200 BACKWARD`,
+			`POST /subjects/acme%2Fb.proto/versions {$int} => 403 acl allow User:lib write subject:acme/b.proto`,
+			`POST /subjects/orders-key/versions {$int} => 403 acl allow User:lib write topic:orders`)
+
 		noCert := ca.clientTLS("anonymous").Clone()
 		noCert.Certificates = nil
 		anonymous := registryClient{t, newHTTPClient(t, noCert), urls}
@@ -137,7 +159,7 @@ func checkRegistryQueries(t *testing.T, n *Node) {
 
 		_, listErr := n.schemaRegistry.Versions(ctx, "orders-key")
 		_, versionErr := n.schemaRegistry.Version(ctx, "orders-key", registry.Latest)
-		_, parseErr := n.schemaRegistry.Parsed(ctx, 3)
+		_, parseErr := n.schemaRegistry.Parsed(ctx, decoding.SchemaRef{ID: 3})
 		errs := []error{listErr, versionErr, parseErr}
 		if slices.ContainsFunc(errs, func(err error) bool { return registry.CodeOf(err) != want }) {
 			t.Errorf("queries as %s = %v, want code %d from all three", user, errors.Join(errs...), want)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
@@ -172,9 +173,47 @@ func TestSchemaImportResumes(t *testing.T) {
 	source.call("PUT", "/mode/x", `{"mode":"IMPORT"}`)
 	source.call("POST", "/subjects/x/versions", `{"schema":"\"bytes\"","id":2005}`)
 	target.want("schema import "+source.url, 1, "belongs to a different schema")
+	target.want("schema import "+source.url, 1, "--exclude-subject x leaves the subject out")
+	target.want("schema mode", 0, "the registry is IMPORT")
+	target.want("schema mode readwrite", 0, "the registry is READWRITE")
+	target.want("schema import --exclude-subject typo "+source.url, 1, `no subject "typo"`)
+	target.want("schema import --exclude-subject x "+source.url, 0, "subjects: 3, versions: 4")
 
 	target.call("PUT", "/mode", `{"mode":"READONLY"}`)
 	target.want("schema import "+source.url, 1, "READONLY mode")
+}
+
+func TestSchemaImportKeepsEverySchema(t *testing.T) {
+	const guid = "0a000000-0000-0000-0000-000000000001"
+	source, target := startSchemaFixture(t), startSchemaFixture(t)
+	source.want("schema mode IMPORT", 0, "")
+	for subject, fields := range map[string]string{
+		"broken":   `"id":1,"schema":"message {"`,
+		"dangling": `"id":2,"schema":"import 'a';","references":[{"name":"a","subject":"gone","version":1}]`,
+		"counted": `"id":3,"countsMapEntries":true,"guid":"` + guid + `","schema":"syntax = 'proto3'; ` +
+			`message M { map<int32, int32> m = 1; message A { int32 a = 1; } message B { int32 b = 1; } }"`,
+	} {
+		source.call("POST", "/subjects/"+subject+"/versions", `{"schemaType":"PROTOBUF",`+fields+`}`)
+	}
+
+	target.want("schema import "+source.url, 0, `subject "broken": the schema is stored as it is`)
+	target.want("schema import "+source.url, 0, "subjects: 3, versions: 3")
+	target.want("schema mode", 0, "READWRITE")
+
+	// Index 1 is the message A only if the map entry counts.
+	const indexes, message = "\x04\x00\x02", "\x08\x07"
+	c, err := client.Open(client.Config{Addrs: []string{target.addr}})
+	testkit.Must(t, err)
+	defer c.Close()
+
+	target.runAs("", "", "", "topic", "create", "t", "--partitions", "1")
+	guidPrefix := "\x01\x0a" + strings.Repeat("\x00", 14) + "\x01"
+	header := client.Header{Key: "__value_schema_id", Value: []byte(guidPrefix + indexes)}
+	_, err = c.AppendOnce(t.Context(), "t", 0,
+		client.Record{Value: []byte("\x00\x00\x00\x00\x03" + indexes + message)},
+		client.Record{Value: []byte(message), Headers: []client.Header{header}})
+	testkit.Must(t, err)
+	target.want("read t --decode", 0, `{"a":7}`+"\n"+`{"a":7}`)
 }
 
 func TestSchemaImportSeparatesCredentials(t *testing.T) {

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,9 +34,13 @@ func (s *State) CheckCompatibility(subject string, number int, r Request, parse 
 		return c.compareWith(s.versionsToCompare(subject))
 	}
 
+	// A build tool tests every subject against its latest version, also the new ones.
 	v, err := s.Version(subject, number, false)
-	if err != nil {
-		return nil, err
+	switch {
+	case err != nil && number == Latest:
+		return c.compareWith(nil)
+	case err != nil:
+		return nil, Errorf(VersionNotFound, "version %d of subject %q not found", number, subject)
 	}
 	return c.compareWith([]*Version{v})
 }
@@ -60,8 +65,8 @@ func (c *candidate) compareWith(versions []*Version) (reasons []string, err erro
 	config := c.state.effectiveConfig(c.Subject)
 	level := config.Text(levelField)
 	isLenient := config.Text(policyField) == "LENIENT"
-	if c.strictErr != nil || level == "NONE" {
-		return nil, c.strictErr
+	if err := c.checkStrictly(); err != nil || level == "NONE" {
+		return nil, err
 	}
 
 	for _, v := range versions {
@@ -71,6 +76,9 @@ func (c *candidate) compareWith(versions []*Version) (reasons []string, err erro
 		}
 
 		old, err := c.state.Parse(v, c.parser)
+		if CodeOf(err) == InvalidSchema {
+			return nil, Errorf(InvalidSchema, "%v; to register without a comparison, set the level NONE", err)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -91,4 +99,19 @@ func (c *candidate) compareWith(versions []*Version) (reasons []string, err erro
 		}
 	}
 	return reasons, nil
+}
+
+// checkStrictly returns the error of the strict checks, unless the subject's latest version fails
+// them too. Otherwise an imported subject could not evolve.
+func (c *candidate) checkStrictly() error {
+	latest := c.state.latest(c.Subject, false)
+	if c.strictErr == nil || latest == nil || latest.Type != schema.Avro || c.Type != schema.Avro {
+		return c.strictErr
+	}
+
+	_, err := c.state.parseVersion(latest, false, c.parser)
+	if CodeOf(err) == InvalidSchema {
+		return nil
+	}
+	return cmp.Or(err, c.strictErr)
 }

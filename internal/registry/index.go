@@ -20,6 +20,7 @@ func listOf(withDeleted bool) list {
 }
 
 func listByID(id int) list              { return list("id " + strconv.Itoa(id)) }
+func listByGUID(guid string) list       { return list("guid " + guid) }
 func listByTextHash(hash string) list   { return list("text " + hash) }
 func listByNormalHash(hash string) list { return list("normal " + hash) }
 
@@ -28,7 +29,9 @@ func listByReference(subject string, number int) list {
 }
 
 func (v *Version) lists() []list {
-	lists := []list{listOf(true), listByID(v.ID), listByTextHash(v.textHash), listByNormalHash(v.normalHash)}
+	lists := []list{
+		listOf(true), listByID(v.ID), listByGUID(v.guid), listByTextHash(v.textHash), listByNormalHash(v.normalHash),
+	}
 	if !v.IsDeleted {
 		lists = append(lists, listOf(false))
 	}

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
@@ -12,26 +13,46 @@ import (
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
-const (
-	metadataField    = "metadata"
-	ruleSetField     = "ruleSet"
-	contractBytesMax = 64 << 10
-)
-
-// contractFields are the fields that belong to a schema's identity, besides its text and
-// references.
-var contractFields = []string{metadataField, ruleSetField}
-
 // Request is the body of a request that registers, looks up or checks a schema.
 type Request struct {
 	Text       string          `json:"schema"`
 	Type       schema.Type     `json:"schemaType"`
-	References []Reference     `json:"references"`
+	References References      `json:"references"`
 	Metadata   json.RawMessage `json:"metadata"`
 	RuleSet    json.RawMessage `json:"ruleSet"`
 	// ID and Version count only if they are positive. Clients send 0 or -1 for "not set".
 	ID      int32 `json:"id"`
 	Version int32 `json:"version"`
+	// GUID and CountsMapEntries count only in an import. See Version.
+	GUID             string `json:"guid,omitempty"`
+	CountsMapEntries bool   `json:"countsMapEntries,omitempty"`
+
+	// Normalize is the query parameter of that name.
+	Normalize bool   `json:"-"`
+	Client    Client `json:"-"`
+}
+
+// References stops decoding at the limit, because a reference takes far more memory than its JSON.
+type References []Reference
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (r *References) UnmarshalJSON(data []byte) error {
+	if data[0] != '[' {
+		return json.Unmarshal(data, (*[]Reference)(r))
+	}
+
+	*r = nil
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	_, err := decoder.Token()
+	for err == nil && decoder.More() {
+		if len(*r) == schema.ReferencesMax {
+			return tooManyReferences()
+		}
+
+		*r = append(*r, Reference{})
+		err = decoder.Decode(&(*r)[len(*r)-1])
+	}
+	return err
 }
 
 // Validate checks the limits that do not depend on the registry's state.
@@ -46,11 +67,17 @@ func (r Request) Validate() error {
 		return Errorf(SchemaTooLarge, "metadata and ruleSet exceed the limit of %d KiB", contractBytesMax>>10)
 	case len(r.References) > schema.ReferencesMax:
 		return tooManyReferences()
+	case slices.ContainsFunc(r.References, Reference.isTooLong):
+		return Errorf(InvalidSchema, "a reference's name or subject exceeds the limit of %d bytes", subjectBytesMax)
+	case r.ID > 0 && r.GUID != "" && !guidPattern.MatchString(r.GUID):
+		return Errorf(InvalidSchema, "invalid guid %.60q: it is not a UUID", r.GUID)
 	case !slices.Contains([]schema.Type{"", schema.Avro, schema.Protobuf, schema.JSON}, r.Type):
 		return Errorf(InvalidSchema, "unknown schemaType %.40q; use AVRO, PROTOBUF or JSON", r.Type)
 	}
 	return nil
 }
+
+func (r Reference) isTooLong() bool { return max(len(r.Name), len(r.Subject)) > subjectBytesMax }
 
 // hashWith hashes one form of the schema together with its type and references.
 func (v *Version) hashWith(form string) string {
@@ -69,9 +96,14 @@ type candidate struct {
 	state  *State
 	parser schema.Parser
 	parsed schema.Parsed
+	client Client
+	// isImport is true if the request chooses the ID.
+	isImport bool
 	// strictErr is set if the schema passes only the relaxed checks for stored schemas. Such a
 	// schema can be looked up and imported, but not registered.
 	strictErr error
+	// withDuplicateID is a version that a search has passed over, because its ID has two schemas.
+	withDuplicateID *Version
 }
 
 func (s *State) newCandidate(subject string, r Request, parse schema.Parser) (*candidate, error) {
@@ -79,26 +111,34 @@ func (s *State) newCandidate(subject string, r Request, parse schema.Parser) (*c
 		return nil, err
 	}
 
-	c := &candidate{state: s, parser: parse, Version: Version{
+	c := &candidate{state: s, parser: parse, client: r.Client, isImport: r.ID > 0, Version: Version{
 		Subject:     subject,
 		Type:        cmp.Or(r.Type, schema.Avro),
 		Text:        strings.TrimPrefix(r.Text, "\ufeff"),
 		References:  slices.Clone(r.References),
 		otherFields: Fields{},
 	}}
-	c.setContractField(metadataField, r.Metadata)
+	c.CountsMapEntries = c.isImport && r.CountsMapEntries && c.Type == schema.Protobuf
+	c.setContractField(metadataField, cleanMetadata(r.Metadata))
 	c.setContractField(ruleSetField, r.RuleSet)
 
 	for i, ref := range c.References {
 		target, err := s.Version(ref.Subject, ref.Version, ref.Version != Latest)
-		if err != nil {
+		switch {
+		case err == nil:
+			c.References[i].Version = target.Number
+		case !c.isImport || ref.Version < 1: // other registries can delete a referenced version
 			return nil, missingReference(ref, c.Type)
 		}
-		c.References[i].Version = target.Number
 	}
 
-	c.textHash = c.hashWith(c.Text)
-	return c, nil
+	c.setText(c.Text)
+	return c, c.respell(r)
+}
+
+func (c *candidate) setText(text string) {
+	c.Text, c.textHash = text, c.hashWith(text)
+	c.parsed, c.strictErr = nil, nil
 }
 
 // setContractField sets a field, unless it is already set or the value is empty.
@@ -126,23 +166,36 @@ func (c *candidate) parse() (err error) {
 	return nil
 }
 
-// hasSchemaOf reports whether v is a spelling of the candidate's schema.
+// hasSchemaOf reports whether v is a spelling of the candidate's schema that the client can use.
 func (c *candidate) hasSchemaOf(v *Version) (bool, error) {
 	if v.textHash == c.textHash {
 		return true, nil
 	}
+
+	other, err := c.numberingIfEqual(v)
+	return other != nil && c.mayUse(v, *other), err
+}
+
+// numberingIfEqual returns the numbering of v, or nil unless v has the candidate's normal form.
+func (c *candidate) numberingIfEqual(v *Version) (*schema.Numbering, error) {
 	if err := c.parse(); err != nil {
-		return false, err
+		return nil, err
 	}
-	if v.normalHash != "" || v.Type != c.Type {
-		return v.normalHash == c.normalHash, nil
+	if v.Type != c.Type || v.normalHash != "" && v.normalHash != c.normalHash {
+		return nil, nil
+	}
+	if v.normalHash != "" && v.Type != schema.Protobuf {
+		return &schema.Numbering{}, nil
 	}
 
 	parsed, err := c.state.Parse(v, c.parser)
 	if CodeOf(err) == InvalidSchema {
-		return false, nil // an invalid schema cannot equal the candidate, which is valid
+		return nil, nil // an invalid schema cannot equal the candidate, which is valid
 	}
-	return err == nil && v.hashWith(parsed.NormalForm()) == c.normalHash, err
+	if err != nil || v.hashWith(parsed.NormalForm()) != c.normalHash {
+		return nil, err
+	}
+	return new(schema.NumberingOf(parsed)), nil
 }
 
 // hasContractOf compares the metadata and rule sets. With ignoreUnset, a field that the request
@@ -181,8 +234,11 @@ func (c *candidate) findInLists(withDeleted bool, lists ...list) (*Version, erro
 			if err != nil {
 				return nil, err
 			}
-			if isEqual {
+			if isEqual && (c.isImport || !c.state.isDuplicateID(v.ID)) {
 				return v, nil
+			}
+			if isEqual && c.withDuplicateID == nil {
+				c.withDuplicateID = v
 			}
 		}
 	}
@@ -190,16 +246,25 @@ func (c *candidate) findInLists(withDeleted bool, lists ...list) (*Version, erro
 }
 
 // findInAnySubject returns a version whose ID the parsed candidate can share, or nil.
-func (c *candidate) findInAnySubject() *Version {
+func (c *candidate) findInAnySubject() (*Version, error) {
+	rejected := map[int]bool{}
 	for _, l := range []list{listByTextHash(c.textHash), listByNormalHash(c.normalHash)} {
 		for v := range c.state.scan(l) {
-			// Another registry may have given one ID to two schemas. Only the first is served.
-			if c.hasContractOf(v, false) && first(c.state.WithID(v.ID)).textHash == v.textHash {
-				return v
+			if rejected[v.ID] || !c.hasContractOf(v, false) {
+				continue
 			}
+
+			other, err := c.numberingIfEqual(v)
+			if err != nil {
+				return nil, err
+			}
+			if other != nil && isAlike(*other, schema.NumberingOf(c.parsed)) && !c.state.isDuplicateID(v.ID) {
+				return v, nil
+			}
+			rejected[v.ID] = true
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // Lookup returns the version of a subject that has the request's schema, in any spelling.
@@ -214,8 +279,19 @@ func (s *State) Lookup(subject string, r Request, withDeleted bool, parse schema
 	}
 
 	v, err := c.findInSubject(withDeleted)
-	if v == nil && err == nil {
-		return nil, Errorf(SchemaNotFound, "schema not found in subject %q", subject)
+	if v != nil || err != nil {
+		return v, err
 	}
-	return v, err
+
+	// A consumer that does not send the subject gets the first schema of an ID.
+	if v := c.withDuplicateID; v != nil {
+		if first(s.WithID(v.ID)).textHash == v.textHash {
+			return v, nil
+		}
+		return nil, Errorf(SchemaNotFound, "version %d of subject %q has the ID %d, which also belongs to another "+
+			"schema; register the schema again, which gives it a new ID", v.Number, subject, v.ID)
+	}
+
+	isNormalizing := r.Normalize || string(s.effectiveConfig(subject)["normalize"]) == "true"
+	return c.findWithOtherNumbering(withDeleted, isNormalizing)
 }

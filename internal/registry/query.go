@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 )
@@ -19,11 +20,37 @@ func (s *State) Referrers(v *Version) iter.Seq[*Version] {
 	return s.scan(listByReference(v.Subject, v.Number))
 }
 
-// Schema returns a version that has a schema ID. isCurrent must be true only if s was read to the
-// end of the topic after the request arrived. Otherwise a miss returns ErrMayBeStale, because a 404
-// is fatal to a consumer.
-func (s *State) Schema(id int, isCurrent bool) (*Version, error) {
-	if v := first(s.WithID(id)); v != nil {
+// isDuplicateID reports whether another registry has given an ID to two schemas.
+func (s *State) isDuplicateID(id int) bool {
+	served := first(s.WithID(id))
+	for v := range s.WithID(id) {
+		if v.textHash != served.textHash {
+			return true
+		}
+	}
+	return false
+}
+
+// DuplicateIDs returns the IDs that have two schemas, and a version that is not deleted, in ascending
+// order.
+func (s *State) DuplicateIDs() (ids []int) {
+	isChecked := map[int]bool{}
+	for v := range s.All(false) {
+		if !isChecked[v.ID] && s.isDuplicateID(v.ID) {
+			ids = append(ids, v.ID)
+		}
+		isChecked[v.ID] = true
+	}
+
+	slices.Sort(ids)
+	return ids
+}
+
+// Schema returns a version that has a schema ID, from the given subject if possible. isCurrent must be
+// true only if s was read to the end of the topic after the request arrived. Otherwise a miss returns
+// ErrMayBeStale, because a 404 is fatal to a consumer.
+func (s *State) Schema(id int, subject string, isCurrent bool) (*Version, error) {
+	if v := cmp.Or(first(s.scanSubject(listByID(id), subject)), first(s.WithID(id))); v != nil {
 		return v, nil
 	}
 	if !isCurrent {

@@ -26,10 +26,23 @@ const (
 	noopKey          = "NOOP"
 )
 
-// normalHashHeader is the record header that holds the hash of a schema's normal form, so that
-// replay can index the schema without parsing it. A change to a normal form needs a new header
-// name.
-const normalHashHeader = "multiraftd.normal.2"
+// These record headers hold the hash of a schema's normal form, so that replay can index the schema
+// without parsing it. A change to a normal form needs a new header name.
+const (
+	normalHashHeader         = "multiraftd.normal.2"
+	protobufNormalHashHeader = "multiraftd.normal.3"
+)
+
+// countedEntriesHeader stands for Version.CountsMapEntries. So does normalHashHeader on a Protobuf
+// schema, which only the releases with that numbering have written.
+const countedEntriesHeader = "multiraftd.counts-map-entries"
+
+func normalHashHeaderOf(t schema.Type) string {
+	if t == schema.Protobuf {
+		return protobufNormalHashHeader
+	}
+	return normalHashHeader
+}
 
 var errInvalidRecord = errors.New("invalid registry record")
 
@@ -119,10 +132,14 @@ type Version struct {
 	Text       string // as registered, so a Protobuf schema can be a descriptor in base64
 	References []Reference
 	IsDeleted  bool // soft-deleted
+	// CountsMapEntries is true for a Protobuf schema of an earlier release, whose ID may be in use with
+	// several numberings. See schema.Source.
+	CountsMapEntries bool
 
 	otherFields Fields // such as metadata and ruleSet
 	textHash    string
-	normalHash  string // empty if another registry wrote the record
+	normalHash  string // empty if another registry wrote the record, or with an earlier normal form
+	guid        string
 }
 
 func (v *Version) key() recordKey { return recordKey{schemaKey, v.Subject, v.Number} }
@@ -167,15 +184,23 @@ func decodeVersion(key recordKey, fields Fields, headers []recordbatch.Header) (
 	v.Type = cmp.Or(v.Type, schema.Avro)
 	v.textHash = v.hashWith(v.Text)
 	for _, h := range headers {
-		if h.Key == normalHashHeader && len(h.Value) == len(v.textHash) {
+		if h.Key == normalHashHeaderOf(v.Type) && len(h.Value) == len(v.textHash) {
 			v.normalHash = string(h.Value)
 		}
+		if v.Type == schema.Protobuf && (h.Key == normalHashHeader || h.Key == countedEntriesHeader) {
+			v.CountsMapEntries = true
+		}
 	}
+
+	v.guid = v.deriveGUID()
 	return v, nil
 }
 
 // Change holds the records that carry out a request. It is empty if there is nothing to change.
 type Change struct {
+	// Warnings are for the author of a schema.
+	Warnings []string
+
 	records []recordbatch.Record
 	usedID  int
 }
@@ -199,7 +224,10 @@ func (c *Change) put(s *State, key recordKey, value []byte, headers ...recordbat
 func (c *Change) putVersion(s *State, v *Version) {
 	var headers []recordbatch.Header
 	if v.normalHash != "" {
-		headers = []recordbatch.Header{{Key: normalHashHeader, Value: []byte(v.normalHash)}}
+		headers = []recordbatch.Header{{Key: normalHashHeaderOf(v.Type), Value: []byte(v.normalHash)}}
+	}
+	if v.CountsMapEntries {
+		headers = append(headers, recordbatch.Header{Key: countedEntriesHeader})
 	}
 
 	object := v.Object()

@@ -2,15 +2,21 @@ package registry
 
 import (
 	"cmp"
+	"encoding/json"
+	"fmt"
 	"math"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
 const subjectBytesMax = 512
+
+// ImportModeAdvice says how to go on in IMPORT mode.
+const ImportModeAdvice = "repeat mrctl schema import to finish it, or give it up with mrctl schema mode READWRITE"
 
 // ValidateSubject checks the name of a subject.
 func ValidateSubject(subject string) error {
@@ -41,8 +47,9 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 		return nil, Change{}, err
 	}
 
+	var change Change
 	if r.ID > 0 {
-		err = c.prepareImport(int(r.ID))
+		change.Warnings, err = c.prepareImport(r)
 	} else {
 		err = c.prepareNew(w)
 	}
@@ -50,7 +57,13 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 		return nil, Change{}, err
 	}
 
-	change := Change{usedID: c.ID}
+	if r.ID <= 0 && !schema.NumberingOf(c.parsed).IsUniform() {
+		change.Warnings = append(change.Warnings, "clients disagree on the index of a nested message that is "+
+			"declared after a map; if records have such a type, "+OrderAdvice)
+	}
+
+	c.guid = c.deriveGUID()
+	change.usedID = c.ID
 	if r.ID > 0 && s.effectiveMode("") != modeImport {
 		// Other subjects take new IDs while one subject imports, so the skip cannot wait for the
 		// end of the import, as it does in skipIDsAfterImport.
@@ -82,6 +95,9 @@ func (c *candidate) findRegistered(r Request) (*Version, error) {
 
 	// A repeated import also matches a version that it has soft-deleted.
 	isSameID := v.ID == int(r.ID) || r.ID <= 0 && !v.IsDeleted
+	if _, err := parseMetadata(r.Metadata); err != nil && v.otherFields[metadataField] == nil {
+		delete(c.otherFields, metadataField) // as in prepareImport
+	}
 	if !isEqual || !isSameID || !c.hasContractOf(v, true) {
 		return nil, Errorf(NotPermitted, "cannot overwrite version %d of subject %q, which has schema %d",
 			v.Number, v.Subject, v.ID)
@@ -93,7 +109,11 @@ func (s *State) checkRegistrationMode(subject string, r Request) error {
 	isImporting := s.effectiveMode(subject) == modeImport
 	switch {
 	case isImporting && r.ID <= 0:
-		return Errorf(NotPermitted, "subject %q is in IMPORT mode; send an ID, or set the mode to READWRITE", subject)
+		advice := ImportModeAdvice
+		if s.settings(modeKey, subject) != nil {
+			advice = "to end the import, run " + quote.Command("mrctl schema mode READWRITE --subject %s", subject)
+		}
+		return Errorf(NotPermitted, "subject %q is in IMPORT mode, so a schema needs an ID; %s", subject, advice)
 	case !isImporting && r.ID > 0:
 		return Errorf(NotPermitted, "cannot choose a schema ID: subject %q is not in IMPORT mode", subject)
 	}
@@ -119,27 +139,64 @@ func (c *candidate) assignNumber(r Request) error {
 	return nil
 }
 
-func (c *candidate) prepareImport(id int) error {
-	if err := c.parse(); err != nil {
-		return err
+// prepareImport accepts a schema that cannot be parsed, because records may carry its ID.
+func (c *candidate) prepareImport(r Request) (warnings []string, err error) {
+	if err := checkRuleSet(c.otherFields[ruleSetField]); err != nil {
+		return nil, err
+	}
+	if _, err := parseMetadata(c.otherFields[metadataField]); err != nil {
+		delete(c.otherFields, metadataField)
+		warnings = append(warnings, fmt.Sprint("the metadata is omitted: ", err))
 	}
 
-	c.ID = id
-	other := first(c.state.WithID(id))
-	if other == nil {
-		return nil
+	parseErr := c.parse()
+	switch {
+	case CodeOf(parseErr) == InvalidSchema:
+		warnings = append(warnings, fmt.Sprint("the schema is stored as it is, and cannot be compared or decoded: ",
+			parseErr))
+	case parseErr != nil:
+		return nil, parseErr
+	default:
+		err = c.dropComments()
 	}
 
+	c.ID = int(r.ID)
+	if other := first(c.state.WithID(c.ID)); other != nil && err == nil {
+		err = c.shareImportedID(other, parseErr)
+	}
+	if r.GUID != "" && !strings.EqualFold(r.GUID, c.deriveGUID()) {
+		c.otherFields[guidField] = encodeJSON(r.GUID)
+	}
+	return warnings, err
+}
+
+func (c *candidate) shareImportedID(other *Version, parseErr error) error {
 	isEqual, err := c.hasSchemaOf(other)
-	if err != nil {
+	if err != nil && parseErr == nil {
 		return err
 	}
 	if !isEqual || !c.hasContractOf(other, false) {
-		return Errorf(NotPermitted, "cannot import schema %d: that ID belongs to a different schema here", id)
+		return Errorf(NotPermitted, "cannot import schema %d: that ID belongs to a different schema here", c.ID)
 	}
 
 	c.shareIDOf(other)
 	return nil
+}
+
+// dropComments stores a parsed Avro schema as plain JSON, because only Java can parse comments.
+func (c *candidate) dropComments() error {
+	mayHaveComments := strings.Contains(c.Text, "//") || strings.Contains(c.Text, "/*")
+	if c.Type != schema.Avro || !mayHaveComments || json.Valid([]byte(c.Text)) {
+		return nil
+	}
+
+	text, err := c.parsed.Text()
+	if err != nil {
+		return Errorf(InvalidSchema, "invalid schema: %v", err)
+	}
+
+	c.setText(text)
+	return c.parse()
 }
 
 func (c *candidate) prepareNew(w Writer) error {
@@ -161,14 +218,22 @@ func (c *candidate) prepareNew(w Writer) error {
 			c.Subject, c.state.Level(c.Subject), strings.Join(reasons, ". "))
 	}
 
-	if other := c.findInAnySubject(); other != nil {
+	if err := c.dropComments(); err != nil {
+		return err
+	}
+
+	other, err := c.findInAnySubject()
+	if err != nil {
+		return err
+	}
+	if other != nil {
 		c.shareIDOf(other)
 		return nil
 	}
 
 	if c.state.effectiveMode("") == modeImport {
 		return Errorf(NotPermitted, "cannot assign a new schema ID: the registry is in IMPORT mode; "+
-			"finish the import, or set the global mode to READWRITE")
+			ImportModeAdvice)
 	}
 
 	last := c.state.lastUsedID(w)
@@ -185,26 +250,8 @@ func (c *candidate) shareIDOf(v *Version) {
 	c.ID = v.ID
 	c.Text = v.Text
 	c.References = v.References
-}
-
-// inheritContract copies the metadata and rule set of the previous version. If a new version lost
-// an encryption rule, producers would send plain text.
-func (c *candidate) inheritContract() error {
-	previous := cmp.Or(c.state.latest(c.Subject, false), &Version{})
-	for _, name := range contractFields {
-		c.setContractField(name, previous.otherFields[name])
+	c.CountsMapEntries = v.CountsMapEntries
+	if guid := v.otherFields[guidField]; guid != nil {
+		c.otherFields[guidField] = guid
 	}
-
-	if !c.hasFieldOf(previous, ruleSetField) {
-		return Errorf(Unsupported, "new rule sets are not supported; remove the field ruleSet")
-	}
-
-	config := c.state.effectiveConfig(c.Subject)
-	for _, name := range []string{"defaultRuleSet", "overrideRuleSet"} {
-		if canonicalJSON(config[name]) != "" {
-			return Errorf(Unsupported, "cannot apply the imported setting %s to a new version of subject %q; "+
-				"to register without those rules, delete the configuration", name, c.Subject)
-		}
-	}
-	return nil
 }

@@ -151,6 +151,9 @@ func (s *State) effectiveMode(subject string) string {
 	return cmp.Or(s.settings(modeKey, subject).Text(modeField), global, modeReadWrite)
 }
 
+// IsImporting reports whether the global mode is IMPORT.
+func (s *State) IsImporting() bool { return s.effectiveMode("") == modeImport }
+
 func (s *State) checkWritable(subject string) error {
 	if mode := s.effectiveMode(subject); mode != modeReadWrite && mode != modeImport {
 		return Errorf(NotPermitted, "cannot make changes in %s mode; set the mode to READWRITE", mode)

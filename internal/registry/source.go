@@ -20,7 +20,13 @@ func (s *State) parseVersion(v *Version, isStored bool, parse schema.Parser) (sc
 		return nil, err
 	}
 
-	parsed, err := parse(schema.Source{Type: v.Type, Text: v.Text, Imports: resolver.imports, IsStored: isStored})
+	parsed, err := parse(schema.Source{
+		Type:             v.Type,
+		Text:             v.Text,
+		Imports:          resolver.imports,
+		IsStored:         isStored,
+		CountsMapEntries: v.CountsMapEntries,
+	})
 	if err != nil && CodeOf(err) == 0 {
 		return nil, Errorf(InvalidSchema, "invalid schema: %v", err)
 	}

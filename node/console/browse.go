@@ -293,7 +293,7 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 	}
 	defer done()
 
-	reader := topicReader{c, t, c.newRecordDecoder()}
+	reader := topicReader{c, t, c.newRecordDecoder(t.GetName())}
 	reader.fillLiveTailPage(v.ctx, partitions, after, r.FormValue("after") != "", &p)
 	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
 }

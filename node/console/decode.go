@@ -24,47 +24,54 @@ var errDecodeTime = errors.New("cannot decode: the page has reached its time lim
 type recordDecoder struct {
 	mu        sync.Mutex
 	decoder   *decoding.Decoder // nil if the console has no registry
+	topic     string
 	timeSpent time.Duration
 }
 
 // decodedValue is zero for a key or value without a schema ID.
 type decodedValue struct {
-	json []byte
-	err  error
+	schema decoding.SchemaRef
+	json   []byte
+	err    error
 }
 
-func (c *Console) newRecordDecoder() *recordDecoder {
+func (c *Console) newRecordDecoder(topic string) *recordDecoder {
 	if c.cfg.Schemas == nil {
 		return &recordDecoder{}
 	}
 
-	lookup := func(ctx context.Context, id int) (schema.Parsed, error) {
+	lookup := func(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
 		ctx, cancel := context.WithTimeout(ctx, schemaLookupTimeout)
 		defer cancel()
-		return c.cfg.Schemas.Parsed(ctx, id)
+		return c.cfg.Schemas.Parsed(ctx, ref)
 	}
-	return &recordDecoder{decoder: decoding.New(lookup, cachedSchemasMax)}
+	return &recordDecoder{decoder: decoding.New(lookup, cachedSchemasMax), topic: topic}
 }
 
 // decode fills in the decoded key and value, with the permissions of the caller in ctx.
 func (d *recordDecoder) decode(ctx context.Context, r *storedRecord) {
-	if d.decoder == nil || decoding.SchemaID(r.Key) == 0 && decoding.SchemaID(r.Value) == 0 {
+	key, value := decoding.KeyOf(d.topic, r.Key, r.Headers), decoding.ValueOf(d.topic, r.Value, r.Headers)
+	if d.decoder == nil || key == nil && value == nil {
 		return
 	}
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	r.decodedValue = d.decodeValue(ctx, r.Value)
-	r.decodedKey = d.decodeValue(ctx, r.Key)
+	r.decodedValue = d.decodeValue(ctx, value)
+	r.decodedKey = d.decodeValue(ctx, key)
 }
 
-func (d *recordDecoder) decodeValue(ctx context.Context, data []byte) (v decodedValue) {
-	if d.timeSpent >= decodeTimeMax && decoding.SchemaID(data) != 0 {
+func (d *recordDecoder) decodeValue(ctx context.Context, data *decoding.Framed) (v decodedValue) {
+	if data == nil {
+		return v
+	}
+	if d.timeSpent >= decodeTimeMax {
 		return decodedValue{err: errDecodeTime}
 	}
 
 	start := time.Now()
+	v.schema = data.Schema
 	v.json, v.err = d.decoder.Decode(ctx, data)
 	d.timeSpent += time.Since(start)
 	return v
@@ -81,6 +88,6 @@ func (v decodedValue) format(stored []byte) displayValue {
 	shown := formatValue(v.json)
 	shown.Kind = "JSON"
 	shown.Bytes = len(stored)
-	shown.SchemaID = decoding.SchemaID(stored)
+	shown.Schema = v.schema.String()
 	return shown
 }

@@ -13,7 +13,7 @@ import (
 
 func TestRecordDecoderLimitsTime(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		d := &recordDecoder{decoder: decoding.New(func(context.Context, int) (schema.Parsed, error) {
+		d := &recordDecoder{decoder: decoding.New(func(context.Context, decoding.SchemaRef) (schema.Parsed, error) {
 			testkit.AdvanceClock(t, schemaLookupTimeout)
 			return nil, context.DeadlineExceeded
 		}, 1)}

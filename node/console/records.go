@@ -109,7 +109,7 @@ func (c *Console) browseOrSearchRecords(
 	}
 	defer done()
 
-	reader := topicReader{c, t, c.newRecordDecoder()}
+	reader := topicReader{c, t, c.newRecordDecoder(t.GetName())}
 	partitions = reader.clampToLastStableOffset(v.ctx, partitions)
 	if f.Query != "" {
 		c.searchRecords(v, t, partitions, place, r.FormValue("on"), f)
@@ -240,7 +240,7 @@ func (c *Console) searchRecords(
 		visitor:        v,
 		topic:          t,
 		results:        f,
-		decoder:        c.newRecordDecoder(),
+		decoder:        c.newRecordDecoder(t.GetName()),
 		lowercaseQuery: []byte(strings.ToLower(f.Query)),
 		deadline:       time.Now().Add(searchTimeMax),
 	}

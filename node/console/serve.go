@@ -9,13 +9,16 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/api"
 )
 
 //go:embed static/page.css static/page.js
@@ -180,6 +183,11 @@ func (c *Console) requireDescribeAll(next pageFunc) pageFunc {
 func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		v, err := c.authenticate(r)
+		if err != nil && (api.IsRetriable(err) || !c.cfg.Gate.HasCaughtUp()) {
+			w.Header().Set("Refresh", "2") // makes the browser retry
+			http.Error(w, "the node cannot check logins yet, because it is starting", http.StatusServiceUnavailable)
+			return
+		}
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
 			c.render(w, r, v, &pageToRender{
@@ -218,6 +226,9 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 // formBytesMax bounds a submitted form. The largest form is the one that appends a record.
 const formBytesMax = 1 << 20
 
+// formUploadTimeout keeps a stalled upload from holding memory.
+const formUploadTimeout = time.Minute
+
 // parseSubmittedForm parses the form of a POST request, and returns an error if the form is
 // malformed or too large. Request.FormValue ignores such errors, so a handler would otherwise see
 // empty fields.
@@ -225,6 +236,10 @@ func parseSubmittedForm(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodPost {
 		return nil
 	}
+
+	// Setting a deadline fails only if the connection is closed, or has none.
+	conn := http.NewResponseController(w)
+	_ = conn.SetReadDeadline(time.Now().Add(formUploadTimeout))
 
 	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 	err := r.ParseForm()
@@ -234,9 +249,14 @@ func parseSubmittedForm(w http.ResponseWriter, r *http.Request) error {
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return usageError("cannot read the form: the form is larger than the limit of " + formatBytes(formBytesMax))
 	}
+	if errors.Is(err, bodybudget.ErrExhausted) {
+		return status.Error(codes.Unavailable, "cannot read the form: "+bodybudget.ErrExhausted.Error())
+	}
 	if err != nil && !errors.Is(err, http.ErrNotMultipart) {
 		return usageError("cannot read the form: " + err.Error())
 	}
+
+	_ = conn.SetReadDeadline(time.Time{}) // its expiry would cancel the request
 	return nil
 }
 

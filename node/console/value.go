@@ -25,7 +25,7 @@ type displayValue struct {
 	Truncated bool   // true if Expanded is truncated
 	Bytes     int
 
-	SchemaID    int // 0 unless the value was decoded
+	Schema      string // empty unless the value was decoded
 	DecodeError error
 }
 

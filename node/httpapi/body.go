@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 )
 
 // readDecodedBody returns the request body, decompressed according to its Content-Encoding. On
@@ -24,7 +27,7 @@ func readDecodedBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bo
 
 	body, err = readBody(w, r, uploadTimeout)
 	if err == nil && isGzip {
-		body, err = gunzip(body, bodyBytesMax)
+		body, err = gunzip(r.Context(), body, bodyBytesMax)
 	}
 
 	var tooLong *http.MaxBytesError
@@ -32,6 +35,8 @@ func readDecodedBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bo
 	case errors.As(err, &tooLong):
 		http.Error(w, "the request body exceeds the limit of 8 MiB, as sent or after decompression; "+
 			"send the records in several requests", http.StatusRequestEntityTooLarge)
+	case errors.Is(err, bodybudget.ErrExhausted):
+		Reject(w, r, bodybudget.ErrExhausted.Error()+"; nothing was stored", http.StatusTooManyRequests)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		http.Error(w, "the request body did not arrive in time; nothing was stored", http.StatusRequestTimeout)
 	case err != nil:
@@ -62,10 +67,10 @@ func parseContentEncoding(header string) (isGzip bool, err error) {
 }
 
 // gunzip decompresses a body. It stops with an *http.MaxBytesError once the result exceeds bytesMax.
-func gunzip(compressed []byte, bytesMax int64) (body []byte, err error) {
+func gunzip(ctx context.Context, compressed []byte, bytesMax int64) (body []byte, err error) {
 	r, err := gzip.NewReader(bytes.NewReader(compressed))
 	if err == nil {
-		body, err = io.ReadAll(http.MaxBytesReader(nil, r, bytesMax))
+		body, err = io.ReadAll(http.MaxBytesReader(nil, bodybudget.Count(ctx, r), bytesMax))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("invalid gzip data: %w", err)

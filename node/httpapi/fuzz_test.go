@@ -90,8 +90,8 @@ func FuzzContentEncoding(f *testing.F) {
 		if isGzip, err := parseContentEncoding(encoding); err != nil || !isGzip {
 			return
 		}
-		if body, err := gunzip(compressed, bytesMax); err == nil && (body == nil || len(body) > bytesMax) {
-			t.Errorf("gunzip() = %#v, want a non-nil body of at most %d bytes", body, bytesMax)
+		if body, err := gunzip(t.Context(), compressed, bytesMax); err == nil && (body == nil || len(body) > bytesMax) {
+			t.Errorf("gunzip(t.Context(), ) = %#v, want a non-nil body of at most %d bytes", body, bytesMax)
 		}
 	})
 }

@@ -2,7 +2,6 @@ package decoding
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -11,13 +10,12 @@ import (
 )
 
 const (
-	headerBytes     = 5
 	failuresMax     = 1024
 	failureLifetime = 30 * time.Second
 )
 
-// Lookup returns the schema with an ID.
-type Lookup func(ctx context.Context, id int) (schema.Parsed, error)
+// Lookup returns a schema.
+type Lookup func(ctx context.Context, id SchemaRef) (schema.Parsed, error)
 
 // TemporaryError marks a failed lookup that may succeed if it is repeated soon.
 type TemporaryError struct{ Err error }
@@ -30,8 +28,8 @@ func (e TemporaryError) Unwrap() error { return e.Err }
 type Decoder struct {
 	lookup     Lookup
 	schemasMax int
-	schemas    map[int]schema.Parsed
-	failures   map[int]failure
+	schemas    map[SchemaRef]schema.Parsed
+	failures   map[SchemaRef]failure
 }
 
 type failure struct {
@@ -58,35 +56,26 @@ func (f failure) after(err error) failure {
 
 // New returns a Decoder that caches up to schemasMax schemas.
 func New(lookup Lookup, schemasMax int) *Decoder {
-	return &Decoder{lookup, schemasMax, map[int]schema.Parsed{}, map[int]failure{}}
+	return &Decoder{lookup, schemasMax, map[SchemaRef]schema.Parsed{}, map[SchemaRef]failure{}}
 }
 
-// SchemaID returns the schema ID of a key or value, or 0 if it has none.
-func SchemaID(data []byte) int {
-	if len(data) < headerBytes || data[0] != 0 {
-		return 0
-	}
-	return max(0, int(int32(binary.BigEndian.Uint32(data[1:]))))
-}
-
-// Decode returns data as one line of JSON. It returns nil and no error if data has no schema ID.
-func (d *Decoder) Decode(ctx context.Context, data []byte) ([]byte, error) {
-	id := SchemaID(data)
-	if id == 0 {
+// Decode returns a key or value as one line of JSON. It returns nil and no error if f is nil.
+func (d *Decoder) Decode(ctx context.Context, f *Framed) (data []byte, err error) {
+	if f == nil {
 		return nil, nil
 	}
 
-	parsed, err := d.find(ctx, id)
+	parsed, err := d.find(ctx, f.Schema)
 	if err == nil {
-		data, err = parsed.Decode(data[headerBytes:])
+		data, err = parsed.Decode(f.Payload)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot decode with schema %d: %w", id, err)
+		return nil, fmt.Errorf("cannot decode with %v: %w", f.Schema, err)
 	}
 	return data, nil
 }
 
-func (d *Decoder) find(ctx context.Context, id int) (schema.Parsed, error) {
+func (d *Decoder) find(ctx context.Context, id SchemaRef) (schema.Parsed, error) {
 	if parsed, ok := d.schemas[id]; ok {
 		return parsed, nil
 	}
@@ -107,7 +96,7 @@ func (d *Decoder) find(ctx context.Context, id int) (schema.Parsed, error) {
 	return parsed, nil
 }
 
-func putBounded[V any](cache map[int]V, id int, value V, entriesMax int) {
+func putBounded[V any](cache map[SchemaRef]V, id SchemaRef, value V, entriesMax int) {
 	for victim := range cache { // map order makes the eviction random
 		if len(cache) < entriesMax {
 			break

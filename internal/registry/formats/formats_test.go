@@ -85,7 +85,10 @@ func TestNormalFormIdentifiesSchema(t *testing.T) {
 			}
 			seen[want] = true
 
-			for _, text := range append(spellings, want) {
+			if language != schema.Protobuf { // its normal form is not a valid descriptor
+				spellings = append(spellings, want)
+			}
+			for _, text := range spellings {
 				if got := mustParse(t, language, "\ufeff\r\n"+text+"\r\n").NormalForm(); got != want {
 					t.Errorf("NormalForm(%s) = %s, want %s", text, got, want)
 				}

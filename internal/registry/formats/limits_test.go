@@ -86,10 +86,10 @@ func TestLimitsOnImports(t *testing.T) {
 	}
 
 	for want, imports := range map[string][]schema.Import{
-		"limit is 100":  make([]schema.Import, 101),
+		"limit is 500":  make([]schema.Import, 501),
 		"4194304 bytes": slices.Repeat([]schema.Import{{Text: strings.Repeat(";", 1<<20)}}, 4),
 		"100 levels":    {{Name: "59", Text: nest(101, "{", "}")}},
-		"limit of 200":  diamonds,
+		"limit of 600":  diamonds,
 	} {
 		_, err := Parse(schema.Source{Type: schema.Protobuf, Text: `import "59";`, Imports: imports})
 		checkError(t, want, err, want)

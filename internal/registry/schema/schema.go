@@ -14,7 +14,7 @@ const (
 const (
 	TextBytesMax  = 1 << 20
 	TotalBytesMax = 4 << 20 // a schema with all its imports
-	ReferencesMax = 100     // including transitive ones
+	ReferencesMax = 500     // including transitive ones
 	NestingMax    = 100
 )
 
@@ -26,6 +26,9 @@ type Source struct {
 	Imports []Import
 	// IsStored relaxes the checks for a schema that a registry has already accepted.
 	IsStored bool
+	// CountsMapEntries numbers the messages of Protobuf text as protoc does. Otherwise the entries of
+	// its maps come last, as in Confluent's registry. See Numbering.
+	CountsMapEntries bool
 }
 
 // Import is a referenced schema, under the name by which it is referenced.

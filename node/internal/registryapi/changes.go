@@ -58,11 +58,21 @@ func (r *request) register() (any, error) {
 		}
 
 		op.details = fmt.Sprintf("version=%d id=%d", v.Number, v.ID)
+		response := map[string]any{"id": v.ID}
 		if v.HasRuleSet() { // the producer must learn about inherited rules
-			response, err := asObject(r.render(state, v))
-			return response, change, err
+			if v, err = r.render(state, v); err != nil {
+				return nil, change, err
+			}
+			response = v.Object()
 		}
-		return map[string]int{"id": v.ID}, change, nil
+
+		if r.acceptsNewFields() {
+			response["guid"] = v.GUID()
+			if len(change.Warnings) > 0 {
+				response["warnings"] = change.Warnings
+			}
+		}
+		return response, change, nil
 	}
 	return r.commit(op)
 }
@@ -118,7 +128,7 @@ func (r *request) setConfig() (any, error) {
 	}
 
 	var body registry.Fields
-	if err := r.decodeBody(&body); err != nil {
+	if err := r.decodeBody(&body, settingsBodyBytesMax); err != nil {
 		return nil, err
 	}
 
@@ -155,7 +165,7 @@ func (r *request) setMode() (any, error) {
 	}
 
 	var body registry.Fields
-	if err := r.decodeBody(&body); err != nil {
+	if err := r.decodeBody(&body, settingsBodyBytesMax); err != nil {
 		return nil, err
 	}
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/registry"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -53,7 +54,14 @@ func (s *Service) HealthNotes() (notes []*multiraftv1.HealthReason) {
 			Try: "keep an external registry for the applications that use those contexts",
 		})
 	}
-	return notes
+	if state.IsImporting() && !metadata.IsFollowing(t) {
+		notes = append(notes, &multiraftv1.HealthReason{
+			What: "the schema registry is in IMPORT mode",
+			Why:  "an import is running or was interrupted, so producers cannot register new schemas",
+			Try:  "if no import is running, " + registry.ImportModeAdvice,
+		})
+	}
+	return append(notes, s.findAmbiguousIDs(ctx, state)...)
 }
 
 // findWriteObstacle returns the reason why writing to t is unsafe, or nil. t may be nil.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 )
 
 // PathPrefix starts the path of every request.
@@ -21,33 +22,35 @@ const PathPrefix = "/registry"
 
 const (
 	contentType = "application/vnd.schemaregistry.v1+json"
-	// bodyBytesMax leaves space for the JSON escapes in a schema of the maximum size.
-	bodyBytesMax      = 4 << 20
-	totalBodyBytesMax = 64 << 20
-	// A body counts against totalBodyBytesMax in steps of this size, as it arrives.
-	bodyChunkBytes = 16 << 10
-	uploadTimeout  = 10 * time.Second
+	// schemaBodyBytesMax leaves space for the JSON escapes in a schema of the maximum size.
+	schemaBodyBytesMax = 4 << 20
+	// settingsBodyBytesMax is small, because decoded JSON can take a hundred times its size.
+	settingsBodyBytesMax = 16 << 10
+	uploadTimeout        = 10 * time.Second
 )
 
 // request is one call of the REST API.
 type request struct {
 	*Service
-	ctx               context.Context
-	response          http.ResponseWriter
-	body              io.ReadCloser
-	reservedBodyBytes int64
-	query             url.Values
+	ctx      context.Context
+	response http.ResponseWriter
+	body     io.ReadCloser
+	query    url.Values
+	header   http.Header
 
 	// The parameters from the path. They are zero if the path does not have them.
-	subject     string
-	version, id int
+	subject, guid string
+	version, id   int
 }
 
 // schemaText is a response that is sent without JSON encoding.
 type schemaText string
 
 // objectList is a response that is encoded one element at a time, because it can be large.
-type objectList []*registry.Version
+type objectList struct {
+	versions []*registry.Version
+	toObject func(*registry.Version) map[string]any
+}
 
 // ServeHTTP implements http.Handler.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -59,9 +62,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := s.beginRequest(r.Context(), timeout)
 	defer cancel()
 
-	req := &request{Service: s, ctx: ctx, response: w, body: r.Body, query: r.URL.Query()}
-	defer func() { s.bodyBytes.Release(req.reservedBodyBytes) }()
-
+	req := &request{Service: s, ctx: ctx, response: w, body: r.Body, query: r.URL.Query(), header: r.Header}
 	response, err := req.route(r.Method, strings.TrimPrefix(r.URL.EscapedPath(), PathPrefix))
 	if err != nil {
 		writeError(w, cmp.Or(registry.CodeOf(err), registry.Internal), err.Error())
@@ -93,11 +94,11 @@ func writeResponse(w io.Writer, response any) error {
 
 func (l objectList) writeTo(w io.Writer) error {
 	pending := bytes.NewBufferString("[")
-	for i, v := range l {
+	for i, v := range l.versions {
 		if i > 0 {
 			pending.WriteByte(',')
 		}
-		if err := json.NewEncoder(pending).Encode(v.Object()); err != nil {
+		if err := json.NewEncoder(pending).Encode(l.toObject(v)); err != nil {
 			return err
 		}
 		if _, err := pending.WriteTo(w); err != nil {
@@ -135,15 +136,18 @@ func writeError(w http.ResponseWriter, code registry.Code, message string) {
 }
 
 // decodeBody reads the JSON body. Handlers call it after they have checked the permissions.
-func (r *request) decodeBody(into any) error {
-	body, err := r.readBody()
+func (r *request) decodeBody(into any, bytesMax int64) error {
+	body, err := r.readBody(bytesMax)
 	if err == nil {
 		err = json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), into)
 	}
 
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return registry.Errorf(http.StatusRequestEntityTooLarge, "the request body exceeds the limit of %d MiB",
-			bodyBytesMax>>20)
+		return registry.Errorf(http.StatusRequestEntityTooLarge, "the request body exceeds the limit of %d KiB",
+			bytesMax>>10)
+	}
+	if errors.Is(err, bodybudget.ErrExhausted) {
+		return unavailable(err)
 	}
 	if err != nil && registry.CodeOf(err) == 0 {
 		return registry.Errorf(http.StatusBadRequest, "cannot read the request body as JSON: %.300v", err)
@@ -151,30 +155,18 @@ func (r *request) decodeBody(into any) error {
 	return err
 }
 
-func (r *request) readBody() ([]byte, error) {
+func (r *request) readBody(bytesMax int64) ([]byte, error) {
 	if err := r.setReadDeadline(time.Now().Add(uploadTimeout)); err != nil {
 		return nil, err
 	}
 
-	var body bytes.Buffer
-	from := http.MaxBytesReader(r.response, r.body, bodyBytesMax)
-	for {
-		isReserved := r.bodyBytes.TryAcquire(bodyChunkBytes)
-		if !isReserved {
-			return nil, unavailable(fmt.Errorf("request bodies have reached the limit of %d MiB",
-				totalBodyBytesMax>>20))
-		}
-		r.reservedBodyBytes += bodyChunkBytes
-
-		_, err := io.CopyN(&body, from, bodyChunkBytes)
-		if errors.Is(err, io.EOF) {
-			// Clear the deadline, because net/http cancels the request when it expires.
-			return body.Bytes(), r.setReadDeadline(time.Time{})
-		}
-		if err != nil {
-			return nil, err
-		}
+	body, err := io.ReadAll(http.MaxBytesReader(r.response, r.body, bytesMax))
+	if err != nil {
+		return nil, err
 	}
+
+	// Clear the deadline, because net/http cancels the request when it expires.
+	return body, r.setReadDeadline(time.Time{})
 }
 
 func (r *request) setReadDeadline(deadline time.Time) error {

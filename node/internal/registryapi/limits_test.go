@@ -18,7 +18,7 @@ func TestParserCacheIsBounded(t *testing.T) {
 	pool := newParserPool(func(schema.Source) (schema.Parsed, error) {
 		parses++
 		return struct{ schema.Parsed }{}, nil
-	})
+	}, 0)
 
 	parse, release := pool.open(t.Context())
 	defer release()
@@ -37,7 +37,7 @@ func TestParserWaitsForSlot(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), readTimeout)
 		defer cancel()
 
-		pool := newParserPool(func(schema.Source) (schema.Parsed, error) { return struct{ schema.Parsed }{}, nil })
+		pool := newParserPool(func(schema.Source) (schema.Parsed, error) { return struct{ schema.Parsed }{}, nil }, 0)
 		for i, want := range []registry.Code{0, 0, registry.Unavailable} {
 			parse, release := pool.open(ctx)
 			defer release()
@@ -49,21 +49,30 @@ func TestParserWaitsForSlot(t *testing.T) {
 	})
 }
 
-func TestBodiesAreBounded(t *testing.T) {
-	for _, tc := range []struct {
-		usedBytes, bodyBytes int
-		want                 registry.Code
-	}{
-		{0, bodyBytesMax + 1, 413},
-		{totalBodyBytesMax - bodyChunkBytes, 100, 0},
-		{totalBodyBytesMax - bodyChunkBytes, 2 * bodyChunkBytes, registry.Unavailable},
-	} {
-		body := io.NopCloser(strings.NewReader("{}" + strings.Repeat(" ", tc.bodyBytes-2)))
-		r := &request{Service: New(Config{}), response: httptest.NewRecorder(), body: body}
-		testkit.Must(t, r.bodyBytes.Acquire(t.Context(), int64(tc.usedBytes)))
+func TestSmallNodeLimitsParsing(t *testing.T) {
+	pool := newParserPool(func(schema.Source) (schema.Parsed, error) { return struct{ schema.Parsed }{}, nil }, 256<<20)
+	parse, release := pool.open(t.Context())
+	defer release()
 
-		if err := r.decodeBody(new(registry.Request)); registry.CodeOf(err) != tc.want {
-			t.Errorf("decodeBody(%+v) = %v, want code %d", tc, err, tc.want)
-		}
+	text := strings.Repeat("a", 1<<20)
+	source := schema.Source{Text: text, Imports: []schema.Import{{Text: text}}}
+	if _, err := parse(source); err != nil || pool.slots.TryAcquire(1) {
+		t.Errorf("parse(2 MiB) = %v, want it to succeed in the only slot", err)
+	}
+
+	source.Imports = append(source.Imports, schema.Import{Text: text})
+	if _, err := parse(source); !strings.Contains(fmt.Sprint(err), "--memory 385MiB") {
+		t.Errorf("parse(3 MiB) = %v, want an error that names the memory", err)
+	}
+}
+
+func TestReferencesAreLimitedWhileDecoding(t *testing.T) {
+	text := `{"references":[` + strings.Repeat("{},", 1_000_000) + "{}]}"
+	r := &request{response: httptest.NewRecorder(), body: io.NopCloser(strings.NewReader(text))}
+
+	var body registry.Request
+	err := r.decodeBody(&body, schemaBodyBytesMax)
+	if registry.CodeOf(err) != registry.InvalidSchema || len(body.References) > schema.ReferencesMax {
+		t.Errorf("decodeBody() = %v after %d references, want an error at the limit", err, len(body.References))
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"strings"
 	"sync"
 
 	"golang.org/x/sync/semaphore"
@@ -14,10 +13,14 @@ import (
 )
 
 const (
-	concurrentParsesMax = 2
+	// A node with less memory gets one slot, and a smaller cache.
+	memoryBytesForFullPool = 2 << 30
+	concurrentParsesMax    = 2
 	// The cache is limited by the size of the sources, plus an overhead for each schema.
 	cacheBytesMax      = 2 << 20
 	cacheOverheadBytes = 1 << 10
+	// memoryPerSourceByte is what a node needs to compare two schemas, and to keep serving.
+	memoryPerSourceByte = 128
 )
 
 type sourceHash [sha256.Size]byte
@@ -32,17 +35,25 @@ type cacheEntry struct {
 type parserPool struct {
 	parse schema.Parser
 	slots *semaphore.Weighted
+	// sourceBytesMax limits a schema with its references.
+	sourceBytesMax, cacheBytesMax int
 
 	mu         sync.Mutex
 	cache      map[sourceHash]cacheEntry
 	cacheBytes int
 }
 
-func newParserPool(parse schema.Parser) *parserPool {
+func newParserPool(parse schema.Parser, memoryBytes int64) *parserPool {
+	if memoryBytes <= 0 || memoryBytes > memoryBytesForFullPool {
+		memoryBytes = memoryBytesForFullPool
+	}
+
 	return &parserPool{
-		parse: parse,
-		slots: semaphore.NewWeighted(concurrentParsesMax),
-		cache: map[sourceHash]cacheEntry{},
+		parse:          parse,
+		slots:          semaphore.NewWeighted(max(1, concurrentParsesMax*memoryBytes/memoryBytesForFullPool)),
+		sourceBytesMax: int(memoryBytes / memoryPerSourceByte),
+		cacheBytesMax:  int(cacheBytesMax * memoryBytes / memoryBytesForFullPool),
+		cache:          map[sourceHash]cacheEntry{},
 	}
 }
 
@@ -52,8 +63,12 @@ func (p *parserPool) open(ctx context.Context) (parse schema.Parser, release fun
 	var heldSlots int64
 	parse = func(source schema.Source) (schema.Parsed, error) {
 		hash, size := hashSource(source)
-		parsed := p.get(hash)
+		if size > p.sourceBytesMax && size <= schema.TotalBytesMax {
+			return nil, registry.Errorf(registry.SchemaTooLarge, "the schema and its references have %d bytes, and "+
+				"need a node with --memory %dMiB or more", size, size*memoryPerSourceByte>>20+1)
+		}
 
+		parsed := p.get(hash)
 		err := ctx.Err()
 		if heldSlots == 0 && (parsed == nil || !source.IsStored) {
 			err = p.slots.Acquire(ctx, 1)
@@ -77,12 +92,25 @@ func (p *parserPool) open(ctx context.Context) (parse schema.Parser, release fun
 	return parse, func() { p.slots.Release(heldSlots) }
 }
 
-func hashSource(source schema.Source) (hash sourceHash, size int) {
-	b := fmt.Appendf(nil, "%q %t %d:%s", source.Type, source.IsStored, len(source.Text), source.Text)
-	for _, i := range source.Imports {
-		b = fmt.Appendf(b, "%q %d:%s", i.Name, len(i.Text), i.Text)
+// hashSource does not copy the texts, because it runs before a request has a slot.
+func hashSource(source schema.Source) (sum sourceHash, size int) {
+	hash := sha256.New()
+	buffer := make([]byte, 4<<10)
+	add := func(label, text string) {
+		fmt.Fprintf(hash, "%q %d:", label, len(text))
+		size += len(text)
+		for text != "" {
+			n := copy(buffer, text)
+			hash.Write(buffer[:n])
+			text = text[n:]
+		}
 	}
-	return sha256.Sum256(b), len(b)
+
+	add(fmt.Sprint(source.Type, source.IsStored, source.CountsMapEntries), source.Text)
+	for _, i := range source.Imports {
+		add(i.Name, i.Text)
+	}
+	return sourceHash(hash.Sum(nil)), size
 }
 
 func (p *parserPool) get(hash sourceHash) schema.Parsed {
@@ -92,7 +120,7 @@ func (p *parserPool) get(hash sourceHash) schema.Parsed {
 }
 
 func (p *parserPool) put(hash sourceHash, entry cacheEntry) {
-	if entry.bytes > cacheBytesMax {
+	if entry.bytes > p.cacheBytesMax {
 		return
 	}
 
@@ -100,7 +128,7 @@ func (p *parserPool) put(hash sourceHash, entry cacheEntry) {
 	defer p.mu.Unlock()
 
 	for victim, old := range p.cache { // map order makes the eviction random
-		if p.cacheBytes+entry.bytes <= cacheBytesMax {
+		if p.cacheBytes+entry.bytes <= p.cacheBytesMax {
 			break
 		}
 
@@ -110,34 +138,4 @@ func (p *parserPool) put(hash sourceHash, entry cacheEntry) {
 
 	p.cacheBytes += entry.bytes - p.cache[hash].bytes
 	p.cache[hash] = entry
-}
-
-// render returns v with its text in a format: a Protobuf descriptor for "serialized", and otherwise
-// source text. Text that is already in that format is returned verbatim.
-func (p *parserPool) render(
-	ctx context.Context, state snapshot, v *registry.Version, format string,
-) (*registry.Version, error) {
-	isDescriptor := !strings.ContainsAny(v.Text, ";{ ")
-	if v.Type != schema.Protobuf || isDescriptor == (format == "serialized") {
-		return v, nil
-	}
-
-	parse, release := p.open(ctx)
-	defer release()
-
-	parsed, err := state.Parse(v, parse)
-	if err != nil {
-		return nil, err
-	}
-
-	rendered := *v
-	if isDescriptor {
-		rendered.Text, err = parsed.Text()
-	} else {
-		rendered.Text, err = parsed.Serialized()
-	}
-	if err != nil {
-		return nil, registry.Errorf(registry.Internal, "cannot convert schema %d: %v", v.ID, err)
-	}
-	return &rendered, nil
 }

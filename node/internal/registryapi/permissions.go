@@ -1,14 +1,12 @@
 package registryapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -21,12 +19,7 @@ func resourceOf(subject string) acl.Resource {
 	if subject == "" {
 		return acl.ClusterResource
 	}
-
-	topic, isKey := strings.CutSuffix(subject, "-key")
-	if !isKey {
-		topic = strings.TrimSuffix(subject, "-value")
-	}
-	return acl.Resource{Kind: acl.Topic, Name: cmp.Or(topic, subject)}
+	return acl.Resource{Kind: acl.Subject, Name: subject}
 }
 
 func (s *Service) authorize(ctx context.Context, op acl.Operation, subject string) error {
@@ -35,7 +28,7 @@ func (s *Service) authorize(ctx context.Context, op acl.Operation, subject strin
 
 func (s *Service) authorizeRead(ctx context.Context, subject string) error {
 	if subject == "" && !s.gate.Allows(ctx, acl.AlterConfigs, acl.ClusterResource) {
-		return convertDenial(ctx, s.gate.MaySome(ctx, acl.Describe, acl.Topic))
+		return convertDenial(ctx, s.gate.MaySomeSubject(ctx, acl.Describe))
 	}
 	if subject == "" {
 		return nil
@@ -87,6 +80,17 @@ func (s *Service) mayReadAny(ctx context.Context, state snapshot, versions iter.
 	return state.IsReadable(versions, func(subject string) bool { return s.gate.Sees(ctx, resourceOf(subject)) })
 }
 
+// mayReadSchemaOf reports whether v or another version with the same ID and text is readable.
+func (s *Service) mayReadSchemaOf(ctx context.Context, state snapshot, v *registry.Version) bool {
+	return s.mayReadAny(ctx, state, func(yield func(*registry.Version) bool) {
+		for other := range state.WithID(v.ID) {
+			if other.Text == v.Text && !yield(other) {
+				return
+			}
+		}
+	})
+}
+
 // readableVersion returns a version of a readable subject, or one that such a subject references.
 func (s *Service) readableVersion(
 	ctx context.Context, state snapshot, subject string, number int, withDeleted bool,
@@ -102,9 +106,11 @@ func (s *Service) readableVersion(
 }
 
 // readableSchema looks up an ID in a current state. A denial does not reveal the ID's subjects.
-func (s *Service) readableSchema(ctx context.Context, state snapshot, id int) (*registry.Version, error) {
-	v, err := state.Schema(id, true)
-	if err != nil || s.mayReadAny(ctx, state, state.WithID(id)) {
+func (s *Service) readableSchema(
+	ctx context.Context, state snapshot, id int, subject string,
+) (*registry.Version, error) {
+	v, err := state.Schema(id, subject, true)
+	if err != nil || s.mayReadSchemaOf(ctx, state, v) {
 		return v, err
 	}
 	if err := s.checkACLsCurrent(ctx); err != nil {
@@ -113,7 +119,7 @@ func (s *Service) readableSchema(ctx context.Context, state snapshot, id int) (*
 
 	caller, _ := access.CallerFromContext(ctx)
 	err = fmt.Errorf("%s is not authorized to read schema %d: that requires the describe permission on a topic "+
-		"that uses the schema", caller.Principal(), id)
+		"or subject that uses the schema", caller.Principal(), id)
 	s.gate.Note(access.Event{Who: caller, Act: fmt.Sprint("describe schema:", id), Decision: access.Refused, Why: err})
 	return nil, convertDenial(ctx, err)
 }

@@ -2,11 +2,13 @@ package registryapi
 
 import (
 	"iter"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
@@ -90,16 +92,16 @@ func (r *request) listSchemas() (any, error) {
 		for i := 0; i < len(versions) && err == nil; i++ {
 			versions[i], err = r.render(state, versions[i])
 		}
-		return objectList(versions), err
+		return objectList{versions, r.toObject}, err
 	})
 }
 
 func (r *request) render(state snapshot, v *registry.Version) (*registry.Version, error) {
-	return r.parsers.render(r.ctx, state, v, r.query.Get("format"))
+	return r.parsers.render(r.ctx, state, v, r.format())
 }
 
 func (r *request) findSchema() (*registry.Version, error) {
-	state, v, err := r.findID(r.ctx, r.id)
+	state, v, err := r.find(r.ctx, decoding.SchemaRef{ID: r.id, GUID: r.guid, Subject: r.subjectParameter("subject")})
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +115,7 @@ func (r *request) getSchema() (any, error) {
 	}
 
 	// The version may be in a subject that the client cannot read.
-	object := v.Object()
+	object := r.toObject(v)
 	for _, name := range []string{"subject", "version", "id", "deleted"} {
 		delete(object, name)
 	}
@@ -132,7 +134,7 @@ func (r *request) findVersion() (*registry.Version, error) {
 
 func (r *request) getSchemaText() (any, error)  { return asText(r.findSchema()) }
 func (r *request) getVersionText() (any, error) { return asText(r.findVersion()) }
-func (r *request) getVersion() (any, error)     { return asObject(r.findVersion()) }
+func (r *request) getVersion() (any, error)     { return r.asObject(r.findVersion()) }
 
 func asText(v *registry.Version, err error) (any, error) {
 	if err != nil {
@@ -141,16 +143,49 @@ func asText(v *registry.Version, err error) (any, error) {
 	return schemaText(v.Text), nil
 }
 
-func asObject(v *registry.Version, err error) (any, error) {
+func (r *request) asObject(v *registry.Version, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v.Object(), nil
+	return r.toObject(v), nil
+}
+
+func (r *request) getVersionWithMetadata() (any, error) {
+	keys, values := r.query["key"], r.query["value"]
+	if len(keys) != len(values) {
+		return nil, registry.Errorf(http.StatusBadRequest, "each parameter key needs one parameter value")
+	}
+
+	properties := map[string]string{}
+	for i, key := range keys {
+		properties[key] = values[i]
+	}
+
+	return r.readSubject(func(state snapshot) (any, error) {
+		v, err := state.LatestWithMetadata(r.subject, properties, r.flag("deleted"))
+		if err != nil {
+			return nil, err
+		}
+		return r.asObject(r.render(state, v))
+	})
+}
+
+func (r *request) listIDsOfGUID() (any, error) {
+	_, v, err := r.find(r.ctx, decoding.SchemaRef{GUID: r.guid})
+	if err != nil {
+		return nil, err
+	}
+	return []map[string]any{{"context": ".", "id": v.ID}}, nil
+}
+
+func (r *request) getClusterID() (any, error) {
+	clusters := map[string]string{"kafka-cluster": r.topic.ClusterID, "schema-registry-cluster": externalGroup}
+	return map[string]any{"id": "", "scope": map[string]any{"path": []string{}, "clusters": clusters}}, nil
 }
 
 func (r *request) findVersionsOfID() ([]*registry.Version, error) {
 	return read(r.ctx, r.reader, func(state snapshot) ([]*registry.Version, error) {
-		if _, err := r.readableSchema(r.ctx, state, r.id); err != nil {
+		if _, err := r.readableSchema(r.ctx, state, r.id, ""); err != nil {
 			return nil, err
 		}
 		return r.selectVersions(state.WithID(r.id))
@@ -195,9 +230,11 @@ func (r *request) decodeSchema(op acl.Operation) (body registry.Request, err err
 	if err := r.authorize(r.ctx, op, r.subject); err != nil {
 		return body, err
 	}
-	if err := r.decodeBody(&body); err != nil {
+	if err := r.decodeBody(&body, schemaBodyBytesMax); err != nil {
 		return body, err
 	}
+
+	body.Normalize, body.Client = r.flag("normalize"), r.client()
 	return body, body.Validate()
 }
 
@@ -212,7 +249,7 @@ func (r *request) lookUp() (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		return asObject(r.render(state, v))
+		return r.asObject(r.render(state, v))
 	}, func(any) bool { return true })
 }
 

@@ -30,10 +30,14 @@ var routes = []route{
 	newRoute("GET", "/schemas/ids/{id}/schema", (*request).getSchemaText),
 	newRoute("GET", "/schemas/ids/{id}/subjects", (*request).listSubjectsOfID),
 	newRoute("GET", "/schemas/ids/{id}/versions", (*request).listVersionsOfID),
+	newRoute("GET", "/schemas/guids/{guid}", (*request).getSchema),
+	newRoute("GET", "/schemas/guids/{guid}/ids", (*request).listIDsOfGUID),
+	newRoute("GET", "/v1/metadata/id", (*request).getClusterID),
 
 	newRoute("GET", "/subjects", (*request).listSubjects),
 	newRoute("POST", "/subjects/{subject}", (*request).lookUp),
 	newRoute("DELETE", "/subjects/{subject}", (*request).deleteSubject),
+	newRoute("GET", "/subjects/{subject}/metadata", (*request).getVersionWithMetadata),
 	newRoute("GET", "/subjects/{subject}/versions", (*request).listVersions),
 	newRoute("POST", "/subjects/{subject}/versions", (*request).register),
 	newRoute("GET", "/subjects/{subject}/versions/{version}", (*request).getVersion),
@@ -106,6 +110,8 @@ func (r *request) setPathParameter(name, escaped string) error {
 	case "{subject}":
 		r.subject = strings.TrimPrefix(value, defaultContextPrefix)
 		return registry.ValidateSubject(r.subject)
+	case "{guid}":
+		r.guid = value
 	case "{version}":
 		r.version, err = parseVersion(value)
 		return err

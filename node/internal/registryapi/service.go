@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -36,6 +36,8 @@ type Config struct {
 	Gate      *access.Gate
 	Parse     schema.Parser
 	Logger    *slog.Logger
+	// MemoryBytes is the node's memory limit, or 0 if it has none.
+	MemoryBytes int64
 }
 
 // Service is the schema registry of one node. It is safe for concurrent use.
@@ -45,7 +47,7 @@ type Service struct {
 	reader    *reader
 	writer    *writer
 	parsers   *parserPool
-	bodyBytes *semaphore.Weighted
+	ambiguity ambiguityCache
 
 	lifetime     context.Context
 	stop         context.CancelFunc
@@ -56,10 +58,9 @@ type Service struct {
 // New returns a Service, which starts no goroutine before its first request.
 func New(cfg Config) *Service {
 	s := &Service{
-		gate:      cfg.Gate,
-		topic:     &topicClient{cfg},
-		parsers:   newParserPool(cfg.Parse),
-		bodyBytes: semaphore.NewWeighted(totalBodyBytesMax),
+		gate:    cfg.Gate,
+		topic:   &topicClient{cfg},
+		parsers: newParserPool(cfg.Parse, cfg.MemoryBytes),
 	}
 
 	s.reader = newReader(s.topic)
@@ -120,13 +121,13 @@ func (s *Service) Version(ctx context.Context, subject string, number int) (*reg
 	})
 }
 
-// Parsed returns the schema with an ID, even if it is soft-deleted. An unknown ID costs a call to
-// the metadata leader, so a caller that decodes many records should remember its misses.
-func (s *Service) Parsed(ctx context.Context, id int) (schema.Parsed, error) {
+// Parsed returns the schema that a record names, even if it is soft-deleted. An unknown one costs a
+// call to the metadata leader, so a caller that decodes many records should remember its misses.
+func (s *Service) Parsed(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
 	ctx, cancel := s.beginRequest(ctx, readTimeout)
 	defer cancel()
 
-	state, v, err := s.findID(ctx, id)
+	state, v, err := s.find(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
@@ -136,20 +137,31 @@ func (s *Service) Parsed(ctx context.Context, id int) (schema.Parsed, error) {
 	return state.Parse(v, parse)
 }
 
-// findID serves a known and readable ID from memory.
-func (s *Service) findID(ctx context.Context, id int) (state snapshot, v *registry.Version, err error) {
+// find serves a known and readable schema from memory.
+func (s *Service) find(ctx context.Context, ref decoding.SchemaRef) (state snapshot, v *registry.Version, err error) {
 	state = s.reader.cached()
-	v, err = state.Schema(id, false)
-	if err == nil && s.mayReadAny(ctx, state, state.WithID(id)) || registry.CodeOf(err) != 0 {
+	if ref.GUID != "" {
+		v = state.WithGUID(ref.GUID)
+	} else {
+		v, err = state.Schema(ref.ID, ref.Subject, false)
+	}
+	if v != nil && s.mayReadSchemaOf(ctx, state, v) || registry.CodeOf(err) != 0 {
 		return state, v, err
 	}
 
 	v, err = read(ctx, s.reader, func(current snapshot) (*registry.Version, error) {
 		state = current
-		return s.readableSchema(ctx, current, id)
+		if ref.GUID == "" {
+			return s.readableSchema(ctx, current, ref.ID, ref.Subject)
+		}
+		if v := current.WithGUID(ref.GUID); v != nil {
+			_, err := s.readableSchema(ctx, current, v.ID, v.Subject)
+			return v, err
+		}
+		return nil, registry.Errorf(registry.SchemaNotFound, "%v not found", ref)
 	})
 	if registry.IsNotFound(err) && state.topic != nil {
-		err = cmp.Or(retry(ctx, func() error { return s.topic.checkComplete(ctx, state.topic, id) }), err)
+		err = cmp.Or(retry(ctx, func() error { return s.topic.checkComplete(ctx, state.topic, ref) }), err)
 	}
 	return state, v, err
 }

@@ -164,14 +164,14 @@ func (c *topicClient) currentMirror(ctx context.Context) (*multiraftv1.MirroredT
 
 // checkComplete returns an error if a schema that is missing from t may still exist. A consumer
 // stops after a 404, but a mirror can copy a record before its schema.
-func (c *topicClient) checkComplete(ctx context.Context, t *metav1.Topic, missingID int) error {
+func (c *topicClient) checkComplete(ctx context.Context, t *metav1.Topic, missing fmt.Stringer) error {
 	ctx, cancel := c.beginAttempt(ctx)
 	defer cancel()
 
 	mirror, err := c.currentMirror(ctx)
 	if metadata.IsFollowing(t) || mirror != nil && !mirror.GetPromoted() || len(t.GetPartitions()) > 1 {
 		return unavailable(fmt.Errorf(
-			"schema %d is not here, but topic _schemas is a mirror or has several partitions", missingID))
+			"%v is not here, but topic _schemas is a mirror or has several partitions", missing))
 	}
 	return err
 }

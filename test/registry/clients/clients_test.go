@@ -92,17 +92,12 @@ func (c *cluster) write(t *testing.T, writer *driver, url string, r request) []b
 	return data
 }
 
-// canIndex reports whether a client computes the same message index as protoc. The JavaScript
-// client does not count map entries.
-func canIndex(d *driver, message string) bool {
-	return d.name != "javascript" || message != "shop.Event.Detail"
-}
-
-// Python and JavaScript send a descriptor, and Go sends text that it prints from a descriptor.
-func TestProtobufSpellingsShareID(t *testing.T) {
+// In event.proto, a map lies between the nested messages Source and Detail. Python and JavaScript send
+// a descriptor, and Go sends text that it prints from a descriptor.
+func TestProtobufReadersFindNestedMessages(t *testing.T) {
 	c := startCluster(t, false)
 	drivers := c.startDrivers(t, "python", "go", "javascript")
-	r := request{Topic: "events", Schema: readSchema(t, "PROTOBUF", "event.proto")}
+	r := request{Topic: "events", Schema: readSchema(t, "PROTOBUF", "event.proto"), AutoRegister: true}
 	values := map[string]object{
 		"shop.Event": {"sources": object{"a": object{"hostName": "h"}}, "extraData": object{"n": 1.5},
 			"level": "LOW"},
@@ -110,27 +105,44 @@ func TestProtobufSpellingsShareID(t *testing.T) {
 		"shop.Event.Detail": {"text": "late"},
 	}
 
+	// These writers and readers disagree on the index of Detail, as the manual says.
+	disagree := []string{"python>javascript", "javascript>go", "go>python", "go>javascript"}
 	for _, writer := range drivers {
-		for _, r.AutoRegister = range []bool{true, false} {
-			for r.Message, r.Value = range values {
-				// Go registers text with the map ahead of Source, which is another schema.
-				if writer.name == "go" && r.AutoRegister || !canIndex(writer, r.Message) {
-					continue
+		for r.Message, r.Value = range values {
+			t.Run(fmt.Sprint(writer.name, "/", r.Message), func(t *testing.T) {
+				defer c.deleteSubjects(t, r.Topic+"-value")
+
+				fileID := c.register(t, r.Topic+"-value", r.Schema)
+				r.Data = writer.serialize(t, c.url(1), r)
+				if got, want := schemaID(r.Data) == fileID, writer.name != "python"; got != want {
+					t.Errorf("the record has the file's ID = %v, want %v", got, want)
 				}
 
-				t.Run(fmt.Sprint(writer.name, "/auto=", r.AutoRegister, "/", r.Message), func(t *testing.T) {
-					defer c.deleteSubjects(t, r.Topic+"-value")
-
-					write := r
-					write.UseLatest = writer.name == "go"
-					r.Data = c.write(t, writer, c.url(1), write)
-					for _, reader := range drivers {
-						if canIndex(reader, r.Message) {
-							reader.checkValue(t, "deserialize", c.url(2), r)
-						}
+				for _, reader := range drivers {
+					if r.Message != "shop.Event.Detail" || !slices.Contains(disagree, writer.name+">"+reader.name) {
+						reader.checkValue(t, "deserialize", c.url(2), r)
 					}
-				})
-			}
+				}
+			})
 		}
+	}
+}
+
+// With the map after the nested messages, all clients find the file and agree.
+func TestProtobufSpellingsShareID(t *testing.T) {
+	c := startCluster(t, false)
+	drivers := c.startDrivers(t, "python", "go", "javascript")
+	r := request{Topic: "alerts", Schema: readSchema(t, "PROTOBUF", "alert.proto"), Message: "shop.Alert.Detail"}
+	r.Value = object{"text": "late"}
+
+	for _, writer := range drivers {
+		t.Run(writer.name, func(t *testing.T) {
+			defer c.deleteSubjects(t, r.Topic+"-value")
+
+			r.Data = c.write(t, writer, c.url(1), r)
+			for _, reader := range drivers {
+				reader.checkValue(t, "deserialize", c.url(2), r)
+			}
+		})
 	}
 }

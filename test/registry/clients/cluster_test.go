@@ -35,12 +35,12 @@ func binDir(t *testing.T) string {
 	return bin
 }
 
-func startCluster(t *testing.T, requireLogin bool) *cluster {
+func startCluster(t *testing.T, requireLogin bool, flags ...string) *cluster {
 	c := &cluster{transport: &http.Transport{}}
 	config := localcluster.Config{Bin: binDir(t), Dir: t.TempDir(), NodeFlags: map[int][]string{}}
 	for node := 1; node <= nodeCount; node++ {
 		c.broker = testkit.ReserveAddr(t)
-		config.NodeFlags[node] = []string{"--kafka-addr", c.broker}
+		config.NodeFlags[node] = append([]string{"--kafka-addr", c.broker}, flags...)
 	}
 	if requireLogin {
 		c.configureSecurity(t, &config)

@@ -53,7 +53,7 @@ func (s *server) startNextRequest() {
 
 // lookUp requests the schema of keptIDs[i].
 func (s *server) lookUp(i int, isCurrent bool) {
-	v, err := s.state.Schema(s.keptIDs[i], isCurrent)
+	v, err := s.state.Schema(s.keptIDs[i], "", isCurrent)
 	switch {
 	case errors.Is(err, registry.ErrMayBeStale):
 		s.CountEvent(StaleLookup)

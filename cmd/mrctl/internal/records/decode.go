@@ -21,6 +21,7 @@ const (
 // decodingPrinter prints records for "mrctl read --decode".
 type decodingPrinter struct {
 	decoder    *decoding.Decoder
+	topic      string
 	format     string // the value of --print
 	printPlain recordPrintFunc
 	stderr     io.Writer
@@ -31,14 +32,18 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 	shown := *r
 	var jsonFields []byte
 	for _, field := range []struct {
-		name string
-		data *[]byte
-	}{{"key", &shown.Key}, {"value", &shown.Value}} {
+		name   string
+		data   *[]byte
+		framed *decoding.Framed
+	}{
+		{"key", &shown.Key, decoding.KeyOf(p.topic, r.Key, r.Headers)},
+		{"value", &shown.Value, decoding.ValueOf(p.topic, r.Value, r.Headers)},
+	} {
 		if p.format != "json" && !strings.Contains(p.format, field.name) {
 			continue
 		}
 
-		decoded, err := p.decoder.Decode(ctx, *field.data)
+		decoded, err := p.decoder.Decode(ctx, field.framed)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return ctx.Err()

@@ -184,6 +184,7 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 
 		printer := &decodingPrinter{
 			decoder:    decoding.New(schemas.Parsed, cachedSchemasMax),
+			topic:      r.topic,
 			format:     r.printFormat,
 			printPlain: r.writeRecord,
 			stderr:     r.Stderr,

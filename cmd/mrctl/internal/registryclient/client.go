@@ -48,6 +48,9 @@ func ConfigPath(subject string) string {
 	return strings.TrimSuffix("/config/"+escapeSubject(subject), "/")
 }
 
+// ModePath is ConfigPath for the mode.
+func ModePath(subject string) string { return strings.TrimSuffix("/mode/"+escapeSubject(subject), "/") }
+
 // Get decodes a resource into result.
 func (c *Client) Get(ctx context.Context, path string, result any) error {
 	return c.call(ctx, http.MethodGet, path, nil, result, cli.ExitFailed)
@@ -108,6 +111,9 @@ func (c *Client) exchange(ctx context.Context, method, path string, body any) (s
 	}
 
 	req.Header.Set("Content-Type", "application/vnd.schemaregistry.v1+json")
+	req.Header.Set("Confluent-Accept-Unknown-Properties", "true") // for GUIDs and warnings
+	// Go's default would select another spelling of Protobuf schemas.
+	req.Header.Set("User-Agent", "mrctl")
 	if c.cfg.User != "" {
 		req.SetBasicAuth(c.cfg.User, c.cfg.Password)
 	}

@@ -102,7 +102,7 @@ func TestDecodeRepeatsTemporaryFailure(t *testing.T) {
 
 		decoder := decoding.New(c.Parsed, 1)
 		for i, want := range []string{"", tt.want} {
-			got, err := decoder.Decode(t.Context(), []byte{0, 0, 0, 0, 1, 14})
+			got, err := decoder.Decode(t.Context(), decoding.ValueOf("t", []byte{0, 0, 0, 0, 1, 14}, nil))
 			if string(got) != want {
 				t.Errorf("Decode(record %d) after status %d = %q, %v, want %q", i, tt.status, got, err, want)
 			}

@@ -3,8 +3,10 @@ package registryclient
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/internal/registry/decoding"
@@ -12,24 +14,69 @@ import (
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
-// Parsed fetches and parses a schema with its transitive references.
-func (c *Client) Parsed(ctx context.Context, id int) (schema.Parsed, error) {
+// Parsed fetches and parses the schema that a record names.
+func (c *Client) Parsed(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
+	path := fmt.Sprintf("/schemas/ids/%d?deleted=true", ref.ID)
+	if ref.GUID != "" {
+		path = "/schemas/guids/" + url.PathEscape(ref.GUID) + "?deleted=true"
+	} else if ref.Subject != "" {
+		path += "&subject=" + url.QueryEscape(ref.Subject)
+	}
+
+	parsed, _, err := c.parse(ctx, path)
+	return parsed, err
+}
+
+// CountsMapEntries reports whether a registry numbers the messages of a version's Protobuf text as
+// protoc does. It is false for a schema that cannot be parsed.
+func (c *Client) CountsMapEntries(ctx context.Context, subject string, number int) (bool, error) {
+	_, source, err := c.parse(ctx, VersionPath(subject, number)+"?deleted=true")
+	if _, ok := errors.AsType[decoding.TemporaryError](err); ok {
+		return false, err
+	}
+	return source.CountsMapEntries, nil
+}
+
+func (c *Client) parse(ctx context.Context, path string) (schema.Parsed, schema.Source, error) {
 	source := schema.Source{IsStored: true}
-	root, err := c.fetchWithImports(ctx, fmt.Sprint("/schemas/ids/", id), &source, map[string]bool{})
+	root, err := c.fetchWithImports(ctx, path, &source, map[string]bool{})
 	if err != nil {
-		return nil, err
+		return nil, source, err
 	}
 
 	source.Type = cmp.Or(root.Type, schema.Avro)
 	source.Text = root.Text
-	return formats.Parse(source)
+	parsed, err := formats.Parse(source)
+	if err != nil {
+		return nil, source, err
+	}
+
+	numbering := schema.NumberingOf(parsed)
+	if numbering.Serialized == numbering.Compiled {
+		return parsed, source, nil
+	}
+
+	// Only the descriptor shows how the registry numbers this text.
+	var serialized registry.Request
+	if err := c.Get(ctx, path+"&format=serialized", &serialized); err != nil {
+		return nil, source, markTemporary(err)
+	}
+
+	descriptor, err := formats.Parse(schema.Source{Type: source.Type, Text: serialized.Text, Imports: source.Imports})
+	if err != nil || schema.NumberingOf(descriptor).Serialized != numbering.Compiled {
+		return parsed, source, err
+	}
+
+	source.CountsMapEntries = true
+	parsed, err = formats.Parse(source)
+	return parsed, source, err
 }
 
 // fetchWithImports returns one schema, and adds its references to source in dependency order.
 func (c *Client) fetchWithImports(
 	ctx context.Context, path string, source *schema.Source, seen map[string]bool,
 ) (fetched registry.Request, err error) {
-	if err := c.Get(ctx, path+"?deleted=true", &fetched); err != nil {
+	if err := c.Get(ctx, path, &fetched); err != nil {
 		return fetched, markTemporary(err)
 	}
 	if err := fetched.Validate(); err != nil {
@@ -45,7 +92,7 @@ func (c *Client) fetchWithImports(
 		}
 
 		seen[ref.Name] = true
-		imported, err := c.fetchWithImports(ctx, VersionPath(ref.Subject, ref.Version), source, seen)
+		imported, err := c.fetchWithImports(ctx, VersionPath(ref.Subject, ref.Version)+"?deleted=true", source, seen)
 		if err != nil {
 			return fetched, err
 		}

@@ -32,7 +32,7 @@ func NewCommand(global *cli.Options) *cobra.Command {
 
 	registryclient.BindFlag(cmd.PersistentFlags(), &o.registryURL)
 	cmd.AddCommand(newListCommand(o), newShowCommand(o), newRegisterCommand(o), newDeleteCommand(o),
-		newCompatibilityCommand(o), newImportCommand(o))
+		newCompatibilityCommand(o), newModeCommand(o), newImportCommand(o))
 	return cmd
 }
 

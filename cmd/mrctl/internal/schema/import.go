@@ -14,12 +14,14 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
 const importHelp = `Copy all schemas of another registry with their IDs and version numbers, including
-soft-deleted versions and compatibility levels.
+soft-deleted versions, GUIDs and compatibility levels. A schema that cannot be parsed is
+copied as it is, with a warning.
 
 This cluster's registry is in IMPORT mode until an import has succeeded.
 The import stops at an ID or version that has a different schema here. Repeat the command
@@ -30,6 +32,7 @@ The global login and TLS flags apply only to this cluster.`
 type importOptions struct {
 	*options
 	sourceUser, sourcePasswordFile, sourceCA string
+	excluded                                 []string
 }
 
 func newImportCommand(shared *options) *cobra.Command {
@@ -44,6 +47,7 @@ func newImportCommand(shared *options) *cobra.Command {
 	}
 
 	f := cmd.Flags()
+	f.StringArrayVar(&o.excluded, "exclude-subject", nil, "leave out the subject with this `name`; can be repeated")
 	f.StringVar(&o.sourceUser, "source-user", "", "user `name` or API key for the source registry")
 	f.StringVar(&o.sourcePasswordFile, "source-password-file", "", "`file` with the password for --source-user")
 	f.StringVar(&o.sourceCA, "source-tls-ca", "",
@@ -84,7 +88,12 @@ func (o *importOptions) run(ctx context.Context, args []string) error {
 	}
 	defer from.Close()
 
-	source := &sourceSnapshot{client: from, warnings: o.Stderr, byKey: map[versionKey]*sourceVersion{}}
+	source := &sourceSnapshot{
+		client:   from,
+		warnings: o.Stderr,
+		excluded: o.excluded,
+		byKey:    map[versionKey]*sourceVersion{},
+	}
 	if err := source.read(ctx); err != nil {
 		return fmt.Errorf("cannot read the source registry: %w", err)
 	}
@@ -105,15 +114,15 @@ func (o *importOptions) inImportMode(ctx context.Context, write func() error) er
 		return err
 	}
 	if mode := current.Text("mode"); mode != "READWRITE" && mode != "IMPORT" {
-		return fmt.Errorf("cannot import: the registry is in %s mode; set READWRITE with PUT /mode", mode)
+		return fmt.Errorf("cannot import: the registry is in %s mode; run mrctl schema mode READWRITE", mode)
 	}
 
 	if err := o.setMode(ctx, "IMPORT"); err != nil {
-		return err
+		return fmt.Errorf("%w; if mrctl schema mode shows IMPORT, %s", err, registry.ImportModeAdvice)
 	}
 	if err := write(); err != nil {
 		return fmt.Errorf("%w; the registry stays in IMPORT mode, so that no producer takes a remaining ID. "+
-			"Repeat the import, or give it up by setting READWRITE with PUT /mode", err)
+			"To go on, %s", err, registry.ImportModeAdvice)
 	}
 	if err := o.setMode(ctx, "READWRITE"); err != nil {
 		return fmt.Errorf("cannot leave IMPORT mode: %w; repeat the import", err)
@@ -129,7 +138,11 @@ func (o *importOptions) setMode(ctx context.Context, mode string) error {
 
 func (o *importOptions) write(ctx context.Context, source *sourceSnapshot) error {
 	for _, v := range source.versions {
-		err := o.client.Change(ctx, http.MethodPost, registryclient.SubjectPath(v.subject)+"/versions", v.request, nil)
+		_, err := o.post(ctx, v.subject, v.request, v.String())
+		if status := registry.CodeOf(err).HTTPStatus(); status == http.StatusUnprocessableEntity {
+			return fmt.Errorf("the import stopped at %s: %w; %s leaves the subject out", v, err,
+				quote.Command("--exclude-subject %s", v.subject))
+		}
 		if err != nil {
 			return fmt.Errorf("the import stopped at %s: %w", v, err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/registry"
 )
 
@@ -68,14 +69,28 @@ func parseReferences(values []string) (references []registry.Reference, _ error)
 	return references, nil
 }
 
+// post registers a schema, and prints the registry's warnings under a label.
+func (o *options) post(ctx context.Context, subject string, request registry.Request, label string) (id int, _ error) {
+	var response struct {
+		ID       int
+		Warnings []string
+	}
+	err := o.client.Change(ctx, http.MethodPost, registryclient.SubjectPath(subject)+"/versions", request, &response)
+	for _, warning := range response.Warnings {
+		fmt.Fprintf(o.Stderr, "mrctl: %s: %s\n", label, quote.Printable(warning))
+	}
+	return response.ID, err
+}
+
 func (o *options) register(ctx context.Context, subject string, request registry.Request) error {
-	var stored registry.Request
-	path := registryclient.SubjectPath(subject)
-	if err := o.client.Change(ctx, http.MethodPost, path+"/versions", request, &stored); err != nil {
+	id, err := o.post(ctx, subject, request, "warning")
+	if err != nil {
 		return err
 	}
-	if err := o.client.Query(ctx, path, request, &stored); err != nil {
-		return fmt.Errorf("the schema is registered with ID %d, but looking up its version failed: %w", stored.ID, err)
+
+	var stored registry.Request
+	if err := o.client.Query(ctx, registryclient.SubjectPath(subject), request, &stored); err != nil {
+		return fmt.Errorf("the schema is registered with ID %d, but looking up its version failed: %w", id, err)
 	}
 
 	return o.printResult(map[string]any{"subject": subject, "version": stored.Version, "id": stored.ID},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,10 +22,13 @@ const (
 	responseOverheadBytes = 512
 )
 
+var mapPattern = regexp.MustCompile(`\bmap\s*<`)
+
 // sourceSnapshot holds the contents of the registry to import.
 type sourceSnapshot struct {
 	client    *registryclient.Client
 	warnings  io.Writer
+	excluded  []string // subjects
 	bytesRead int
 
 	subjectCount int
@@ -73,13 +77,22 @@ func (s *sourceSnapshot) read(ctx context.Context) error {
 		return err
 	}
 
+	for _, subject := range s.excluded {
+		if !slices.Contains(subjects, subject) {
+			return fmt.Errorf("--exclude-subject: there is no subject %q", subject)
+		}
+	}
+
 	for _, subject := range subjects {
 		if err := registry.ValidateSubject(subject); err != nil {
 			fmt.Fprintf(s.warnings, "mrctl: subject %.200q is not imported: %v\n", subject, err)
 			continue
 		}
+		if slices.Contains(s.excluded, subject) {
+			continue
+		}
 		if err := s.readSubject(ctx, subject); err != nil {
-			return fmt.Errorf("subject %q: %w", subject, err)
+			return fmt.Errorf("subject %q: %w; to import the other subjects, use --exclude-subject", subject, err)
 		}
 		s.subjectCount++
 	}
@@ -133,7 +146,20 @@ func (s *sourceSnapshot) readVersion(ctx context.Context, key versionKey, depth 
 	}
 
 	for _, ref := range v.request.References {
-		if err := s.readVersion(ctx, versionKey{ref.Subject, ref.Version}, depth+1); err != nil {
+		if slices.Contains(s.excluded, ref.Subject) || registry.ValidateSubject(ref.Subject) != nil {
+			continue
+		}
+
+		// The registry warns about a reference that the source has deleted.
+		err := s.readVersion(ctx, versionKey{ref.Subject, ref.Version}, depth+1)
+		if err != nil && !registry.IsNotFound(err) {
+			return err
+		}
+	}
+
+	if v.request.Type == schema.Protobuf && mapPattern.MatchString(v.request.Text) {
+		var err error
+		if v.request.CountsMapEntries, err = s.client.CountsMapEntries(ctx, key.subject, key.number); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ func (p *parsed) CheckReads(writer schema.Parsed, options schema.CompareOptions)
 	c := comparison{bounded.NewComparison(options)}
 	written := writer.(*parsed).file
 	if p.file.Package() != written.Package() {
-		c.Report("package", packageChanged, string(p.file.Package()), string(written.Package()))
+		c.Report("package", packageChanged, unescape(string(p.file.Package())), unescape(string(written.Package())))
 		return c.Result()
 	}
 
@@ -142,7 +142,7 @@ func typeName(field protoreflect.FieldDescriptor) string {
 		return field.Kind().String()
 	}
 
-	return field.Kind().String() + " " + string(field.Message().FullName())
+	return field.Kind().String() + " " + unescape(string(field.Message().FullName()))
 }
 
 func isRequired(field protoreflect.FieldDescriptor) bool {

@@ -31,7 +31,7 @@ type decoder struct {
 type fieldValues map[protowire.Number][]wireValue
 
 func (p *parsed) Decode(payload []byte) ([]byte, error) {
-	message, data, err := readIndexes(payload, p.file.Messages())
+	message, data, err := p.selectMessage(payload)
 	if err != nil {
 		return nil, err
 	}

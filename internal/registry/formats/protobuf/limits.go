@@ -20,7 +20,7 @@ const (
 	tokensMax       = 250_000 // punctuation in text, or fields in a descriptor
 	declarationsMax = 20_000
 	listItemsMax    = 2000 // of one kind in one scope, except enum values
-	visibleFilesMax = 200
+	visibleFilesMax = schema.ReferencesMax + 100
 	linkStepsMax    = 2_000_000
 
 	lineBytesMax       = 2000                  // a longer line is broken, which shifts the positions in errors

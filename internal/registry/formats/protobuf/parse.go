@@ -17,7 +17,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
-	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
@@ -26,23 +25,20 @@ import (
 const rootFileName = "default"
 
 type parsed struct {
-	source       string
-	isDescriptor bool
-	normal       string
-	file         protoreflect.FileDescriptor
-	imports      *protoregistry.Files
-	printOnce    func() (string, error)
+	source     string
+	normal     string
+	serialized string
+	file       protoreflect.FileDescriptor
+	imports    *protoregistry.Files
+	numbering  schema.Numbering
+	// otherOrder is the order of messages for the writers that disagree with file, or nil.
+	otherOrder []nameTree
+
+	printOnce, printWithMapsOnce func() (string, error)
 }
 
-func (p *parsed) NormalForm() string { return p.normal }
-
-func (p *parsed) Serialized() (string, error) {
-	if p.isDescriptor {
-		return strings.Join(strings.Fields(p.source), ""), nil
-	}
-
-	return p.normal, nil
-}
+func (p *parsed) NormalForm() string          { return p.normal }
+func (p *parsed) Serialized() (string, error) { return p.serialized, nil }
 
 // compiler links a schema and its imports. Unlike protocompile.Compiler, it runs on the caller's
 // goroutine and checks limits between the stages.
@@ -52,34 +48,42 @@ type compiler struct {
 	symbols linker.Symbols
 	files   *protoregistry.Files
 	budget  budget
+	// prepareRoot receives the messages of the schema's own file before it is linked.
+	prepareRoot func(messageList)
 }
 
 // Parse parses a Protobuf schema whose size the caller has checked.
 func Parse(source schema.Source) (schema.Parsed, error) {
-	c := compiler{texts: map[string]string{}, linked: map[string]linker.File{}, files: &protoregistry.Files{}}
+	p := &parsed{source: source.Text, imports: &protoregistry.Files{}}
+	if _, isDescriptor := decodeBase64(source.Text); isDescriptor {
+		p.numbering.Spelling = schema.Descriptor
+	}
+
+	c := compiler{texts: map[string]string{}, linked: map[string]linker.File{}, files: p.imports}
+	c.prepareRoot = func(messages messageList) { p.numberMessages(messages, source.CountsMapEntries) }
 	for _, imported := range source.Imports {
 		c.texts[imported.Name] = imported.Text
 	}
 	c.texts[rootFileName] = source.Text
 
 	_, err := c.load(rootFileName)
+	if err == nil {
+		p.file, err = c.files.FindFileByPath(rootFileName)
+	}
+	if err == nil {
+		p.serialized, p.normal, err = c.encodeForms(p.file)
+	}
 	if err != nil {
-		return nil, err
+		return nil, errors.New(unescape(err.Error()))
 	}
 
-	file, err := c.files.FindFileByPath(rootFileName)
-	if err != nil {
-		return nil, err
+	if p.numbering.Spelling == schema.Descriptor {
+		p.serialized = strings.Join(strings.Fields(p.source), "")
 	}
 
-	normal, err := c.normalize(file)
-	if err != nil {
-		return nil, err
-	}
-
-	_, isDescriptor := decodeBase64(source.Text)
-	p := &parsed{source: source.Text, isDescriptor: isDescriptor, normal: normal, file: file, imports: c.files}
-	p.printOnce = sync.OnceValues(p.print)
+	spellsEntries := p.numbering.Declared == p.numbering.Compiled
+	p.printOnce = sync.OnceValues(func() (string, error) { return p.print(spellsEntries) })
+	p.printWithMapsOnce = sync.OnceValues(func() (string, error) { return p.print(false) })
 	return p, nil
 }
 
@@ -123,6 +127,10 @@ func (c *compiler) compile(path string) (linker.File, protoreflect.FileDescripto
 		return nil, nil, err
 	}
 
+	if path == rootFileName {
+		c.prepareRoot(unlinked.FileDescriptorProto().GetMessageType())
+	}
+
 	file, err := c.link(unlinked)
 	if err != nil {
 		return nil, nil, err
@@ -136,6 +144,9 @@ func (c *compiler) compile(path string) (linker.File, protoreflect.FileDescripto
 func (c *compiler) link(unlinked parser.Result) (linker.Result, error) {
 	before := c.budget.declarations
 	err := c.budget.prepare(unlinked.FileDescriptorProto().ProtoReflect(), "")
+	if err == nil {
+		err = relax(unlinked.FileDescriptorProto())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -156,20 +167,22 @@ func (c *compiler) link(unlinked parser.Result) (linker.Result, error) {
 		return nil, err
 	}
 
-	handler := reporter.NewHandler(nil)
-	file, err := linker.Link(unlinked, imports, &c.symbols, handler)
+	file, err := linker.Link(unlinked, imports, &c.symbols, newLenientHandler("unknown extension"))
+	if ignoreAccepted(err) != nil {
+		return nil, err
+	}
+
+	undeclared := takeUndeclaredOptions(file)
+	_, err = options.InterpretOptions(file, reporter.NewHandler(nil))
 	if err != nil {
 		return nil, err
 	}
 
-	_, err = options.InterpretOptions(file, handler)
-	if err != nil {
-		return nil, err
-	}
-
-	err = file.ValidateOptions(handler, &c.symbols)
+	// The wire format has no JSON names, and a table may have the columns user_id and userId.
+	err = file.ValidateOptions(newLenientHandler("default JSON name of field"), &c.symbols)
+	undeclared.putBack()
 	file.RemoveAST()
-	return file, err
+	return file, ignoreAccepted(err)
 }
 
 // decodeBase64 recognizes a descriptor. Any declaration in source text has a brace or a semicolon.
@@ -194,27 +207,14 @@ func (c *compiler) read(path, text string) (parser.Result, error) {
 		return nil, err
 	}
 
-	tree, err := parser.Parse(path, strings.NewReader(text), reporter.NewHandler(nil))
+	tree, err := parser.Parse(path, strings.NewReader(escapeText(text)), reporter.NewHandler(nil))
 	if err != nil {
 		return nil, err
 	}
 
-	// Older Confluent servers stored maps as nested messages with an explicit map_entry option.
-	allowMapEntry := func(err reporter.ErrorWithPos) error {
-		if strings.HasSuffix(err.Unwrap().Error(), "should not be set explicitly; use map type instead") {
-			return nil
-		}
-
-		return err
-	}
-
-	// ErrInvalidSource means that the reporter has accepted every error.
-	result, err := parser.ResultFromAST(tree, true, reporter.NewHandler(reporter.NewReporter(allowMapEntry, nil)))
-	if errors.Is(err, reporter.ErrInvalidSource) {
-		return result, nil
-	}
-
-	return result, err
+	// Java spells a map as a nested message with an explicit map_entry option.
+	result, err := parser.ResultFromAST(tree, true, newLenientHandler("should not be set explicitly; use map type"))
+	return result, ignoreAccepted(err)
 }
 
 func (c *compiler) readDescriptor(path string, data []byte) (parser.Result, error) {
@@ -233,39 +233,6 @@ func (c *compiler) readDescriptor(path string, data []byte) (parser.Result, erro
 	file.Name = &path
 	file.SourceCodeInfo = nil
 	return parser.ResultWithoutAST(file), nil
-}
-
-// normalize decodes the custom options and encodes them again, because clients order their fields
-// and map entries differently.
-func (c *compiler) normalize(file protoreflect.FileDescriptor) (string, error) {
-	descriptor := protodesc.ToFileDescriptorProto(file)
-	data, err := proto.Marshal(descriptor)
-	if err != nil {
-		return "", err
-	}
-
-	decoding := proto.UnmarshalOptions{Resolver: dynamicpb.NewTypes(c.files), RecursionLimit: descriptorDepthMax + 1}
-	err = decoding.Unmarshal(data, descriptor)
-	if err != nil {
-		return "", fmt.Errorf("an option is invalid or exceeds the limit of %d levels: %w", schema.NestingMax, err)
-	}
-
-	dropEmptyOptions(descriptor.ProtoReflect())
-	data, err = proto.MarshalOptions{Deterministic: true}.Marshal(descriptor)
-	return base64.StdEncoding.EncodeToString(data), err
-}
-
-func dropEmptyOptions(message protoreflect.Message) {
-	for field, value := range message.Range {
-		if field.Name() == "options" && proto.Size(value.Message().Interface()) == 0 {
-			message.Clear(field)
-		}
-		if field.IsList() && field.Message() != nil {
-			for i := range value.List().Len() {
-				dropEmptyOptions(value.List().Get(i).Message())
-			}
-		}
-	}
 }
 
 // defaultJSONName returns the json_name that protoc gives to a field.

@@ -7,6 +7,8 @@ import (
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
 // These field numbers of descriptor.proto make up the path of a source location.
@@ -17,27 +19,65 @@ const (
 )
 
 // Text prints a descriptor only once, because every consumer of a topic requests it.
-func (p *parsed) Text() (string, error) { return p.printOnce() }
-
-func (p *parsed) print() (string, error) {
-	if !p.isDescriptor {
+func (p *parsed) Text() (string, error) {
+	if p.numbering.Spelling != schema.Descriptor {
 		return p.source, nil
 	}
+	return p.printOnce()
+}
 
-	var lines layout
-	for i := range p.file.Messages().Len() {
-		lines.addMessage(p.file.Messages().Get(i), nil, fileMessagesNumber)
+func (p *parsed) TextWithMaps() (string, error) {
+	if p.numbering.Spelling == schema.MapText {
+		return p.source, nil
+	}
+	return p.printWithMapsOnce()
+}
+
+// print returns source text. With spellsEntries, it declares the map entries that Java must count.
+func (p *parsed) print(spellsEntries bool) (string, error) {
+	descriptor := protodesc.ToFileDescriptorProto(p.file)
+	if spellsEntries {
+		forEachMessage(descriptor.GetMessageType(), spellOutEntries)
 	}
 
-	descriptor := protodesc.ToFileDescriptorProto(p.file)
-	descriptor.SourceCodeInfo = &descriptorpb.SourceCodeInfo{Location: lines}
 	file, err := protodesc.NewFile(descriptor, p.imports)
 	if err != nil {
 		return "", err
 	}
 
+	var lines layout
+	for i := range file.Messages().Len() {
+		lines.addMessage(file.Messages().Get(i), nil, fileMessagesNumber)
+	}
+
+	descriptor.SourceCodeInfo = &descriptorpb.SourceCodeInfo{Location: lines}
+	file, err = protodesc.NewFile(descriptor, p.imports)
+	if err != nil {
+		return "", err
+	}
+
 	printer := protoprint.Printer{Compact: true, ForceFullyQualifiedNames: true}
-	return printer.PrintProtoToString(file)
+	text, err := printer.PrintProtoToString(file)
+	return unescape(text), err
+}
+
+// spellOutEntries hides the entries that precede a nested message from the printer, which then treats
+// them as ordinary messages.
+func spellOutEntries(m *descriptorpb.DescriptorProto) {
+	precedesMessage := false
+	for _, nested := range slices.Backward(m.GetNestedType()) {
+		precedesMessage = precedesMessage || !isEntry(nested)
+		if precedesMessage && isEntry(nested) {
+			nested.Options.MapEntry = nil
+			nested.Options.UninterpretedOption = append(nested.Options.UninterpretedOption,
+				&descriptorpb.UninterpretedOption{
+					Name: []*descriptorpb.UninterpretedOption_NamePart{
+						{NamePart: new("map_entry"), IsExtension: new(false)},
+					},
+					IdentifierValue: new("true"),
+				})
+		}
+	}
 }
 
 // layout assigns line numbers, which the printer sorts by. A map or group field implicitly declares

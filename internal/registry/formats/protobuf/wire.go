@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
 var errIndexes = errors.New("the record's message indexes do not select a message of its schema")
@@ -19,26 +21,23 @@ type wireValue struct {
 
 // readIndexes reads Confluent's prefix: a count and that many indexes, each a zigzag varint. A
 // count of zero selects the first message.
-func readIndexes(data []byte, scope protoreflect.MessageDescriptors) (protoreflect.MessageDescriptor, []byte, error) {
+func readIndexes(data []byte) (indexes []int, rest []byte, err error) {
 	count, size := binary.Varint(data)
-	if size <= 0 || count < 0 || scope.Len() == 0 {
+	if size <= 0 || count < 0 || count > schema.NestingMax {
 		return nil, nil, errIndexes
 	}
 
 	data = data[size:]
-	message := scope.Get(0)
-	for range count {
+	indexes = make([]int, max(1, count))
+	for i := range count {
 		index, size := binary.Varint(data)
-		if size <= 0 || index < 0 || index >= int64(scope.Len()) {
+		if size <= 0 || index < 0 || index > listItemsMax {
 			return nil, nil, errIndexes
 		}
-
-		data = data[size:]
-		message = scope.Get(int(index))
-		scope = message.Messages()
+		indexes[i], data = int(index), data[size:]
 	}
 
-	return message, data, nil
+	return indexes, data, nil
 }
 
 func readField(data []byte) (number protowire.Number, value wireValue, rest []byte, err error) {

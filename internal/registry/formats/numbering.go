@@ -1,0 +1,14 @@
+package formats
+
+import "github.com/multiraftd/multiraftd/internal/registry/schema"
+
+func (g guarded) Numbering() schema.Numbering { return schema.NumberingOf(g.Parsed) }
+
+func (g guarded) TextWithMaps() (_ string, err error) {
+	defer finishCall("print the schema", &err)
+
+	if numbered, ok := g.Parsed.(schema.Numbered); ok {
+		return numbered.TextWithMaps()
+	}
+	return g.Parsed.Text()
+}

@@ -1,0 +1,76 @@
+package registry
+
+import (
+	"cmp"
+	"crypto/md5"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const guidField = "guid"
+
+var guidPattern = regexp.MustCompile(`^(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+// GUID returns the identifier by which a record header can name the schema.
+func (v *Version) GUID() string { return v.guid }
+
+// FormatGUID returns the text of a GUID.
+func FormatGUID(b [16]byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+}
+
+// deriveGUID prefers the GUID that another registry has assigned. Otherwise it hashes what Confluent's
+// registry does, which does not store the GUIDs of its older records.
+func (v *Version) deriveGUID() string {
+	if stored := v.otherFields.Text(guidField); stored != "" {
+		return strings.ToLower(stored)
+	}
+
+	hash := md5.New()
+	write := func(texts ...string) {
+		for _, text := range texts {
+			_, _ = io.WriteString(hash, text) // a hash returns no error
+		}
+	}
+
+	write(v.Text)
+	for _, r := range v.References {
+		write(r.Name, r.Subject, string(binary.BigEndian.AppendUint32(nil, uint32(r.Version))))
+	}
+
+	if m, err := parseMetadata(v.otherFields[metadataField]); m != nil && err == nil {
+		write("\x01")
+		for _, path := range slices.Sorted(maps.Keys(m.Tags)) {
+			write(path)
+			write(slices.Sorted(slices.Values(m.Tags[path]))...)
+		}
+		for _, key := range slices.Sorted(maps.Keys(m.Properties)) {
+			write(key, string(m.Properties[key]))
+		}
+		write(slices.Sorted(slices.Values(m.Sensitive))...)
+	}
+
+	// These only need to give different GUIDs to different schemas.
+	if v.HasRuleSet() {
+		write(canonicalJSON(v.otherFields[ruleSetField]))
+	}
+	if v.CountsMapEntries {
+		write(countedEntriesHeader)
+	}
+	return FormatGUID([16]byte(hash.Sum(nil)))
+}
+
+// WithGUID returns the version with the lowest ID among those that have a GUID, or nil.
+func (s *State) WithGUID(guid string) (found *Version) {
+	for v := range s.scan(listByGUID(strings.ToLower(guid))) {
+		if v.ID <= cmp.Or(found, v).ID {
+			found = v
+		}
+	}
+	return found
+}

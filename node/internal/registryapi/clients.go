@@ -1,0 +1,42 @@
+package registryapi
+
+import (
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+)
+
+// client identifies Confluent's clients by the header that their recent releases send.
+func (r *request) client() registry.Client {
+	switch language, _, _ := strings.Cut(r.header.Get("Confluent-Client-Version"), "/"); language {
+	case "go":
+		return registry.GoClient
+	case "javascript":
+		return registry.JavaScriptClient
+	}
+	return registry.OtherClient
+}
+
+// format returns the requested format. Go's Protobuf parser rejects explicit map entries.
+func (r *request) format() string {
+	format := r.query.Get("format")
+	isGo := r.client() == registry.GoClient || strings.HasPrefix(r.header.Get("User-Agent"), "Go-http-client/")
+	if isGo && format != formatSerialized && format != formatResolved {
+		return formatWithMaps
+	}
+	return format
+}
+
+// acceptsNewFields is false for old Java clients, which reject a response with an unknown field.
+func (r *request) acceptsNewFields() bool {
+	return strings.EqualFold(r.header.Get("Confluent-Accept-Unknown-Properties"), "true")
+}
+
+// toObject returns a version in the form of a response.
+func (r *request) toObject(v *registry.Version) map[string]any {
+	object := v.Object()
+	if r.acceptsNewFields() {
+		object["guid"] = v.GUID()
+	}
+	return object
+}

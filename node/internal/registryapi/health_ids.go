@@ -1,0 +1,104 @@
+package registryapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/internal/registry"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const shownIDsMax = 20
+
+// ambiguityCache spreads the parsing of stored schemas over several health checks.
+type ambiguityCache struct {
+	mu          sync.Mutex
+	isAmbiguous map[string]bool // by GUID
+	// The findings are complete for this state.
+	state *registry.State
+	notes []*multiraftv1.HealthReason
+}
+
+// findAmbiguousIDs reports the IDs under which a consumer may decode a record with the wrong type.
+func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes []*multiraftv1.HealthReason) {
+	cache := &s.ambiguity
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+
+	if cache.state == state.State {
+		return cache.notes
+	}
+
+	if ids := state.DuplicateIDs(); len(ids) > 0 {
+		notes = append(notes, &multiraftv1.HealthReason{
+			What: "these schema IDs belong to several schemas: " + formatIDs(ids),
+			Why: "another registry has assigned them twice, so a consumer that does not send its subject " +
+				"may get the wrong schema",
+			Try: "list the versions with GET /registry/schemas/ids/ID/versions. Register each schema again, which " +
+				"gives it a new ID, restart its producers, and soft-delete the old version",
+		})
+	}
+
+	ids, unchecked := s.checkNumberings(ctx, state)
+	if len(ids) > 0 {
+		notes = append(notes, &multiraftv1.HealthReason{
+			What: "these Protobuf schema IDs are ambiguous: " + formatIDs(ids),
+			Why: "an earlier release stored them for clients that disagree on the index of a nested message " +
+				"after a map, so a record of such a type may be read as another message",
+			Try: registry.OrderAdvice + ", register the file, rebuild its producers, and soft-delete the old version",
+		})
+	}
+	if unchecked > 0 {
+		return append(notes, &multiraftv1.HealthReason{
+			What: fmt.Sprintf("%d Protobuf schemas have not been checked for ambiguous IDs yet", unchecked),
+			Why:  "each health check parses only some of the schemas of earlier releases",
+			Try:  "run mrctl cluster health again",
+		})
+	}
+
+	cache.state, cache.notes = state.State, notes
+	return notes
+}
+
+func (s *Service) checkNumberings(ctx context.Context, state snapshot) (ids []int, unchecked int) {
+	parse, release := s.parsers.open(ctx)
+	defer release()
+
+	known := s.ambiguity.isAmbiguous
+	s.ambiguity.isAmbiguous = map[string]bool{}
+	for v := range state.All(false) {
+		if !v.MayBeAmbiguous() {
+			continue
+		}
+
+		isAmbiguous, isKnown := known[v.GUID()]
+		if !isKnown && ctx.Err() == nil {
+			var err error
+			isAmbiguous, err = state.IsAmbiguous(v, parse)
+			isKnown = err == nil // otherwise the time or the memory was too short
+		}
+		if !isKnown {
+			unchecked++
+			continue
+		}
+
+		s.ambiguity.isAmbiguous[v.GUID()] = isAmbiguous
+		if isAmbiguous {
+			ids = append(ids, v.ID)
+		}
+	}
+
+	slices.Sort(ids)
+	return slices.Compact(ids), unchecked
+}
+
+func formatIDs(ids []int) string {
+	text := strings.ReplaceAll(strings.Trim(fmt.Sprint(ids[:min(len(ids), shownIDsMax)]), "[]"), " ", ", ")
+	if more := len(ids) - shownIDsMax; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
