@@ -2,5 +2,6 @@
 //
 // Schemas and records are untrusted. Parse enforces the size limits and converts panics to errors,
 // so callers must use it instead of the parsers in the subpackages. Nothing here reads a file or a
-// URL, or starts a goroutine. The caller limits the number of concurrent calls.
+// URL. Only the encoder for JSON Schema uses the clock, and a timer goroutine that stops by itself.
+// The caller limits the number of concurrent calls.
 package formats

@@ -35,7 +35,15 @@ func (g guarded) Text() (_ string, err error) {
 	return g.Parsed.Text()
 }
 
-func (g guarded) Decode(payload []byte) (_ []byte, err error) {
+func (g guarded) Decode(payload []byte) ([]byte, error) {
+	return g.decode(schema.Parsed.Decode, payload)
+}
+
+func (g guarded) DecodeTyped(payload []byte) ([]byte, error) {
+	return g.decode(schema.Parsed.DecodeTyped, payload)
+}
+
+func (g guarded) decode(method func(schema.Parsed, []byte) ([]byte, error), payload []byte) (_ []byte, err error) {
 	defer finishCall("decode the record", &err)
 
 	if len(payload) > bounded.RecordBytesMax {
@@ -43,7 +51,31 @@ func (g guarded) Decode(payload []byte) (_ []byte, err error) {
 			len(payload), bounded.RecordBytesMax)
 	}
 
-	return g.Parsed.Decode(payload)
+	return method(g.Parsed, payload)
+}
+
+func (g guarded) NewEncoder(message string) (_ schema.Encoder, err error) {
+	defer finishCall("prepare the schema for encoding", &err)
+
+	if message != "" && g.language != schema.Protobuf {
+		return nil, fmt.Errorf("a message name applies only to Protobuf, but the schema has type %s", g.language)
+	}
+
+	encode, err := g.Parsed.NewEncoder(message)
+	if err != nil {
+		return nil, err
+	}
+
+	return func(text []byte) (payload []byte, err error) {
+		defer finishCall("encode the record", &err)
+
+		payload, err = encode(text)
+		if len(payload) > bounded.RecordBytesMax {
+			return nil, bounded.ErrEncodedSize
+		}
+
+		return payload, err
+	}, nil
 }
 
 func (g guarded) CheckReads(writer schema.Parsed, options schema.CompareOptions) []schema.Incompatibility {

@@ -46,7 +46,17 @@ type Parsed interface {
 	CheckReads(writer Parsed, options CompareOptions) []Incompatibility
 	// Decode converts the bytes after the schema ID to JSON, in bounded time and memory.
 	Decode(payload []byte) ([]byte, error)
+	// DecodeTyped is like Decode, but shows Avro times of day as text and Confluent's Protobuf
+	// decimals as numbers. It also names the branch of an Avro union if the value may not show it.
+	DecodeTyped(payload []byte) ([]byte, error)
+	// NewEncoder returns the inverse of Decode and DecodeTyped. message names a Protobuf message;
+	// the default is the first one. It must be empty for the other languages.
+	NewEncoder(message string) (Encoder, error)
 }
+
+// Encoder converts one JSON value to the bytes after the schema ID, in bounded time and memory. If
+// the value does not fit the schema, the error names the field. It is not safe for concurrent use.
+type Encoder func(text []byte) ([]byte, error)
 
 // CompareOptions configures Parsed.CheckReads.
 type CompareOptions struct {

@@ -44,7 +44,7 @@ func (c comparison) compare(label string, reader, writer *node) {
 			c.compare("[]", reader.element, writer.element)
 		case reader.kind == "enum" && !reader.hasDefaultSymbol:
 			for _, symbol := range writer.symbols {
-				if !reader.symbolSet[symbol] {
+				if !reader.hasSymbol(symbol) {
 					c.Report("", symbolMissing, symbol, symbol)
 				}
 			}

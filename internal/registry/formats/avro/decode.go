@@ -5,19 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/big"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
-)
-
-// A larger decimal is shown as bytes, because the conversion takes more than linear time.
-const (
-	decimalBytesMax = 128
-	decimalScaleMax = 400
 )
 
 var errMalformed = errors.New("the record is truncated or does not match its Avro schema")
@@ -26,11 +17,15 @@ var errMalformed = errors.New("the record is truncated or does not match its Avr
 // values that take no input.
 type decoder struct {
 	bounded.Output
-	input []byte
+	input   []byte
+	isTyped bool
 }
 
-func (p *parsed) Decode(payload []byte) ([]byte, error) {
-	d := decoder{input: payload}
+func (p *parsed) Decode(payload []byte) ([]byte, error)      { return p.decode(payload, false) }
+func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.decode(payload, true) }
+
+func (p *parsed) decode(payload []byte, isTyped bool) ([]byte, error) {
+	d := decoder{input: payload, isTyped: isTyped}
 
 	// Confluent's serializers write a top-level bytes value without its length.
 	if p.root.kind == "bytes" {
@@ -107,7 +102,7 @@ func (d *decoder) decode(n *node, depth int) {
 	case "enum":
 		d.Quote(readChoice(d, n.symbols))
 	case "union":
-		d.decode(readChoice(d, n.branches), depth)
+		d.decodeUnion(n, depth)
 	case "array":
 		d.Raw("[")
 		d.decodeBlocks(n, depth)
@@ -149,48 +144,39 @@ func (d *decoder) decodeBlocks(n *node, depth int) {
 	}
 }
 
-// writeInteger shows a date or timestamp as text, if its year has four digits.
-func (d *decoder) writeInteger(n *node, value int64) {
-	layout := time.RFC3339Nano
-	logicalType, isLocal := strings.CutPrefix(n.logicalType, "local-")
-	if isLocal {
-		layout = strings.TrimSuffix(layout, "Z07:00")
-	}
-
-	var moment time.Time
-	switch {
-	case n.kind == "int" && value != int64(int32(value)):
-		d.Fail(errMalformed)
-	case n.kind == "int" && n.logicalType == "date":
-		moment, layout = time.Unix(value*24*60*60, 0), time.DateOnly
-	case n.kind == "long" && logicalType == "timestamp-millis":
-		moment = time.UnixMilli(value)
-	case n.kind == "long" && logicalType == "timestamp-micros":
-		moment = time.UnixMicro(value)
-	case n.kind == "long" && logicalType == "timestamp-nanos":
-		moment = time.Unix(0, value)
-	}
-
-	if year := moment.UTC().Year(); year < 1000 || year > 9999 {
-		d.Raw(strconv.FormatInt(value, 10))
+func (d *decoder) decodeUnion(union *node, depth int) {
+	branch := readChoice(d, union.branches)
+	if !d.OK() || !d.isTyped || !union.needsTag(branch) {
+		d.decode(branch, depth)
 		return
 	}
 
-	d.Quote(moment.UTC().Format(layout))
+	d.Raw("{")
+	d.Key(branch.tag())
+	d.decode(branch, depth)
+	d.Raw("}")
+}
+
+func (d *decoder) writeInteger(n *node, value int64) {
+	if n.kind == "int" && value != int64(int32(value)) {
+		d.Fail(errMalformed)
+	}
+
+	t := n.timeType()
+	if t != nil && t.hasText(value) && (d.isTyped || !t.isTimeOfDay()) {
+		d.Quote(t.toTime(value).Format(t.layout))
+		return
+	}
+
+	d.Raw(strconv.FormatInt(value, 10))
 }
 
 func (d *decoder) writeBytes(n *node, data []byte) {
 	switch {
-	case n.logicalType == "uuid" && n.size == 16 && d.OK():
+	case n.isFixedUUID() && d.OK():
 		d.Quote(fmt.Sprintf("%x-%x-%x-%x-%x", data[:4], data[4:6], data[6:8], data[8:10], data[10:]))
-	case n.logicalType == "decimal" && len(data) <= decimalBytesMax && n.scale >= 0 && n.scale <= decimalScaleMax:
-		magnitude := new(big.Int).SetBytes(data)
-		if len(data) > 0 && data[0] >= 0x80 {
-			d.Raw("-")
-			magnitude.Sub(new(big.Int).Lsh(big.NewInt(1), uint(8*len(data))), magnitude)
-		}
-
-		d.Raw(bounded.InsertPoint(magnitude.String(), int(n.scale)))
+	case n.isDecimal() && len(data) <= bounded.DecimalBytesMax:
+		d.Raw(bounded.DecimalOf(data, int(n.scale)).String())
 	default:
 		d.Bytes(data)
 	}

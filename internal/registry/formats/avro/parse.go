@@ -100,6 +100,7 @@ func (p *parser) parseUnion(values []any, namespace string) (*node, any, error) 
 		union.branches = append(union.branches, branch)
 	}
 
+	union.indexBranches()
 	return union, values, nil
 }
 
@@ -110,7 +111,7 @@ func (p *parser) parseObject(object map[string]any, namespace string) (_ *node, 
 	}
 
 	n := &node{kind: kind}
-	n.logicalType, n.scale = parseLogicalType(object)
+	n.logicalType, n.precision, n.scale = parseLogicalType(object)
 
 	switch {
 	case kind == "array":
@@ -134,19 +135,19 @@ func (p *parser) parseObject(object map[string]any, namespace string) (_ *node, 
 }
 
 // parseLogicalType ignores a decimal type whose scale or precision is not an integer.
-func parseLogicalType(object map[string]any) (logicalType string, scale int64) {
+func parseLogicalType(object map[string]any) (logicalType string, precision, scale int64) {
 	logicalType, _ = object["logicalType"].(string)
 	if logicalType != "decimal" {
-		return logicalType, 0
+		return logicalType, 0, 0
 	}
 
 	scale, hasScale := expectInteger(object["scale"], 32)
-	_, hasPrecision := expectInteger(object["precision"], 32)
+	precision, hasPrecision := expectInteger(object["precision"], 32)
 	if !hasScale && object["scale"] != nil || !hasPrecision && object["precision"] != nil {
-		return "", 0
+		return "", 0, 0
 	}
 
-	return logicalType, scale
+	return logicalType, precision, scale
 }
 
 func (p *parser) parseNamed(n *node, object map[string]any, namespace string) error {
@@ -237,21 +238,21 @@ func (p *parser) parseEnum(n *node, object map[string]any) (err error) {
 		return err
 	}
 
-	n.symbolSet = map[string]bool{}
-	for _, symbol := range n.symbols {
+	n.symbolIndexes = map[string]int{}
+	for i, symbol := range n.symbols {
 		err = p.checkName(symbol)
 		if err != nil {
 			return err
 		}
-		if n.symbolSet[symbol] {
+		if n.hasSymbol(symbol) {
 			return fmt.Errorf("the symbol %q appears twice", symbol)
 		}
 
-		n.symbolSet[symbol] = true
+		n.symbolIndexes[symbol] = i
 	}
 
 	symbol, _ := object["default"].(string)
-	n.hasDefaultSymbol = n.symbolSet[symbol]
+	n.hasDefaultSymbol = n.hasSymbol(symbol)
 	if object["default"] != nil && !n.hasDefaultSymbol && !p.isStored {
 		return errors.New("the default must be one of the symbols")
 	}
@@ -303,7 +304,7 @@ func (p *parser) parseField(record *node, f *field, object map[string]any) error
 	f.aliases = normalizeAliases(object, aliases)
 
 	value, hasDefault := object["default"]
-	f.hasDefault = hasDefault
+	f.hasDefault, f.defaultValue = hasDefault, value
 	if hasDefault {
 		p.defaults = append(p.defaults, fieldDefault{record, f, value, p.isStored})
 	}

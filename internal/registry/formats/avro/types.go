@@ -23,20 +23,26 @@ type node struct {
 	element      *node // of an array or map
 	branches     []*node
 
+	// These fields of a union serve its JSON form. indexBranches sets them.
+	branchesByTag map[string]int
+	sharedForms   jsonForms
+
 	symbols          []string
-	symbolSet        map[string]bool
+	symbolIndexes    map[string]int
 	hasDefaultSymbol bool
 
 	size        int64
 	logicalType string
 	scale       int64
+	precision   int64 // 0 if a decimal does not declare it
 }
 
 type field struct {
-	name       string
-	aliases    []string
-	node       *node
-	hasDefault bool
+	name         string
+	aliases      []string
+	node         *node
+	hasDefault   bool
+	defaultValue any
 }
 
 type name struct{ namespace, short string }
@@ -65,6 +71,11 @@ func (n *node) String() string {
 	}
 
 	return n.kind + " " + n.name.relativeTo("")
+}
+
+func (n *node) hasSymbol(symbol string) bool {
+	_, ok := n.symbolIndexes[symbol]
+	return ok
 }
 
 func isPrimitive(kind string) bool {

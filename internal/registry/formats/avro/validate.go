@@ -84,7 +84,10 @@ func checkDefaults(defaults []fieldDefault) error {
 	return nil
 }
 
-type defaultMatcher struct{ steps int }
+type defaultMatcher struct {
+	steps      int
+	isReadOnly bool // set after parsing, when several goroutines share the values
+}
 
 // matches recurses only as deep as the value, because it never expands an omitted field's default.
 func (m *defaultMatcher) matches(n *node, value any) bool {
@@ -100,16 +103,17 @@ func (m *defaultMatcher) matches(n *node, value any) bool {
 		return value == nil
 	case "boolean":
 		return value == true || value == false
-	case "int":
-		_, ok := expectInteger(value, 32)
-		return ok
-	case "long":
-		_, ok := expectInteger(value, 64)
+	case "int", "long":
+		if _, isFloat := value.(*wholeFloat); isFloat && m.isReadOnly {
+			return false
+		}
+
+		_, ok := expectInteger(value, n.bits())
 		return ok
 	case "float", "double":
 		return isNumber(value) || text == "NaN" || text == "Infinity" || text == "-Infinity"
 	case "enum":
-		return n.symbolSet[text]
+		return n.hasSymbol(text)
 	case "union":
 		return slices.ContainsFunc(n.branches, func(branch *node) bool { return m.matches(branch, value) })
 	case "array":

@@ -8,7 +8,7 @@ import (
 	"unicode"
 )
 
-// RecordBytesMax limits both a record to decode and the resulting JSON.
+// RecordBytesMax limits both a record and its JSON, in decoding and in encoding.
 const RecordBytesMax = 8 << 20
 
 // Output builds the JSON of a decoded record. It keeps the first error, and then ignores writes.

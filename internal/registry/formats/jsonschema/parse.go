@@ -19,7 +19,8 @@ const subschemasMax = 50_000
 
 type parsed struct {
 	bounded.Forms
-	root *node
+	root    *node
+	imports []schema.Import
 }
 
 // node is a conjunction (all), a choice (branches) or a plain schema (types and keywords). A $ref
@@ -90,7 +91,7 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 	if !source.IsStored && hasEndlessReference(slices.Collect(maps.Values(p.nodes))) {
 		return nil, errors.New("a $ref leads back to itself for the same value; move it into a property or item")
 	}
-	return &parsed{Forms: forms, root: root}, nil
+	return &parsed{Forms: forms, root: root, imports: source.Imports}, nil
 }
 
 func (p *parser) parseDocument(name, text string) (*node, error) {
@@ -99,7 +100,7 @@ func (p *parser) parseDocument(name, text string) (*node, error) {
 		return nil, err
 	}
 
-	base, _, err := resolveURI(&url.URL{Scheme: "registry", Path: "/"}, name)
+	base, err := documentURI(name)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
 )
 
+var rootURI = &url.URL{Scheme: "registry", Path: "/"}
+
 // resource is a JSON value that a URI identifies, with the base URI for the references in it.
 type resource struct {
 	value any
@@ -42,14 +44,24 @@ func resolveURI(base *url.URL, text string) (uri *url.URL, fragment string, err 
 	return uri, fragment, bounded.CheckName(uri.String())
 }
 
-// registerIDs records the ID and anchors of a schema, and returns its base URI.
-func (p *parser) registerIDs(object map[string]any, base *url.URL) (*url.URL, error) {
+// documentURI returns the base URI of an import, or of the schema itself for the name "".
+func documentURI(name string) (*url.URL, error) {
+	uri, _, err := resolveURI(rootURI, name)
+	return uri, err
+}
+
+func idOf(object map[string]any) string {
 	id, ok := object["$id"].(string)
 	if !ok {
 		id, _ = object["id"].(string)
 	}
 
-	uri, fragment, err := resolveURI(base, id)
+	return id
+}
+
+// registerIDs records the ID and anchors of a schema, and returns its base URI.
+func (p *parser) registerIDs(object map[string]any, base *url.URL) (*url.URL, error) {
+	uri, fragment, err := resolveURI(base, idOf(object))
 	if err != nil {
 		return nil, err
 	}

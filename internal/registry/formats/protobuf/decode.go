@@ -25,18 +25,22 @@ const valuesMax = 500_000
 // memory or output.
 type decoder struct {
 	bounded.Output
-	values int
+	values  int
+	isTyped bool
 }
 
 type fieldValues map[protowire.Number][]wireValue
 
-func (p *parsed) Decode(payload []byte) ([]byte, error) {
+func (p *parsed) Decode(payload []byte) ([]byte, error)      { return p.decode(payload, false) }
+func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.decode(payload, true) }
+
+func (p *parsed) decode(payload []byte, isTyped bool) ([]byte, error) {
 	message, data, err := readIndexes(payload, p.file.Messages())
 	if err != nil {
 		return nil, err
 	}
 
-	var d decoder
+	d := decoder{isTyped: isTyped}
 	d.writeMessage(message, []wireValue{{data: data}}, 1)
 	return d.Result()
 }
@@ -115,9 +119,7 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 		return
 	}
 
-	switch message.ParentFile().Path() {
-	case "google/protobuf/timestamp.proto", "google/protobuf/duration.proto", "google/protobuf/struct.proto",
-		"google/protobuf/wrappers.proto", "google/protobuf/field_mask.proto":
+	if hasOwnJSONForm(message) {
 		err := d.writeWellKnown(message, parts, depth)
 		if err != nil {
 			d.Fail(fmt.Errorf("the record has an invalid %s: %w", message.FullName(), err))
@@ -127,6 +129,14 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 	}
 
 	fields := d.split(message, parts)
+	if d.isTyped && isDecimal(message) {
+		number, ok := decimalOf(fields)
+		if ok {
+			d.Raw(number.String())
+			return
+		}
+	}
+
 	d.Raw("{")
 	for _, number := range slices.Sorted(maps.Keys(fields)) {
 		field, values := message.Fields().ByNumber(number), fields[number]
@@ -147,6 +157,16 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 		}
 	}
 	d.Raw("}")
+}
+
+func hasOwnJSONForm(message protoreflect.MessageDescriptor) bool {
+	switch message.ParentFile().Path() {
+	case "google/protobuf/timestamp.proto", "google/protobuf/duration.proto", "google/protobuf/struct.proto",
+		"google/protobuf/wrappers.proto", "google/protobuf/field_mask.proto":
+		return true
+	}
+
+	return false
 }
 
 // writeWellKnown writes a type that has its own JSON form.

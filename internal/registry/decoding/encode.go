@@ -1,0 +1,47 @@
+package decoding
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+)
+
+// ErrRuleSet is the reason not to encode with a version that has rules. A rule can encrypt a field,
+// which the record would then expose.
+var ErrRuleSet = errors.New("the version has a rule set, which only Confluent's serializers can run")
+
+// NewEncoder returns an encoder whose results start with the schema ID. message names a Protobuf
+// message, and may be empty.
+func NewEncoder(id int, parsed schema.Parsed, message string) (schema.Encoder, error) {
+	encode, err := parsed.NewEncoder(message)
+	if err != nil {
+		return nil, err
+	}
+
+	return func(text []byte) ([]byte, error) {
+		payload, err := encode(text)
+		if err != nil {
+			return nil, err
+		}
+
+		return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(id)), payload...), nil
+	}, nil
+}
+
+// Typed returns a Lookup that makes a Decoder use schema.Parsed.DecodeTyped.
+func Typed(lookup Lookup) Lookup {
+	return func(ctx context.Context, id int) (schema.Parsed, error) {
+		parsed, err := lookup(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+
+		return typedSchema{parsed}, nil
+	}
+}
+
+type typedSchema struct{ schema.Parsed }
+
+func (s typedSchema) Decode(payload []byte) ([]byte, error) { return s.DecodeTyped(payload) }
