@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -54,6 +55,9 @@ type appendOptions struct {
 	// firstKeylessLineNumber is the line number of the first input line that has no key, or 0 if
 	// there is none.
 	firstKeylessLineNumber atomic.Int64
+
+	keyEncoding, valueEncoding partEncoding
+	registryURL                string
 }
 
 const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
@@ -76,7 +80,11 @@ A compacted topic requires a key in every record. To delete a key from such a to
 produce an empty value with --tombstone.
 
 With --at, all of stdin is one batch, which is stored only if the partition ends at the
-given offset. Otherwise nothing is stored, and the error shows where the partition ends.`
+given offset. Otherwise nothing is stored, and the error shows where the partition ends.
+
+With --encode, each line is JSON, as "mrctl read --decode" prints it. mrctl stores it as
+Avro, Protobuf or JSON with the ID of the latest schema of the subject TOPIC-value. It
+skips blank lines, and stops at the first line that does not fit the schema.`
 
 // NewAppendCommand returns the "mrctl append" command.
 func NewAppendCommand(o *cli.Options) *cobra.Command {
@@ -92,11 +100,15 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 			`printf 'user1\thello\n' | mrctl append orders --key-separator '\t'`,
 			"echo | mrctl append prices --key pear --tombstone",
 			"echo shipped | mrctl append orders --partition 0 --at 42",
+			`echo '{"cents":42}' | mrctl produce payments --encode`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.topic, a.keyFlagGiven = args[0], cmd.Flags().Changed("key")
 			if err := a.validate(cmd); err != nil {
+				return err
+			}
+			if err := a.loadEncoders(cmd.Context()); err != nil {
 				return err
 			}
 			if cmd.Flags().Changed("at") {
@@ -130,6 +142,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "",
 		"with --trace, export mrctl's own spans to this OTLP `endpoint` (default: "+
 			"from the OTEL_* environment variables, if set)")
+	a.bindEncodingFlags(f)
 	cliutil.SetUnexpectedArgHint(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
 }
@@ -163,7 +176,7 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("key-separator") {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
 	}
-	return cli.UsageError(err)
+	return cli.UsageError(cmp.Or(err, a.validateEncodingFlags(cmd.Flags())))
 }
 
 // run appends records until stdin ends, a permanent error occurs, or the command is interrupted.
@@ -260,8 +273,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 
 	stopProgress := cli.RunPeriodically(cli.ProgressInterval, report)
 	eofReader := NewEOFTrackingReader(stdin)
-	err = a.appendStdin(feeding, p, eofReader,
-		newStdinRecordReader(eofReader, p.RecordBytesMax(), a.inputFormat, a.keySeparator, t.stderr))
+	err = a.appendStdin(feeding, p, eofReader, a.newRecordReader(eofReader, p.RecordBytesMax(), t.stderr))
 
 	// Close delivers the records that the producer has accepted, even if a later input line was
 	// invalid. It waits at most DeliveryTimeout. After an interrupt or a failed batch, ctx is
@@ -340,20 +352,15 @@ func (a *appendOptions) appendLines(
 	ctx context.Context, p *client.Producer, in *stdinRecordReader, limiter *rateLimiter,
 ) error {
 	for {
-		line, err := in.next()
+		record, err := a.nextRecord(in)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("reading stdin: %w", err)
+			return err
 		}
 		if err := limiter.wait(ctx); err != nil {
 			return appendInterruptedError(ctx)
-		}
-
-		record := a.recordFromLine(line)
-		if record.Key == nil && a.firstKeylessLineNumber.Load() == 0 {
-			a.firstKeylessLineNumber.Store(int64(in.lineNumber))
 		}
 
 		if _, err := p.Append(ctx, a.partition, record); err != nil {

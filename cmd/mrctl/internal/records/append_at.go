@@ -90,8 +90,7 @@ func (a *appendOptions) awaitBatch(cmd *cobra.Command, recordBytesMax int) ([]cl
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		in := newStdinRecordReader(cmd.InOrStdin(), recordBytesMax, a.inputFormat, a.keySeparator, cmd.ErrOrStderr())
-		records, err = a.readBatch(in)
+		records, err = a.readBatch(a.newRecordReader(cmd.InOrStdin(), recordBytesMax, cmd.ErrOrStderr()))
 		done <- err
 	}()
 
@@ -107,21 +106,17 @@ func (a *appendOptions) awaitBatch(cmd *cobra.Command, recordBytesMax int) ([]cl
 func (a *appendOptions) readBatch(in *stdinRecordReader) (records []client.Record, err error) {
 	var encoded recordbatch.Builder
 	for {
-		line, err := in.next()
+		record, err := a.nextRecord(in)
 		switch {
 		case errors.Is(err, io.EOF) && len(records) == 0:
 			return nil, errors.New("stdin is empty, but --at requires at least one record")
 		case errors.Is(err, io.EOF):
 			return records, nil
 		case err != nil:
-			return nil, fmt.Errorf("reading stdin: %w", err)
+			return nil, err
 		}
 
-		record := a.recordFromLine(bytes.Clone(line))
-		if record.Key == nil {
-			a.firstKeylessLineNumber.CompareAndSwap(0, int64(in.lineNumber))
-		}
-
+		record.Key, record.Value = bytes.Clone(record.Key), bytes.Clone(record.Value)
 		encoded.Add(&record)
 		if encoded.Len() > recordbatch.InflatedBytesMax {
 			return nil, fmt.Errorf("stdin exceeds the batch size limit of %d bytes at line %d; %s",

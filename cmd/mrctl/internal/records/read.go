@@ -41,6 +41,7 @@ type readOptions struct {
 	consumerGroup            string
 	preferredRack            string
 	shouldDecode             bool
+	isTyped                  bool
 	registryURL              string
 
 	readConfig  client.ReadConfig
@@ -121,6 +122,8 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&r.printFormat, "print", "value",
 		"record `fields` to print: json, or a comma-separated list of partition, offset, timestamp, key and value")
 	f.BoolVar(&r.shouldDecode, "decode", false, "print keys and values as JSON, using the schema registry")
+	f.BoolVar(&r.isTyped, "typed", false, "with --decode, print Avro times of day as text and Confluent's "+
+		"Protobuf decimals as numbers, and name the branch of an ambiguous Avro union")
 	registryclient.BindFlag(f, &r.registryURL)
 	return cmd
 }
@@ -139,6 +142,9 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	}
 	if f.Changed("registry") && !r.shouldDecode {
 		return cli.UsageError(errors.New("--registry requires --decode"))
+	}
+	if r.isTyped && !r.shouldDecode {
+		return cli.UsageError(errors.New("--typed requires --decode"))
 	}
 	if r.maxRecords < 0 {
 		return cli.UsageError(errors.New("--max must not be negative"))
@@ -182,8 +188,13 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 		}
 		defer schemas.Close()
 
+		lookup := decoding.Lookup(schemas.Parsed)
+		if r.isTyped {
+			lookup = decoding.Typed(lookup)
+		}
+
 		printer := &decodingPrinter{
-			decoder:    decoding.New(schemas.Parsed, cachedSchemasMax),
+			decoder:    decoding.New(lookup, cachedSchemasMax),
 			format:     r.printFormat,
 			printPlain: r.writeRecord,
 			stderr:     r.Stderr,

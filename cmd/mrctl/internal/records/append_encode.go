@@ -1,0 +1,179 @@
+package records
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+
+	"github.com/spf13/pflag"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
+)
+
+// partEncoding holds the flags that encode the key or the value of each record.
+type partEncoding struct {
+	part       string // "key" or "value"
+	enableFlag string
+	flagPrefix string
+
+	isEnabled   bool
+	subject     string
+	versionText string
+	message     string
+
+	version int
+	encode  schema.Encoder // nil unless isEnabled
+}
+
+func (a *appendOptions) bindEncodingFlags(f *pflag.FlagSet) {
+	a.valueEncoding = partEncoding{part: "value", enableFlag: "encode"}
+	a.keyEncoding = partEncoding{part: "key", enableFlag: "encode-key", flagPrefix: "key-"}
+	for _, e := range []*partEncoding{&a.valueEncoding, &a.keyEncoding} {
+		with := "with --" + e.enableFlag + ", "
+		f.BoolVar(&e.isEnabled, e.enableFlag, false,
+			"read each "+e.part+" as JSON, and store it in the format of its schema in the schema registry")
+		f.StringVar(&e.subject, e.flagPrefix+"subject", "", with+"use this `subject` instead of TOPIC-"+e.part)
+		f.StringVar(&e.versionText, e.flagPrefix+"schema-version", "latest", with+"use this `version` of the subject")
+		f.StringVar(&e.message, e.flagPrefix+"message", "",
+			with+"write the Protobuf message with this `name` instead of the schema's first message")
+	}
+
+	registryclient.BindFlag(f, &a.registryURL)
+}
+
+func (a *appendOptions) validateEncodingFlags(f *pflag.FlagSet) error {
+	switch {
+	case f.Changed("registry") && !a.valueEncoding.isEnabled && !a.keyEncoding.isEnabled:
+		return errors.New("--registry requires --encode or --encode-key")
+	case a.keyEncoding.isEnabled && !a.keyFlagGiven && !f.Changed("key-separator"):
+		return errors.New("--encode-key requires --key or --key-separator")
+	}
+
+	if a.valueEncoding.isEnabled {
+		a.inputFormat = cmp.Or(a.inputFormat, inputFormatText)
+	}
+	return cmp.Or(a.valueEncoding.validate(f), a.keyEncoding.validate(f))
+}
+
+func (e *partEncoding) validate(f *pflag.FlagSet) error {
+	for _, name := range []string{"subject", "schema-version", "message"} {
+		if f.Changed(e.flagPrefix+name) && !e.isEnabled {
+			return fmt.Errorf("--%s%s requires --%s", e.flagPrefix, name, e.enableFlag)
+		}
+	}
+
+	if e.versionText == "latest" {
+		e.version = registry.Latest
+		return nil
+	}
+
+	var err error
+	e.version, err = strconv.Atoi(e.versionText)
+	if err != nil || e.version < 1 || e.version > math.MaxInt32 {
+		return fmt.Errorf("--%sschema-version must be latest or a number of at least 1, not %q",
+			e.flagPrefix, e.versionText)
+	}
+	return nil
+}
+
+// loadEncoders fetches the schemas once, so all records of one command have the same version.
+func (a *appendOptions) loadEncoders(ctx context.Context) error {
+	if !a.valueEncoding.isEnabled && !a.keyEncoding.isEnabled {
+		return nil
+	}
+
+	schemas, err := registryclient.Open(ctx, a.Options, a.registryURL)
+	if err != nil {
+		return err
+	}
+	defer schemas.Close()
+
+	for _, e := range []*partEncoding{&a.valueEncoding, &a.keyEncoding} {
+		if !e.isEnabled {
+			continue
+		}
+
+		subject := cmp.Or(e.subject, a.topic+"-"+e.part)
+		e.encode, err = schemas.NewEncoder(ctx, subject, e.version, e.message)
+		if registry.CodeOf(err) == registry.SubjectNotFound {
+			return fmt.Errorf("cannot encode %ss: %w; register a schema, or pass --%ssubject", e.part, err, e.flagPrefix)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot encode %ss with subject %q: %w", e.part, subject, err)
+		}
+	}
+
+	if a.keyFlagGiven && a.keyEncoding.isEnabled {
+		if _, err := a.keyEncoding.encode([]byte(a.key)); err != nil {
+			return cli.UsageError(fmt.Errorf("cannot encode --key: %w", err))
+		}
+	}
+	return nil
+}
+
+func (a *appendOptions) newRecordReader(stdin io.Reader, recordBytesMax int, stderr io.Writer) *stdinRecordReader {
+	// JSON is usually larger than its encoded form, whose size the producer checks.
+	if a.valueEncoding.isEnabled {
+		recordBytesMax = max(recordBytesMax, bounded.RecordBytesMax)
+	}
+	return newStdinRecordReader(stdin, recordBytesMax, a.inputFormat, a.keySeparator, stderr)
+}
+
+// nextRecord returns the record of the next line, or io.EOF. The record is valid until the next
+// call.
+func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error) {
+	for {
+		line, err := in.next()
+		if err != nil {
+			return client.Record{}, fmt.Errorf("reading stdin: %w", err)
+		}
+
+		record := a.recordFromLine(line)
+		if a.valueEncoding.isEnabled && record.Value != nil && len(bytes.Trim(line, " \t\r")) == 0 {
+			continue
+		}
+
+		// "mrctl read" prints a missing key as an empty one, which is not JSON.
+		if a.keyEncoding.isEnabled && len(record.Key) == 0 {
+			record.Key = nil
+		}
+
+		if err := cmp.Or(a.keyEncoding.apply(&record.Key), a.valueEncoding.apply(&record.Value)); err != nil {
+			return client.Record{}, fmt.Errorf("line %d: %w", in.lineNumber, err)
+		}
+
+		if record.Key == nil {
+			a.firstKeylessLineNumber.CompareAndSwap(0, int64(in.lineNumber))
+		}
+		return record, nil
+	}
+}
+
+// apply replaces JSON with its encoded form. A missing key and a tombstone stay null.
+func (e *partEncoding) apply(data *[]byte) (err error) {
+	if e.encode == nil || *data == nil {
+		return nil
+	}
+
+	text := *data
+	*data, err = e.encode(text)
+	switch trimmed := string(bytes.TrimSpace(text)); {
+	case err == nil:
+		return nil
+	case trimmed == "":
+		return fmt.Errorf("cannot encode an empty %s; to store an empty value as null, pass --tombstone", e.part)
+	case trimmed == "{" || trimmed == "[":
+		return fmt.Errorf("cannot encode the %s: %w; put each record on one line, for example with jq -c", e.part, err)
+	}
+	return fmt.Errorf("cannot encode the %s: %w", e.part, err)
+}
