@@ -43,7 +43,7 @@ func (c *Console) newRecordDecoder() *recordDecoder {
 		defer cancel()
 		return c.cfg.Schemas.Parsed(ctx, id)
 	}
-	return &recordDecoder{decoder: decoding.New(lookup, cachedSchemasMax)}
+	return &recordDecoder{decoder: decoding.New(decoding.Typed(lookup), cachedSchemasMax)}
 }
 
 // decode fills in the decoded key and value, with the permissions of the caller in ctx.

@@ -439,9 +439,12 @@ func (c *Console) serveAppend(w http.ResponseWriter, r *http.Request, v *visitor
 	rec := &multiraftv1.Record{Value: []byte(strings.ReplaceAll(r.FormValue("value"), "\r\n", "\n"))}
 	if key := r.FormValue("key"); key != "" {
 		rec.Key = []byte(key)
-		if strings.TrimSpace(r.FormValue("partition")) == "" {
-			number = int64(partitioner.Of(rec.Key, len(t.GetPartitions())))
-		}
+	}
+	if err := c.encodeRecord(v.ctx, r, t.GetName(), rec); err != nil {
+		return nil, err
+	}
+	if rec.Key != nil && strings.TrimSpace(r.FormValue("partition")) == "" {
+		number = int64(partitioner.Of(rec.Key, len(t.GetPartitions())))
 	}
 
 	at := newTraceContext()
