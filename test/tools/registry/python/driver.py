@@ -12,10 +12,12 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaException
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.schema_registry.common.protobuf import protobuf_to_decimal
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pool, json_format, message_factory
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import Message
 
 Object = dict[str, Any]
@@ -65,6 +67,9 @@ def deserialize(request: Object) -> Object:
 
     message = ProtobufDeserializer(message_class(request), schema_registry_client=client)(data, context)
     assert isinstance(message, Message)
+    if request["message"] == "shop.Price":
+        return {"value": protobuf_to_decimal(message.ListFields()[0][1])}
+
     return {"value": json_format.MessageToDict(message)}
 
 
@@ -91,10 +96,18 @@ ACTIONS: dict[str, Callable[[Object], Object]] = {
 }
 
 
+def declare_price() -> None:
+    """Declares shop.Price without protoc, because the client has no source file for its Decimal."""
+    file = FileDescriptorProto(name="price.proto", package="shop", dependency=["confluent/type/decimal.proto"])
+    file.message_type.add(name="Price").field.add(name="amount", number=1, type_name=".confluent.type.Decimal")
+    descriptor_pool.Default().Add(file)
+
+
 def main() -> None:
     sys.path.append("schemas")
     for generated in ["order_pb2", "event_pb2"]:
         importlib.import_module(generated)
+    declare_price()
 
     for line in sys.stdin:
         request = json.loads(line)
@@ -103,7 +116,7 @@ def main() -> None:
         except Exception:
             response = {"error": traceback.format_exc(limit=-2)}
 
-        print(json.dumps(response), flush=True)
+        print(json.dumps(response, default=str), flush=True)
 
 
 if __name__ == "__main__":
