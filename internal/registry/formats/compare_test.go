@@ -16,6 +16,10 @@ type change struct{ before, after, backward, forward string }
 func enum(rest string) string   { return `{"type":"enum","name":"E","symbols":` + rest + `}` }
 func closed(body string) string { return `{"additionalProperties":false,"properties":{` + body + `}}` }
 
+func patterned(pattern, value, body string) string {
+	return `{"patternProperties":{"` + pattern + `":` + value + `},` + closed(body)[1:]
+}
+
 var changes = map[schema.Type][]change{
 	schema.Avro: {
 		{`"int"`, `"double"`, "", "from int to double"},
@@ -72,6 +76,25 @@ var changes = map[schema.Type][]change{
 		{`{"oneOf":[{"required":["a"]},{"required":["b"]}]}`,
 			`{"oneOf":[{"required":["a"]},{"required":["b"]},{"required":["c"]}]}`, "", "branch"},
 		{`{"allOf":[{"minimum":1},{"maximum":2}]}`, `{"allOf":[{"maximum":2}]}`, "", "minimum"},
+		{`{"pattern":"^a","not":{"const":1},"dependencies":{"a":["b"]},"contains":{},"if":{},"then":false}`, `{}`,
+			"", "the keyword pattern was removed"},
+		{`{}`, `{"not":{"const":1}}`, "the keyword not was added", ""},
+		{`{"contains":{},"minContains":0}`, `{"contains":{}}`, "minContains", "minContains"},
+		{`{"propertyNames":{"enum":["a"]}}`, `{"propertyNames":{"enum":["a","b"],"type":"string"}}`,
+			"", `propertyNames: the enum value "b" was added`},
+		{`{"dependentRequired":{"a":["b","c"]}}`, `{"dependentRequired":{"a":["b"]}}`, "", "dependentRequired.a"},
+		{patterned(`^x-`, `{}`, ``), patterned(`^x-`, `{}`, `"b":{"type":"null"}`), "", "b: the property was added"},
+		{patterned(`^x-`, `{}`, ``), patterned(`^x-`, `{}`, `"x-b":{"type":"null"}`), "stricter than pattern", ""},
+		{patterned(`^(?!b)`, `{}`, ``), patterned(`^(?!b)`, `{}`, `"b":{"type":"null"}`), "may conflict", "b: the"},
+		{patterned(`[[:digit:]]`, `{}`, ``), patterned(`[[:digit:]]`, `{}`, `"d]":false`), "may conflict", ""},
+		{patterned(`^k`, closed(``), ``), patterned(`^k`, closed(`"b":{}`), ``),
+			"", "patternProperties[^k].b: the property was added"},
+		{patterned(`^a`, `{}`, ``), patterned(`^a":{},"^b`, `{"type":"null"}`, ``), "", "the pattern was added"},
+		{`{"additionalProperties":{"type":"null"}}`,
+			`{"additionalProperties":{"type":"null"},"properties":{"a":{"type":"string"}}}`,
+			"a: the property was added", "a: the property was added"},
+		{`{"allOf":[{"required":["a"]},{"type":"object","maxProperties":2}]}`,
+			`{"type":"object","required":["a"],"maxProperties":1}`, "maxProperties 2 to maxProperties 1", ""},
 		{`{"pattern":"(?=a)"}`, `{"pattern":"b"}`, "pattern", "pattern"},
 		{`{"not":{"$ref":"#/x"},"x":{"const":1}}`, `{"not":{"$ref":"#/x"},"x":{"const":2}}`, "word not", "word not"},
 		{`{"properties":{"a":{}},"unevaluatedProperties":false}`, `{"unevaluatedProperties":false}`,
@@ -115,6 +138,10 @@ func TestCheckReadsLenient(t *testing.T) {
 	checkReads(t, mustParse(t, schema.JSON, `{"properties":{"a":{"type":"string"},"b":{}}}`), split, lenient, "")
 	changed := mustParse(t, schema.JSON, `{"properties":{"a":{"type":"null"},"b":{}}}`)
 	checkReads(t, changed, split, lenient, "a: the type")
+
+	// One declaration of a property is enough, also if it is compared as a whole.
+	const twice = `{"allOf":[{"properties":{"a":{}}}],"properties":{"a":{"unevaluatedProperties":false}`
+	checkReads(t, mustParse(t, schema.JSON, twice+`,"b":false}}`), mustParse(t, schema.JSON, twice+`}}`), lenient, "")
 }
 
 func TestCheckReadsFollowsImports(t *testing.T) {

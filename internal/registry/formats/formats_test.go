@@ -111,6 +111,8 @@ func TestParseRejectsInvalidSchemas(t *testing.T) {
 		{schema.Avro, withDefault(`{"type":"array","items":"long"}`, "[1e1]"), `"f": the default`, true},
 		{schema.JSON, `{"properties":{"a":{"type":"text"}}}`, `"a": type: the value must be`, true},
 		{schema.JSON, `{"required":true}`, "required", true},
+		{schema.JSON, `{"pattern":"(["}`, `pattern: "([" is not a valid regular expression`, true},
+		{schema.JSON, `{"patternProperties":{"*":{}}}`, "nothing to repeat", true},
 		{schema.JSON, `{"$ref":"#"}`, "leads back to itself", true},
 		{schema.JSON, `{"anyOf":[{"type":"null"},{"$ref":"#"}]}`, "leads back to itself", true},
 		{schema.JSON, `{"$ref":"#/a"}`, "does not exist", false},

@@ -11,10 +11,14 @@ import (
 
 // comparison checks that the reader accepts the values that the writer accepts. The check is
 // structural, so it rejects some rewrites that are equivalent.
-type comparison struct{ *bounded.Comparison }
+type comparison struct {
+	*bounded.Comparison
+	patterns     map[string]namePattern
+	conjunctions map[string]*node
+}
 
 func (p *parsed) CheckReads(writer schema.Parsed, options schema.CompareOptions) []schema.Incompatibility {
-	c := comparison{bounded.NewComparison(options)}
+	c := comparison{bounded.NewComparison(options), map[string]namePattern{}, map[string]*node{}}
 	c.compare("", p.root, writer.(*parsed).root)
 	return c.Result()
 }
@@ -98,66 +102,29 @@ func (c comparison) compareWriterBranches(reader, writer *node) {
 
 	for i, branch := range writer.branches {
 		// Most branches keep their position, which saves a search.
-		if i >= len(reader.branches) || !c.reads(reader.branches[i], branch) {
+		if i < len(reader.branches) && c.reads(reader.branches[i], branch) {
+			continue
+		}
+
+		// A choice within a conjunction is not the counterpart of the reader's choice.
+		if reader.branches == nil || len(c.leaves(branch)) == 1 {
 			c.compare("", reader, branch)
+		} else if !c.reads(reader, branch) {
+			c.reportBranch(reader, branch, c.possibleTypes(branch))
 		}
 	}
 }
 
-// compareWriterParts passes if one part of the writer's conjunction satisfies the reader. If some
-// parts declare the reader's properties, only they count, because the lenient policy would accept
-// any unrelated part.
-func (c comparison) compareWriterParts(reader, writer *node) {
-	if slices.ContainsFunc(reader.branches, func(branch *node) bool { return c.reads(branch, writer) }) {
-		return
-	}
-
-	parts := slices.DeleteFunc(c.flatten(writer), func(part *node) bool { return part.all != nil })
-	related := slices.DeleteFunc(slices.Clone(parts), func(part *node) bool { return !c.related(reader, part) })
-	if len(related) > 0 {
-		parts = related
-	}
-
-	if len(parts) > 0 && !slices.ContainsFunc(parts, func(part *node) bool { return c.reads(reader, part) }) {
-		c.compare("", reader, parts[0])
-	} else if c.IsLenient && len(parts) > 1 {
-		c.compareDeclaredProperties(reader, parts)
-	}
-}
-
-// compareDeclaredProperties checks each of the reader's properties against the parts that declare
-// it. Under the lenient policy, a part satisfies the reader without declaring all of them.
-func (c comparison) compareDeclaredProperties(reader *node, parts []*node) {
-	properties := keyword[members](reader, "properties")
-	for _, name := range properties.names {
-		var declared []*node
-		for _, part := range parts {
-			if !c.SpendOn(name) {
-				return
-			}
-			if n := keyword[members](part, "properties").nodes[name]; n != nil {
-				declared = append(declared, n)
-			}
-		}
-
-		isRead := func(n *node) bool { return c.reads(properties.nodes[name], n) }
-		if len(declared) > 0 && !slices.ContainsFunc(declared, isRead) {
-			c.compare(name, properties.nodes[name], declared[0])
-		}
-	}
-}
-
-// related reports whether the writer's part is a choice like the reader, or shares a property with
-// the reader.
-func (c comparison) related(reader, part *node) bool {
-	if reader.branches != nil {
-		return part.branches != nil
-	}
-
-	declared := keyword[members](part, "properties")
-	return slices.ContainsFunc(keyword[members](reader, "properties").names, func(name string) bool {
-		return !c.SpendOn(name) || declared.nodes[name] != nil
+// reportBranch explains why no branch reads the writer. It gives details if only one could.
+func (c comparison) reportBranch(reader, writer *node, types typeSet) {
+	candidates := slices.DeleteFunc(slices.Clone(reader.branches), func(branch *node) bool {
+		return c.possibleTypes(branch)&types == 0
 	})
+	if len(candidates) == 1 {
+		c.compare("", candidates[0], writer)
+	} else {
+		c.Report("", branchMissing, types.String(), types.String())
+	}
 }
 
 // compareReaderBranches looks for a branch that reads each of the writer's types.
@@ -178,14 +145,7 @@ func (c comparison) compareReaderBranches(reader, writer *node) {
 			continue
 		}
 
-		candidates := slices.DeleteFunc(slices.Clone(reader.branches), func(branch *node) bool {
-			return c.possibleTypes(branch)&types == 0
-		})
-		if len(candidates) == 1 {
-			c.compare("", candidates[0], narrowed)
-		} else {
-			c.Report("", branchMissing, types.String(), types.String())
-		}
+		c.reportBranch(reader, narrowed, types)
 	}
 }
 

@@ -21,17 +21,19 @@ var bounds = []bound{
 	{"minProperties", "", objects, 1}, {"maxProperties", "", objects, -1},
 }
 
-// opaqueKeywords lists the validating keywords in which any change is incompatible.
+// opaqueKeywords lists the keywords that a reader may omit, but not add or change. The other
+// keywords of a group have no effect without the first.
 var opaqueKeywords = []struct {
 	types typeSet
 	keys  []string
 }{
-	{allTypes, []string{"not", "if", "then", "else", "$ref"}},
+	{allTypes, []string{"not"}}, {allTypes, []string{"if"}}, {allTypes, []string{"$ref"}},
 	{texts, []string{"pattern"}},
-	{arrays, []string{"contains", "minContains", "maxContains", "unevaluatedItems"}},
-	{objects, []string{"patternProperties", "propertyNames", "unevaluatedProperties"}},
-	{objects, []string{"dependencies", "dependentRequired", "dependentSchemas"}},
+	{arrays, []string{"contains", "minContains", "maxContains"}},
 }
+
+// anyText is the schema of a property's name.
+var anyText = &node{types: texts}
 
 func keyword[T any](n *node, key string) T {
 	value, _ := n.keywords[key].(T)
@@ -69,13 +71,63 @@ func (c comparison) comparePlain(reader, writer *node) {
 	}
 	if writer.types&objects != 0 {
 		c.compareProperties(reader, writer)
+		c.comparePropertyNames(reader, writer)
+		c.compareDependencies(reader, writer)
 	}
 
 	for _, group := range opaqueKeywords {
 		for _, key := range group.keys {
-			if writer.types&group.types != 0 && !c.equal(reader.keywords[key], writer.keywords[key]) {
-				c.Report("", keywordChanged, key, key)
+			if writer.types&group.types != 0 && reader.keywords[group.keys[0]] != nil {
+				c.compareOpaque(key, reader, writer)
 			}
+		}
+	}
+
+	if condition := reader.keywords["if"]; condition != nil && c.equal(condition, writer.keywords["if"]) {
+		c.compareConditional("then", keyword[*node](reader, "then"), keyword[*node](writer, "then"))
+		c.compareConditional("else", keyword[*node](reader, "else"), keyword[*node](writer, "else"))
+	}
+}
+
+func (c comparison) compareOpaque(key string, reader, writer *node) {
+	switch {
+	case c.equal(reader.keywords[key], writer.keywords[key]):
+	case writer.keywords[key] == nil:
+		c.Report("", keywordOnlyInReader, key, key)
+	default:
+		c.Report("", keywordChanged, key, key)
+	}
+}
+
+// compareConditional compares two subschemas that apply under the same condition. Either may be
+// nil. The details of a failure could be wrong, because the enclosing schema applies as well.
+func (c comparison) compareConditional(key string, reader, writer *node) {
+	switch {
+	case reader == nil || c.reads(reader, cmp.Or(writer, anything)):
+	case writer == nil:
+		c.Report("", keywordOnlyInReader, key, key)
+	default:
+		c.Report("", keywordChanged, key, key)
+	}
+}
+
+func (c comparison) comparePropertyNames(reader, writer *node) {
+	const key = "propertyNames"
+	switch read, written := keyword[*node](reader, key), keyword[*node](writer, key); {
+	case read == nil:
+	case written == nil:
+		c.require("", read, anyText, keywordOnlyInReader, key)
+	default:
+		c.compare(key, read, c.conjunction([]*node{written, anyText}))
+	}
+}
+
+func (c comparison) compareDependencies(reader, writer *node) {
+	for _, key := range []string{"dependencies", "dependentRequired", "dependentSchemas"} {
+		read, written := keyword[members](reader, key), keyword[members](writer, key)
+		for i := 0; i < len(read.names) && c.SpendOn(read.names[i]); i++ {
+			name := read.names[i]
+			c.compareConditional(key+"."+name, read.nodes[name], written.nodes[name])
 		}
 	}
 }
@@ -165,68 +217,4 @@ func (c comparison) compareItems(reader, writer *node) {
 	}
 
 	c.compare("[]", reader.subschema("items"), writer.subschema("items"))
-}
-
-func (c comparison) compareProperties(reader, writer *node) {
-	read, written := keyword[members](reader, "properties"), keyword[members](writer, "properties")
-	readRest, writtenRest := reader.subschema("additionalProperties"), writer.subschema("additionalProperties")
-
-	for _, name := range keyword[[]string](reader, "required") {
-		if !c.SpendOn(name) {
-			return
-		}
-
-		hasDefault := read.nodes[name] != nil && read.nodes[name].hasDefault
-		if !hasDefault && !contains(keyword[[]string](writer, "required"), name) {
-			c.Report(name, requiredByReader, "", "")
-		}
-	}
-
-	for _, name := range written.names {
-		if !c.SpendOn(name) {
-			return
-		}
-
-		if read.nodes[name] == nil && readRest == nothing && written.nodes[name] != nothing {
-			c.Report(name, missingInClosedObject, "", "")
-		} else {
-			c.compare(name, cmp.Or(read.nodes[name], readRest), written.nodes[name])
-		}
-	}
-
-	for _, name := range read.names {
-		if !c.SpendOn(name) {
-			return
-		}
-		if written.nodes[name] == nil {
-			c.compareUndeclared(name, read.nodes[name], writer)
-		}
-	}
-
-	if readRest == nothing && writtenRest != nothing {
-		c.Report("", constraintChanged, "additionalProperties: false", "additional properties allowed")
-	} else {
-		c.compare("additionalProperties", readRest, writtenRest)
-	}
-}
-
-// compareUndeclared checks a property that only the reader declares.
-func (c comparison) compareUndeclared(name string, property, writer *node) {
-	rest := writer.subschema("additionalProperties")
-	if !rest.acceptsAnything() {
-		c.compare(name, property, rest)
-	} else if !c.IsLenient && !c.reads(property, rest) {
-		c.Report(name, missingInOpenObject, "", "")
-	}
-
-	// Patterns are never run, so the name is assumed to match all of them.
-	patterns := keyword[members](writer, "patternProperties")
-	for _, pattern := range patterns.names {
-		if !c.SpendOn(pattern) {
-			return
-		}
-		if !c.IsLenient && !c.reads(property, patterns.nodes[pattern]) {
-			c.Report(name, mayMatchPattern, pattern, pattern)
-		}
-	}
 }

@@ -150,7 +150,7 @@ func describeKind(failed library.ErrorKind) string {
 	return bounded.Printable(bounded.Shorten(reason, shownReasonBytesMax))
 }
 
-// addPath follows the path through the value, to tell an array's index from an object's key.
+// addPath follows the path through the value, to distinguish an index from a key.
 func addPath(misfit error, value any, path []string) error {
 	if len(path) == 0 {
 		return misfit

@@ -106,6 +106,10 @@ func (p *parser) parseKeyword(key string, value any, base *url.URL) (any, error)
 
 		return expect(n, isText, "a string")
 	case "pattern":
+		if isText && !p.isStored {
+			return value, checkPattern(text)
+		}
+
 		return expect(value, isText, "a string")
 	case "uniqueItems":
 		return expect(value, isBool, "a boolean")
@@ -236,6 +240,13 @@ func (p *parser) parseMembers(key string, value any, base *url.URL) (_ any, err 
 
 	m := members{names: slices.Sorted(maps.Keys(object)), nodes: map[string]*node{}}
 	for _, name := range m.names {
+		if key == "patternProperties" && !p.isStored {
+			err = checkPattern(name)
+			if err != nil {
+				return nil, err
+			}
+		}
+
 		required, ok := sortNames(object[name])
 		if ok && (key == "dependencies" || key == "dependentRequired") {
 			m.nodes[name] = newPlainNode(map[string]any{"required": required})

@@ -38,6 +38,16 @@ var (
 			Fix:    "keep {old} as it was",
 		},
 	}
+	keywordOnlyInReader = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the keyword {new} was added, which the registry cannot prove compatible",
+			Fix:    "remove {new}",
+		},
+		Forward: bounded.Message{
+			Reason: "the keyword {old} was removed, which the registry cannot prove compatible",
+			Fix:    "keep {old}, or use the level BACKWARD",
+		},
+	}
 	unevaluatedChanged = bounded.Rule{
 		Backward: bounded.Message{
 			Reason: "a schema with {new} changed, which the registry cannot prove compatible",
@@ -72,6 +82,72 @@ var (
 		Forward: bounded.Message{
 			Reason: "the property was removed from an open object, so new records may hold any value under its name",
 			Fix:    "keep the property, use additionalProperties: false, or set compatibilityPolicy: LENIENT",
+		},
+	}
+	missingInParts = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the property was added, but no part of the old allOf or $ref limits its value",
+			Fix:    "use additionalProperties: false from the first version on, or set compatibilityPolicy: LENIENT",
+		},
+		Forward: bounded.Message{
+			Reason: "the property was removed, and no part of the new allOf or $ref limits its value",
+			Fix:    "keep the property, or set compatibilityPolicy: LENIENT",
+		},
+	}
+	restRejectsProperty = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the property was removed, and additionalProperties does not accept all its old values",
+			Fix:    "keep the property",
+		},
+		Forward: bounded.Message{
+			Reason: "the property was added, but the old additionalProperties does not accept all its values",
+			Fix:    "give the property the schema of additionalProperties, or use the level BACKWARD",
+		},
+	}
+	propertyRejectsRest = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the property was added, and does not accept all values of the old additionalProperties",
+			Fix:    "give the property the schema of additionalProperties",
+		},
+		Forward: bounded.Message{
+			Reason: "the property was removed, and did not accept all values of additionalProperties",
+			Fix:    "keep the property",
+		},
+	}
+	patternRejectsProperty = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the added patternProperties {new} may apply to the property, and reject its old values",
+			Fix:    "remove the pattern, or let it accept these values",
+		},
+		Forward: bounded.Message{
+			Reason: "the removed patternProperties {old} may apply to the property, and reject its new values",
+			Fix:    "keep the pattern",
+		},
+	}
+	patternOnlyInReader = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the pattern was added, and may reject values that old records hold under its names",
+			Fix:    "remove the pattern, or let it accept these values",
+		},
+		Forward: bounded.Message{
+			Reason: "the pattern was removed, and may reject values that new records hold under its names",
+			Fix:    "keep the pattern",
+		},
+	}
+	patternOnlyInWriter = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the pattern was removed, and additionalProperties does not accept all its old values",
+			Fix:    "keep the pattern",
+		},
+		Forward: bounded.Message{
+			Reason: "the pattern was added, but the old additionalProperties does not accept all its values",
+			Fix:    "remove the pattern, or use the level BACKWARD",
+		},
+	}
+	matchesPattern = bounded.Rule{
+		Backward: bounded.Message{
+			Reason: "the property is in only one version, and is stricter than patternProperties {old}",
+			Fix:    "give the property the pattern's schema, or set compatibilityPolicy: LENIENT",
 		},
 	}
 	mayMatchPattern = bounded.Rule{
