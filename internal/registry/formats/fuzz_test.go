@@ -11,7 +11,14 @@ import (
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
-func FuzzAvro(f *testing.F)       { fuzzLanguage(f, schema.Avro) }
+func FuzzAvro(f *testing.F) {
+	for _, c := range repairCases {
+		f.Add(c.text, c.want, []byte{0})
+	}
+
+	fuzzLanguage(f, schema.Avro)
+}
+
 func FuzzJSONSchema(f *testing.F) { fuzzLanguage(f, schema.JSON) }
 
 func FuzzProtobuf(f *testing.F) {

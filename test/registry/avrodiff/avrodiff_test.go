@@ -14,27 +14,34 @@ import (
 
 var seed = flag.Uint64("pair-seed", 1, "seed of the generated schema pairs")
 
-func TestCompatibilityMatchesApacheAvro(t *testing.T) {
+// runJava runs a program of testdata, which prints one line for each line of input.
+func runJava(t *testing.T, program string, lines []string) []string {
 	jars := os.Getenv("AVRO_TEST_JARS")
 	if jars == "" {
 		t.Skip("AVRO_TEST_JARS is not set; run make test-registry-avro")
 	}
 
-	pairs := generatePairs(*seed, 10_000)
-	var input, stderr strings.Builder
-	for _, pair := range pairs {
-		input.WriteString(pair[0] + "\t" + pair[1] + "\n")
-	}
-
-	java := exec.CommandContext(t.Context(), "java", "-cp", filepath.Join(jars, "*"), "testdata/Check.java")
-	java.Stdin = strings.NewReader(input.String())
+	var stderr strings.Builder
+	java := exec.CommandContext(t.Context(), "java", "-cp", filepath.Join(jars, "*"), "testdata/"+program+".java")
+	java.Stdin = strings.NewReader(strings.Join(lines, "\n"))
 	java.Stderr = &stderr
 	output, err := java.Output()
-	results := strings.Fields(string(output))
-	if err != nil || len(results) != len(pairs) {
-		t.Fatalf("java returned %d results, want %d: %v\n%s", len(results), len(pairs), err, &stderr)
+	results := strings.Split(strings.TrimSpace(string(output)), "\n")
+	if err != nil || len(results) != len(lines) {
+		t.Fatalf("java returned %d results, want %d: %v\n%s", len(results), len(lines), err, &stderr)
 	}
 
+	return results
+}
+
+func TestCompatibilityMatchesApacheAvro(t *testing.T) {
+	pairs := generatePairs(*seed, 10_000)
+	var lines []string
+	for _, pair := range pairs {
+		lines = append(lines, pair[0]+"\t"+pair[1])
+	}
+
+	results := runJava(t, "Check", lines)
 	counts := map[string]int{}
 	for i, pair := range pairs {
 		counts[results[i]]++

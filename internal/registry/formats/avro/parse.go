@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
@@ -17,29 +18,59 @@ type parser struct {
 	isStored bool
 }
 
-// Parse parses an Avro schema whose size the caller has checked.
+// Parse parses an Avro schema whose size the caller has checked. If only Java's parser accepts the
+// text, the result's Text is a repaired schema that all clients can parse.
 func Parse(source schema.Source) (schema.Parsed, error) {
-	p := parser{named: map[name]*node{}, isStored: true}
-	for _, imported := range source.Imports {
-		_, _, err := p.parseDocument(imported.Text)
-		if err != nil {
-			return nil, fmt.Errorf("reference %q: %w", imported.Name, err)
-		}
+	// A valid schema is never repaired, because that could change its normal form.
+	result, err := parseStrictly(source)
+	if err == nil {
+		return result, nil
 	}
 
-	p.isStored = source.IsStored
-	root, normal, err := p.parseDocument(source.Text)
+	source, err = repair(source)
+	if err != nil {
+		return nil, err
+	}
+	if len(source.Text) > schema.TextBytesMax {
+		return nil, fmt.Errorf("with each type defined at its first use, the schema exceeds the limit of %d bytes",
+			schema.TextBytesMax)
+	}
+
+	result, err = parseStrictly(source)
 	if err != nil {
 		return nil, err
 	}
 
-	err = checkDefaults(p.defaults)
+	result.Source = strings.TrimSpace(result.Source)
+	return result, nil
+}
+
+func parseStrictly(source schema.Source) (*parsed, error) {
+	_, root, normal, err := parseAll(source.Text, source.Imports, source.IsStored)
 	if err != nil {
 		return nil, err
 	}
 
 	forms, err := bounded.NewForms(source.Text, normal)
 	return &parsed{Forms: forms, root: root}, err
+}
+
+func parseAll(text string, imports []schema.Import, isStored bool) (p *parser, root *node, normal any, err error) {
+	p = &parser{named: map[name]*node{}, isStored: true}
+	for _, imported := range imports {
+		_, _, err = p.parseDocument(imported.Text)
+		if err != nil {
+			return nil, nil, nil, fmt.Errorf("reference %q: %w", imported.Name, err)
+		}
+	}
+
+	p.isStored = isStored
+	root, normal, err = p.parseDocument(text)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+
+	return p, root, normal, checkDefaults(p.defaults)
 }
 
 func (p *parser) parseDocument(text string) (*node, any, error) {
@@ -77,7 +108,7 @@ func (p *parser) resolve(text, namespace string) (*node, any, error) {
 		}
 	}
 
-	return nil, nil, fmt.Errorf("unknown type %.200q; define it before its first use, or add a reference", text)
+	return nil, nil, fmt.Errorf("unknown type %.200q; define it, or add a reference", text)
 }
 
 func (p *parser) parseUnion(values []any, namespace string) (*node, any, error) {
