@@ -53,7 +53,8 @@ func TestAppendEncodeFlags(t *testing.T) {
 	f.want("schema register two "+f.writeFile("two.proto", `message A {} message B { optional bool b = 1; }`), 0, "")
 
 	for flags, want := range map[string]string{
-		"": "--registry requires", "--encode-key": "requires --key", "--encode --key-subject n": "requires --encode-key",
+		"": "--registry requires", "--encode-key": "requires --key",
+		"--encode --key-subject n":    "requires --encode-key",
 		"--encode --schema-version 0": "at least 1", "--encode-key --key k": "cannot encode --key",
 	} {
 		f.wantAppend(flags, "", 2, want)

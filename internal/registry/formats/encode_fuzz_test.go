@@ -47,7 +47,8 @@ func fuzzEncoder(f *testing.F, language schema.Type) {
 
 		// An Avro default can violate its logical type, such as "" for a UUID.
 		payload, err = encode(decoded)
-		if isOverLimit(err) || err != nil && strings.Contains(text, "logicalType") && strings.Contains(text, "default") {
+		hasLogicalDefault := strings.Contains(text, "logicalType") && strings.Contains(text, "default")
+		if isOverLimit(err) || err != nil && hasLogicalDefault {
 			return
 		}
 		if err != nil {

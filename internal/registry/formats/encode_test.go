@@ -63,7 +63,8 @@ var encodeCases = map[schema.Type][]encodeCase{
 			"\x00\x12\x01x\x18\x00"},
 		{message(`uint64 a = 1; M b = 2;`), `{"a":"18446744073709551615","b":null}`,
 			"\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"},
-		{orderProto, `{"counts":[1,2],"notes":{"0":{"rank":-2}}}`, "\x00\x1a\x06\x08\x00\x12\x02\x08\x03\x32\x02\x01\x02"},
+		{orderProto, `{"counts":[1,2],"notes":{"0":{"rank":-2}}}`,
+			"\x00\x1a\x06\x08\x00\x12\x02\x08\x03\x32\x02\x01\x02"},
 		{moneyProto, `{"d":-1.50}`, "\x00\x0a\x08\x0a\x02\xff\x6a\x10\x03\x18\x02"},
 		{moneyProto, `{"d":{"value":"AQ==","scale":2}}`, "\x00\x0a\x05\x0a\x01\x01\x18\x02"},
 		{`message M { optional group G = 1 { required int32 a = 2; } }`, `{"g":{"a":0}}`, "\x00\x0b\x10\x00\x0c"},
@@ -260,7 +261,8 @@ func TestLimitsOnEncoding(t *testing.T) {
 			{`{"pattern":"` + strings.Repeat("a", 20_000) + `"}`, `""`, "16384 bytes"},
 			{closed(series(9_990, `"p§":{}`, ",")), `{}`, ""},
 			{closed(series(10_000, `"p§":{}`, ",")), `{}`, "10000 objects"},
-			{closed(`"` + strings.Repeat("a", 500_000) + `":` + closed(series(1000, `"p§":{}`, ","))), `{}`, "pointers"},
+			{closed(`"` + strings.Repeat("a", 500_000) + `":` + closed(series(1000, `"p§":{}`, ","))),
+				`{}`, "pointers"},
 		},
 	} {
 		for i, c := range cases {

@@ -12,7 +12,8 @@ var repairCases = []struct{ text, want string }{
 	{"/*\n * License \"\n */\n{\"type\":/**/\"int\", // why\n\"doc\":\"a//b \\\" /*\"} // end",
 		"{\"type\": \"int\", \n\"doc\":\"a//b \\\" /*\"}"},
 	{record(`{"name":"a","type":["null","S"]},{"name":"b","type":` + fixedS + `}`),
-		record(`{"name":"a","type":["null",{"type":"fixed","name":"S","namespace":"","size":1}]},{"name":"b","type":"S"}`)},
+		record(`{"name":"a","type":["null",{"type":"fixed","name":"S","namespace":"","size":1}]},` +
+			`{"name":"b","type":"S"}`)},
 	{record(`{"name":"a","type":"n.S"},{"name":"b","type":{"type":"record","name":"n.T","fields":[
 		{"name":"c","type":` + fixedS + `}]}}`),
 		record(`{"name":"a","type":{"type":"fixed","name":"S","namespace":"n","size":1}},` +

@@ -38,8 +38,9 @@ type Parser func(Source) (Parsed, error)
 type Parsed interface {
 	// NormalForm is equal for all spellings of a schema. It does not cover the imports.
 	NormalForm() string
-	// Text returns the schema as source text that all clients can parse, so an Avro schema loses its
-	// comments. Serialized returns a Protobuf schema's descriptor in base64, and otherwise the text.
+	// Text returns the schema as source text that all clients can parse, so an Avro schema loses
+	// its comments. Serialized returns a Protobuf schema's descriptor in base64, and the text of
+	// any other schema.
 	Text() (string, error)
 	Serialized() (string, error)
 	// CheckReads returns the reasons why this schema cannot read data of the writer's schema.

@@ -2,7 +2,6 @@ package records
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -370,23 +369,6 @@ func (a *appendOptions) appendLines(
 			return fmt.Errorf("line %d: %w", in.lineNumber, err)
 		}
 	}
-}
-
-func (a *appendOptions) recordFromLine(line []byte) client.Record {
-	r := client.Record{Value: line}
-	if a.keyFlagGiven {
-		r.Key = []byte(a.key)
-	} else if a.keySeparator != "" {
-		if key, value, ok := bytes.Cut(line, []byte(a.keySeparator)); ok {
-			r.Key = key
-			r.Value = value
-		}
-	}
-
-	if a.emptyValueIsTombstone && r.Key != nil && len(r.Value) == 0 {
-		r.Value = nil
-	}
-	return r
 }
 
 // ackTracker handles the producer's acknowledgments for "mrctl append". It counts the acknowledged

@@ -106,7 +106,8 @@ func (a *appendOptions) loadEncoders(ctx context.Context) error {
 		subject := cmp.Or(e.subject, a.topic+"-"+e.part)
 		e.encode, err = schemas.NewEncoder(ctx, subject, e.version, e.message)
 		if registry.CodeOf(err) == registry.SubjectNotFound {
-			return fmt.Errorf("cannot encode %ss: %w; register a schema, or pass --%ssubject", e.part, err, e.flagPrefix)
+			return fmt.Errorf("cannot encode %ss: %w; register a schema, or pass --%ssubject",
+				e.part, err, e.flagPrefix)
 		}
 		if err != nil {
 			return fmt.Errorf("cannot encode %ss with subject %q: %w", e.part, subject, err)
@@ -157,6 +158,23 @@ func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error)
 		}
 		return record, nil
 	}
+}
+
+func (a *appendOptions) recordFromLine(line []byte) client.Record {
+	r := client.Record{Value: line}
+	if a.keyFlagGiven {
+		r.Key = []byte(a.key)
+	} else if a.keySeparator != "" {
+		if key, value, ok := bytes.Cut(line, []byte(a.keySeparator)); ok {
+			r.Key = key
+			r.Value = value
+		}
+	}
+
+	if a.emptyValueIsTombstone && r.Key != nil && len(r.Value) == 0 {
+		r.Value = nil
+	}
+	return r
 }
 
 // apply replaces JSON with its encoded form. A missing key and a tombstone stay null.

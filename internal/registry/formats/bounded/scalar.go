@@ -9,11 +9,13 @@ import (
 	"strings"
 )
 
+// A larger decimal is shown as bytes, because the conversion takes more than linear time.
 const (
-	// A larger decimal is shown as bytes, because the conversion takes more than linear time.
 	DecimalBytesMax = 128
 	DecimalScaleMax = 400
+)
 
+const (
 	// These limits of a number in a record's JSON cover every decimal that is shown as a number.
 	recordNumberBytesMax = 1000
 	recordExponentMax    = 1000

@@ -61,7 +61,8 @@ func findMessage(file protoreflect.FileDescriptor, name string) (protoreflect.Me
 	for part := range strings.SplitSeq(relative, ".") {
 		message = scope.ByName(protoreflect.Name(part))
 		if message == nil || message.IsMapEntry() {
-			return nil, fmt.Errorf("the schema declares no message %.200q; use a name such as %s", name, first.FullName())
+			return nil, fmt.Errorf("the schema declares no message %.200q; use a name such as %s",
+				name, first.FullName())
 		}
 
 		scope = message.Messages()
