@@ -12,11 +12,10 @@ var repairCases = []struct{ text, want string }{
 	{"/*\n * License \"\n */\n{\"type\":/**/\"int\", // why\n\"doc\":\"a//b \\\" /*\"} // end",
 		"{\"type\": \"int\", \n\"doc\":\"a//b \\\" /*\"}"},
 	{record(`{"name":"a","type":["null","S"]},{"name":"b","type":` + fixedS + `}`),
-		record(`{"name":"a","type":["null",{"type":"fixed","name":"S","namespace":"","size":1}]},` +
-			`{"name":"b","type":"S"}`)},
+		record(`{"name":"a","type":["null",` + fixedS + `]},{"name":"b","type":"S"}`)},
 	{record(`{"name":"a","type":"n.S"},{"name":"b","type":{"type":"record","name":"n.T","fields":[
 		{"name":"c","type":` + fixedS + `}]}}`),
-		record(`{"name":"a","type":{"type":"fixed","name":"S","namespace":"n","size":1}},` +
+		record(`{"name":"a","type":{"type":"fixed","name":"n.S","size":1}},` +
 			`{"name":"b","type":{"type":"record","name":"n.T","fields":[{"name":"c","type":"S"}]}}`)},
 	{withDefault(`"double"`, `"0.0"`), withDefault(`"double"`, `0`)},
 	{withDefault(`"float"`, `" +1.5e3f"`), withDefault(`"float"`, `1500`)},

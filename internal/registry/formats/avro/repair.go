@@ -78,7 +78,7 @@ type rewriter struct {
 	defaults    map[fieldID]string
 	definitions map[name]*bounded.Value
 	written     map[name]bool
-	moved       map[*bounded.Value]bool
+	moved       map[*bounded.Value]string // the spelling of the name at the new place
 	isChanged   bool
 }
 
@@ -93,7 +93,7 @@ func rewrite(text string, defaults map[fieldID]string) (string, error) {
 		defaults:    defaults,
 		definitions: map[name]*bounded.Value{},
 		written:     map[name]bool{},
-		moved:       map[*bounded.Value]bool{},
+		moved:       map[*bounded.Value]string{},
 	}
 	r.collect(document, "")
 	r.writeType(document, "", 0)
@@ -174,7 +174,7 @@ func (r *rewriter) writeType(v *bounded.Value, namespace string, depth int) {
 		r.writeReference(v, namespace, depth)
 	case v.IsArray():
 		r.writeList(v, func(branch *bounded.Value) { r.writeType(branch, namespace, depth+1) })
-	case r.moved[v]:
+	case r.moved[v] != "":
 		r.Quote(defined.relativeTo(namespace))
 	case isNamed:
 		r.written[defined] = true
@@ -204,7 +204,7 @@ func (r *rewriter) writeReference(v *bounded.Value, namespace string, depth int)
 		return
 	}
 
-	r.isChanged, r.written[target], r.moved[definition] = true, true, true
+	r.isChanged, r.written[target], r.moved[definition] = true, true, target.relativeTo(namespace)
 	r.writeObject(definition, target, depth)
 }
 
@@ -214,16 +214,14 @@ func (r *rewriter) writeObject(v *bounded.Value, scope name, depth int) {
 
 	r.Raw("{")
 	for _, item := range v.Items {
-		if item.Key == "namespace" && r.moved[v] {
+		if item.Key == "namespace" && r.moved[v] != "" {
 			continue
 		}
 
 		r.Key(item.Key)
 		switch {
-		case item.Key == "name" && r.moved[v]:
-			r.Quote(scope.short)
-			r.Key("namespace")
-			r.Quote(scope.namespace)
+		case item.Key == "name" && r.moved[v] != "":
+			r.Quote(r.moved[v]) // Go's client rejects an empty "namespace"
 		case item.Key != children || children == "" || children == "fields" && !item.IsArray():
 			r.Raw(item.Raw)
 		case children == "fields":
