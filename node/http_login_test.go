@@ -27,7 +27,7 @@ func TestStartingNodeCallsNoPasswordWrong(t *testing.T) {
 		must(t, admin.CreateUser(t.Context(), "late", "a test password"))
 		c.Stop(1)
 		c.Stop(2)
-		c.Start(3)
+		c.StartWithoutWaiting(3)
 
 		statusOf := func(login, path string) int {
 			resp, err := newHTTPClient(t, nil).Get(fmt.Sprint("http://", login, "@", c.Configs[3].HTTPAddr, path))

@@ -45,9 +45,10 @@ func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {
 	mux.Handle(registryapi.PathPrefix, handler)
 	mux.Handle(registryapi.PathPrefix+"/", handler)
 
-	// The console has the page /schemas.
+	// These paths show that a client's URL lacks the prefix. /schemas is a page of the console.
 	for _, path := range []string{
-		"/subjects", "/subjects/", "/schemas/", "/compatibility/", "/config", "/config/", "/mode", "/mode/",
+		"/subjects", "/subjects/", "/schemas/ids/", "/schemas/guids/", "/schemas/types", "/compatibility/",
+		"/config", "/config/", "/mode", "/mode/",
 	} {
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			const message = "check the URL of the schema registry, which ends in " + registryapi.PathPrefix

@@ -41,7 +41,7 @@ func TestRegistryWithDuplicateID(t *testing.T) {
 		f.storeSchema("orders", 11, "$long")
 		f.storeSchema("clicks", 11, "$string")
 
-		f.wantHealthyWithNote("belong to several schemas: 11")
+		f.wantHealthyWithNote("IDs 11 belong to several schemas")
 		c.run(
 			`GET /schemas/ids/11?subject=orders => 200 {$long}`,
 			`GET /schemas/ids/11 => 200 {$string}`,
@@ -69,7 +69,7 @@ func TestRegistryKeepsNumberingOfEarlierRelease(t *testing.T) {
 		f.storeSchema("old", 7, "$file", oldHash)
 		f.storeSchema("confluent", 8, "$file")
 
-		f.wantHealthyWithNote("IDs are ambiguous: 7\"")
+		f.wantHealthyWithNote("IDs 7 are ambiguous")
 		c.run(
 			`GET /schemas/ids/7 => 200 int32\u003e x = 1; message A {} }`,
 			`POST /subjects/old/versions {$python} => 200 {"id":7}`,

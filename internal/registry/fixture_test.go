@@ -12,10 +12,11 @@ import (
 // letters is a schema language that ignores case. A reader needs all the letters of the writer.
 type letters struct {
 	schema.Parsed
-	text string
+	text, source string
 }
 
-func (l letters) NormalForm() string { return l.text }
+func (l letters) NormalForm() string    { return l.text }
+func (l letters) Text() (string, error) { return l.source, nil }
 
 func (l letters) CheckReads(writer schema.Parsed, _ schema.CompareOptions) []schema.Incompatibility {
 	if missing := strings.Trim(writer.NormalForm(), l.text); missing != "" {
@@ -39,7 +40,7 @@ func newFixture(t testing.TB) *fixture {
 
 func (f *fixture) parse(s schema.Source) (schema.Parsed, error) {
 	f.parses++
-	return letters{text: strings.ToLower(s.Text)}, nil
+	return letters{text: strings.ToLower(s.Text), source: s.Text}, nil
 }
 
 func (f *fixture) store(batch []byte) {

@@ -102,6 +102,8 @@ type candidate struct {
 	// strictErr is set if the schema passes only the relaxed checks for stored schemas. Such a
 	// schema can be looked up and imported, but not registered.
 	strictErr error
+	// unrepairedHash is the normalHash of the schema if another registry had stored it.
+	unrepairedHash string
 	// withDuplicateID is a version that a search has passed over, because its ID has two schemas.
 	withDuplicateID *Version
 }
@@ -163,7 +165,16 @@ func (c *candidate) parse() (err error) {
 	}
 
 	c.normalHash = c.hashWith(c.parsed.NormalForm())
-	return nil
+	c.unrepairedHash = c.normalHash
+	if text, err := c.repairedText(); err != nil || text == c.Text {
+		return err
+	}
+
+	stored, err := c.state.Parse(&c.Version, c.parser)
+	if err == nil {
+		c.unrepairedHash = c.hashWith(stored.NormalForm())
+	}
+	return err
 }
 
 // hasSchemaOf reports whether v is a spelling of the candidate's schema that the client can use.
@@ -181,7 +192,9 @@ func (c *candidate) numberingIfEqual(v *Version) (*schema.Numbering, error) {
 	if err := c.parse(); err != nil {
 		return nil, err
 	}
-	if v.Type != c.Type || v.normalHash != "" && v.normalHash != c.normalHash {
+
+	isOwn := func(hash string) bool { return hash == c.normalHash || hash == c.unrepairedHash }
+	if v.Type != c.Type || v.normalHash != "" && !isOwn(v.normalHash) {
 		return nil, nil
 	}
 	if v.normalHash != "" && v.Type != schema.Protobuf {
@@ -192,7 +205,7 @@ func (c *candidate) numberingIfEqual(v *Version) (*schema.Numbering, error) {
 	if CodeOf(err) == InvalidSchema {
 		return nil, nil // an invalid schema cannot equal the candidate, which is valid
 	}
-	if err != nil || v.hashWith(parsed.NormalForm()) != c.normalHash {
+	if err != nil || !isOwn(v.hashWith(parsed.NormalForm())) {
 		return nil, err
 	}
 	return new(schema.NumberingOf(parsed)), nil
@@ -220,7 +233,8 @@ func (c *candidate) findInSubject(withDeleted bool) (*Version, error) {
 		return nil, err
 	}
 
-	return c.findInLists(withDeleted, listByNormalHash(c.normalHash), listByNormalHash(""))
+	return c.findInLists(withDeleted, listByNormalHash(c.normalHash), listByNormalHash(c.unrepairedHash),
+		listByNormalHash(""))
 }
 
 func (c *candidate) findInLists(withDeleted bool, lists ...list) (*Version, error) {

@@ -156,8 +156,8 @@ func (c *candidate) prepareImport(r Request) (warnings []string, err error) {
 			parseErr))
 	case parseErr != nil:
 		return nil, parseErr
-	default:
-		err = c.dropComments()
+	case !json.Valid([]byte(c.Text)): // otherwise the text is copied as it is
+		err = c.repair()
 	}
 
 	c.ID = int(r.ID)
@@ -183,20 +183,30 @@ func (c *candidate) shareImportedID(other *Version, parseErr error) error {
 	return nil
 }
 
-// dropComments stores a parsed Avro schema as plain JSON, because only Java can parse comments.
-func (c *candidate) dropComments() error {
-	mayHaveComments := strings.Contains(c.Text, "//") || strings.Contains(c.Text, "/*")
-	if c.Type != schema.Avro || !mayHaveComments || json.Valid([]byte(c.Text)) {
-		return nil
-	}
-
-	text, err := c.parsed.Text()
-	if err != nil {
-		return Errorf(InvalidSchema, "invalid schema: %v", err)
+// repair replaces a parsed Avro schema that only Java accepts by a spelling for all clients.
+func (c *candidate) repair() error {
+	text, err := c.repairedText()
+	if err != nil || text == c.Text {
+		return err
 	}
 
 	c.setText(text)
 	return c.parse()
+}
+
+func (c *candidate) repairedText() (string, error) {
+	if c.Type != schema.Avro {
+		return c.Text, nil
+	}
+
+	text, err := c.parsed.Text()
+	if err != nil {
+		return "", Errorf(InvalidSchema, "invalid schema: %v", err)
+	}
+	if text == strings.ReplaceAll(c.Text, "\r\n", "\n") {
+		return c.Text, nil
+	}
+	return text, nil
 }
 
 func (c *candidate) prepareNew(w Writer) error {
@@ -218,7 +228,7 @@ func (c *candidate) prepareNew(w Writer) error {
 			c.Subject, c.state.Level(c.Subject), strings.Join(reasons, ". "))
 	}
 
-	if err := c.dropComments(); err != nil {
+	if err := c.repair(); err != nil {
 		return err
 	}
 

@@ -45,7 +45,7 @@ func (c *Console) newRecordDecoder(topic string) *recordDecoder {
 		defer cancel()
 		return c.cfg.Schemas.Parsed(ctx, ref)
 	}
-	return &recordDecoder{decoder: decoding.New(lookup, cachedSchemasMax), topic: topic}
+	return &recordDecoder{decoder: decoding.New(decoding.Typed(lookup), cachedSchemasMax), topic: topic}
 }
 
 // decode fills in the decoded key and value, with the permissions of the caller in ctx.

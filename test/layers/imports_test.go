@@ -77,7 +77,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "internal/mirror",
 		allowedImports: "internal/mirror/... client router/settings raftcore raftcore/compaction raftcore/metadata " +
-			"raftcore/diskspace " +
+			"raftcore/diskspace internal/topicdefaults " +
 			"raftcore/acl raftcore/coordinator proto/...",
 		allowedTestImports: "node client/backup raftcore/partition raftcore/recovery raftcore/store test/testkit/nodes",
 	},
@@ -284,7 +284,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "node/console",
 		allowedImports: "internal/recordshift internal/topicdefaults proto/... " +
-			"internal/registry/... node/internal/registryapi " +
+			"internal/registry/... node/internal/bodybudget node/internal/registryapi " +
 			"raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings",
 		allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes",
 	},
@@ -292,14 +292,18 @@ var importRules = []importRule{
 		packagePattern: "node",
 		allowedImports: "proto/... raftcore/... actors router/... internal/registry/... node/internal/registryapi " +
 			"transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console " +
-			"node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery",
+			"node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery " +
+			"node/internal/bodybudget",
 		allowedTestImports: "test/testkit/rot client client/backup transport/guard/guardtest transport/tlsfiles/issue",
 	},
 	{
 		packagePattern: "node/internal/registryapi",
-		allowedImports: "internal/registry internal/registry/schema internal/topicdefaults proto/... raftcore " +
+		allowedImports: "internal/registry internal/registry/decoding internal/registry/schema " +
+			"internal/topicdefaults node/internal/bodybudget proto/... raftcore " +
 			"raftcore/acl raftcore/metadata raftcore/recovery router/access router/reason",
+		allowedTestImports: "internal/registry/formats",
 	},
+	{packagePattern: "node/internal/bodybudget", allowedImports: ""},
 	{packagePattern: "node/internal/workers", allowedImports: ""},
 	{
 		packagePattern:     "node/internal/rollout",
@@ -311,7 +315,7 @@ var importRules = []importRule{
 	{packagePattern: "node/tracing", allowedImports: "proto/..."},
 	{
 		packagePattern:     "node/httpapi",
-		allowedImports:     "internal/jobjson proto/...",
+		allowedImports:     "internal/jobjson node/internal/bodybudget proto/...",
 		allowedTestImports: "node client raftcore test/testkit/nodes",
 	},
 	// The tests of package client may import node and raftcore, because an example starts a node,

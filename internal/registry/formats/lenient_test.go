@@ -34,6 +34,11 @@ func TestProtobufAcceptsJavaSpellings(t *testing.T) {
 			t.Errorf("Decode with %s = %s, %v, want %s", text, got, err, want)
 		}
 
+		encode, err := parsed.NewEncoder("")
+		checkError(t, text, err, "")
+		_, err = encode([]byte("{" + want + "}"))
+		checkError(t, want, err, "")
+
 		descriptor, err := parsed.Serialized()
 		checkError(t, text, err, "")
 		checkReads(t, parsed, mustParse(t, schema.Protobuf, descriptor), backward, "")

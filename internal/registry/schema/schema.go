@@ -41,15 +41,32 @@ type Parser func(Source) (Parsed, error)
 type Parsed interface {
 	// NormalForm is equal for all spellings of a schema. It does not cover the imports.
 	NormalForm() string
-	// Text returns the schema as source text. Serialized returns a Protobuf schema's descriptor in
-	// base64, and the text of any other schema.
+	// Text returns the schema as source text that all clients can parse, so an Avro schema loses
+	// its comments. Serialized returns a Protobuf schema's descriptor in base64, and the text of
+	// any other schema.
 	Text() (string, error)
 	Serialized() (string, error)
 	// CheckReads returns the reasons why this schema cannot read data of the writer's schema.
 	CheckReads(writer Parsed, options CompareOptions) []Incompatibility
 	// Decode converts the bytes after the schema ID to JSON, in bounded time and memory.
 	Decode(payload []byte) ([]byte, error)
+	// DecodeTyped is like Decode, but shows Avro times of day as text and Confluent's Protobuf
+	// decimals as numbers. It also names the branch of an Avro union if the value may not show it.
+	DecodeTyped(payload []byte) ([]byte, error)
+	// NewEncoder returns the inverse of Decode and DecodeTyped. message names a Protobuf message;
+	// the default is the first one. It must be empty for the other languages.
+	NewEncoder(message string) (Encoder, error)
 }
+
+// Resolvable is implemented by every result of formats.Parse.
+type Resolvable interface {
+	// Resolved returns an Avro schema with its references inlined, and the Text of any other schema.
+	Resolved() (string, error)
+}
+
+// Encoder converts one JSON value to the bytes after the schema ID, in bounded time and memory. If
+// the value does not fit the schema, the error names the field. It is not safe for concurrent use.
+type Encoder func(text []byte) ([]byte, error)
 
 // CompareOptions configures Parsed.CheckReads.
 type CompareOptions struct {

@@ -34,7 +34,7 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 
 	if ids := state.DuplicateIDs(); len(ids) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
-			What: "these schema IDs belong to several schemas: " + formatIDs(ids),
+			What: fmt.Sprintf("the schema IDs %s belong to several schemas", formatIDs(ids)),
 			Why: "another registry has assigned them twice, so a consumer that does not send its subject " +
 				"may get the wrong schema",
 			Try: "list the versions with GET /registry/schemas/ids/ID/versions. Register each schema again, which " +
@@ -45,7 +45,7 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 	ids, unchecked := s.checkNumberings(ctx, state)
 	if len(ids) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
-			What: "these Protobuf schema IDs are ambiguous: " + formatIDs(ids),
+			What: fmt.Sprintf("the Protobuf schema IDs %s are ambiguous", formatIDs(ids)),
 			Why: "an earlier release stored them for clients that disagree on the index of a nested message " +
 				"after a map, so a record of such a type may be read as another message",
 			Try: registry.OrderAdvice + ", register the file, rebuild its producers, and soft-delete the old version",

@@ -25,6 +25,8 @@ func converterOf(v *registry.Version, format string) func(schema.Parsed) (string
 		}
 	case format == formatWithMaps && isProtobuf && (v.IsDescriptor() || strings.Contains(v.Text, "map_entry")):
 		return func(p schema.Parsed) (string, error) { return p.(schema.Numbered).TextWithMaps() }
+	case format == formatResolved && v.Type == schema.Avro && len(v.References) > 0:
+		return func(p schema.Parsed) (string, error) { return p.(schema.Resolvable).Resolved() }
 	case v.IsDescriptor():
 		return schema.Parsed.Text
 	}
@@ -52,6 +54,9 @@ func (p *parserPool) render(
 	}
 
 	rendered := *v
+	if format == formatResolved && v.Type == schema.Avro {
+		rendered.References = nil // a client that loaded them would find each type twice
+	}
 	if rendered.Text, err = convert(parsed); err != nil {
 		return nil, registry.Errorf(registry.Internal, "cannot convert schema %d: %v", v.ID, err)
 	}

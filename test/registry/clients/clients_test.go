@@ -2,6 +2,7 @@ package clients
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -144,5 +145,16 @@ func TestProtobufSpellingsShareID(t *testing.T) {
 				reader.checkValue(t, "deserialize", c.url(2), r)
 			}
 		})
+	}
+}
+
+func TestPythonUsesGUIDInHeader(t *testing.T) {
+	c := startCluster(t, false)
+	python := c.startDrivers(t, "python")[0]
+	r := request{Topic: "customers", Schema: readSchema(t, "AVRO", "customer.avsc"), Value: object{"name": "Ada"}}
+	for _, r.AutoRegister = range []bool{true, false} {
+		if got := python.call(t, "exchangeWithHeader", c.url(0), r); !reflect.DeepEqual(got.Value, r.Value) {
+			t.Errorf("value with auto-registration %v = %+v, want %v", r.AutoRegister, got, r.Value)
+		}
 	}
 }

@@ -17,7 +17,7 @@ type object = map[string]any
 // request is one line of a driver's input. A driver creates a client for each request, so that no
 // schema comes from a cache.
 type request struct {
-	Action       string `json:"action"` // serialize, deserialize, or for Python also consume
+	Action       string `json:"action"` // serialize, deserialize, or another action of driver.py
 	URL          string `json:"url"`
 	User         string `json:"user"`
 	Password     string `json:"password"`

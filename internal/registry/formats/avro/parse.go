@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
@@ -17,29 +18,59 @@ type parser struct {
 	isStored bool
 }
 
-// Parse parses an Avro schema whose size the caller has checked.
+// Parse parses an Avro schema whose size the caller has checked. If only Java's parser accepts the
+// text, the result's Text is a repaired schema that all clients can parse.
 func Parse(source schema.Source) (schema.Parsed, error) {
-	p := parser{named: map[name]*node{}, isStored: true}
-	for _, imported := range source.Imports {
-		_, _, err := p.parseDocument(imported.Text)
-		if err != nil {
-			return nil, fmt.Errorf("reference %q: %w", imported.Name, err)
-		}
+	// A valid schema is never repaired, because that could change its normal form.
+	result, err := parseStrictly(source)
+	if err == nil {
+		return result, nil
 	}
 
-	p.isStored = source.IsStored
-	root, normal, err := p.parseDocument(source.Text)
+	source, err = repair(source)
+	if err != nil {
+		return nil, err
+	}
+	if len(source.Text) > schema.TextBytesMax {
+		return nil, fmt.Errorf("with each type defined at its first use, the schema exceeds the limit of %d bytes",
+			schema.TextBytesMax)
+	}
+
+	result, err = parseStrictly(source)
 	if err != nil {
 		return nil, err
 	}
 
-	err = checkDefaults(p.defaults)
+	result.Source = strings.TrimSpace(result.Source)
+	return result, nil
+}
+
+func parseStrictly(source schema.Source) (*parsed, error) {
+	_, root, normal, err := parseAll(source.Text, source.Imports, source.IsStored)
 	if err != nil {
 		return nil, err
 	}
 
 	forms, err := bounded.NewForms(source.Text, normal)
-	return &parsed{Forms: forms, root: root}, err
+	return &parsed{Forms: forms, root: root, imports: source.Imports}, err
+}
+
+func parseAll(text string, imports []schema.Import, isStored bool) (p *parser, root *node, normal any, err error) {
+	p = &parser{named: map[name]*node{}, isStored: true}
+	for _, imported := range imports {
+		_, _, err = p.parseDocument(imported.Text)
+		if err != nil {
+			return nil, nil, nil, fmt.Errorf("reference %q: %w", imported.Name, err)
+		}
+	}
+
+	p.isStored = isStored
+	root, normal, err = p.parseDocument(text)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+
+	return p, root, normal, checkDefaults(p.defaults)
 }
 
 func (p *parser) parseDocument(text string) (*node, any, error) {
@@ -77,7 +108,7 @@ func (p *parser) resolve(text, namespace string) (*node, any, error) {
 		}
 	}
 
-	return nil, nil, fmt.Errorf("unknown type %.200q; define it before its first use, or add a reference", text)
+	return nil, nil, fmt.Errorf("unknown type %.200q; define it, or add a reference", text)
 }
 
 func (p *parser) parseUnion(values []any, namespace string) (*node, any, error) {
@@ -100,6 +131,7 @@ func (p *parser) parseUnion(values []any, namespace string) (*node, any, error) 
 		union.branches = append(union.branches, branch)
 	}
 
+	union.indexBranches()
 	return union, values, nil
 }
 
@@ -110,7 +142,7 @@ func (p *parser) parseObject(object map[string]any, namespace string) (_ *node, 
 	}
 
 	n := &node{kind: kind}
-	n.logicalType, n.scale = parseLogicalType(object)
+	n.logicalType, n.precision, n.scale = parseLogicalType(object)
 
 	switch {
 	case kind == "array":
@@ -134,19 +166,19 @@ func (p *parser) parseObject(object map[string]any, namespace string) (_ *node, 
 }
 
 // parseLogicalType ignores a decimal type whose scale or precision is not an integer.
-func parseLogicalType(object map[string]any) (logicalType string, scale int64) {
+func parseLogicalType(object map[string]any) (logicalType string, precision, scale int64) {
 	logicalType, _ = object["logicalType"].(string)
 	if logicalType != "decimal" {
-		return logicalType, 0
+		return logicalType, 0, 0
 	}
 
 	scale, hasScale := expectInteger(object["scale"], 32)
-	_, hasPrecision := expectInteger(object["precision"], 32)
+	precision, hasPrecision := expectInteger(object["precision"], 32)
 	if !hasScale && object["scale"] != nil || !hasPrecision && object["precision"] != nil {
-		return "", 0
+		return "", 0, 0
 	}
 
-	return logicalType, scale
+	return logicalType, precision, scale
 }
 
 func (p *parser) parseNamed(n *node, object map[string]any, namespace string) error {
@@ -237,21 +269,21 @@ func (p *parser) parseEnum(n *node, object map[string]any) (err error) {
 		return err
 	}
 
-	n.symbolSet = map[string]bool{}
-	for _, symbol := range n.symbols {
+	n.symbolIndexes = map[string]int{}
+	for i, symbol := range n.symbols {
 		err = p.checkName(symbol)
 		if err != nil {
 			return err
 		}
-		if n.symbolSet[symbol] {
+		if n.hasSymbol(symbol) {
 			return fmt.Errorf("the symbol %q appears twice", symbol)
 		}
 
-		n.symbolSet[symbol] = true
+		n.symbolIndexes[symbol] = i
 	}
 
 	symbol, _ := object["default"].(string)
-	n.hasDefaultSymbol = n.symbolSet[symbol]
+	n.hasDefaultSymbol = n.hasSymbol(symbol)
 	if object["default"] != nil && !n.hasDefaultSymbol && !p.isStored {
 		return errors.New("the default must be one of the symbols")
 	}
@@ -303,7 +335,7 @@ func (p *parser) parseField(record *node, f *field, object map[string]any) error
 	f.aliases = normalizeAliases(object, aliases)
 
 	value, hasDefault := object["default"]
-	f.hasDefault = hasDefault
+	f.hasDefault, f.defaultValue = hasDefault, value
 	if hasDefault {
 		p.defaults = append(p.defaults, fieldDefault{record, f, value, p.isStored})
 	}

@@ -114,6 +114,14 @@ func escapeDuplicates(enums []*descriptorpb.EnumDescriptorProto) {
 	}
 }
 
+// findEnumValue also finds a value that escapeDuplicates has renamed.
+func findEnumValue(enum protoreflect.EnumDescriptor, name string) protoreflect.EnumValueDescriptor {
+	if value := enum.Values().ByName(protoreflect.Name(name)); value != nil {
+		return value
+	}
+	return enum.Values().ByName(protoreflect.Name(fmt.Sprint(name, duplicateEscape, enum.Index())))
+}
+
 // newLenientHandler returns a handler that ignores the errors with one of the texts. An operation that
 // has had only such errors returns reporter.ErrInvalidSource.
 func newLenientHandler(texts ...string) *reporter.Handler {

@@ -10,12 +10,14 @@ from collections.abc import Callable
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaException
-from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.schema_registry.common.protobuf import protobuf_to_decimal
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pool, json_format, message_factory
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import Message
 
 Object = dict[str, Any]
@@ -65,7 +67,18 @@ def deserialize(request: Object) -> Object:
 
     message = ProtobufDeserializer(message_class(request), schema_registry_client=client)(data, context)
     assert isinstance(message, Message)
+    if request["message"] == "shop.Price":
+        return {"value": protobuf_to_decimal(message.ListFields()[0][1])}
+
     return {"value": json_format.MessageToDict(message)}
+
+
+def exchange_with_header(request: Object) -> Object:
+    """Writes and reads an Avro record whose schema GUID is in a header."""
+    context = SerializationContext(request["topic"], MessageField.VALUE, [])
+    config = {"auto.register.schemas": request["autoRegister"], "schema.id.serializer": header_schema_id_serializer}
+    data = AvroSerializer(connect(request), Schema.from_dict(request["schema"]), conf=config)(request["value"], context)
+    return {"value": AvroDeserializer(connect(request))(data, context)}
 
 
 def consume(request: Object) -> Object:
@@ -88,13 +101,22 @@ ACTIONS: dict[str, Callable[[Object], Object]] = {
     "serialize": serialize,
     "deserialize": deserialize,
     "consume": consume,
+    "exchangeWithHeader": exchange_with_header,
 }
+
+
+def declare_price() -> None:
+    """Declares shop.Price without protoc, because the client has no source file for its Decimal."""
+    file = FileDescriptorProto(name="price.proto", package="shop", dependency=["confluent/type/decimal.proto"])
+    file.message_type.add(name="Price").field.add(name="amount", number=1, type_name=".confluent.type.Decimal")
+    descriptor_pool.Default().Add(file)
 
 
 def main() -> None:
     sys.path.append("schemas")
-    for generated in ["order_pb2", "event_pb2"]:
+    for generated in ["order_pb2", "event_pb2", "alert_pb2"]:
         importlib.import_module(generated)
+    declare_price()
 
     for line in sys.stdin:
         request = json.loads(line)
@@ -103,7 +125,7 @@ def main() -> None:
         except Exception:
             response = {"error": traceback.format_exc(limit=-2)}
 
-        print(json.dumps(response), flush=True)
+        print(json.dumps(response, default=str), flush=True)
 
 
 if __name__ == "__main__":

@@ -12,3 +12,12 @@ func (g guarded) TextWithMaps() (_ string, err error) {
 	}
 	return g.Parsed.Text()
 }
+
+func (g guarded) Resolved() (_ string, err error) {
+	defer finishCall("resolve the references", &err)
+
+	if resolvable, ok := g.Parsed.(schema.Resolvable); ok {
+		return resolvable.Resolved()
+	}
+	return g.Parsed.Text()
+}
