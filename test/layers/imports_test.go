@@ -29,6 +29,10 @@ var importRules = []importRule{
 	{packagePattern: "internal/namecheck", allowedImports: ""},
 	{packagePattern: "internal/quote", allowedImports: ""},
 	{packagePattern: "internal/registry", allowedImports: "internal/registry/schema proto/recordbatch"},
+	{
+		packagePattern: "internal/registry/decoding",
+		allowedImports: "internal/registry internal/registry/schema internal/registry/formats/... proto/recordbatch",
+	},
 	{packagePattern: "internal/registry/...", allowedImports: "internal/registry/schema internal/registry/formats/..."},
 	{packagePattern: "internal/jobjson", allowedImports: "proto/..."},
 	{packagePattern: "internal/remedy", allowedImports: ""},
