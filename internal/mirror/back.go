@@ -62,7 +62,14 @@ func Back(ctx context.Context, c *Clusters, names []string) (*BackResult, error)
 
 func (r *rollback) run(ctx context.Context) error {
 	// Neither cluster changes until all partitions have passed these checks.
+	open, err := r.listLocalTransactions(ctx)
+	if err != nil {
+		return err
+	}
 	if err := r.requireQuiet(ctx, backQuietPeriod); err != nil {
+		return err
+	}
+	if err := r.checkNoPendingOffsets(ctx, open); err != nil {
 		return err
 	}
 	if err := r.forEachPartition(ctx, (*backPartition).verify); err != nil {

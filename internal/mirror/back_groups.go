@@ -11,6 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // backGroup is a consumer group of this cluster with offsets in the selected topics.
@@ -171,4 +174,25 @@ func (r *rollback) commitGroup(ctx context.Context, name string, g *backGroup, s
 	defer cancel()
 
 	return kadm.NewClient(r.source.client).CommitAllOffsets(ctx, name, commits)
+}
+
+func (r *rollback) listLocalTransactions(ctx context.Context) ([]*multiraftv1.TransactionSummary, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	resp, err := r.local.ListTransactions(ctx, "", false)
+	return resp.GetTransactions(), err
+}
+
+// checkNoPendingOffsets fails if one of the transactions is still open, and has offsets. A transaction
+// does not reveal its consumer groups, but those of a running application end within a moment.
+func (r *rollback) checkNoPendingOffsets(ctx context.Context, earlier []*multiraftv1.TransactionSummary) error {
+	return cmp.Or(forEach(ctx, earlier, func(ctx context.Context, _ int, t *multiraftv1.TransactionSummary) error {
+		now, err := r.local.DescribeTransaction(ctx, t.GetTransactionalId())
+		if err != nil || !now.GetHasOffsets() || now.GetTransaction().GetStartMs() != t.GetStartMs() {
+			return err
+		}
+		return fmt.Errorf("an open transaction in this cluster may change committed offsets; let its producer end it, "+
+			"or run %s, and run the command again", quote.Command("mrctl txn abort %s", t.GetTransactionalId()))
+	})...)
 }

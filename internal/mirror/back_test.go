@@ -250,15 +250,18 @@ func TestBackSkipsGroupWithMembers(t *testing.T) {
 	})
 }
 
+// endHold lets retention and compaction apply to the promoted topic "orders".
+func (c *testCluster) endHold() { c.configureOrders(map[string]string{"retention.ms": "86400000"}) }
+
 func TestBackReportsExpiredTombstones(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
+		here.endHold()
 		_, err := here.AlterTopicWith(t.Context(), "orders", client.TopicChange{Settings: map[string]string{
 			"cleanup.policy": "compact", "delete.retention.ms": "1", "max.compaction.lag.ms": "1", "segment.ms": "1",
 		}})
 		testkit.Must(t, err)
 		_, err = here.AppendOnce(t.Context(), "orders", 0, client.Record{Key: []byte("a")})
 		testkit.Must(t, err)
-		testkit.AdvanceClock(t, roundInterval) // the source would keep a tombstone in its last segment
 		here.produce("orders", "c")
 		testkit.Eventually(t, "the tombstone has expired", func() bool {
 			testkit.AdvanceClock(t, roundInterval)

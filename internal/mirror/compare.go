@@ -28,8 +28,6 @@ type localPartition struct {
 	info         *multiraftv1.PartitionInfo
 	tail         convert.Tail
 	lastStoredAt time.Time // when the last record was stored; zero if there is none
-
-	lastTimestampMillis int64
 }
 
 // readLocalPartition returns the current end of a partition, with its last records.
@@ -114,7 +112,6 @@ func (l *localPartition) addBatch(batch []byte) error {
 	records, err := recordbatch.Decode(batch)
 	for i := range records {
 		l.tail.Add(&records[i])
-		l.lastTimestampMillis = records[i].TimestampMillis
 	}
 	return err
 }

@@ -30,6 +30,9 @@ type inspector struct {
 
 	history   map[convert.Partition]*partitionHistory
 	writtenAt time.Time // when an end offset last moved in any topic
+
+	coordinatorNotes    safety.Risks
+	hasCoordinatorNotes bool
 }
 
 type partitionHistory struct {
@@ -137,7 +140,7 @@ func (r *inspection) following() []*inspectedTopic {
 // withOffsets returns the topics whose committed offsets can still be copied from the source.
 func (r *inspection) withOffsets() []*inspectedTopic {
 	return slices.DeleteFunc(slices.Clone(r.topics), func(t *inspectedTopic) bool {
-		return t.GetForced() || t.source == nil
+		return t.GetForced() || t.GetReturned() || t.source == nil
 	})
 }
 

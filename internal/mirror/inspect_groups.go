@@ -76,11 +76,15 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	}
 
 	if err := r.meta.coordinatorErr; err != nil {
-		for _, t := range r.withOffsets() {
-			if !t.GetPromoted() || t.GetReturned() {
-				t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
-			}
+		for _, t := range r.following() {
+			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
 		}
+	} else if len(r.following()) > 0 {
+		if !in.hasCoordinatorNotes { // the source logs each denied request
+			in.coordinatorNotes = in.source.hiddenCoordinatorNotes(ctx, r.meta)
+			in.hasCoordinatorNotes = len(in.coordinatorNotes.Obstacles()) == 0
+		}
+		r.notes = append(r.notes, in.coordinatorNotes...)
 	}
 
 	r.groups = pairGroups(topics, atSource, here)
@@ -90,7 +94,7 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	for _, t := range r.withOffsets() {
 		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
 			g.IsReset = slices.Contains(in.resetGroups, g.Name)
-			g.IsPromoted, g.IsReturned = t.GetPromoted() && !t.GetReturned(), t.GetReturned()
+			g.IsPromoted = t.GetPromoted()
 			isSelected, isKnown := selector.selects(t, g.Name)
 			if !isKnown && !t.GetPromoted() {
 				t.Errors = append(t.Errors, safety.Risk{

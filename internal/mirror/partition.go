@@ -100,7 +100,13 @@ type copyAttempt struct {
 	cursor       *convert.Cursor
 	sequencer    *convert.Sequencer
 	subscription *subscription
+	// backlogEnd is the source's first high watermark, if the partition had records. No copier may have
+	// watched the source's settings while the records below it arrived.
+	backlogEnd int64
 }
+
+// unknownBacklogEnd stands for copyAttempt.backlogEnd until the first response.
+const unknownBacklogEnd = -1
 
 func (p *partitionCopier) copyUntilError(ctx context.Context) error {
 	a, err := p.startAttempt(ctx)
@@ -137,7 +143,7 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 	if err != nil {
 		return nil, err
 	}
-	p.tracker.restart(local, local.caughtUpAt(p.topic))
+	p.tracker.restart(local)
 
 	a := &copyAttempt{
 		from:        from,
@@ -145,6 +151,10 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 		cursor:      p.limits.newCursor(local.tail),
 		sequencer:   convert.NewSequencer(rand.Uint64()),
 	}
+	if local.tail.End > local.info.GetLogStart() {
+		a.backlogEnd = unknownBacklogEnd
+	}
+
 	a.subscription = p.fetcher.subscribe(fetchPosition{from, a.cursor.FetchOffset()})
 	return a, nil
 }
@@ -182,6 +192,10 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 	}
 
 	p.tracker.setSourceEnd(r.HighWatermark)
+	if a.backlogEnd == unknownBacklogEnd {
+		a.backlogEnd = r.HighWatermark
+	}
+
 	items, convertErr := p.convert(ctx, a.cursor, r.Fetched)
 	slot.shrinkTo(items)
 	if convertErr == nil {
@@ -191,7 +205,7 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 		p.tracker.setVerifiedEnd(items[0].Expected) // holds even if another copier stores the items first
 	}
 	if a.cursor.SawCompaction() && len(items) > 0 {
-		if err := p.recordCompactedGap(ctx, items); err != nil {
+		if err := p.recordCompactedGap(ctx, items, items[0].Expected < a.backlogEnd); err != nil {
 			return err
 		}
 	}
@@ -212,10 +226,10 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 
 // recordCompactedGap is called before the copy passes records that the source has compacted. The fault
 // outlives the copier, which could not find the gap again.
-func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []convert.Item) error {
+func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []convert.Item, isInBacklog bool) error {
 	status := p.tracker.status()
 	isRecorded := time.Since(status.compactedGapAt) < roundInterval
-	if !status.exceededTombstoneRetention() || isRecorded {
+	if isRecorded || !status.exceededTombstoneRetention() && !(isInBacklog && p.canRecordCause) {
 		return nil
 	}
 
@@ -226,7 +240,7 @@ func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []conver
 	}
 
 	err := p.recordFault(ctx, &multiraftv1.MirrorFault{
-		Cause:      multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED,
+		Cause:      multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_UNVERIFIED,
 		FromOffset: items[0].Expected,
 		ToOffset:   items[len(items)-1].End,
 	})

@@ -147,13 +147,13 @@ func (t *partitionTracker) update(change func(s *partitionStatus)) {
 	}
 }
 
-func (t *partitionTracker) restart(l *localPartition, caughtUpAt time.Time) {
+func (t *partitionTracker) restart(l *localPartition) {
 	t.update(func(s *partitionStatus) {
 		s.logStart = l.info.GetLogStart()
 		s.end = l.tail.End
 		s.isStarted = true
 		s.isVerified = false
-		s.caughtUpAt = cmp.Or(s.caughtUpAt, caughtUpAt, time.Now())
+		s.caughtUpAt = cmp.Or(s.caughtUpAt, l.lastStoredAt, time.Now())
 	})
 }
 

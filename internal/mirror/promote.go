@@ -205,7 +205,7 @@ func promoteAt(
 	defer cancel()
 
 	for _, t := range selected {
-		if t.GetReturned() { // the applications move here again
+		if t.GetReturned() && isForced { // the applications move here again
 			cuts = append(cuts, &multiraftv1.MirrorCut{TopicId: t.GetTopicId(), Offsets: t.GetCut()})
 		}
 	}

@@ -66,7 +66,7 @@ func finalOffsets(r *inspection) (copied, reset offsetsByName) {
 
 				// Kafka lets a client commit any number. A missing offset stays -1, which deletes it.
 				offset, to := min(o.Source, t.partitions()[o.Partition].SourceEnd), copied
-				if o.Origin == safety.Moved && o.Source != safety.NoOffset {
+				if o.Origin == safety.Moved {
 					to = reset
 				}
 				to.add(g.Name, t.GetTopicId(), o.Partition, offset, g.metadata[i].source)

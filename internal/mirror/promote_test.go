@@ -87,7 +87,7 @@ func TestPromoteRefusesSecondAttempt(t *testing.T) {
 		s.here.goBack(s.old, 1, 0)
 		s.old.produce("orders", "newer")
 
-		s.wantRefusal("2 offsets after the cut", "--existing")
+		s.wantRefusal("has gone back to the source", "--existing")
 		checked, err := Check(s.t.Context(), s.here.withSource(s.old), CheckConfig{})
 		testkit.Must(s.t, err)
 		wantFinding(s.t, checked.Problems, "--existing")
@@ -100,54 +100,42 @@ func TestPromoteRefusesSecondAttempt(t *testing.T) {
 	})
 }
 
-// The topic gets no record between the two attempts, but its consumer groups go on at the source.
-func TestPromoteChecksGroupsOfPromotedTopic(t *testing.T) {
+// goBackWithChangedGroups leaves a topic without records after the cut, whose consumer groups had
+// moved, and have changed at the source since.
+func (s *scene) goBackWithChangedGroups() {
+	s.old.commit("rewound", 1)
+	s.here.commit("rewound", 2)
+	s.here.commit("deleted", 2)
+	s.mustPromote()
+	s.stop()
+	s.here.goBack(s.old, 0, 0)
+
+	s.old.commit("rewound", 0)
+	s.old.deleteGroup("deleted")
+	s.wantRefusal("has gone back to the source", safety.FollowAgain.For("orders"))
+}
+
+func (s *scene) finishWithGroupsOfSource() {
+	s.run(RunConfig{})
+	s.finish()
+	if got := []int64{s.here.committed("rewound"), s.here.committed("deleted")}; !slices.Equal(got, []int64{0, -1}) {
+		s.t.Errorf("offsets of the rewound and the deleted group = %v, want [0 -1]", got)
+	}
+}
+
+func TestForcedPromotionAfterBackStaysUnsafe(t *testing.T) {
 	withScene(t, func(s *scene) {
-		s.old.commit("billing", 1)
-		s.mustPromote()
-		s.here.commit("audit", 0)
-		s.here.commit("replay", 2)
-		s.stop()
-		s.here.goBack(s.old, 0, 0)
-
-		s.old.commit("billing", 2)
-		s.old.commit("audit", 2)
-		s.old.commit("replay", 1)
-		s.wantRefusal("--reset-group audit", "--reset-group replay")
-
-		s.cfg.ResetGroups = []string{"audit", "replay"}
-		wantText(s.t, s.mustPromote().Notes, "was already promoted")
-		s.here.wantCommitted("billing", 2)
-		s.here.wantCommitted("audit", 2)
-		s.here.wantCommitted("replay", 1)
-
-		// The applications run here again, so their progress is neither an obstacle nor reset.
-		s.here.commit("replay", 2)
-		s.mustPromote()
-		s.here.wantCommitted("replay", 2)
+		s.goBackWithChangedGroups()
+		s.force()
+		s.wantRefusal("was promoted by force")
 	})
 }
 
-// Deleting a consumer group makes it read the topic again, which must also hold after a second attempt.
-func TestPromoteSeesGroupDeletedAfterReturn(t *testing.T) {
+func TestPromoteRefusesOffsetBeyondSource(t *testing.T) {
 	withScene(t, func(s *scene) {
-		s.old.commit("copied", 1)
-		s.mustPromote()
-		s.here.commit("moved", 2)
-		s.stop()
-		s.here.goBack(s.old, 0, 0)
-
-		s.old.deleteGroup("copied")
-		s.old.deleteGroup("moved")
-		s.wantRefusal(safety.ReplaceOffsets.For("moved"))
-
-		s.cfg.ResetGroups = []string{"moved"}
-		s.mustPromote()
-		for _, group := range []string{"copied", "moved"} {
-			if got := s.here.committed(group); got != safety.NoOffset {
-				s.t.Errorf("offset of %s = %d, want none", group, got)
-			}
-		}
+		s.old.commit("billing", 1)
+		s.here.commit("billing", 1000)
+		s.wantRefusal(safety.ReplaceOffsets.For("billing"))
 	})
 }
 
@@ -163,28 +151,33 @@ func TestResetKeepsProgressInPromotedTopic(t *testing.T) {
 	})
 }
 
+// commitInTransaction leaves the transaction "app" open, with an offset in "orders".
+func (c *testCluster) commitInTransaction(group string, offset int64) {
+	producer := c.withSource(c).source.client
+
+	session := kmsg.NewPtrInitProducerIDRequest()
+	session.TransactionalID, session.TransactionTimeoutMillis = new("app"), 30_000
+	id, err := session.RequestWith(c.t.Context(), producer)
+	testkit.Must(c.t, errors.Join(err, kerr.ErrorForCode(id.ErrorCode)))
+
+	commit := kmsg.NewPtrTxnOffsetCommitRequest()
+	commit.TransactionalID, commit.Group = "app", group
+	commit.ProducerID, commit.ProducerEpoch = id.ProducerID, id.ProducerEpoch
+	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
+		Topic:      "orders",
+		Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}},
+	}}
+	resp, err := commit.RequestWith(c.t.Context(), producer)
+	testkit.Must(c.t, err)
+	testkit.Must(c.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+}
+
 func TestPromoteWaitsForPendingOffset(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.commit("billing", 1)
 		s.old.createTopic("events", 1)
 		s.here.awaitCopyOf(s.old, "events")
-		producer := s.old.withSource(s.old).source.client
-
-		session := kmsg.NewPtrInitProducerIDRequest()
-		session.TransactionalID, session.TransactionTimeoutMillis = new("app"), 30_000
-		id, err := session.RequestWith(s.t.Context(), producer)
-		testkit.Must(s.t, errors.Join(err, kerr.ErrorForCode(id.ErrorCode)))
-
-		commit := kmsg.NewPtrTxnOffsetCommitRequest()
-		commit.TransactionalID, commit.Group = "app", "billing"
-		commit.ProducerID, commit.ProducerEpoch = id.ProducerID, id.ProducerEpoch
-		commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
-			Topic:      "orders",
-			Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: -1}},
-		}}
-		resp, err := commit.RequestWith(s.t.Context(), producer)
-		testkit.Must(s.t, err)
-		testkit.Must(s.t, kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode))
+		s.old.commitInTransaction("billing", 2)
 
 		s.wait(2 * roundInterval)
 		if groups := s.status().GetGroups(); len(groups) != 1 || groups[0].GetState() == groupReady {

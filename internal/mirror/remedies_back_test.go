@@ -150,9 +150,18 @@ func TestBackFixesWork(t *testing.T) {
 			s.here.configureOrders(map[string]string{"retention.ms": "1000"})
 			s.here.awaitRecordCount(0)
 		},
+		"pending offset": func(s *scene) {
+			s.migrateAndWrite()
+			s.here.commitInTransaction("billing", 2)
+			s.here.wantBackError(s.old, "mrctl txn abort app")
+
+			testkit.Must(s.t, s.here.AbortTransaction(s.t.Context(), "app"))
+			s.finishBack()
+		},
 		"expired tombstones": func(s *scene) {
 			s.old.configureOrders(eagerCompaction(3_600_000))
 			s.migrateAndWrite()
+			s.here.endHold()
 			s.here.configureOrders(eagerCompaction(1))
 			s.here.put("a", nil)
 			s.wait(roundInterval)

@@ -179,6 +179,33 @@ var remedyCases = map[string]func(s *scene){
 		s.wantRefusal(safety.AwaitCopier.For("orders"))
 		s.finish()
 	},
+	"AwaitComparison": func(s *scene) {
+		s.compactUncopiedValue()
+		s.run(RunConfig{})
+		s.awaitFinding(safety.AwaitComparison.For("orders"))
+		s.stop()
+		s.wantRefusal(safety.AwaitComparison.For("orders"))
+
+		id := s.here.describe("orders").GetTopicId()
+		s.run(RunConfig{})
+		s.mustPromote()
+		if got := s.status().GetTopics()[0]; got.GetTopicId() != id || len(got.GetFaults()) > 0 {
+			s.t.Errorf("topic after the comparison = %v, want the same one without faults", got)
+		}
+	},
+	"FollowAgain/after back": func(s *scene) {
+		s.goBackWithChangedGroups()
+		s.resync()
+		s.finishWithGroupsOfSource()
+	},
+	"FollowAgain/existing after back": func(s *scene) {
+		s.goBackWithChangedGroups()
+		s.run(RunConfig{Existing: true})
+		s.here.awaitGroupState(groupReady)
+		s.wantRefusal(safety.ReplaceOffsets.For("deleted"))
+		s.cfg.ResetGroups = []string{"deleted"}
+		s.finishWithGroupsOfSource()
+	},
 	"CopyOrExclude/copy": func(s *scene) {
 		s.addLateTopic()
 		s.run(RunConfig{})

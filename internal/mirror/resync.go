@@ -33,6 +33,8 @@ type ResyncPlan struct {
 	SavedRecords int64            `json:"saved_records"`
 	Offsets      []ResyncedOffset `json:"offsets"`
 	Notes        []Finding        `json:"notes"`
+	// Finishes is true if Resync only completes an earlier attempt that has already deleted the topic.
+	Finishes bool `json:"finishes"`
 }
 
 // resync holds the state of one call of Resync.
@@ -43,10 +45,12 @@ type resync struct {
 	mirrors     *multiraftv1.ListMirrorsResponse
 	sourceTopic *sourceTopic
 	described   *multiraftv1.DescribeResponse
+	replicas    uint32
 	mirrored    *multiraftv1.MirroredTopic // has only a name and an ID if the topic is not mirrored
 	// hasSameSource is true if the topic is or was a mirror of the source topic.
 	hasSameSource bool
 	scans         []*logScan
+	pending       *PendingOffsets // of an interrupted attempt, or nil
 	plan          ResyncPlan
 }
 
@@ -57,16 +61,26 @@ func Resync(ctx context.Context, c *Clusters, cfg ResyncConfig) (*ResyncPlan, er
 	r := &resync{Clusters: c, cfg: cfg}
 	r.plan = ResyncPlan{Topic: cfg.Topic, Differences: []LogDifference{}, Notes: []Finding{}}
 
-	steps := []func(context.Context) error{
-		r.describeClusters, r.finishEarlierAttempt, r.describeTopic, r.scan, r.planOffsets, r.addNotes, r.confirm,
-		r.stopWrites, r.planOffsets, r.follow,
+	err := runSteps(ctx, r.describeClusters, r.loadPending)
+	if err == nil && r.plan.Finishes {
+		err = runSteps(ctx, r.planFinish, r.confirm, r.finishEarlierAttempt)
+	} else if err == nil {
+		err = runSteps(ctx, r.describeTopic, r.scan, r.planOffsets, r.addNotes, r.confirm,
+			r.storePending, r.stopWrites, r.planOffsets, r.storePending, r.follow)
 	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return nil, fmt.Errorf("resync topic %s: %w", cfg.Topic, withAdvice(err, cfg.Topic))
-		}
+	if err != nil {
+		return nil, fmt.Errorf("resync topic %s: %w", cfg.Topic, withAdvice(err, cfg.Topic))
 	}
 	return &r.plan, nil
+}
+
+func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *resync) describeClusters(ctx context.Context) (err error) {
@@ -100,7 +114,14 @@ func (r *resync) describeTopic(ctx context.Context) (err error) {
 			r.mirrored, r.hasSameSource = t, sourceErr == nil
 		}
 	}
-	return nil
+
+	summaries, err := r.listLocalTopics(ctx)
+	for _, t := range summaries {
+		if t.GetTopicId() == r.described.GetTopicId() {
+			r.replicas = t.GetReplicas()
+		}
+	}
+	return err
 }
 
 func (r *resync) describeLocal(ctx context.Context) (*multiraftv1.DescribeResponse, error) {
@@ -300,19 +321,8 @@ func (r *resync) replaceTopic(ctx context.Context) (*multiraftv1.MirroredTopic, 
 		return nil, err
 	}
 
-	summaries, err := r.listLocalTopics(ctx)
-	for _, t := range summaries {
-		if t.GetTopicId() == r.described.GetTopicId() {
-			next.Replicas = cmp.Or(t.GetReplicas(), next.Replicas)
-		}
-	}
-	if err == nil {
-		err = r.storePending(next.Replicas)
-	}
-	if err == nil {
-		_, err = r.local.DeleteTopic(requestCtx, r.cfg.Topic)
-	}
-	if err != nil {
+	next.Replicas = cmp.Or(r.replicas, next.Replicas)
+	if _, err := r.local.DeleteTopic(requestCtx, r.cfg.Topic); err != nil {
 		return nil, err
 	}
 

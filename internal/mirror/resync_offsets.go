@@ -28,7 +28,8 @@ type ResyncedOffset struct {
 }
 
 // planOffsets decides each committed offset of the topic. A consumer group that has moved to the
-// mirror, or exists only here, keeps its own offsets. All others follow the source.
+// mirror, or exists only here, keeps its own offsets, unless Back has taken them to the source. All
+// others follow the source.
 func (r *resync) planOffsets(ctx context.Context) error {
 	here, err := r.describeLocalGroups(ctx, func(string) bool { return true })
 	if err != nil {
@@ -63,8 +64,12 @@ func (r *resync) planOffsets(ctx context.Context) error {
 		for i, o := range g.Offsets {
 			// In a topic that has not been following, a group may have gone back to the source.
 			hasMoved := moved[groupPartition{g.Name, o.Partition}] && (r.isFollowing() || o.Local >= o.Source)
-			isKept := o.Origin != safety.Copied &&
-				(hasMoved || !isAtSource[g.Name] || slices.Contains(r.cfg.KeepGroups, g.Name))
+			isKept := (hasMoved || !isAtSource[g.Name]) && !r.mirrored.GetReturned()
+			if r.pending != nil { // the interrupted attempt has replaced the facts of its decision
+				isKept = hasMoved && r.isFollowing() || r.pending.keeps(g.Name, o.Partition)
+			}
+
+			isKept = o.Origin != safety.Copied && (isKept || slices.Contains(r.cfg.KeepGroups, g.Name))
 			if o.Local != safety.NoOffset {
 				r.plan.Offsets = append(r.plan.Offsets, r.planOffset(g, i, isKept))
 			}

@@ -1,18 +1,18 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// PendingOffsets holds the offsets that consumer groups keep while Resync replaces their topic.
-// Deleting a topic deletes its committed offsets, so the caller must store them meanwhile.
+// PendingOffsets holds the offsets that consumer groups keep in a Resync. Its steps remove the
+// offsets, or the evidence that they are to be kept, so the caller must store them meanwhile.
 type PendingOffsets struct {
 	ClusterID       string          `json:"cluster_id"`
 	ReplacedTopicID uint64          `json:"replaced_topic_id"`
@@ -37,83 +37,104 @@ type PendingStore interface {
 	Clear() error
 }
 
-func (r *resync) storePending(replicas uint32) error {
+func (p *PendingOffsets) keeps(group string, partition int) bool {
+	_, found := slices.BinarySearchFunc(p.Offsets, PendingOffset{Group: group, Partition: partition}, comparePending)
+	return found
+}
+
+func comparePending(a, b PendingOffset) int {
+	return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Partition, b.Partition))
+}
+
+func (r *resync) storePending(context.Context) error {
 	pending := &PendingOffsets{
 		ClusterID:       r.mirrors.GetClusterId(),
 		ReplacedTopicID: r.described.GetTopicId(),
-		Replicas:        replicas,
+		Replicas:        r.replicas,
 	}
 	for _, o := range r.plan.Offsets {
-		if o.isLocal {
+		if o.After != nil && !o.FollowsSource {
 			pending.Offsets = append(pending.Offsets, PendingOffset{o.Group, o.Partition, *o.After, o.metadata})
 		}
 	}
 
+	slices.SortFunc(pending.Offsets, comparePending)
 	return r.cfg.Pending.Store(pending)
 }
 
-// finishEarlierAttempt completes a Resync that was interrupted after it had deleted the topic.
-func (r *resync) finishEarlierAttempt(ctx context.Context) error {
-	pending, err := r.cfg.Pending.Load()
-	if err != nil || pending == nil {
+// loadPending finds out how far an earlier attempt has come. It leaves r.described nil if the topic
+// does not exist.
+func (r *resync) loadPending(ctx context.Context) (err error) {
+	r.pending, err = r.cfg.Pending.Load()
+	if err != nil || r.pending == nil {
 		return err
 	}
-	if pending.ClusterID != r.mirrors.GetClusterId() {
+	if r.pending.ClusterID != r.mirrors.GetClusterId() {
 		return fmt.Errorf("an interrupted resync in cluster %q has left offsets in this directory; "+
-			"finish it first, or choose another directory with --save", pending.ClusterID)
+			"finish it first, or choose another directory with --save", r.pending.ClusterID)
 	}
 
-	current, err := r.describeLocal(ctx)
-	if errors.Is(err, client.UnknownTopic) {
-		current, err = r.createAfterInterruption(ctx, pending.Replicas)
-	}
-	if err == nil && current.GetTopicId() != pending.ReplacedTopicID {
-		err = r.commitPending(ctx, pending, current.GetTopicId())
-	}
-	if err != nil {
-		return fmt.Errorf("finish the interrupted resync: %w", err)
-	}
-
-	if r.mirrors, err = r.listMirrors(ctx); err != nil {
+	r.described, err = r.describeLocal(ctx)
+	if err != nil && !errors.Is(err, client.UnknownTopic) {
 		return err
 	}
-	return r.cfg.Pending.Clear()
+
+	r.plan.Finishes = r.described.GetTopicId() != r.pending.ReplacedTopicID
+	isFollowing := slices.ContainsFunc(following(r.mirrors.GetTopics()), func(t *multiraftv1.MirroredTopic) bool {
+		return t.GetTopicId() == r.pending.ReplacedTopicID
+	})
+	if !r.plan.Finishes && !isFollowing {
+		r.pending = nil // the attempt changed nothing, or the topic has been promoted since
+	}
+	return nil
 }
 
-func (r *resync) createAfterInterruption(ctx context.Context, replicas uint32) (*multiraftv1.DescribeResponse, error) {
-	next, err := r.planTopic(ctx, r.mirrors, r.sourceTopic)
-	if err != nil {
-		return nil, err
-	}
-
-	next.Replicas = replicas
-	if _, err := r.createTopic(ctx, next); err != nil {
-		return nil, err
-	}
-	return r.describeLocal(ctx)
-}
-
-// commitPending leaves alone the offsets that a consumer group has committed in the new topic.
-func (r *resync) commitPending(ctx context.Context, pending *PendingOffsets, topicID uint64) error {
+// planFinish leaves alone the offsets that a consumer group has committed in the new topic.
+func (r *resync) planFinish(ctx context.Context) error {
 	here, err := r.describeLocalGroups(ctx, func(string) bool { return true })
 	if err != nil {
 		return err
 	}
 
-	hasOwn := map[groupPartition]bool{}
+	current := map[groupPartition]*multiraftv1.ConsumerPosition{}
 	for _, g := range here {
 		for _, p := range g.GetPositions() {
-			if p.GetTopicId() == topicID && p.Committed != nil && !p.GetCopied() {
-				hasOwn[groupPartition{g.GetGroup(), int(p.GetPartition())}] = true
+			if p.GetTopicId() == r.described.GetTopicId() && p.Committed != nil {
+				current[groupPartition{g.GetGroup(), int(p.GetPartition())}] = p
 			}
 		}
 	}
 
-	kept := offsetsByName{}
-	for _, o := range pending.Offsets {
-		if !hasOwn[groupPartition{o.Group, o.Partition}] {
-			kept.add(o.Group, topicID, o.Partition, o.Offset, o.Metadata)
+	r.plan.CopiesAgain, r.plan.Offsets = true, []ResyncedOffset{}
+	for _, o := range r.pending.Offsets {
+		if p := current[groupPartition{o.Group, o.Partition}]; p == nil || p.GetCopied() {
+			r.plan.Offsets = append(r.plan.Offsets, ResyncedOffset{
+				Group: o.Group, Partition: o.Partition, Before: o.Offset, After: &o.Offset,
+				metadata: o.Metadata, isLocal: true,
+			})
 		}
 	}
-	return errors.Join(slices.Collect(maps.Values(r.commitOffsets(ctx, kept)))...)
+	return r.checkConsumersStopped(here)
+}
+
+func (r *resync) finishEarlierAttempt(ctx context.Context) error {
+	topicID := r.described.GetTopicId()
+	if r.described == nil {
+		next, err := r.planTopic(ctx, r.mirrors, r.sourceTopic)
+		if err != nil {
+			return err
+		}
+
+		next.Replicas = cmp.Or(r.pending.Replicas, next.Replicas)
+		created, err := r.createTopic(ctx, next)
+		if err != nil {
+			return err
+		}
+		topicID = created.GetTopicId()
+	}
+
+	if err := r.storeOffsets(ctx, topicID); err != nil {
+		return err
+	}
+	return r.cfg.Pending.Clear()
 }

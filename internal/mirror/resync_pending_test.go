@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 
@@ -51,6 +52,13 @@ func TestRepeatedResyncRestoresKeptOffsets(t *testing.T) {
 				wantErrorWith(s.t, err, "injected failure")
 				undo()
 
+				refusal := errors.New("declined")
+				_, _, err = s.tryResync(func(*ResyncPlan) error { return refusal })
+				got := s.here.committed("only-here")
+				if !errors.Is(err, refusal) || (got == 1) != (method == "DeleteTopic") {
+					s.t.Errorf("declined Resync() = %v with the offset %d, want no change", err, got)
+				}
+
 				s.resync()
 				s.run(RunConfig{})
 				s.finish()
@@ -61,4 +69,23 @@ func TestRepeatedResyncRestoresKeptOffsets(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first attempt makes the topic follow again, so the group's commit no longer looks like a move.
+func TestRepeatedResyncKeepsMovedGroup(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.commit("moved", 1)
+		s.here.commit("moved", 2)
+		s.mustPromote()
+		s.here.produce("orders", "rehearsal")
+
+		undo := s.failCalls("DeleteTopic")
+		_, _, err := s.tryResync(func(*ResyncPlan) error { return nil })
+		wantErrorWith(s.t, err, "injected failure")
+		undo()
+
+		s.resync()
+		s.finish()
+		s.here.wantCommitted("moved", 2)
+	})
 }

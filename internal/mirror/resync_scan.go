@@ -110,6 +110,19 @@ func (r *resync) differenceOf(index int, s *logScan) (d LogDifference, ok bool) 
 
 // run passes each record that exists only here to save.
 func (s *logScan) run(ctx context.Context, save func(*client.Record) error) error {
+	if err := s.compareAll(ctx, save); err != nil {
+		return err
+	}
+
+	s.firstDifference = min(s.firstDifference, s.firstUnread, s.firstUnmatched)
+	for _, offset := range s.staleKeys {
+		s.firstDifference = min(s.firstDifference, offset)
+	}
+	s.staleKeys = nil
+	return nil
+}
+
+func (s *logScan) compareAll(ctx context.Context, save func(*client.Record) error) error {
 	s.firstDifference, s.firstUnread, s.firstUnmatched = noDifference, noDifference, noDifference
 	s.staleKeys = map[uint64]int64{}
 
@@ -126,12 +139,6 @@ func (s *logScan) run(ctx context.Context, save func(*client.Record) error) erro
 			}
 		}
 	}
-
-	s.firstDifference = min(s.firstDifference, s.firstUnread, s.firstUnmatched)
-	for _, offset := range s.staleKeys {
-		s.firstDifference = min(s.firstDifference, offset)
-	}
-	s.staleKeys = nil
 	return nil
 }
 

@@ -51,6 +51,7 @@ func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
 
 	cancel()
 	reporting.Wait()
+	c.verifier.running.Wait()
 	c.pool.goroutines.Wait()
 	c.pool.pipeline.wait()
 	return err
@@ -64,6 +65,7 @@ type copier struct {
 	canRepair       bool   // the cluster version has raftcore.FeatureMirrorRepair
 	discovery       discovery
 	pool            copierPool
+	verifier        keyVerifier
 	checkpointer    checkpointer
 	reporter        *reporter
 	last            roundResult
@@ -104,6 +106,7 @@ func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig) *copier {
 			hasSelection: map[uint64]bool{},
 		},
 		pool:         copierPool{pipeline: newPipeline(ctx, clusters, cfg.BytesPerSecond)},
+		verifier:     keyVerifier{Clusters: clusters, logger: cfg.Logger},
 		checkpointer: checkpointer{local: clusters.local, appliedAt: time.Now()},
 		reporter:     newReporter(clusters.local, cfg.Logger),
 	}
@@ -216,7 +219,18 @@ func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
 
 	c.logShareGroups(listed)
 	expected := c.localGroups.withCopiedOffsets(c.last.topics.following())
-	groups, err := c.source.readConsumerGroups(ctx, listed, expected...)
+
+	var topics []*sourceTopic
+	for _, t := range c.last.topics {
+		if t.source != nil && !t.GetPromoted() {
+			topics = append(topics, t.source)
+		}
+	}
+	if !isCheapToLookUp(len(listed), topics) {
+		topics = nil // a promotion still looks
+	}
+
+	groups, err := c.source.readGroupsIn(ctx, topics, listed, expected)
 	for i, g := range groups {
 		// A consumer group is not ready to move until all its offsets are final.
 		if topics := slices.Sorted(maps.Keys(g.unstableTopics)); len(topics) > 0 {
@@ -286,4 +300,5 @@ func (c *copier) setTopics(ctx context.Context, meta *sourceMetadata, mirrors *m
 	c.last.excluded = c.discovery.excluded
 	c.canRepair = supportsRepair(mirrors)
 	c.pool.update(ctx, c.last.topics, mirrors)
+	c.verifier.startNext(ctx, c.last.topics, limitsOf(mirrors))
 }

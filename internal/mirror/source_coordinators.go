@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/internal/mirror/safety"
 )
 
 const (
@@ -46,19 +48,52 @@ func (s *sourceCluster) checkCoordinators(ctx context.Context, m *sourceMetadata
 		return nil
 	}
 
-	// Only a request by name tells a hidden topic from one that does not exist.
+	isHidden, err := s.hidesOffsetsTopic(ctx)
+	if isHidden {
+		return fmt.Errorf("broker %d of the source is down, and may be a group coordinator; start it, or allow "+
+			"the user to Describe topic %s", m.downBrokers[0], offsetsTopic)
+	}
+	return err
+}
+
+// hidesOffsetsTopic sends a request by name, which tells a hidden topic from one that does not exist.
+func (s *sourceCluster) hidesOffsetsTopic(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(offsetsTopic)}}
 	resp, err := req.RequestWith(ctx, s.client)
 	if err != nil {
-		return fmt.Errorf("describe topic %s at the source: %w", offsetsTopic, err)
+		return false, fmt.Errorf("describe topic %s at the source: %w", offsetsTopic, err)
+	}
+	return len(resp.Topics) == 1 && resp.Topics[0].ErrorCode == kerr.TopicAuthorizationFailed.Code, nil
+}
+
+// hiddenCoordinatorNotes covers a broker that is down, and has no replica that the user may see.
+func (s *sourceCluster) hiddenCoordinatorNotes(ctx context.Context, m *sourceMetadata) safety.Risks {
+	if m.offsetsTopic != nil {
+		return nil
 	}
 
-	if len(resp.Topics) == 1 && resp.Topics[0].ErrorCode == kerr.TopicAuthorizationFailed.Code {
-		return fmt.Errorf("broker %d of the source is down, and may be a group coordinator; start it, or allow "+
-			"the user to Describe topic %s", m.downBrokers[0], offsetsTopic)
+	isHidden, err := s.hidesOffsetsTopic(ctx)
+	switch {
+	case err != nil:
+		return safety.Risks{riskOfError("the group coordinators cannot be checked", "", err)}
+	case isHidden:
+		return safety.Risks{{
+			Severity: safety.Note,
+			What:     "the group coordinators are not checked",
+			Why:      "if one is down, the source omits its consumer groups, and their offsets are not copied",
+			Try:      "at the source, allow the user to Describe topic " + offsetsTopic,
+		}}
 	}
 	return nil
+}
+
+// isCheapToLookUp reports whether the copier can look for first commits in every round.
+func isCheapToLookUp(groups int, topics []*sourceTopic) bool {
+	return groups*len(partitionsOf(topics...)) <= cheapOffsetLookupsMax
 }
 
 // topicsToLookUp returns the topics in which the given number of consumer groups must be checked for
@@ -66,8 +101,7 @@ func (s *sourceCluster) checkCoordinators(ctx context.Context, m *sourceMetadata
 func (s *sourceCluster) topicsToLookUp(
 	ctx context.Context, m *sourceMetadata, groups int, topics []*sourceTopic,
 ) ([]*sourceTopic, error) {
-	isCheap := groups*len(partitionsOf(topics...)) <= cheapOffsetLookupsMax
-	if isCheap || m.offsetsTopic == nil || m.coordinatorErr != nil {
+	if isCheapToLookUp(groups, topics) || m.offsetsTopic == nil || m.coordinatorErr != nil {
 		return topics, nil
 	}
 

@@ -30,8 +30,12 @@ func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
 
 		testkit.Must(t, check(func(*kmsg.MetadataResponse) {}))
 		wantErrorWith(t, check(addDownBroker), "broker 7 of the source is down, and may be a group coordinator")
+		wantText(t, source.hiddenCoordinatorNotes(t.Context(), &sourceMetadata{}), "Describe topic "+offsetsTopic)
 
 		old.addACLs(client.Allow(copierUser, "describe", "topic:"+offsetsTopic))
 		testkit.Must(t, check(addDownBroker))
+		if notes := source.hiddenCoordinatorNotes(t.Context(), &sourceMetadata{}); len(notes) > 0 {
+			t.Errorf("notes with the permission = %v, want none", notes)
+		}
 	})
 }

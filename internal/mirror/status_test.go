@@ -134,3 +134,19 @@ func TestMirrorKeepsTombstoneOfIdleTopic(t *testing.T) {
 		})
 	}
 }
+
+// Kafka removes an expired tombstone from a closed segment only when new records start a pass.
+func TestMirrorKeepsExpiredTombstoneOfClosedSegment(t *testing.T) {
+	withScene(t, func(s *scene) {
+		s.old.put("a", nil)
+		s.wait(time.Minute)
+		s.old.produce("orders", "c")
+		s.here.awaitCopyOf(s.old, "orders")
+		s.stop()
+
+		s.here.copyToOrders(map[string]string{"cleanup.policy": "compact", "segment.ms": "2000",
+			"delete.retention.ms": "1000", "min.cleanable.dirty.ratio": "0"})
+		s.wait(2 * time.Minute)
+		s.here.awaitRecordCount(3) // without the first value of "a"
+	})
+}

@@ -47,8 +47,8 @@ func (p *Policy) Plan(s *Source, nowMillis int64) (Plan, error) {
 }
 
 // withSourceHead returns the policy that applies at nowMillis, and the offset from which tombstones
-// are kept. Kafka rolls a segment only for a new record, so the age of the source's head counts from
-// the last record. A maximum lag still applies to the other records, because it limits how long
+// are kept. Kafka rolls a segment only for a new record, so ages count from the last record.
+// A maximum lag still applies to the other records, because it limits how long
 // replaced values may stay.
 func (p *Policy) withSourceHead(s *Source, nowMillis int64) (current *Policy, keptFrom raftcore.Offset, err error) {
 	if nowMillis >= p.Source.UntilMillis {
@@ -60,18 +60,19 @@ func (p *Policy) withSourceHead(s *Source, nowMillis int64) (current *Policy, ke
 		return nil, 0, err
 	}
 
-	headMillis := min(p.Source.Millis, p.MaxLagMillis)
+	var idleMillis int64
 	if hasLast {
-		headMillis += max(0, nowMillis-lastMillis)
+		idleMillis = max(0, nowMillis-lastMillis)
 	}
 
 	extended := *p
 	extended.HeadMillis, extended.HeadBytes = min(p.Source.Millis, p.MaxLagMillis/2), p.Source.Bytes
 	if p.MaxLagMillis == math.MaxInt64 {
-		extended.HeadMillis = headMillis
+		extended.HeadMillis = p.Source.Millis + idleMillis
 	}
 
-	keptFrom, err = s.endOfRecordsOlderThan(headMillis, nowMillis)
+	// Kafka removes an expired tombstone only when new records start a pass, which can take long.
+	keptFrom, err = s.endOfRecordsOlderThan(kafkaSegmentMillis+idleMillis, nowMillis)
 	return &extended, keptFrom, err
 }
 

@@ -26,8 +26,9 @@ const MirrorNameReserved = "a mirrored topic was deleted, and its name is reserv
 
 // These are the values of MirrorFault.cause.
 const (
-	gapCauseCompacted = 1
-	gapCauseMax       = 2
+	gapCauseCompacted  = 1
+	gapCauseUnverified = 3
+	gapCauseMax        = gapCauseUnverified
 )
 
 // IsFollowing reports whether t is a mirrored topic that has not been promoted. t may be nil.
@@ -147,7 +148,7 @@ func (m *topicCommandHandler) startMirror(
 	if entryVersion.Has(raftcore.FeatureMirrorRepair) {
 		next.Selection = cmp.Or(wanted.GetSelection(), next.GetSelection())
 		next.Faults = slices.DeleteFunc(next.Faults, func(f *metav1.MirrorFault) bool {
-			return (f.GetDiverged() || f.GetCause() == gapCauseCompacted) &&
+			return (f.GetDiverged() || f.GetCause() == gapCauseCompacted || f.GetCause() == gapCauseUnverified) &&
 				f.GetTimeMs() <= c.GetResolvesFaultsUntilMs() && c.GetResolvesFaultsUntilMs() > 0
 		})
 
@@ -187,8 +188,8 @@ func (m *topicCommandHandler) promoteMirrors(
 			if entryVersion.Has(raftcore.FeatureMirrorRepair) {
 				next.PromotedMs = c.GetTimeMs()
 			}
-		default:
-			next.Returned = false
+		case c.GetForced() && next.GetReturned():
+			next.Returned, next.Forced = false, true
 		}
 
 		if !proto.Equal(next, t.GetMirror()) {
@@ -261,13 +262,7 @@ func addMirrorFault(t *metav1.Topic, next *metav1.Mirror, f *metav1.MirrorFault)
 
 // mirrorAfterAlter returns t's mirror for the new config. A lower retention limit ends the retention
 // hold, because the operator then wants to free space.
-func mirrorAfterAlter(t *metav1.Topic, after *metav1.TopicConfig, c *metav1.AlterTopic) *metav1.Mirror {
-	if IsFollowing(t) && c.GetTombstonesExpiredMs() > t.GetMirror().GetTombstonesExpiredMs() {
-		next := proto.CloneOf(t.GetMirror())
-		next.TombstonesExpiredMs = c.GetTombstonesExpiredMs()
-		return next
-	}
-
+func mirrorAfterAlter(t *metav1.Topic, after *metav1.TopicConfig) *metav1.Mirror {
 	isLower := func(limit, previous int64) bool { return limit > 0 && (previous == 0 || limit < previous) }
 	before := t.GetConfig()
 	if t.GetMirror().GetPromotedMs() == 0 || !isLower(after.GetRetentionMs(), before.GetRetentionMs()) &&

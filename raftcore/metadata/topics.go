@@ -108,7 +108,7 @@ func (m *topicCommandHandler) alterTopic(
 		return refusedOutcome(err)
 	}
 
-	next.Mirror = mirrorAfterAlter(t, next.Config, c)
+	next.Mirror = mirrorAfterAlter(t, next.Config)
 	if c.Replicas != nil {
 		if err := m.validateReplicationFactorChange(t, c.GetReplicas(), entryVersion); err != nil {
 			return refusedOutcome(err)

@@ -32,6 +32,9 @@ func Assess(t *multiraftv1.MirroredTopic, o *Observation) Risks {
 	switch {
 	case o == nil:
 		a.assessReport()
+	case t.GetReturned():
+		a.add(Blocker, "has gone back to the source", "it has not followed the source since mrctl mirror back",
+			FollowAgain)
 	case t.GetPromoted():
 		a.risks = append(a.risks, o.Errors...)
 		a.assessCut(o)
@@ -96,13 +99,21 @@ func (a *assessment) riskOfFault(f *multiraftv1.MirrorFault) Risk {
 				"records in an unclean leader election, or a resync was interrupted", f.GetFromOffset()),
 			Try: Resync.For(a.name),
 		}
+	case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_UNVERIFIED:
+		return Risk{
+			Severity: Pending,
+			What:     fmt.Sprintf("partition %d of mirrored topic %s awaits a comparison of its keys", p, a.name),
+			Why: "the source compacted records " + offsets + " before they were copied, and may have removed " +
+				"tombstones",
+			Try: AwaitComparison.For(a.name),
+		}
 	case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED:
 		return Risk{
 			Severity: Failure,
 			What: fmt.Sprintf("partition %d of mirrored topic %s may keep keys that the source has deleted",
 				p, a.name),
-			Why: "the copy lagged for longer than delete.retention.ms, and the source compacted records " +
-				offsets + " before they were copied",
+			Why: "the source compacted records " + offsets + " before they were copied, and no longer has a key " +
+				"that this cluster has",
 			Try: Resync.For(a.name),
 		}
 	case f.GetCause() == multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED:

@@ -60,12 +60,9 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 		Why: fmt.Sprintf("in partition %d of topic %s, the group has %s here and %s at the source",
 			o.Partition, a.name, format(o.Local), format(o.Source)),
 	}
-	if a.topic.GetReturned() {
-		r.Why += ", after mrctl mirror back"
-	}
 
 	switch {
-	case o.Source == NoOffset && (g.HasMembers || a.topic.GetPromoted()) && !a.topic.GetReturned():
+	case o.Source == NoOffset && (g.HasMembers || a.topic.GetPromoted()):
 		return r, false // the group exists only here
 	case g.NeedsCopy(o, sourceEnd):
 		// The offsets of a running consumer group never stay equal, and it is not moving yet.
@@ -73,8 +70,8 @@ func (a *assessment) riskOfOffset(g *Group, o Offset, sourceEnd int64) (_ Risk, 
 		return r, !g.HasSourceMembers
 	case g.IsPromoted && o.Origin == Moved && o.Local < min(o.Source, sourceEnd):
 		r.Severity, r.Try = Blocker, AdvanceOrExclude.For(g.Name)
-	case o.Source == NoOffset && (o.Origin == Earlier || a.topic.GetReturned()),
-		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && a.topic.GetReturned(),
+	case o.Source == NoOffset && o.Origin == Earlier,
+		o.Origin == Moved && o.Source != NoOffset && o.Local > max(o.Source, sourceEnd) && !g.IsPromoted,
 		o.Origin == Moved && o.Local < min(o.Source, sourceEnd),
 		o.Origin == Moved && o.Source != NoOffset && o.Local > o.Source && g.HasSourceMembers && !g.IsPromoted:
 		r.Severity, r.Try = Blocker, ReplaceOffsets.For(g.Name)

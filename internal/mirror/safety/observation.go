@@ -42,11 +42,8 @@ type Group struct {
 	HasMembers, HasSourceMembers bool
 	// IsReset is true if the operator wants the source's offsets to replace the group's own.
 	IsReset bool
-	// IsPromoted is true if the topic is promoted, and has not gone back to the source. A reset then
-	// never undoes the group's progress.
+	// IsPromoted is true if the topic is promoted. A reset then never undoes the group's progress.
 	IsPromoted bool
-	// IsReturned is true if the topic has gone back to the source, with all its committed offsets.
-	IsReturned bool
 	Offsets    []Offset
 }
 
@@ -85,7 +82,7 @@ func (g *Group) NeedsCopy(o Offset, sourceEnd int64) bool {
 	case o.Local == NoOffset:
 		return o.Source != NoOffset
 	case o.Source == NoOffset:
-		return o.Origin == Copied && !g.HasMembers || (o.Origin == Earlier || g.IsReturned) && isReset
+		return o.Origin == Copied && !g.HasMembers || o.Origin == Earlier && isReset
 	}
 	return (o.Origin != Moved || isReset) && (o.Local != min(o.Source, sourceEnd) || o.HasOtherMetadata)
 }

@@ -29,10 +29,11 @@ const (
 
 	StartCopier Remedy = "start the copier with mrctl mirror run. If the source is lost, make the topic writable: " +
 		"`mrctl mirror promote %s --force`"
-	AwaitCopier    Remedy = "keep mrctl mirror run running until mrctl mirror status shows no lag"
-	CopyOrExclude  Remedy = "start mrctl mirror run for the topic, or leave it out with --exclude-topic"
-	StopProducers  Remedy = "stop the topic's producers, or leave it out with --exclude-topic"
-	EndTransaction Remedy = "commit or abort the transaction at the source (see kafka-transactions.sh), " +
+	AwaitCopier     Remedy = "keep mrctl mirror run running until mrctl mirror status shows no lag"
+	AwaitComparison Remedy = "keep mrctl mirror run running, which compares the keys once it has caught up"
+	CopyOrExclude   Remedy = "start mrctl mirror run for the topic, or leave it out with --exclude-topic"
+	StopProducers   Remedy = "stop the topic's producers, or leave it out with --exclude-topic"
+	EndTransaction  Remedy = "commit or abort the transaction at the source (see kafka-transactions.sh), " +
 		"or leave the topic out with --exclude-topic"
 	EndLocalTransaction Remedy = "stop the producers in this cluster, and wait until mrctl txn list is empty"
 	FixCause            Remedy = "fix the cause; the copier keeps retrying"

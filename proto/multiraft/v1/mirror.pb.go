@@ -34,6 +34,9 @@ const (
 	MirrorGapCause_MIRROR_GAP_CAUSE_COMPACTED MirrorGapCause = 1
 	// An operator skipped records that cannot be copied. Requires cluster version 10.
 	MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED MirrorGapCause = 2
+	// Like MIRROR_GAP_CAUSE_COMPACTED, but no key is known to be affected. The copier compares the
+	// partition with its source, and then removes the fault or changes its cause.
+	MirrorGapCause_MIRROR_GAP_CAUSE_UNVERIFIED MirrorGapCause = 3
 )
 
 // Enum value maps for MirrorGapCause.
@@ -42,11 +45,13 @@ var (
 		0: "MIRROR_GAP_CAUSE_UNSPECIFIED",
 		1: "MIRROR_GAP_CAUSE_COMPACTED",
 		2: "MIRROR_GAP_CAUSE_SKIPPED",
+		3: "MIRROR_GAP_CAUSE_UNVERIFIED",
 	}
 	MirrorGapCause_value = map[string]int32{
 		"MIRROR_GAP_CAUSE_UNSPECIFIED": 0,
 		"MIRROR_GAP_CAUSE_COMPACTED":   1,
 		"MIRROR_GAP_CAUSE_SKIPPED":     2,
+		"MIRROR_GAP_CAUSE_UNVERIFIED":  3,
 	}
 )
 
@@ -354,12 +359,7 @@ type MirroredTopic struct {
 	// Time of the promotion, in Unix milliseconds. 0 if that was before cluster version 10.
 	PromotedMs int64 `protobuf:"varint,13,opt,name=promoted_ms,json=promotedMs,proto3" json:"promoted_ms,omitempty"`
 	// See PromoteMirrorsRequest.returned.
-	Returned bool `protobuf:"varint,14,opt,name=returned,proto3" json:"returned,omitempty"`
-	// Time up to which the source's tombstones may have expired under earlier values of
-	// delete.retention.ms, in Unix milliseconds. 0 before cluster version 10.
-	TombstonesExpiredMs int64 `protobuf:"varint,15,opt,name=tombstones_expired_ms,json=tombstonesExpiredMs,proto3" json:"tombstones_expired_ms,omitempty"`
-	// True if the topic existed before start_ms.
-	Existed       bool `protobuf:"varint,16,opt,name=existed,proto3" json:"existed,omitempty"`
+	Returned      bool `protobuf:"varint,14,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -488,20 +488,6 @@ func (x *MirroredTopic) GetPromotedMs() int64 {
 func (x *MirroredTopic) GetReturned() bool {
 	if x != nil {
 		return x.Returned
-	}
-	return false
-}
-
-func (x *MirroredTopic) GetTombstonesExpiredMs() int64 {
-	if x != nil {
-		return x.TombstonesExpiredMs
-	}
-	return 0
-}
-
-func (x *MirroredTopic) GetExisted() bool {
-	if x != nil {
-		return x.Existed
 	}
 	return false
 }
@@ -883,8 +869,9 @@ type StartMirrorRequest struct {
 	Source *MirrorSource `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	// Faults to record together with the start. Requires cluster version 10.
 	Faults []*MirrorFault `protobuf:"bytes,3,rep,name=faults,proto3" json:"faults,omitempty"`
-	// Removes the divergences and compacted gaps whose time_ms is at most this value. The caller must
-	// have compared all records with the source. Requires cluster version 10.
+	// Removes the divergences, and the compacted and unverified gaps, whose time_ms is at most this
+	// value. The caller must have compared their partitions with the source. Requires cluster version
+	// 10.
 	ResolvesFaultsUntilMs int64 `protobuf:"varint,4,opt,name=resolves_faults_until_ms,json=resolvesFaultsUntilMs,proto3" json:"resolves_faults_until_ms,omitempty"`
 	// If true, the call fails unless the topic already follows. Requires cluster version 10.
 	OnlyIfFollowing bool `protobuf:"varint,5,opt,name=only_if_following,json=onlyIfFollowing,proto3" json:"only_if_following,omitempty"`
@@ -1058,7 +1045,7 @@ type PromoteMirrorsRequest struct {
 	// the output that an application wrote before such an offset may be missing.
 	Forced bool `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
 	// True to record that the applications of promoted topics went back to the source. The request then
-	// promotes no topic, and the next promotion clears the mark. It needs cluster version 10.
+	// promotes no topic, and a forced promotion clears the mark. It needs cluster version 10.
 	Returned      bool `protobuf:"varint,3,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1351,8 +1338,8 @@ type CopyOffsetsRequest struct {
 	// Consumer group name.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Offsets in mirrored topics. The node lowers an offset in a promoted topic to the cut. From
-	// cluster version 10, the offset -1 deletes an offset if the consumer group has no members here:
-	// in a following topic one that a copied offset could replace, and in a returned topic any.
+	// cluster version 10, the offset -1 deletes an offset that a copied one could replace, if the
+	// topic follows and the consumer group has no members here.
 	Offsets       []*OffsetToCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1569,7 +1556,7 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x10default_replicas\x18\n" +
 	" \x01(\rR\x0fdefaultReplicas\x12'\n" +
 	"\x0fexcluded_topics\x18\v \x03(\tR\x0eexcludedTopics\x12'\n" +
-	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\xdb\x04\n" +
+	"\x0fcluster_version\x18\f \x01(\rR\x0eclusterVersion\"\x8d\x04\n" +
 	"\rMirroredTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -1588,9 +1575,7 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x13delete_retention_ms\x18\f \x01(\x03H\x00R\x11deleteRetentionMs\x88\x01\x01\x12\x1f\n" +
 	"\vpromoted_ms\x18\r \x01(\x03R\n" +
 	"promotedMs\x12\x1a\n" +
-	"\breturned\x18\x0e \x01(\bR\breturned\x122\n" +
-	"\x15tombstones_expired_ms\x18\x0f \x01(\x03R\x13tombstonesExpiredMs\x12\x18\n" +
-	"\aexisted\x18\x10 \x01(\bR\aexistedB\x16\n" +
+	"\breturned\x18\x0e \x01(\bR\breturnedB\x16\n" +
 	"\x14_delete_retention_ms\"\xd2\x01\n" +
 	"\vMirrorFault\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1a\n" +
@@ -1660,11 +1645,12 @@ const file_multiraft_v1_mirror_proto_rawDesc = "" +
 	"\x06topics\x18\x01 \x03(\v2\x1f.multiraft.v1.MirrorTopicReportR\x06topics\x127\n" +
 	"\x06groups\x18\x02 \x03(\v2\x1f.multiraft.v1.MirrorGroupReportR\x06groups\x12'\n" +
 	"\x0fexcluded_topics\x18\x03 \x03(\tR\x0eexcludedTopics\"\x17\n" +
-	"\x15ReportMirrorsResponse*p\n" +
+	"\x15ReportMirrorsResponse*\x91\x01\n" +
 	"\x0eMirrorGapCause\x12 \n" +
 	"\x1cMIRROR_GAP_CAUSE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aMIRROR_GAP_CAUSE_COMPACTED\x10\x01\x12\x1c\n" +
-	"\x18MIRROR_GAP_CAUSE_SKIPPED\x10\x02*\xda\x01\n" +
+	"\x18MIRROR_GAP_CAUSE_SKIPPED\x10\x02\x12\x1f\n" +
+	"\x1bMIRROR_GAP_CAUSE_UNVERIFIED\x10\x03*\xda\x01\n" +
 	"\x10MirrorGroupState\x12\"\n" +
 	"\x1eMIRROR_GROUP_STATE_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cMIRROR_GROUP_STATE_AT_SOURCE\x10\x01\x12\x1e\n" +

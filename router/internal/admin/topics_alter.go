@@ -145,12 +145,6 @@ func (s *TopicAdmin) alterTopicAsLeader(
 		}
 	}
 
-	// Raising delete.retention.ms does not bring back the tombstones that the source has removed.
-	policy := compaction.PolicyOf(current.GetConfig())
-	if metadata.IsFollowing(current) && policy.Enabled && s.deps.Backend.Version().Has(raftcore.FeatureMirrorRepair) {
-		change.TombstonesExpiredMs = max(0, time.Now().UnixMilli()-policy.DeleteRetentionMillis)
-	}
-
 	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 		Command: &metav1.Command_AlterTopic{AlterTopic: change},
 	})

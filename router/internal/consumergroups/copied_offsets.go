@@ -2,7 +2,6 @@ package consumergroups
 
 import (
 	"context"
-	"math"
 	"time"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
@@ -77,8 +76,7 @@ func (s *ConsumerGroups) parseCopiedOffsets(
 		}
 
 		// After a migration, deleting a consumer group at the source is only a cleanup.
-		isDeletion := o.GetOffset() == coordinator.NoSourceOffset
-		if mirror.GetForced() || isDeletion && metadata.IsPromoted(t) && !mirror.GetReturned() {
+		if mirror.GetForced() || metadata.IsPromoted(t) && o.GetOffset() == coordinator.NoSourceOffset {
 			continue
 		}
 
@@ -92,9 +90,7 @@ func (s *ConsumerGroups) parseCopiedOffsets(
 		// In a topic that was created as a mirror, every local commit is newer than the mirror, so
 		// no clocks need to be compared.
 		entry := &coordinatorv1.CopiedCommit_Entry{Offset: o}
-		if isDeletion && mirror.GetReturned() {
-			entry.ReplacesBeforeMs = math.MaxInt64
-		} else if mirror.GetExisted() {
+		if mirror.GetExisted() {
 			entry.ReplacesBeforeMs = mirror.GetStartMs()
 		}
 		entries = append(entries, entry)

@@ -60,9 +60,6 @@ func describeTopic(t *metav1.Topic) *multiraftv1.MirroredTopic {
 		Forced:     m.GetForced(),
 		Returned:   m.GetReturned(),
 		PromotedMs: m.GetPromotedMs(),
-		Existed:    m.GetExisted(),
-
-		TombstonesExpiredMs: m.GetTombstonesExpiredMs(),
 	}
 
 	if s := m.GetSelection(); s != nil {

@@ -99,9 +99,14 @@ func (r *resyncCommand) printPlan(w io.Writer, plan *mirror.ResyncPlan) {
 	for _, d := range plan.Differences {
 		fmt.Fprintf(w, "partition %d first differs at offset %d: %s\n", d.Partition, d.Offset, d.Cause)
 	}
-	if plan.CopiesAgain {
+	switch {
+	case plan.Finishes:
+		fmt.Fprintf(w, "an interrupted resync has deleted the topic; this one only creates it if it is missing, and "+
+			"restores the offsets in %s. To give them up, delete that file\n",
+			quote.Printable(string(newPendingFile(plan.Topic, r.saved.path))))
+	case plan.CopiesAgain:
 		fmt.Fprintln(w, "the topic will be copied again")
-	} else {
+	default:
 		fmt.Fprintln(w, "the source continues the topic, which keeps its records")
 	}
 
@@ -137,6 +142,11 @@ func (r *resyncCommand) printResult(cmd *cobra.Command, plan *mirror.ResyncPlan)
 	}
 
 	return r.PrintJSONOrText(cmd.OutOrStdout(), result, func(w io.Writer) {
+		if plan.Finishes {
+			fmt.Fprintf(w, "the interrupted resync of topic %s is finished\n", plan.Topic)
+			return
+		}
+
 		fmt.Fprintf(w, "topic %s follows the source again; keep mrctl mirror run running\n", plan.Topic)
 		if r.saved.exists {
 			fmt.Fprintf(w, "saved %d records in %s\n", plan.SavedRecords, quote.Printable(r.saved.path))

@@ -1224,11 +1224,9 @@ type Mirror struct {
 	// True if an operator has ended the hold on retention. Since version 10.
 	HoldEnded bool `protobuf:"varint,10,opt,name=hold_ended,json=holdEnded,proto3" json:"hold_ended,omitempty"`
 	// True if the applications went back to the source after the promotion. Since version 10.
-	Returned bool `protobuf:"varint,11,opt,name=returned,proto3" json:"returned,omitempty"`
-	// Highest AlterTopic.tombstones_expired_ms while the topic followed. Since version 10.
-	TombstonesExpiredMs int64 `protobuf:"varint,12,opt,name=tombstones_expired_ms,json=tombstonesExpiredMs,proto3" json:"tombstones_expired_ms,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	Returned      bool `protobuf:"varint,11,opt,name=returned,proto3" json:"returned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mirror) Reset() {
@@ -1336,13 +1334,6 @@ func (x *Mirror) GetReturned() bool {
 		return x.Returned
 	}
 	return false
-}
-
-func (x *Mirror) GetTombstonesExpiredMs() int64 {
-	if x != nil {
-		return x.TombstonesExpiredMs
-	}
-	return 0
 }
 
 // MirrorSelection is the stored form of multiraft.v1.MirrorSelection.
@@ -3722,12 +3713,9 @@ type AlterTopic struct {
 	Settings []*TopicSetting `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
 	// New value of TopicConfig.compacting. If absent, the field changes only when the cleanup policy
 	// does. Since version 8.
-	Compacting *bool `protobuf:"varint,6,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
-	// For a following topic, the time up to which the source's tombstones may have expired under the
-	// previous settings, in Unix milliseconds. Since version 10.
-	TombstonesExpiredMs int64 `protobuf:"varint,7,opt,name=tombstones_expired_ms,json=tombstonesExpiredMs,proto3" json:"tombstones_expired_ms,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	Compacting    *bool `protobuf:"varint,6,opt,name=compacting,proto3,oneof" json:"compacting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AlterTopic) Reset() {
@@ -3800,13 +3788,6 @@ func (x *AlterTopic) GetCompacting() bool {
 		return *x.Compacting
 	}
 	return false
-}
-
-func (x *AlterTopic) GetTombstonesExpiredMs() int64 {
-	if x != nil {
-		return x.TombstonesExpiredMs
-	}
-	return 0
 }
 
 // DeleteTopic deletes a topic and frees its name immediately. Unless DeleteTopic.waits is true, the
@@ -5420,7 +5401,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12B\n" +
 	"\tsubscribe\x18\x06 \x01(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\"&\n" +
 	"\x10DeleteShareGroup\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xc5\x03\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x91\x03\n" +
 	"\x06Mirror\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\tR\x0fsourceClusterId\x12&\n" +
 	"\x0fsource_topic_id\x18\x02 \x01(\fR\rsourceTopicId\x12\x19\n" +
@@ -5435,8 +5416,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
 	"hold_ended\x18\n" +
 	" \x01(\bR\tholdEnded\x12\x1a\n" +
-	"\breturned\x18\v \x01(\bR\breturned\x122\n" +
-	"\x15tombstones_expired_ms\x18\f \x01(\x03R\x13tombstonesExpiredMs\"\x7f\n" +
+	"\breturned\x18\v \x01(\bR\breturned\"\x7f\n" +
 	"\x0fMirrorSelection\x125\n" +
 	"\x06topics\x18\x01 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06topics\x125\n" +
 	"\x06groups\x18\x02 \x01(\v2\x1d.multiraft.meta.v1.NameFilterR\x06groups\"@\n" +
@@ -5621,7 +5601,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xf5\x02\n" +
+	"\x06_value\"\xc1\x02\n" +
 	"\n" +
 	"AlterTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12&\n" +
@@ -5631,8 +5611,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\bsettings\x18\x05 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bsettings\x12#\n" +
 	"\n" +
 	"compacting\x18\x06 \x01(\bH\x03R\n" +
-	"compacting\x88\x01\x01\x122\n" +
-	"\x15tombstones_expired_ms\x18\a \x01(\x03R\x13tombstonesExpiredMsB\x0f\n" +
+	"compacting\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\v\n" +
 	"\t_replicasB\r\n" +
