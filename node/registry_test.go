@@ -110,6 +110,7 @@ func TestRegistryEnforcesACLs(t *testing.T) {
 			`GET /subjects => 200 ["orders-key","orders-value"]`,
 			`GET /schemas/ids/1/subjects => 200 ["orders-key"]`,
 			`GET /schemas/ids/2 => 200 fixed`,
+			`GET /schemas/guids/ef524ea1-b91e-7317-3d93-8ade36c1db32 => 200 {$int}`,
 			`GET /subjects/inner/versions/1 => 200 fixed`,
 			`GET /subjects/inner/versions => 403 40301`,
 			`GET /config => 200 BACKWARD`,
@@ -117,6 +118,7 @@ func TestRegistryEnforcesACLs(t *testing.T) {
 		as("eve").run(
 			`GET /schemas => 200 []`,
 			`GET /schemas/ids/2 => 403 40301`,
+			`GET /schemas/guids/ef524ea1-b91e-7317-3d93-8ade36c1db32 => 404 may not read it`,
 			`GET /subjects/missing/versions/1 => 403 40301`,
 			`POST /subjects/orders-key {$int} => 403 40301`,
 			`POST /subjects/own/versions {$outer} => 403 inner`,

@@ -170,6 +170,9 @@ const (
 	// FeatureSubjectACLs allows ACLs on the subjects of the schema registry. An earlier build rejects
 	// that resource type.
 	FeatureSubjectACLs = Feature(Version10)
+	// FeatureMessageNumbering lets the schema registry store Protobuf text whose map entries do not
+	// count in message indexes. An earlier build would count them.
+	FeatureMessageNumbering = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.

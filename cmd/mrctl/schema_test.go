@@ -176,6 +176,9 @@ func TestSchemaImportResumes(t *testing.T) {
 	target.want("schema import "+source.url, 1, "--exclude-subject x leaves the subject out")
 	target.want("schema mode", 0, "the registry is IMPORT")
 	target.want("schema mode readwrite", 0, "the registry is READWRITE")
+	target.want("schema mode IMPORT --subject n", 1, "--force")
+	target.want("schema mode IMPORT --subject n --force", 0, `"n" is IMPORT`)
+	target.want("schema mode READWRITE --subject n", 0, `"n" is READWRITE`)
 	target.want("schema import --exclude-subject typo "+source.url, 1, `no subject "typo"`)
 	target.want("schema import --exclude-subject x "+source.url, 0, "subjects: 3, versions: 4")
 
@@ -188,17 +191,28 @@ func TestSchemaImportKeepsEverySchema(t *testing.T) {
 	source, target := startSchemaFixture(t), startSchemaFixture(t)
 	source.want("schema mode IMPORT", 0, "")
 	for subject, fields := range map[string]string{
-		"broken":   `"id":1,"schema":"message {"`,
-		"dangling": `"id":2,"schema":"import 'a';","references":[{"name":"a","subject":"gone","version":1}]`,
+		"broken":    `"id":1,"duplicateId":true,"schema":"message {"`,
+		"duplicate": `"id":1,"duplicateId":true,"schema":"message D {}"`,
+		"excluded":  `"id":5000,"schema":"message E {}"`,
+		"dangling":  `"id":2,"schema":"import 'a';","references":[{"name":"a","subject":"gone","version":1}]`,
 		"counted": `"id":3,"countsMapEntries":true,"guid":"` + guid + `","schema":"syntax = 'proto3'; ` +
 			`message M { map<int32, int32> m = 1; message A { int32 a = 1; } message B { int32 b = 1; } }"`,
 	} {
 		source.call("POST", "/subjects/"+subject+"/versions", `{"schemaType":"PROTOBUF",`+fields+`}`)
 	}
 
-	target.want("schema import "+source.url, 0, `subject "broken": the schema is stored as it is`)
-	target.want("schema import "+source.url, 0, "subjects: 3, versions: 3")
-	target.want("schema mode", 0, "READWRITE")
+	command := "schema import --exclude-subject excluded " + source.url
+	target.want(command, 0, `subject "broken": the schema is stored as it is`)
+	target.want("schema register new "+target.writeFile("new.avsc", `"int"`), 0, "ID 6001")
+	target.want(command, 0, "subjects: 4, versions: 4")
+	target.want("schema show duplicate", 0, "message D")
+
+	withoutDescriptors := source.proxy(func(r *http.Request) {
+		if r.URL.Query().Has("format") {
+			panic(http.ErrAbortHandler)
+		}
+	})
+	startSchemaFixture(t).want("schema import "+withoutDescriptors, 0, "descriptor cannot be read")
 
 	// Index 1 is the message A only if the map entry counts.
 	const indexes, message = "\x04\x00\x02", "\x08\x07"

@@ -102,10 +102,10 @@ func (c *candidate) compareWith(versions []*Version) (reasons []string, err erro
 }
 
 // checkStrictly returns the error of the strict checks, unless the subject's latest version fails
-// them too. Otherwise an imported subject could not evolve.
+// them too. Otherwise an imported or older subject could not evolve.
 func (c *candidate) checkStrictly() error {
 	latest := c.state.latest(c.Subject, false)
-	if c.strictErr == nil || latest == nil || latest.Type != schema.Avro || c.Type != schema.Avro {
+	if c.strictErr == nil || latest == nil || latest.Type != c.Type {
 		return c.strictErr
 	}
 

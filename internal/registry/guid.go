@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
 const guidField = "guid"
@@ -18,6 +20,9 @@ var guidPattern = regexp.MustCompile(`^(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]
 
 // GUID returns the identifier by which a record header can name the schema.
 func (v *Version) GUID() string { return v.guid }
+
+// IsForeign reports whether another registry has written v, or v could not be parsed.
+func (v *Version) IsForeign() bool { return v.normalHash == "" && !v.CountsMapEntries }
 
 // FormatGUID returns the text of a GUID.
 func FormatGUID(b [16]byte) string {
@@ -58,6 +63,9 @@ func (v *Version) deriveGUID() string {
 	// These only need to give different GUIDs to different schemas.
 	if v.HasRuleSet() {
 		write(canonicalJSON(v.otherFields[ruleSetField]))
+	}
+	if v.Type == schema.JSON && !v.IsForeign() { // its text can be an Avro schema too
+		write(string(v.Type))
 	}
 	if v.CountsMapEntries {
 		write(countedEntriesHeader)

@@ -33,6 +33,8 @@ type Writer struct {
 	// MayHavePredecessor is true if IDs may have been assigned before this topic was created.
 	MayHavePredecessor bool
 	NowMillis          int64
+	// HasEarlierReleases is true while the topic may be served by nodes that count all map entries.
+	HasEarlierReleases bool
 }
 
 func (w Writer) clockSeconds() int32 {

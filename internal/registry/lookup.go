@@ -23,7 +23,9 @@ type Request struct {
 	// ID and Version count only if they are positive. Clients send 0 or -1 for "not set".
 	ID      int32 `json:"id"`
 	Version int32 `json:"version"`
-	// GUID and CountsMapEntries count only in an import. See Version.
+	// These three count only in an import. IsDuplicateID copies an ID that the source has given to two
+	// schemas. For the others, see Version.
+	IsDuplicateID    bool   `json:"duplicateId,omitempty"`
 	GUID             string `json:"guid,omitempty"`
 	CountsMapEntries bool   `json:"countsMapEntries,omitempty"`
 

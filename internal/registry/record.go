@@ -34,7 +34,7 @@ const (
 )
 
 // countedEntriesHeader stands for Version.CountsMapEntries. So does normalHashHeader on a Protobuf
-// schema, which only the releases with that numbering have written.
+// schema, which is written only for the releases with that numbering.
 const countedEntriesHeader = "multiraftd.counts-map-entries"
 
 func normalHashHeaderOf(t schema.Type) string {
@@ -139,6 +139,7 @@ type Version struct {
 	otherFields Fields // such as metadata and ruleSet
 	textHash    string
 	normalHash  string // empty if another registry wrote the record, or with an earlier normal form
+	earlierHash string // normalHashHeader of a Protobuf schema, which earlier releases need
 	guid        string
 }
 
@@ -190,6 +191,9 @@ func decodeVersion(key recordKey, fields Fields, headers []recordbatch.Header) (
 		if v.Type == schema.Protobuf && (h.Key == normalHashHeader || h.Key == countedEntriesHeader) {
 			v.CountsMapEntries = true
 		}
+		if v.Type == schema.Protobuf && h.Key == normalHashHeader && len(h.Value) == len(v.textHash) {
+			v.earlierHash = string(h.Value)
+		}
 	}
 
 	v.guid = v.deriveGUID()
@@ -226,7 +230,9 @@ func (c *Change) putVersion(s *State, v *Version) {
 	if v.normalHash != "" {
 		headers = []recordbatch.Header{{Key: normalHashHeaderOf(v.Type), Value: []byte(v.normalHash)}}
 	}
-	if v.CountsMapEntries {
+	if v.earlierHash != "" {
+		headers = append(headers, recordbatch.Header{Key: normalHashHeader, Value: []byte(v.earlierHash)})
+	} else if v.CountsMapEntries {
 		headers = append(headers, recordbatch.Header{Key: countedEntriesHeader})
 	}
 

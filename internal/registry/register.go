@@ -164,6 +164,9 @@ func (c *candidate) prepareImport(r Request) (warnings []string, err error) {
 	if other := first(c.state.WithID(c.ID)); other != nil && err == nil {
 		err = c.shareImportedID(other, parseErr)
 	}
+	if r.IsDuplicateID && CodeOf(err) == NotPermitted {
+		warnings, err = append(warnings, fmt.Sprintf("the ID %d also belongs to another schema", c.ID)), nil
+	}
 	if r.GUID != "" && !strings.EqualFold(r.GUID, c.deriveGUID()) {
 		c.otherFields[guidField] = encodeJSON(r.GUID)
 	}
@@ -228,7 +231,7 @@ func (c *candidate) prepareNew(w Writer) error {
 			c.Subject, c.state.Level(c.Subject), strings.Join(reasons, ". "))
 	}
 
-	if err := c.repair(); err != nil {
+	if err := cmp.Or(c.repair(), c.numberForEarlierReleases(w)); err != nil {
 		return err
 	}
 

@@ -15,6 +15,8 @@ const (
 	levelField  = "compatibilityLevel"
 	policyField = "compatibilityPolicy"
 	modeField   = "mode"
+	// lastIDField reserves the IDs of an import's source, also those that it does not copy.
+	lastIDField = "lastId"
 
 	modeReadWrite        = "READWRITE"
 	modeReadOnly         = "READONLY"
@@ -179,10 +181,17 @@ func (s *State) SetMode(subject string, body Fields, isForced bool) (update Fiel
 	update = Fields{modeField: mode}
 	hasSchemas := s.latest(subject, false) != nil || subject == "" && first(s.All(false)) != nil
 	if update.Text(modeField) == modeImport && s.effectiveMode(subject) != modeImport && hasSchemas && !isForced {
-		return nil, c, Errorf(NotPermitted, "cannot enter IMPORT mode: schemas exist; to import anyway, set force=true")
+		return nil, c, Errorf(NotPermitted,
+			"cannot enter IMPORT mode: schemas exist; to import anyway, set force=true, or --force in mrctl")
+	}
+
+	var lastID int32
+	if err := maps.Clone(body).take(lastIDField, &lastID); err != nil || lastID != 0 && subject != "" {
+		return nil, c, Errorf(InvalidMode, "%s must be a schema ID, and applies only to the global mode", lastIDField)
 	}
 
 	c, err = s.updateSettings(modeKey, subject, update)
+	c.usedID = int(lastID)
 	if update.Text(modeField) != modeImport {
 		s.skipIDsAfterImport(subject, &c)
 	}
@@ -193,7 +202,7 @@ func (s *State) SetMode(subject string, body Fields, isForced bool) (update Fiel
 // may have assigned higher IDs, to schemas that are deleted or newer.
 func (s *State) skipIDsAfterImport(subject string, c *Change) {
 	if subject == "" && s.effectiveMode("") == modeImport {
-		c.usedID = min(s.highestID+skippedIDs, math.MaxInt32)
+		c.usedID = min(max(s.highestID, c.usedID)+skippedIDs, math.MaxInt32)
 	}
 }
 

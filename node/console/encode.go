@@ -54,23 +54,5 @@ func (c *Console) encodeWithSubject(ctx context.Context, subject, message string
 		return nil, usageError(decoding.ErrRuleSet.Error())
 	}
 
-	done, err := c.acquireReadSlot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-
-	parsed, err := c.cfg.Schemas.Parsed(ctx, decoding.SchemaRef{ID: version.ID, Subject: subject})
-	if err != nil {
-		return nil, err
-	}
-
-	encode, err := decoding.NewEncoder(version.ID, parsed, message)
-	if err == nil {
-		text, err = encode(text)
-	}
-	if err != nil {
-		return nil, usageError(err.Error())
-	}
-	return text, nil
+	return c.cfg.Schemas.Encode(ctx, version, message, text)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -26,12 +27,15 @@ type DeniedError struct {
 }
 
 // resourceToGrant returns the resource that a denial names. The subject of a topic's keys or values
-// is usually granted with that topic.
-func resourceToGrant(r acl.Resource) acl.Resource {
-	if r.Kind != acl.Subject {
+// is usually granted with that topic, and an earlier cluster version has no other way.
+func (g *Gate) resourceToGrant(r acl.Resource) acl.Resource {
+	if r.Kind != acl.Subject || !g.On() {
 		return r
 	}
-	if topic := acl.TopicOfSubject(r.Name); topic != r.Name && metadata.ValidateTopicName(topic) == nil {
+
+	topic := acl.TopicOfSubject(r.Name)
+	prefersTopic := topic != r.Name || !g.cfg.Meta().Version().Has(raftcore.FeatureSubjectACLs)
+	if prefersTopic && metadata.ValidateTopicName(topic) == nil {
 		return acl.Resource{Kind: acl.Topic, Name: topic}
 	}
 	return acl.Resource{Kind: acl.Subject, Name: acl.ExactSubjectName(r.Name)}
@@ -62,6 +66,9 @@ func (d *DeniedError) message() string {
 	case d.ACLsMayBeStale:
 		return fmt.Sprintf("cannot check whether %s may %s %s: this node's ACLs may be out of date because the "+
 			"metadata leader has not confirmed them recently", d.Principal, d.Operation, d.Resource)
+	case d.DenyingACL != nil && d.DenyingACL.Kind == acl.Subject:
+		return fmt.Sprintf("%s is not authorized to %s the subject: denied by the ACL \"%s\"",
+			d.Principal, d.Operation, d.DenyingACL)
 	case d.DenyingACL != nil:
 		return fmt.Sprintf("%s: denied by the ACL \"%s\"", what, d.DenyingACL)
 	case d.Principal == metadata.PrincipalOf(AnonymousUser):

@@ -102,7 +102,7 @@ func (g *Gate) State() State {
 // alternatives. Otherwise it returns a *DeniedError for the resource. The node itself is always
 // authorized.
 func (g *Gate) May(ctx context.Context, op acl.Operation, resource acl.Resource, alternatives ...acl.Resource) error {
-	return g.authorize(ctx, op, resourceToGrant(resource), func(r *acl.Rules, caller acl.Caller) acl.Decision {
+	return g.authorize(ctx, op, g.resourceToGrant(resource), func(r *acl.Rules, caller acl.Caller) acl.Decision {
 		for _, other := range alternatives {
 			if d := r.Decide(caller, op, other); d.Allowed {
 				return d

@@ -277,3 +277,14 @@ func TestLimitsOnEncoding(t *testing.T) {
 		}
 	}
 }
+
+func TestEncodeDoesNotRoundIntegerInUnion(t *testing.T) {
+	encode, err := mustParse(t, schema.Avro, `["null","int","float"]`).NewEncoder("")
+	checkError(t, "NewEncoder", err, "")
+	for text, want := range map[string]string{
+		"3000000001": "would be rounded", `{"float":3000000001}`: "", "3000000000": "", "0.1": "",
+	} {
+		_, err := encode([]byte(text))
+		checkError(t, text, err, want)
+	}
+}

@@ -20,8 +20,12 @@ func (r *request) client() registry.Client {
 // format returns the requested format. Go's Protobuf parser rejects explicit map entries.
 func (r *request) format() string {
 	format := r.query.Get("format")
-	isGo := r.client() == registry.GoClient || strings.HasPrefix(r.header.Get("User-Agent"), "Go-http-client/")
-	if isGo && format != formatSerialized && format != formatResolved {
+	isPlainGo := r.client() == registry.OtherClient && strings.HasPrefix(r.header.Get("User-Agent"), "Go-http-client/")
+	switch {
+	case format == formatSerialized || format == formatResolved:
+	case isPlainGo && r.id > 0 && r.flag("deleted"): // only the decoder of earlier mrctl releases sends that
+		return formatCounted
+	case isPlainGo || r.client() == registry.GoClient:
 		return formatWithMaps
 	}
 	return format
@@ -37,6 +41,8 @@ func (r *request) toObject(v *registry.Version) map[string]any {
 	object := v.Object()
 	if r.acceptsNewFields() {
 		object["guid"] = v.GUID()
+	} else if !v.IsForeign() { // earlier releases returned all fields of another registry's record
+		delete(object, "guid")
 	}
 	return object
 }

@@ -46,7 +46,7 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 	if len(ids) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
 			What: fmt.Sprintf("the Protobuf schema IDs %s are ambiguous", formatIDs(ids)),
-			Why: "an earlier release stored them for clients that disagree on the index of a nested message " +
+			Why: "they are from before cluster version 10, and clients disagree on the index of a nested message " +
 				"after a map, so a record of such a type may be read as another message",
 			Try: registry.OrderAdvice + ", register the file, rebuild its producers, and soft-delete the old version",
 		})
@@ -78,7 +78,7 @@ func (s *Service) checkNumberings(ctx context.Context, state snapshot) (ids []in
 		if !isKnown && ctx.Err() == nil {
 			var err error
 			isAmbiguous, err = state.IsAmbiguous(v, parse)
-			isKnown = err == nil // otherwise the time or the memory was too short
+			isKnown = err == nil // the only error is the deadline
 		}
 		if !isKnown {
 			unchecked++

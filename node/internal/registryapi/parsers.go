@@ -20,7 +20,8 @@ const (
 	cacheBytesMax      = 2 << 20
 	cacheOverheadBytes = 1 << 10
 	// memoryPerSourceByte is what a node needs to compare two schemas, and to keep serving.
-	memoryPerSourceByte = 128
+	memoryPerSourceByte      = 128
+	sourceBytesPerRecordByte = 8
 )
 
 type sourceHash [sha256.Size]byte
@@ -35,7 +36,7 @@ type cacheEntry struct {
 type parserPool struct {
 	parse schema.Parser
 	slots *semaphore.Weighted
-	// sourceBytesMax limits a schema with its references.
+	// sourceBytesMax limits a new schema with its references.
 	sourceBytesMax, cacheBytesMax int
 
 	mu         sync.Mutex
@@ -63,7 +64,7 @@ func (p *parserPool) open(ctx context.Context) (parse schema.Parser, release fun
 	var heldSlots int64
 	parse = func(source schema.Source) (schema.Parsed, error) {
 		hash, size := hashSource(source)
-		if size > p.sourceBytesMax && size <= schema.TotalBytesMax {
+		if !source.IsStored && size > p.sourceBytesMax && size <= schema.TotalBytesMax {
 			return nil, registry.Errorf(registry.SchemaTooLarge, "the schema and its references have %d bytes, and "+
 				"need a node with --memory %dMiB or more", size, size*memoryPerSourceByte>>20+1)
 		}

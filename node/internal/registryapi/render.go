@@ -13,6 +13,7 @@ const (
 	formatSerialized = "serialized" // a Protobuf descriptor
 	formatResolved   = "resolved"   // Avro with the references inlined
 	formatWithMaps   = "maps"       // Protobuf without explicit map entries
+	formatCounted    = "counted"    // Protobuf text or a descriptor, whichever protoc numbers as the ID does
 )
 
 // converterOf returns the function that converts v to a format, or nil if v is already in it.
@@ -22,6 +23,13 @@ func converterOf(v *registry.Version, format string) func(schema.Parsed) (string
 	case format == formatSerialized:
 		if isProtobuf && !v.IsDescriptor() {
 			return schema.Parsed.Serialized
+		}
+	case format == formatCounted && isProtobuf:
+		return func(p schema.Parsed) (string, error) {
+			if n := schema.NumberingOf(p); n.Serialized != n.Compiled {
+				return p.Serialized()
+			}
+			return p.Text()
 		}
 	case format == formatWithMaps && isProtobuf && (v.IsDescriptor() || strings.Contains(v.Text, "map_entry")):
 		return func(p schema.Parsed) (string, error) { return p.(schema.Numbered).TextWithMaps() }

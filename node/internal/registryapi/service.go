@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"net/http"
 	"sync"
 	"time"
 
@@ -137,6 +138,37 @@ func (s *Service) Parsed(ctx context.Context, ref decoding.SchemaRef) (schema.Pa
 	return state.Parse(v, parse)
 }
 
+// Encode converts JSON to a key or value with the schema of v. message names a Protobuf message, and
+// may be empty. It takes a parser's slot, because parsed JSON needs as much memory as a schema.
+func (s *Service) Encode(ctx context.Context, v *registry.Version, message string, text []byte) ([]byte, error) {
+	if bytesMax := s.parsers.sourceBytesMax / sourceBytesPerRecordByte; len(text) > bytesMax {
+		return nil, registry.Errorf(registry.SchemaTooLarge,
+			"the text exceeds the limit of %d KiB for this node's --memory; use mrctl produce --encode", bytesMax>>10)
+	}
+
+	parsed, err := s.Parsed(ctx, decoding.SchemaRef{ID: v.ID, Subject: v.Subject})
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, cancel := s.beginRequest(ctx, readTimeout)
+	defer cancel()
+
+	if err := s.parsers.slots.Acquire(ctx, 1); err != nil {
+		return nil, unavailable(err)
+	}
+	defer s.parsers.slots.Release(1)
+
+	encode, err := decoding.NewEncoder(v.ID, parsed, message)
+	if err == nil {
+		text, err = encode(text)
+	}
+	if err != nil {
+		return nil, registry.Errorf(http.StatusBadRequest, "%v", err)
+	}
+	return text, nil
+}
+
 // find serves a known and readable schema from memory.
 func (s *Service) find(ctx context.Context, ref decoding.SchemaRef) (state snapshot, v *registry.Version, err error) {
 	state = s.reader.cached()
@@ -155,10 +187,13 @@ func (s *Service) find(ctx context.Context, ref decoding.SchemaRef) (state snaps
 			return s.readableSchema(ctx, current, ref.ID, ref.Subject)
 		}
 		if v := current.WithGUID(ref.GUID); v != nil {
+			// A GUID is a hash, so a denial would confirm a guessed schema.
 			_, err := s.readableSchema(ctx, current, v.ID, v.Subject)
-			return v, err
+			if err == nil || registry.CodeOf(err) == registry.Unavailable {
+				return v, err
+			}
 		}
-		return nil, registry.Errorf(registry.SchemaNotFound, "%v not found", ref)
+		return nil, registry.Errorf(registry.SchemaNotFound, "%v not found, or the user may not read it", ref)
 	})
 	if registry.IsNotFound(err) && state.topic != nil {
 		err = cmp.Or(retry(ctx, func() error { return s.topic.checkComplete(ctx, state.topic, ref) }), err)

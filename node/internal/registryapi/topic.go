@@ -137,8 +137,9 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 			MirrorStartMillis: t.GetMirror().GetStartMs(),
 			UndeletedMillis:   t.GetUndeletedMs(),
 		},
-		RecoveryCount: int(recovery.RecoveryNumber(c.Recovery).RecoveryCount()),
-		NowMillis:     time.Now().UnixMilli(),
+		HasEarlierReleases: !c.Version().Has(raftcore.FeatureMessageNumbering),
+		RecoveryCount:      int(recovery.RecoveryNumber(c.Recovery).RecoveryCount()),
+		NowMillis:          time.Now().UnixMilli(),
 	}
 
 	if state.NextOffset == 0 {

@@ -117,8 +117,9 @@ func (c *cluster) largeRequests(t *testing.T) (all []largeRequest) {
 		largeRequest{records, lines, manyHeaders},
 		largeRequest{route: "POST /v1/queues/q/accept", body: fill(`{"a":[`, "{},", "{}]}", 8<<20)},
 		largeRequest{route: "POST /v1/queues/q/receive", body: lines},
-		largeRequest{"POST /append", fill("name=t&topic_id=1&value=", "x", "", 1<<20), form},
-		largeRequest{"POST /append", fill("name=t&topic_id=1&key=[", "{},", "{}]", 1<<20), form},
+		largeRequest{"POST /append", fill("name=t&value=", "x", "", 1<<20), form},
+		largeRequest{"POST /append", fill("name=t&key=[", "{},", "{}]", 1<<20), form},
+		largeRequest{"POST /append", fill(`name=t&value={"v":[`, "{},", "{}]}", 512<<10), form},
 		largeRequest{"POST /create", fill("", "a#=&", "", 1<<20), form},
 		largeRequest{"POST /add-acl", fill("resource=", "<", "", 1<<20), form})
 }
@@ -126,6 +127,8 @@ func (c *cluster) largeRequests(t *testing.T) (all []largeRequest) {
 func TestNodeServesWithLargestBodies(t *testing.T) {
 	c := startCluster(t, false, "--memory", fmt.Sprint(nodeMemoryMiB, "MiB"))
 	c.mrctl(t, "topic", "create", "t", "--partitions", "1")
+	c.register(t, "t-value", schema{Type: "PROTOBUF",
+		Text: `syntax = "proto3"; import "google/protobuf/struct.proto"; message M { google.protobuf.Value v = 1; }`})
 	c.register(t, "t-key", schema{Type: "JSON", Text: `{"items":{"type":"object"}}`})
 
 	for _, r := range c.largeRequests(t) {

@@ -89,15 +89,16 @@ func (o *importOptions) run(ctx context.Context, args []string) error {
 	defer from.Close()
 
 	source := &sourceSnapshot{
-		client:   from,
-		warnings: o.Stderr,
-		excluded: o.excluded,
-		byKey:    map[versionKey]*sourceVersion{},
+		client:      from,
+		warnings:    o.Stderr,
+		excluded:    o.excluded,
+		byKey:       map[versionKey]*sourceVersion{},
+		firstWithID: map[int32]*sourceVersion{},
 	}
 	if err := source.read(ctx); err != nil {
 		return fmt.Errorf("cannot read the source registry: %w", err)
 	}
-	if err := o.inImportMode(ctx, func() error { return o.write(ctx, source) }); err != nil {
+	if err := o.inImportMode(ctx, source.lastID, func() error { return o.write(ctx, source) }); err != nil {
 		return err
 	}
 
@@ -108,7 +109,7 @@ func (o *importOptions) run(ctx context.Context, args []string) error {
 // inImportMode sets the global mode, so that no producer takes an ID that the import needs. It
 // refuses a read-only registry. The mode to restore is therefore always READWRITE, even if a killed
 // import has left the mode at IMPORT.
-func (o *importOptions) inImportMode(ctx context.Context, write func() error) error {
+func (o *importOptions) inImportMode(ctx context.Context, lastID int32, write func() error) error {
 	var current registry.Fields
 	if err := o.client.Get(ctx, "/mode", &current); err != nil {
 		return err
@@ -117,22 +118,22 @@ func (o *importOptions) inImportMode(ctx context.Context, write func() error) er
 		return fmt.Errorf("cannot import: the registry is in %s mode; run mrctl schema mode READWRITE", mode)
 	}
 
-	if err := o.setMode(ctx, "IMPORT"); err != nil {
+	if err := o.setMode(ctx, "IMPORT", lastID); err != nil {
 		return fmt.Errorf("%w; if mrctl schema mode shows IMPORT, %s", err, registry.ImportModeAdvice)
 	}
 	if err := write(); err != nil {
 		return fmt.Errorf("%w; the registry stays in IMPORT mode, so that no producer takes a remaining ID. "+
 			"To go on, %s", err, registry.ImportModeAdvice)
 	}
-	if err := o.setMode(ctx, "READWRITE"); err != nil {
+	if err := o.setMode(ctx, "READWRITE", lastID); err != nil {
 		return fmt.Errorf("cannot leave IMPORT mode: %w; repeat the import", err)
 	}
 	return nil
 }
 
 // setMode ignores an interrupt, so that both changes of the mode complete, in order.
-func (o *importOptions) setMode(ctx context.Context, mode string) error {
-	body := map[string]string{"mode": mode}
+func (o *importOptions) setMode(ctx context.Context, mode string, lastID int32) error {
+	body := map[string]any{"mode": mode, "lastId": lastID}
 	return o.client.Change(context.WithoutCancel(ctx), http.MethodPut, "/mode?force=true", body, nil)
 }
 

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,6 +35,8 @@ type sourceSnapshot struct {
 	subjectCount int
 	versions     []*sourceVersion // each after the versions that it references
 	byKey        map[versionKey]*sourceVersion
+	firstWithID  map[int32]*sourceVersion
+	lastID       int32 // the highest ID, including those of excluded subjects
 	configs      []sourceConfig
 }
 
@@ -89,6 +92,9 @@ func (s *sourceSnapshot) read(ctx context.Context) error {
 			continue
 		}
 		if slices.Contains(s.excluded, subject) {
+			if err := s.readIDs(ctx, subject); err != nil {
+				fmt.Fprintf(s.warnings, "mrctl: the IDs of subject %.200q may be assigned again: %v\n", subject, err)
+			}
 			continue
 		}
 		if err := s.readSubject(ctx, subject); err != nil {
@@ -98,6 +104,18 @@ func (s *sourceSnapshot) read(ctx context.Context) error {
 	}
 
 	return s.readConfig(ctx, "")
+}
+
+// readIDs reads only the IDs of a subject, which records may carry.
+func (s *sourceSnapshot) readIDs(ctx context.Context, subject string) error {
+	var numbers []int
+	err := s.get(ctx, registryclient.SubjectPath(subject)+"/versions?deleted=true", &numbers)
+	for _, number := range numbers {
+		var v struct{ ID int32 }
+		err = cmp.Or(s.get(ctx, registryclient.VersionPath(subject, number)+"?deleted=true", &v), err)
+		s.lastID = max(s.lastID, v.ID)
+	}
+	return err
 }
 
 // readSubject compares two lists to find the soft-deleted versions, because not all registries mark
@@ -157,16 +175,33 @@ func (s *sourceSnapshot) readVersion(ctx context.Context, key versionKey, depth 
 		}
 	}
 
-	if v.request.Type == schema.Protobuf && mapPattern.MatchString(v.request.Text) {
-		var err error
-		if v.request.CountsMapEntries, err = s.client.CountsMapEntries(ctx, key.subject, key.number); err != nil {
-			return err
-		}
+	if err := s.readNumbering(ctx, v); err != nil {
+		return err
 	}
+
+	first := cmp.Or(s.firstWithID[v.request.ID], v)
+	s.firstWithID[v.request.ID] = first
+	v.request.IsDuplicateID = first.request.Text != v.request.Text
+	s.lastID = max(s.lastID, v.request.ID)
 
 	s.byKey[key] = v
 	s.versions = append(s.versions, v)
 	return nil
+}
+
+func (s *sourceSnapshot) readNumbering(ctx context.Context, v *sourceVersion) (err error) {
+	if v.request.Type != schema.Protobuf || !mapPattern.MatchString(v.request.Text) {
+		return nil
+	}
+
+	// Some registries cannot serve a descriptor, and respond with a server error.
+	v.request.CountsMapEntries, err = s.client.CountsMapEntries(ctx, v.subject, v.number)
+	if err != nil && ctx.Err() == nil && registry.CodeOf(err) != registry.Unavailable {
+		fmt.Fprintf(s.warnings, "mrctl: %s: the source's descriptor cannot be read, so the nested messages are "+
+			"numbered as in Confluent's registry: %v\n", v, err)
+		return nil
+	}
+	return err
 }
 
 func (s *sourceSnapshot) readConfig(ctx context.Context, subject string) error {

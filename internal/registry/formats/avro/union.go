@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
@@ -179,6 +180,12 @@ func (e *encoder) encodeUntagged(union *node, v *bounded.Value) error {
 		return err
 	}
 
+	tag := fits[0].branch.tag()
+	fits = slices.DeleteFunc(fits, func(f branchFit) bool { return roundsInteger(union, f.branch, v) })
+	if len(fits) == 0 {
+		return bounded.Ambiguousf(`the integer would be rounded; name the branch, as in {%q: VALUE}`, tag)
+	}
+
 	fit, err := chooseFit(fits)
 	e.data = append(e.data, fit.data...)
 	if fit.isLoose {
@@ -233,6 +240,18 @@ func chooseFit(fits []branchFit) (branchFit, error) {
 
 	return branchFit{}, bounded.Ambiguousf(`the value fits both %s and %s; name the branch, as in {%q: VALUE}`,
 		fits[0].branch, fits[1].branch, fits[1].branch.tag())
+}
+
+// roundsInteger reports whether an integer that is too large for its own branch would lose digits.
+func roundsInteger(union, branch *node, v *bounded.Value) bool {
+	bits := map[string]int{"float": 32, "double": 64}[branch.kind]
+	hasInteger := slices.ContainsFunc(union.branches, func(n *node) bool { return n.kind == "int" || n.kind == "long" })
+	if bits == 0 || !hasInteger || !v.IsNumber() || strings.ContainsAny(v.Raw, ".eE") {
+		return false
+	}
+
+	rounded, err := strconv.ParseFloat(v.Raw, bits)
+	return err != nil || strconv.FormatFloat(rounded, 'f', -1, bits) != v.Raw
 }
 
 func describeBranches(branches []*node) string {

@@ -147,7 +147,7 @@ func describeKind(failed library.ErrorKind) string {
 	}
 
 	reason := failed.LocalizedString(message.NewPrinter(language.English))
-	return bounded.Printable(bounded.Shorten(reason, shownReasonBytesMax))
+	return bounded.Printable(bounded.Shorten(strings.ReplaceAll(reason, "\n", " "), shownReasonBytesMax))
 }
 
 // addPath follows the path through the value, to distinguish an index from a key.

@@ -37,7 +37,7 @@ func (p *parsed) NewEncoder(name string) (schema.Encoder, error) {
 
 		data, err := encodeMessage(message, v)
 		if err != nil {
-			return nil, err
+			return nil, errors.New(unescape(err.Error()))
 		}
 
 		return slices.Concat(indexes, data), nil

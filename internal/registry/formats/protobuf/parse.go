@@ -77,6 +77,9 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 		return nil, errors.New(unescape(err.Error()))
 	}
 
+	if source.CountsMapEntries {
+		p.numbering.EarlierNormalForm = p.serialized
+	}
 	if p.numbering.Spelling == schema.Descriptor {
 		p.serialized = strings.Join(strings.Fields(p.source), "")
 	}
