@@ -326,7 +326,7 @@ bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 
 REGISTRY_DRIVERS := $(addprefix bin/registry/,go java/Driver.class python/checked node/checked schemas/descriptors.binpb)
 
-test-registry: build $(REGISTRY_DRIVERS) bin/kafka/server ## run five schema registry clients, leader kills, a restore and a migration from Kafka (2 minutes)
+test-registry: build $(REGISTRY_DRIVERS) bin/kafka/server ## run five schema registry clients, leader kills, large bodies, a restore and a migration from Kafka (4 minutes)
 	REGISTRY_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/registry/clients ./internal/registry/formats/protobuf $(ARGS)
 
 bin/registry/go: $(wildcard test/tools/registry/go/*) | cc

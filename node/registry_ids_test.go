@@ -77,7 +77,9 @@ func TestRegistryKeepsNumberingOfEarlierRelease(t *testing.T) {
 			`POST /subjects/old/versions {$python} => 200 {"id":7}`,
 			`POST /subjects/old {$python} => 200 "id":7`,
 			`POST /subjects/old {$file} => 200 "id":7`,
+			`POST /subjects/old {$java} => 200 "id":7`,
 			`POST /subjects/old/versions {$java} => 200 {"id":9}`,
+			`POST /subjects/old {$java} => 200 "id":9`,
 			`POST /subjects/new/versions {$file} => 200 {"id":8}`,
 			`DELETE /subjects/old/versions/1 => 200 1`)
 		f.wantNoHealthNote()

@@ -228,6 +228,7 @@ func TestSchemaImportKeepsEverySchema(t *testing.T) {
 		client.Record{Value: []byte(message), Headers: []client.Header{header}})
 	testkit.Must(t, err)
 	target.want("read t --decode", 0, `{"a":7}`+"\n"+`{"a":7}`)
+	target.want("read t --decode --typed", 0, "decoded as M.A, but a Java or JavaScript producer may have meant M.B")
 }
 
 func TestSchemaImportSeparatesCredentials(t *testing.T) {

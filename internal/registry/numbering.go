@@ -111,12 +111,20 @@ func (c *candidate) findWithOtherNumbering(withDeleted, isNormalizing bool) (*Ve
 
 		// Only Go reads the two differently if they differ in nothing else.
 		isSafe := own.Serialized == other.Serialized && own.Declared == other.Declared
-		if isSafe || isNormalizing && other.Declared == other.WithoutEntries {
+
+		// Earlier releases found their versions, and a producer that cannot register must not stop.
+		wasFound := v.CountsMapEntries && own.Compiled == other.Compiled
+		if isSafe || wasFound || isNormalizing && other.Declared == other.WithoutEntries {
 			return v, nil
+		}
+
+		fix := "Turn on auto-registration"
+		if own.Spelling == schema.EntryText && other.Declared == other.WithoutEntries {
+			fix = "Set normalize.schemas=true, turn on auto-registration"
 		}
 		notFound = Errorf(SchemaNotFound, "schema not found in subject %q: version %d differs only in the indexes "+
 			"of the nested messages that follow a map, so consumers could read a record as another message. "+
-			"Set normalize.schemas=true in Java, turn on auto-registration, or %s", c.Subject, v.Number, OrderAdvice)
+			"%s, or %s", c.Subject, v.Number, fix, OrderAdvice)
 	}
 	return nil, notFound
 }

@@ -33,6 +33,7 @@ type decodedValue struct {
 	schema decoding.SchemaRef
 	json   []byte
 	err    error
+	doubt  string
 }
 
 func (c *Console) newRecordDecoder(topic string) *recordDecoder {
@@ -73,6 +74,10 @@ func (d *recordDecoder) decodeValue(ctx context.Context, data *decoding.Framed) 
 	start := time.Now()
 	v.schema = data.Schema
 	v.json, v.err = d.decoder.Decode(ctx, data)
+	if v.err == nil {
+		v.doubt = d.decoder.Doubt(data)
+	}
+
 	d.timeSpent += time.Since(start)
 	return v
 }
@@ -89,5 +94,8 @@ func (v decodedValue) format(stored []byte) displayValue {
 	shown.Kind = "JSON"
 	shown.Bytes = len(stored)
 	shown.Schema = v.schema.String()
+	if v.doubt != "" {
+		shown.Schema += ": " + v.doubt
+	}
 	return shown
 }

@@ -75,6 +75,18 @@ func (d *Decoder) Decode(ctx context.Context, f *Framed) (data []byte, err error
 	return data, nil
 }
 
+// Doubt returns the result of schema.Numbered.Doubt for a key or value that has just been decoded.
+func (d *Decoder) Doubt(f *Framed) string {
+	parsed := d.schemas[f.Schema]
+	if typed, ok := parsed.(typedSchema); ok {
+		parsed = typed.Parsed
+	}
+	if numbered, ok := parsed.(schema.Numbered); ok {
+		return numbered.Doubt(f.Payload)
+	}
+	return ""
+}
+
 func (d *Decoder) find(ctx context.Context, id SchemaRef) (schema.Parsed, error) {
 	if parsed, ok := d.schemas[id]; ok {
 		return parsed, nil

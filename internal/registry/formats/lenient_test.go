@@ -97,6 +97,9 @@ func TestDecodeUsesNumberingThatFits(t *testing.T) {
 			if got, err := parsed.Decode([]byte(payload)); string(got) != want {
 				t.Errorf("Decode(%q) = %s, %v, want %s", payload, got, err, want)
 			}
+			if doubt := parsed.(schema.Numbered).Doubt([]byte(payload)); doubt != "" {
+				t.Errorf("Doubt(%q) = %s, want none", payload, doubt)
+			}
 		}
 	}
 }

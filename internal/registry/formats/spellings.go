@@ -21,3 +21,10 @@ func (g guarded) Resolved() (_ string, err error) {
 	}
 	return g.Parsed.Text()
 }
+
+func (g guarded) Doubt(payload []byte) string {
+	if numbered, ok := g.Parsed.(schema.Numbered); ok {
+		return numbered.Doubt(payload)
+	}
+	return ""
+}

@@ -39,6 +39,9 @@ type Numbered interface {
 	Numbering() Numbering
 	// TextWithMaps returns source text in the spelling MapText, with the same Numbering.Compiled.
 	TextWithMaps() (string, error)
+	// Doubt returns a warning if Decode had to choose between two messages that both fit a record.
+	// Otherwise it returns "".
+	Doubt(payload []byte) string
 }
 
 // NumberingOf returns the numbering of a schema.

@@ -48,7 +48,8 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 			What: fmt.Sprintf("the Protobuf schema IDs %s are ambiguous", formatIDs(ids)),
 			Why: "they are from before cluster version 10, and clients disagree on the index of a nested message " +
 				"after a map, so a record of such a type may be read as another message",
-			Try: registry.OrderAdvice + ", register the file, rebuild its producers, and soft-delete the old version",
+			Try: "if records have such a type: stop all producers, " + registry.OrderAdvice + ", register the file, " +
+				"soft-delete the old version, and start only producers that are built from the new file",
 		})
 	}
 	if unchecked > 0 {

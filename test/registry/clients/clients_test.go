@@ -151,7 +151,8 @@ func TestProtobufSpellingsShareID(t *testing.T) {
 func TestPythonUsesGUIDInHeader(t *testing.T) {
 	c := startCluster(t, false)
 	python := c.startDrivers(t, "python")[0]
-	r := request{Topic: "customers", Schema: readSchema(t, "AVRO", "customer.avsc"), Value: object{"name": "Ada"}}
+	r := request{Topic: "customers", Schema: readSchema(t, "AVRO", "customer.avsc")}
+	r.Value = object{"name": "Ada Lovelace"} // the client rejects a value of less than 6 bytes
 	for _, r.AutoRegister = range []bool{true, false} {
 		if got := python.call(t, "exchangeWithHeader", c.url(0), r); !reflect.DeepEqual(got.Value, r.Value) {
 			t.Errorf("value with auto-registration %v = %+v, want %v", r.AutoRegister, got, r.Value)

@@ -55,6 +55,13 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 		case decoded != nil:
 			*field.data = decoded
 		}
+
+		if decoded == nil {
+			continue
+		}
+		if doubt := p.decoder.Doubt(field.framed); doubt != "" {
+			p.warn(fmt.Errorf("partition %d, offset %d: the %s is %s", partition, r.Offset, field.name, doubt))
+		}
 	}
 
 	if jsonFields == nil {

@@ -183,7 +183,7 @@ func (e *encoder) encodeUntagged(union *node, v *bounded.Value) error {
 	tag := fits[0].branch.tag()
 	fits = slices.DeleteFunc(fits, func(f branchFit) bool { return roundsInteger(union, f.branch, v) })
 	if len(fits) == 0 {
-		return bounded.Ambiguousf(`the integer would be rounded; name the branch, as in {%q: VALUE}`, tag)
+		return bounded.Misfitf(`the integer would be rounded; name the branch, as in {%q: VALUE}`, tag)
 	}
 
 	fit, err := chooseFit(fits)

@@ -2,6 +2,7 @@ package protobuf
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -117,6 +118,26 @@ func (p *parsed) selectMessage(payload []byte) (protoreflect.MessageDescriptor, 
 		return nil, nil, errIndexes
 	}
 	return message, data, nil
+}
+
+func (p *parsed) Doubt(payload []byte) string {
+	indexes, data, err := readIndexes(payload)
+	if err != nil || p.otherOrder == nil {
+		return ""
+	}
+
+	message := findByIndexes(p.file.Messages(), indexes)
+	other := findInOrder(p.file.Messages(), p.otherOrder, indexes)
+	if message == nil || other == nil || message == other || fits(message, data) != fits(other, data) {
+		return ""
+	}
+
+	writers := "Go or Python"
+	if p.numbering.Serialized == p.numbering.Compiled {
+		writers = "Java or JavaScript"
+	}
+	return unescape(fmt.Sprintf("decoded as %s, but a %s producer may have meant %s",
+		message.FullName(), writers, other.FullName()))
 }
 
 // findByIndexes returns nil unless the indexes select a message that is not a map entry.
