@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestBodiesShareBudget(t *testing.T) {
@@ -40,4 +43,42 @@ func TestBodiesShareBudget(t *testing.T) {
 	}
 	post(freeBytes+budgetBytes, nil)
 	post(freeBytes+budgetBytes, nil)
+}
+
+// pipeWriter is a response whose read deadline interrupts a pipe.
+type pipeWriter struct {
+	http.ResponseWriter
+	net.Conn
+}
+
+func (pipeWriter) Write([]byte) (int, error) { return 0, nil }
+
+func TestStalledUploadGivesWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 100_000
+		results := make(chan error, 1)
+		handler := Handler(size, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			_, err := io.Copy(io.Discard, r.Body)
+			results <- err
+		}))
+		post := func() { handler.ServeHTTP(nil, httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, size)))) }
+
+		server, client := net.Pipe()
+		go handler.ServeHTTP(pipeWriter{Conn: server}, httptest.NewRequest("POST", "/", server))
+		if _, err := client.Write(make([]byte, size)); err != nil {
+			t.Fatal(err)
+		}
+
+		synctest.Wait()
+		go post()
+		if err := <-results; !errors.Is(err, ErrExhausted) {
+			t.Errorf("upload beside a recent one = %v, want %v", err, ErrExhausted)
+		}
+
+		time.Sleep(slowUploadAge)
+		go post()
+		if stalled, newer := <-results, <-results; !errors.Is(stalled, ErrExhausted) || newer != nil {
+			t.Errorf("stalled and newer upload = %v and %v, want only the first to fail", stalled, newer)
+		}
+	})
 }
