@@ -288,3 +288,25 @@ func TestEncodeDoesNotRoundIntegerInUnion(t *testing.T) {
 		checkError(t, text, err, want)
 	}
 }
+
+func TestTypedRecordKeepsItsMessageAndBytes(t *testing.T) {
+	parsed := mustParse(t, schema.Protobuf, `message A { optional int32 n = 1; optional string s = 2; }
+		message B { optional int32 n = 1; }`)
+	const payload = "\x02\x02\x08\x07"
+	typed, err := parsed.DecodeTyped([]byte(payload))
+	checkError(t, payload, err, "")
+
+	for name, want := range map[string]string{"": "", "B": "", "A": "another message"} {
+		encode, err := parsed.NewEncoder(name)
+		checkError(t, name, err, "")
+		got, err := encode(typed)
+		if checkError(t, name, err, want); err == nil && string(got) != payload {
+			t.Errorf("encode(%s) = %q, want %q", typed, got, payload)
+		}
+	}
+
+	_, err = parsed.DecodeTyped([]byte("\x00\x12\x01\xff"))
+	checkError(t, "Protobuf string", err, "not valid UTF-8")
+	_, err = mustParse(t, schema.Avro, `"string"`).DecodeTyped([]byte("\x02\xff"))
+	checkError(t, "Avro string", err, "not valid UTF-8")
+}

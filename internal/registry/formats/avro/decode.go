@@ -94,7 +94,11 @@ func (d *decoder) decode(n *node, depth int) {
 	case "double":
 		d.Float(math.Float64frombits(binary.LittleEndian.Uint64(d.readBytes(8))), 64)
 	case "string":
-		d.Quote(string(d.readBytes(d.readLong())))
+		if text := string(d.readBytes(d.readLong())); d.isTyped {
+			d.ExactQuote(text)
+		} else {
+			d.Quote(text)
+		}
 	case "bytes":
 		d.writeBytes(n, d.readBytes(d.readLong()))
 	case "fixed":

@@ -2,10 +2,12 @@ package bounded
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
 	"unicode"
+	"unicode/utf8"
 )
 
 // RecordBytesMax limits both a record and its JSON, in decoding and in encoding.
@@ -69,6 +71,14 @@ func (o *Output) Quote(text string) {
 		}
 	}
 	o.Raw(`"`)
+}
+
+// ExactQuote is like Quote, but fails instead of replacing invalid UTF-8.
+func (o *Output) ExactQuote(text string) {
+	if !utf8.ValidString(text) {
+		o.Fail(errors.New("a string is not valid UTF-8"))
+	}
+	o.Quote(text)
 }
 
 // Bytes writes a string in base64.

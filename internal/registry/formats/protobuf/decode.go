@@ -27,7 +27,12 @@ type decoder struct {
 	bounded.Output
 	values  int
 	isTyped bool
+	// typeName is written into the outermost object, unless it is empty.
+	typeName string
 }
+
+// typeKey names the message of a record, if that is not the schema's first one.
+const typeKey = "@type"
 
 type fieldValues map[protowire.Number][]wireValue
 
@@ -41,6 +46,10 @@ func (p *parsed) decode(payload []byte, isTyped bool) ([]byte, error) {
 	}
 
 	d := decoder{isTyped: isTyped}
+	if isTyped && message != p.file.Messages().Get(0) {
+		d.typeName = unescape(string(message.FullName()))
+	}
+
 	d.writeMessage(message, []wireValue{{data: data}}, 1)
 	return d.Result()
 }
@@ -138,6 +147,11 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 	}
 
 	d.Raw("{")
+	if depth == 1 && d.typeName != "" {
+		d.Key(typeKey)
+		d.Quote(d.typeName)
+	}
+
 	for _, number := range slices.Sorted(maps.Keys(fields)) {
 		field, values := message.Fields().ByNumber(number), fields[number]
 		d.Key(string(field.Name()))
@@ -226,7 +240,11 @@ func (d *decoder) writeValue(field protoreflect.FieldDescriptor, occurrences []w
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		d.writeMessage(field.Message(), occurrences, depth+1)
 	case protoreflect.StringKind:
-		d.Quote(string(value.data))
+		if d.isTyped {
+			d.ExactQuote(string(value.data))
+		} else {
+			d.Quote(string(value.data))
+		}
 	case protoreflect.BytesKind:
 		d.Bytes(value.data)
 	case protoreflect.FloatKind:

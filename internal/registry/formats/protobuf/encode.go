@@ -23,16 +23,23 @@ import (
 var protojsonPrefix = regexp.MustCompile(`^proto:.(syntax error )?(\(line \d+:\d+\): )?`)
 
 func (p *parsed) NewEncoder(name string) (schema.Encoder, error) {
-	message, err := findMessage(p.file, name)
+	chosen, err := findMessage(p.file, name)
 	if err != nil {
 		return nil, err
 	}
 
-	indexes := encodeIndexes(indexesOf(message))
 	return func(text []byte) ([]byte, error) {
 		v, err := bounded.ParseRecord(text)
 		if err != nil {
 			return nil, err
+		}
+
+		message, err := p.takeType(v, chosen)
+		if err != nil {
+			return nil, err
+		}
+		if name != "" && message != chosen {
+			return nil, fmt.Errorf("the field %s names another message than %.200q", typeKey, name)
 		}
 
 		data, err := encodeMessage(message, v)
@@ -40,8 +47,26 @@ func (p *parsed) NewEncoder(name string) (schema.Encoder, error) {
 			return nil, errors.New(unescape(err.Error()))
 		}
 
-		return slices.Concat(indexes, data), nil
+		return slices.Concat(encodeIndexes(indexesOf(message)), data), nil
 	}, nil
+}
+
+// takeType removes typeKey from a record, and returns the message that it names, or else fallback.
+func (p *parsed) takeType(
+	v *bounded.Value, fallback protoreflect.MessageDescriptor,
+) (protoreflect.MessageDescriptor, error) {
+	i := slices.IndexFunc(v.Items, func(item *bounded.Value) bool { return item.Key == typeKey })
+	if i < 0 {
+		return fallback, nil
+	}
+
+	name := v.Items[i]
+	if !name.IsString() || name.Text() == "" {
+		return nil, bounded.AtKey(typeKey, name.Want("the name of a message"))
+	}
+
+	v.Items = slices.Delete(v.Items, i, i+1)
+	return findMessage(p.file, name.Text())
 }
 
 // findMessage accepts a name with or without the file's package.
