@@ -42,11 +42,13 @@ func TestRegistryWithDuplicateID(t *testing.T) {
 		c.run(`POST /subjects/first/versions {$int} => 200 {"id":1}`)
 		f.storeSchema("orders", 11, "$long")
 		f.storeSchema("clicks", 11, "$string")
+		f.storeSchema("spelled", 1, `"schema":"{\"type\":\"int\"}"`)
 
 		f.wantHealthyWithNote("IDs 11 belong to several schemas")
 		c.run(
 			`GET /schemas/ids/11?subject=orders => 200 {$long}`,
 			`GET /schemas/ids/11 => 200 {$string}`,
+			`POST /subjects/spelled {$int} => 200 "id":1,`,
 			`POST /subjects/clicks {$string} => 200 "id":11`,
 			`POST /subjects/orders {$long} => 404 register the schema again`,
 			`POST /subjects/other/versions {$string} => 200 {"id":12}`,
@@ -71,7 +73,7 @@ func TestRegistryKeepsNumberingOfEarlierRelease(t *testing.T) {
 		f.storeSchema("old", 7, "$file", oldHash)
 		f.storeSchema("confluent", 8, "$file")
 
-		f.wantHealthyWithNote("IDs 7 are ambiguous")
+		f.wantHealthyWithNote("IDs 7, 8 are ambiguous")
 		c.run(
 			`GET /schemas/ids/7 => 200 int32\u003e x = 1; message A {} }`,
 			`POST /subjects/old/versions {$python} => 200 {"id":7}`,
@@ -81,6 +83,8 @@ func TestRegistryKeepsNumberingOfEarlierRelease(t *testing.T) {
 			`POST /subjects/old/versions {$java} => 200 {"id":9}`,
 			`POST /subjects/old {$java} => 200 "id":9`,
 			`POST /subjects/new/versions {$file} => 200 {"id":8}`,
+			`POST /subjects/confluent {$python} => 200 "id":8`,
+			`DELETE /subjects/confluent => 200 1`,
 			`DELETE /subjects/old/versions/1 => 200 1`)
 		f.wantNoHealthNote()
 

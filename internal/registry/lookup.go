@@ -250,7 +250,7 @@ func (c *candidate) findInLists(withDeleted bool, lists ...list) (*Version, erro
 			if err != nil {
 				return nil, err
 			}
-			if isEqual && (c.isImport || !c.state.isDuplicateID(v.ID)) {
+			if isEqual && (c.isImport || !c.hasDuplicateID(v)) {
 				return v, nil
 			}
 			if isEqual && c.withDuplicateID == nil {
@@ -260,6 +260,8 @@ func (c *candidate) findInLists(withDeleted bool, lists ...list) (*Version, erro
 	}
 	return nil, nil
 }
+
+func (c *candidate) hasDuplicateID(v *Version) bool { return c.state.isDuplicateID(v.ID, c.parser) }
 
 // findInAnySubject returns a version whose ID the parsed candidate can share, or nil.
 func (c *candidate) findInAnySubject() (*Version, error) {
@@ -274,7 +276,7 @@ func (c *candidate) findInAnySubject() (*Version, error) {
 			if err != nil {
 				return nil, err
 			}
-			if other != nil && isAlike(*other, schema.NumberingOf(c.parsed)) && !c.state.isDuplicateID(v.ID) {
+			if other != nil && isAlike(*other, schema.NumberingOf(c.parsed)) && !c.hasDuplicateID(v) {
 				return v, nil
 			}
 			rejected[v.ID] = true

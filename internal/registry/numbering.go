@@ -105,7 +105,7 @@ func (c *candidate) findWithOtherNumbering(withDeleted, isNormalizing bool) (*Ve
 		if err != nil {
 			return nil, err
 		}
-		if other == nil || !c.hasContractOf(v, true) || c.state.isDuplicateID(v.ID) {
+		if other == nil || !c.hasContractOf(v, true) || c.hasDuplicateID(v) {
 			continue
 		}
 
@@ -113,7 +113,7 @@ func (c *candidate) findWithOtherNumbering(withDeleted, isNormalizing bool) (*Ve
 		isSafe := own.Serialized == other.Serialized && own.Declared == other.Declared
 
 		// Earlier releases found their versions, and a producer that cannot register must not stop.
-		wasFound := v.CountsMapEntries && own.Compiled == other.Compiled
+		wasFound := v.isFromBeforeNumbering() && own.Compiled == other.Compiled
 		if isSafe || wasFound || isNormalizing && other.Declared == other.WithoutEntries {
 			return v, nil
 		}
@@ -129,9 +129,15 @@ func (c *candidate) findWithOtherNumbering(withDeleted, isNormalizing bool) (*Ve
 	return nil, notFound
 }
 
+// isFromBeforeNumbering reports whether any spelling may have been given v's ID: by an earlier release,
+// which also served the records of other registries, or by such a registry.
+func (v *Version) isFromBeforeNumbering() bool {
+	return v.Type == schema.Protobuf && (v.CountsMapEntries || v.IsForeign())
+}
+
 // MayBeAmbiguous is a quick test, without false negatives, for IsAmbiguous.
 func (v *Version) MayBeAmbiguous() bool {
-	return v.CountsMapEntries && (v.IsDescriptor() || strings.Contains(v.Text, "map"))
+	return v.isFromBeforeNumbering() && (v.IsDescriptor() || strings.Contains(v.Text, "map"))
 }
 
 // IsAmbiguous reports whether writers that number the messages differently may have used v's ID.

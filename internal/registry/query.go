@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
 )
 
 // Latest is the version number that selects the newest version of a subject.
@@ -21,22 +23,30 @@ func (s *State) Referrers(v *Version) iter.Seq[*Version] {
 }
 
 // isDuplicateID reports whether another registry has given an ID to two schemas.
-func (s *State) isDuplicateID(id int) bool {
+func (s *State) isDuplicateID(id int, parse schema.Parser) bool {
 	served := first(s.WithID(id))
 	for v := range s.WithID(id) {
-		if v.textHash != served.textHash {
+		if v.textHash != served.textHash && !s.areSpellings(served, v, parse) {
 			return true
 		}
 	}
 	return false
 }
 
+// areSpellings reports whether two versions are known to decode records alike.
+func (s *State) areSpellings(a, b *Version, parse schema.Parser) bool {
+	parsedA, errA := s.Parse(a, parse)
+	parsedB, errB := s.Parse(b, parse)
+	return errA == nil && errB == nil && a.hashWith(parsedA.NormalForm()) == b.hashWith(parsedB.NormalForm()) &&
+		isAlike(schema.NumberingOf(parsedA), schema.NumberingOf(parsedB))
+}
+
 // DuplicateIDs returns the IDs that have two schemas, and a version that is not deleted, in ascending
 // order.
-func (s *State) DuplicateIDs() (ids []int) {
+func (s *State) DuplicateIDs(parse schema.Parser) (ids []int) {
 	isChecked := map[int]bool{}
 	for v := range s.All(false) {
-		if !isChecked[v.ID] && s.isDuplicateID(v.ID) {
+		if !isChecked[v.ID] && s.isDuplicateID(v.ID, parse) {
 			ids = append(ids, v.ID)
 		}
 		isChecked[v.ID] = true

@@ -51,7 +51,8 @@ type Parsed interface {
 	// Decode converts the bytes after the schema ID to JSON, in bounded time and memory.
 	Decode(payload []byte) ([]byte, error)
 	// DecodeTyped is like Decode, but shows Avro times of day as text and Confluent's Protobuf
-	// decimals as numbers. It also names the branch of an Avro union if the value may not show it.
+	// decimals as numbers. It also names a Protobuf message other than the first, and the branch of
+	// an Avro union if the value may not show it. It fails for a string that is not UTF-8.
 	DecodeTyped(payload []byte) ([]byte, error)
 	// NewEncoder returns the inverse of Decode and DecodeTyped. message names a Protobuf message;
 	// the default is the first one. It must be empty for the other languages.

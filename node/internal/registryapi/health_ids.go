@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/internal/registry/schema"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -32,7 +33,10 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 		return cache.notes
 	}
 
-	if ids := state.DuplicateIDs(); len(ids) > 0 {
+	parse, release := s.parsers.open(ctx)
+	defer release()
+
+	if ids := state.DuplicateIDs(parse); len(ids) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
 			What: fmt.Sprintf("the schema IDs %s belong to several schemas", formatIDs(ids)),
 			Why: "another registry has assigned them twice, so a consumer that does not send its subject " +
@@ -42,12 +46,12 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 		})
 	}
 
-	ids, unchecked := s.checkNumberings(ctx, state)
+	ids, unchecked := s.checkNumberings(ctx, state, parse)
 	if len(ids) > 0 {
 		notes = append(notes, &multiraftv1.HealthReason{
 			What: fmt.Sprintf("the Protobuf schema IDs %s are ambiguous", formatIDs(ids)),
-			Why: "they are from before cluster version 10, and clients disagree on the index of a nested message " +
-				"after a map, so a record of such a type may be read as another message",
+			Why: "they are from another registry or from before cluster version 10, and clients disagree on the " +
+				"index of a nested message after a map, so a record of such a type may be read as another message",
 			Try: "if records have such a type: stop all producers, " + registry.OrderAdvice + ", register the file, " +
 				"soft-delete the old version, and start only producers that are built from the new file",
 		})
@@ -55,19 +59,18 @@ func (s *Service) findAmbiguousIDs(ctx context.Context, state snapshot) (notes [
 	if unchecked > 0 {
 		return append(notes, &multiraftv1.HealthReason{
 			What: fmt.Sprintf("%d Protobuf schemas have not been checked for ambiguous IDs yet", unchecked),
-			Why:  "each health check parses only some of the schemas of earlier releases",
+			Why:  "each health check parses only some of the stored schemas",
 			Try:  "run mrctl cluster health again",
 		})
 	}
 
-	cache.state, cache.notes = state.State, notes
+	if ctx.Err() == nil { // otherwise two spellings may have counted as two schemas
+		cache.state, cache.notes = state.State, notes
+	}
 	return notes
 }
 
-func (s *Service) checkNumberings(ctx context.Context, state snapshot) (ids []int, unchecked int) {
-	parse, release := s.parsers.open(ctx)
-	defer release()
-
+func (s *Service) checkNumberings(ctx context.Context, state snapshot, parse schema.Parser) (ids []int, unchecked int) {
 	known := s.ambiguity.isAmbiguous
 	s.ambiguity.isAmbiguous = map[string]bool{}
 	for v := range state.All(false) {
