@@ -65,6 +65,31 @@ func TestRegistryWithDuplicateID(t *testing.T) {
 	})
 }
 
+func TestRegistryAllowsOnlyInheritedFaults(t *testing.T) {
+	avro := func(fields string) string {
+		return fmt.Sprintf(`"schema":%q`, `{"type":"record","name":"R","fields":[`+fields+`]}`)
+	}
+	object := func(properties string) string {
+		return fmt.Sprintf(`"schemaType":"JSON","schema":%q`, `{"properties":{`+properties+`}}`)
+	}
+	const badDefault, badName = `{"name":"a","type":"int","default":"x"}`, `{"name":"my-col","type":"int"}`
+	const badKeyword, badPattern = `"a":{"minimum":"1"}`, `"b":{"pattern":"("}`
+
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		c := f.through(1)
+		c.run(`PUT /config {"compatibility":"NONE"} => 200 NONE`)
+		f.storeSchema("avro", 7, avro(badDefault))
+		f.storeSchema("json", 8, object(badKeyword))
+
+		c.run(
+			`POST /subjects/avro/versions {`+avro(badName)+`} => 422 my-col`,
+			`POST /subjects/avro/versions {`+avro(badDefault+","+badName)+`} => 422 my-col`,
+			`POST /subjects/avro/versions {`+avro(badDefault+`,{"name":"b","type":"int"}`)+`} => 200 {"id":9}`,
+			`POST /subjects/json/versions {`+object(badKeyword+","+badPattern)+`} => 422 not a valid regular expression`,
+			`POST /subjects/json/versions {`+object(badKeyword+`,"b":{}`)+`} => 200 {"id":10}`)
+	})
+}
+
 func TestRegistryKeepsNumberingOfEarlierRelease(t *testing.T) {
 	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
 		c := f.through(1)

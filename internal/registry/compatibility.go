@@ -101,8 +101,8 @@ func (c *candidate) compareWith(versions []*Version) (reasons []string, err erro
 	return reasons, nil
 }
 
-// checkStrictly returns the error of the strict checks, unless the subject's latest version fails
-// them too. Otherwise an imported or older subject could not evolve.
+// checkStrictly returns the error of the strict checks, unless the subject's latest version has the
+// same faults. Otherwise an imported or older subject could not evolve.
 func (c *candidate) checkStrictly() error {
 	latest := c.state.latest(c.Subject, false)
 	if c.strictErr == nil || latest == nil || latest.Type != c.Type {
@@ -110,8 +110,33 @@ func (c *candidate) checkStrictly() error {
 	}
 
 	_, err := c.state.parseVersion(latest, false, c.parser)
-	if CodeOf(err) == InvalidSchema {
-		return nil
+	if CodeOf(err) != InvalidSchema {
+		return cmp.Or(err, c.strictErr)
 	}
-	return cmp.Or(err, c.strictErr)
+
+	if _, err = c.state.resolveImports(latest, false); err == nil {
+		if _, err = c.state.resolveImports(&c.Version, false); err != nil {
+			return err
+		}
+	}
+
+	stored, err := c.state.parseVersion(latest, true, c.parser)
+	if err != nil && CodeOf(err) != InvalidSchema {
+		return err
+	}
+
+	inherited := faultsOf(stored)
+	for _, fault := range faultsOf(c.parsed) {
+		if !slices.Contains(inherited, fault) {
+			return Errorf(InvalidSchema, "invalid schema: %s", fault)
+		}
+	}
+	return nil
+}
+
+func faultsOf(parsed schema.Parsed) []string {
+	if faulty, ok := parsed.(schema.Faulty); ok {
+		return faulty.Faults()
+	}
+	return nil
 }

@@ -15,15 +15,15 @@ func (s *State) Parse(v *Version, parse schema.Parser) (schema.Parsed, error) {
 
 // parseVersion returns an *Error of the parser unchanged, so that the parser can report overload.
 func (s *State) parseVersion(v *Version, isStored bool, parse schema.Parser) (schema.Parsed, error) {
-	resolver := importResolver{state: s, isStored: isStored, byName: map[string]*Version{}}
-	if err := resolver.addReferencesOf(v); err != nil {
+	imports, err := s.resolveImports(v, isStored)
+	if err != nil {
 		return nil, err
 	}
 
 	parsed, err := parse(schema.Source{
 		Type:             v.Type,
 		Text:             v.Text,
-		Imports:          resolver.imports,
+		Imports:          imports,
 		IsStored:         isStored,
 		CountsMapEntries: v.CountsMapEntries,
 	})
@@ -31,6 +31,12 @@ func (s *State) parseVersion(v *Version, isStored bool, parse schema.Parser) (sc
 		return nil, Errorf(InvalidSchema, "invalid schema: %v", err)
 	}
 	return parsed, err
+}
+
+func (s *State) resolveImports(v *Version, isStored bool) ([]schema.Import, error) {
+	resolver := importResolver{state: s, isStored: isStored, byName: map[string]*Version{}}
+	err := resolver.addReferencesOf(v)
+	return resolver.imports, err
 }
 
 // importResolver collects transitive references, each after the ones that it depends on. If a name

@@ -22,6 +22,13 @@ func (g guarded) Resolved() (_ string, err error) {
 	return g.Parsed.Text()
 }
 
+func (g guarded) Faults() []string {
+	if faulty, ok := g.Parsed.(schema.Faulty); ok {
+		return faulty.Faults()
+	}
+	return nil
+}
+
 func (g guarded) Doubt(payload []byte) string {
 	if numbered, ok := g.Parsed.(schema.Numbered); ok {
 		return numbered.Doubt(payload)

@@ -65,6 +65,13 @@ type Resolvable interface {
 	Resolved() (string, error)
 }
 
+// Faulty is implemented by every result of formats.Parse.
+type Faulty interface {
+	// Faults describes the strict checks that a stored schema fails, apart from those of its imports.
+	// A fault has the same text in every version that has it.
+	Faults() []string
+}
+
 // Encoder converts one JSON value to the bytes after the schema ID, in bounded time and memory. If
 // the value does not fit the schema, the error names the field. It is not safe for concurrent use.
 type Encoder func(text []byte) ([]byte, error)

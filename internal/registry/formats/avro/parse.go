@@ -12,10 +12,10 @@ import (
 
 // parser builds the type graph. It also rewrites the JSON document to its normal form.
 type parser struct {
-	named    map[name]*node
-	defined  map[name]bool // by the current document
-	defaults []fieldDefault
-	isStored bool
+	named      map[name]*node
+	defined    map[name]bool // by the current document
+	defaults   []fieldDefault
+	strictness *bounded.Strictness // of the current document
 }
 
 // Parse parses an Avro schema whose size the caller has checked. If only Java's parser accepts the
@@ -46,17 +46,18 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 }
 
 func parseStrictly(source schema.Source) (*parsed, error) {
-	_, root, normal, err := parseAll(source.Text, source.Imports, source.IsStored)
+	p, root, normal, err := parseAll(source.Text, source.Imports, source.IsStored)
 	if err != nil {
 		return nil, err
 	}
 
 	forms, err := bounded.NewForms(source.Text, normal)
+	forms.Tolerated = p.strictness.Faults
 	return &parsed{Forms: forms, root: root, imports: source.Imports}, err
 }
 
 func parseAll(text string, imports []schema.Import, isStored bool) (p *parser, root *node, normal any, err error) {
-	p = &parser{named: map[name]*node{}, isStored: true}
+	p = &parser{named: map[name]*node{}, strictness: &bounded.Strictness{IsStored: true}}
 	for _, imported := range imports {
 		_, _, err = p.parseDocument(imported.Text)
 		if err != nil {
@@ -64,7 +65,7 @@ func parseAll(text string, imports []schema.Import, isStored bool) (p *parser, r
 		}
 	}
 
-	p.isStored = isStored
+	p.strictness = &bounded.Strictness{IsStored: isStored}
 	root, normal, err = p.parseDocument(text)
 	if err != nil {
 		return nil, nil, nil, err
@@ -284,8 +285,8 @@ func (p *parser) parseEnum(n *node, object map[string]any) (err error) {
 
 	symbol, _ := object["default"].(string)
 	n.hasDefaultSymbol = n.hasSymbol(symbol)
-	if object["default"] != nil && !n.hasDefaultSymbol && !p.isStored {
-		return errors.New("the default must be one of the symbols")
+	if object["default"] != nil && !n.hasDefaultSymbol {
+		return p.strictness.Report(fmt.Errorf("the default must be one of the symbols of %s", n))
 	}
 
 	return nil
@@ -324,8 +325,11 @@ func (p *parser) parseField(record *node, f *field, object map[string]any) error
 	if record.fieldsByName[f.name] != nil {
 		return errors.New("the name appears twice")
 	}
-	if !p.isStored && !slices.Contains([]any{nil, "ascending", "descending", "ignore"}, object["order"]) {
-		return errors.New(`"order" must be ascending, descending or ignore`)
+	if !slices.Contains([]any{nil, "ascending", "descending", "ignore"}, object["order"]) {
+		err = p.strictness.Report(errors.New(`"order" must be ascending, descending or ignore`))
+		if err != nil {
+			return err
+		}
 	}
 
 	aliases, err := toStrings(object, "aliases")
@@ -337,7 +341,7 @@ func (p *parser) parseField(record *node, f *field, object map[string]any) error
 	value, hasDefault := object["default"]
 	f.hasDefault, f.defaultValue = hasDefault, value
 	if hasDefault {
-		p.defaults = append(p.defaults, fieldDefault{record, f, value, p.isStored})
+		p.defaults = append(p.defaults, fieldDefault{record, f, value, p.strictness})
 	}
 
 	f.node, object["type"], err = p.parseType(object["type"], record.name.namespace)

@@ -1,6 +1,7 @@
 package avro
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -20,9 +21,9 @@ func (p *parser) checkFullName(n name) error {
 		return err
 	}
 
-	if n.namespace != "" && !p.isStored {
+	if n.namespace != "" {
 		for part := range strings.SplitSeq(n.namespace, ".") {
-			err = p.checkName(part)
+			err = p.strictness.Report(checkSpelling(part))
 			if err != nil {
 				return fmt.Errorf("namespace %q: %w", n.namespace, err)
 			}
@@ -32,20 +33,29 @@ func (p *parser) checkFullName(n name) error {
 	return p.checkName(n.short)
 }
 
-// checkName accepts letters outside ASCII, as the Java library does.
 func (p *parser) checkName(text string) error {
 	if text == "" {
-		return errors.New("a name is missing or empty")
+		return errEmptyName
+	}
+
+	return cmp.Or(p.strictness.Report(checkSpelling(text)), bounded.CheckName(text))
+}
+
+var errEmptyName = errors.New("a name is missing or empty")
+
+// checkSpelling accepts letters outside ASCII, as the Java library does.
+func checkSpelling(text string) error {
+	if text == "" {
+		return errEmptyName
 	}
 
 	for i, r := range text {
-		isValid := r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r)
-		if !isValid && !p.isStored {
+		if isValid := r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r); !isValid {
 			return fmt.Errorf("invalid name %.200q; use letters, underscores and non-leading digits", text)
 		}
 	}
 
-	return bounded.CheckName(text)
+	return nil
 }
 
 func toStrings(object map[string]any, key string) ([]string, error) {
@@ -62,10 +72,10 @@ func toStrings(object map[string]any, key string) ([]string, error) {
 }
 
 type fieldDefault struct {
-	record   *node
-	field    *field
-	value    any
-	isStored bool
+	record     *node
+	field      *field
+	value      any
+	strictness *bounded.Strictness
 }
 
 // checkDefaults rejects an invalid default in a new schema, and drops it from a stored schema.
@@ -76,8 +86,13 @@ func checkDefaults(defaults []fieldDefault) error {
 		if m.steps > defaultStepsMax {
 			return fmt.Errorf("checking the defaults exceeds the limit of %d steps", defaultStepsMax)
 		}
-		if !d.field.hasDefault && !d.isStored {
-			return fmt.Errorf("%s: field %q: the default is not a valid %s", d.record, d.field.name, d.field.node)
+		if d.field.hasDefault {
+			continue
+		}
+
+		err := fmt.Errorf("%s: field %q: the default is not a valid %s", d.record, d.field.name, d.field.node)
+		if d.strictness.Report(err) != nil {
+			return err
 		}
 	}
 

@@ -33,7 +33,13 @@ func Shorten(text string, bytesMax int) string {
 }
 
 // Forms implements the methods of schema.Parsed that return a schema written in JSON.
-type Forms struct{ Source, Normal string }
+type Forms struct {
+	Source, Normal string
+	Tolerated      []string
+}
+
+// Faults implements schema.Faulty.
+func (f Forms) Faults() []string { return f.Tolerated }
 
 // NormalForm implements schema.Parsed.
 func (f Forms) NormalForm() string { return f.Normal }

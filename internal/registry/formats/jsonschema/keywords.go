@@ -106,8 +106,8 @@ func (p *parser) parseKeyword(key string, value any, base *url.URL) (any, error)
 
 		return expect(n, isText, "a string")
 	case "pattern":
-		if isText && !p.isStored {
-			return value, checkPattern(text)
+		if isText {
+			return value, p.strictness.Report(checkPattern(text))
 		}
 
 		return expect(value, isText, "a string")
@@ -240,8 +240,8 @@ func (p *parser) parseMembers(key string, value any, base *url.URL) (_ any, err 
 
 	m := members{names: slices.Sorted(maps.Keys(object)), nodes: map[string]*node{}}
 	for _, name := range m.names {
-		if key == "patternProperties" && !p.isStored {
-			err = checkPattern(name)
+		if key == "patternProperties" {
+			err = p.strictness.Report(checkPattern(name))
 			if err != nil {
 				return nil, err
 			}

@@ -51,16 +51,18 @@ type parser struct {
 	documents  []any               // keeps the addresses in nodes from being reused
 	references []reference
 	enumBytes  int
-	isStored   bool
+	strictness bounded.Strictness // of the current document
 }
+
+var errEndlessReference = errors.New("a $ref leads back to itself for the same value; move it into a property or item")
 
 // Parse parses a JSON Schema whose size the caller has checked.
 func Parse(source schema.Source) (schema.Parsed, error) {
 	p := parser{
-		nodes:     map[uintptr]*node{},
-		resources: map[string]resource{},
-		imports:   map[string]resource{},
-		isStored:  true,
+		nodes:      map[uintptr]*node{},
+		resources:  map[string]resource{},
+		imports:    map[string]resource{},
+		strictness: bounded.Strictness{IsStored: true},
 	}
 	for _, imported := range source.Imports {
 		_, err := p.parseDocument(imported.Name, imported.Text)
@@ -69,7 +71,7 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 		}
 	}
 
-	p.isStored = source.IsStored
+	p.strictness = bounded.Strictness{IsStored: source.IsStored}
 	root, err := p.parseDocument("", source.Text)
 	if err != nil {
 		return nil, err
@@ -88,9 +90,11 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 		}
 	}
 
-	if !source.IsStored && hasEndlessReference(slices.Collect(maps.Values(p.nodes))) {
-		return nil, errors.New("a $ref leads back to itself for the same value; move it into a property or item")
+	if hasEndlessReference(slices.Collect(maps.Values(p.nodes))) && p.strictness.Report(errEndlessReference) != nil {
+		return nil, errEndlessReference
 	}
+
+	forms.Tolerated = p.strictness.Faults
 	return &parsed{Forms: forms, root: root, imports: source.Imports}, nil
 }
 
@@ -144,7 +148,7 @@ func (p *parser) parseSchema(value any, base *url.URL) (*node, error) {
 	keywords := map[string]any{}
 	for _, key := range slices.Sorted(maps.Keys(object)) {
 		value, err := p.parseKeyword(key, object[key], base)
-		if p.isStored && errors.Is(err, errKeyword) {
+		if errors.Is(err, errKeyword) && p.strictness.Report(fmt.Errorf("%s: %w", key, err)) == nil {
 			continue
 		}
 		if err != nil {
