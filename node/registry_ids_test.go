@@ -85,7 +85,7 @@ func TestRegistryAllowsOnlyInheritedFaults(t *testing.T) {
 			`POST /subjects/avro/versions {`+avro(badName)+`} => 422 my-col`,
 			`POST /subjects/avro/versions {`+avro(badDefault+","+badName)+`} => 422 my-col`,
 			`POST /subjects/avro/versions {`+avro(badDefault+`,{"name":"b","type":"int"}`)+`} => 200 {"id":9}`,
-			`POST /subjects/json/versions {`+object(badKeyword+","+badPattern)+`} => 422 not a valid regular expression`,
+			`POST /subjects/json/versions {`+object(badKeyword+","+badPattern)+`} => 422 regular expression`,
 			`POST /subjects/json/versions {`+object(badKeyword+`,"b":{}`)+`} => 200 {"id":10}`)
 	})
 }

@@ -30,9 +30,6 @@ type inspector struct {
 
 	history   map[convert.Partition]*partitionHistory
 	writtenAt time.Time // when an end offset last moved in any topic
-
-	coordinatorNotes    safety.Risks
-	hasCoordinatorNotes bool
 }
 
 type partitionHistory struct {

@@ -80,11 +80,10 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
 		}
 	} else if len(r.following()) > 0 {
-		if !in.hasCoordinatorNotes { // the source logs each denied request
-			in.coordinatorNotes = in.source.hiddenCoordinatorNotes(ctx, r.meta)
-			in.hasCoordinatorNotes = len(in.coordinatorNotes.Obstacles()) == 0
+		risks := in.source.risksOfHiddenCoordinators(ctx, r.meta)
+		for _, t := range r.following() {
+			t.Errors = append(t.Errors, risks...)
 		}
-		r.notes = append(r.notes, in.coordinatorNotes...)
 	}
 
 	r.groups = pairGroups(topics, atSource, here)

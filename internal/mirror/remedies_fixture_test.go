@@ -50,6 +50,10 @@ func startRestrictedCluster(t *testing.T) *testCluster { return startWithAuthori
 // asCopierUser opens the clients with the permissions that copierUser has at the source.
 func (s *scene) asCopierUser() *Clusters {
 	cfg := source.Config{Dial: testkit.NetworkOf(s.t).Dial, Brokers: s.old.nodes.Configs[1].KafkaAddrs}
+	if s.old.dial != nil {
+		cfg.Dial = s.old.dial
+	}
+
 	kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
 	testkit.Must(s.t, err)
 	s.t.Cleanup(kafka.Close)

@@ -376,7 +376,8 @@ func TestEveryRemedyHasCase(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "safety/remedy.go", nil, 0)
 	testkit.Must(t, err)
 
-	tested := []string{"GrantAtSource", "GrantHere"} // TestPermissionRemediesWork
+	// TestPermissionRemediesWork and TestHiddenCoordinatorRemediesWork run these.
+	tested := []string{"GrantAtSource", "GrantHere", "ShowCoordinators"}
 	for name := range remedyCases {
 		remedy, _, _ := strings.Cut(name, "/")
 		tested = append(tested, remedy)

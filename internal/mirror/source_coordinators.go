@@ -70,8 +70,7 @@ func (s *sourceCluster) hidesOffsetsTopic(ctx context.Context) (bool, error) {
 	return len(resp.Topics) == 1 && resp.Topics[0].ErrorCode == kerr.TopicAuthorizationFailed.Code, nil
 }
 
-// hiddenCoordinatorNotes covers a broker that is down, and has no replica that the user may see.
-func (s *sourceCluster) hiddenCoordinatorNotes(ctx context.Context, m *sourceMetadata) safety.Risks {
+func (s *sourceCluster) risksOfHiddenCoordinators(ctx context.Context, m *sourceMetadata) safety.Risks {
 	if m.offsetsTopic != nil {
 		return nil
 	}
@@ -81,12 +80,51 @@ func (s *sourceCluster) hiddenCoordinatorNotes(ctx context.Context, m *sourceMet
 	case err != nil:
 		return safety.Risks{riskOfError("the group coordinators cannot be checked", "", err)}
 	case isHidden:
-		return safety.Risks{{
-			Severity: safety.Note,
-			What:     "the group coordinators are not checked",
-			Why:      "if one is down, the source omits its consumer groups, and their offsets are not copied",
-			Try:      "at the source, allow the user to Describe topic " + offsetsTopic,
-		}}
+		return s.probeCoordinators(ctx)
+	}
+	return nil
+}
+
+// probeCoordinators covers a broker that is down, and has no replica that the user may see. Kafka
+// omits its consumer groups from a listing without an error.
+func (s *sourceCluster) probeCoordinators(ctx context.Context) safety.Risks {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	groups := probeGroups()
+	err := s.findCoordinators(ctx, groups[:1]) // the source logs each denied name
+	if err == nil {
+		err = s.findCoordinators(ctx, groups)
+	}
+	if err == nil {
+		return nil
+	}
+
+	risk := riskOfError("the source may omit consumer groups whose coordinator is down", "", err)
+	risk.Try = safety.ShowCoordinators.For("")
+	return safety.Risks{risk}
+}
+
+// probeGroups returns names with consecutive Java hash codes. Kafka assigns a consumer group by that
+// code, so they cover all partitions of an offsets topic with up to 310 of them. The default is 50.
+func probeGroups() (names []string) {
+	for high := '0'; high <= '9'; high++ {
+		for low := 'A'; low < 'A'+31; low++ {
+			names = append(names, fmt.Sprintf("multiraftd-probe-%c%c", high, low))
+		}
+	}
+	return names
+}
+
+func (s *sourceCluster) findCoordinators(ctx context.Context, groups []string) error {
+	req := kmsg.NewPtrFindCoordinatorRequest()
+	req.CoordinatorKeys = groups
+	resp, err := req.RequestWith(ctx, s.client)
+	for i := 0; err == nil && i < len(resp.Coordinators); i++ {
+		err = kerr.ErrorForCode(resp.Coordinators[i].ErrorCode)
+	}
+	if err != nil {
+		return fmt.Errorf("find the group coordinators of the source: %w", err)
 	}
 	return nil
 }

@@ -43,7 +43,9 @@ const (
 	RaiseLimitOrSkip Remedy = "raise --record-bytes-max on all nodes, to at most 7MiB. Otherwise " + SkipRecords
 	ChangeSource     Remedy = "change the topic at the source, or leave it out with --exclude-topic"
 	GrantAtSource    Remedy = "at the source, allow the copier's user to Read and DescribeConfigs on the topic"
-	GrantHere        Remedy = "grant the permission with mrctl acl"
+	ShowCoordinators Remedy = "start all brokers of the source, and allow the user to Describe its topic " +
+		"__consumer_offsets"
+	GrantHere Remedy = "grant the permission with mrctl acl"
 
 	ReplaceOffsets Remedy = "to use the source's offsets, stop the consumers here and promote with " +
 		"`--reset-group %s`. To keep the offsets here, leave the group out with --exclude-group"
