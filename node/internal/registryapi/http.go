@@ -37,6 +37,7 @@ type request struct {
 	body     io.ReadCloser
 	query    url.Values
 	header   http.Header
+	method   string
 
 	// The parameters from the path. They are zero if the path does not have them.
 	subject, guid string
@@ -62,7 +63,9 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := s.beginRequest(r.Context(), timeout)
 	defer cancel()
 
-	req := &request{Service: s, ctx: ctx, response: w, body: r.Body, query: r.URL.Query(), header: r.Header}
+	req := &request{
+		Service: s, ctx: ctx, response: w, body: r.Body, query: r.URL.Query(), header: r.Header, method: r.Method,
+	}
 	response, err := req.route(r.Method, strings.TrimPrefix(r.URL.EscapedPath(), PathPrefix))
 	if err != nil {
 		writeError(w, cmp.Or(registry.CodeOf(err), registry.Internal), err.Error())

@@ -13,6 +13,7 @@ const (
 	formatSerialized = "serialized" // a Protobuf descriptor
 	formatResolved   = "resolved"   // Avro with the references inlined
 	formatWithMaps   = "maps"       // Protobuf without explicit map entries
+	formatEarlier    = "earlier"    // the text that an earlier release served, if it has stored the version
 	formatCounted    = "counted"    // Protobuf text or a descriptor, whichever protoc numbers as the ID does
 )
 
@@ -31,7 +32,8 @@ func converterOf(v *registry.Version, format string) func(schema.Parsed) (string
 			}
 			return p.Text()
 		}
-	case format == formatWithMaps && isProtobuf && (v.IsDescriptor() || strings.Contains(v.Text, "map_entry")):
+	case format == formatWithMaps && isProtobuf && (v.IsDescriptor() || strings.Contains(v.Text, "map_entry")),
+		format == formatEarlier && v.CountsMapEntries && v.IsDescriptor():
 		return func(p schema.Parsed) (string, error) { return p.(schema.Numbered).TextWithMaps() }
 	case format == formatResolved && v.Type == schema.Avro && len(v.References) > 0:
 		return func(p schema.Parsed) (string, error) { return p.(schema.Resolvable).Resolved() }
