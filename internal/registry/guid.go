@@ -29,13 +29,14 @@ func FormatGUID(b [16]byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// deriveGUID prefers the GUID that another registry has assigned. Otherwise it hashes what Confluent's
-// registry does, which does not store the GUIDs of its older records.
-func (v *Version) deriveGUID() string {
-	if stored := v.otherFields.Text(guidField); stored != "" {
-		return strings.ToLower(stored)
-	}
+// setGUIDs prefers the GUID that another registry has assigned.
+func (v *Version) setGUIDs() {
+	v.derivedGUID = v.deriveGUID()
+	v.guid = cmp.Or(strings.ToLower(v.otherFields.Text(guidField)), v.derivedGUID)
+}
 
+// deriveGUID hashes what Confluent's registry does, whose older records have no stored GUID.
+func (v *Version) deriveGUID() string {
 	hash := md5.New()
 	write := func(texts ...string) {
 		for _, text := range texts {
@@ -73,12 +74,39 @@ func (v *Version) deriveGUID() string {
 	return FormatGUID([16]byte(hash.Sum(nil)))
 }
 
-// WithGUID returns the version with the lowest ID among those that have a GUID, or nil.
+// WithGUID returns the version with the lowest ID among those that have a GUID, or nil. A version
+// also keeps the GUID that it had before a repeated import assigned another.
 func (s *State) WithGUID(guid string) (found *Version) {
-	for v := range s.scan(listByGUID(strings.ToLower(guid))) {
-		if v.ID <= cmp.Or(found, v).ID {
-			found = v
+	guid = strings.ToLower(guid)
+	for _, l := range []list{listByGUID(guid), listByReplacedGUID(guid)} {
+		for v := range s.scan(l) {
+			if v.ID <= cmp.Or(found, v).ID {
+				found = v
+			}
+		}
+		if found != nil {
+			break
 		}
 	}
 	return found
+}
+
+// importGUID adds the GUID to a version that an earlier import has stored without it.
+func (s *State) importGUID(v *Version, r Request) (*Version, Change, error) {
+	var change Change
+	if r.ID <= 0 || r.GUID == "" || strings.EqualFold(r.GUID, v.guid) || s.effectiveMode(v.Subject) != modeImport {
+		return v, change, nil
+	}
+	if v.otherFields[guidField] != nil {
+		change.Warnings = []string{fmt.Sprintf("the schema keeps its GUID %s, instead of %s", v.guid, r.GUID)}
+		return v, change, nil
+	}
+
+	updated := *v
+	updated.otherFields = Fields{guidField: encodeJSON(r.GUID)}
+	maps.Copy(updated.otherFields, v.otherFields)
+	updated.setGUIDs()
+
+	change.putVersion(s, &updated)
+	return &updated, change, s.checkCapacity(change)
 }

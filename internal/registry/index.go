@@ -24,6 +24,8 @@ func listByGUID(guid string) list       { return list("guid " + guid) }
 func listByTextHash(hash string) list   { return list("text " + hash) }
 func listByNormalHash(hash string) list { return list("normal " + hash) }
 
+func listByReplacedGUID(guid string) list { return list("replaced guid " + guid) }
+
 func listByReference(subject string, number int) list {
 	return list("reference " + strconv.Itoa(number) + " " + subject)
 }
@@ -31,6 +33,9 @@ func listByReference(subject string, number int) list {
 func (v *Version) lists() []list {
 	lists := []list{
 		listOf(true), listByID(v.ID), listByGUID(v.guid), listByTextHash(v.textHash), listByNormalHash(v.normalHash),
+	}
+	if v.derivedGUID != v.guid {
+		lists = append(lists, listByReplacedGUID(v.derivedGUID))
 	}
 	if !v.IsDeleted {
 		lists = append(lists, listOf(false))

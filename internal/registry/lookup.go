@@ -196,10 +196,11 @@ func (c *candidate) numberingIfEqual(v *Version) (*schema.Numbering, error) {
 	}
 
 	isOwn := func(hash string) bool { return hash == c.normalHash || hash == c.unrepairedHash }
-	if v.Type != c.Type || v.normalHash != "" && !isOwn(v.normalHash) {
+	hash := v.knownNormalHash()
+	if v.Type != c.Type || hash != "" && !isOwn(hash) {
 		return nil, nil
 	}
-	if v.normalHash != "" && v.Type != schema.Protobuf {
+	if hash != "" && v.Type != schema.Protobuf {
 		return &schema.Numbering{}, nil
 	}
 
@@ -207,10 +208,26 @@ func (c *candidate) numberingIfEqual(v *Version) (*schema.Numbering, error) {
 	if CodeOf(err) == InvalidSchema {
 		return nil, nil // an invalid schema cannot equal the candidate, which is valid
 	}
-	if err != nil || !isOwn(v.hashWith(parsed.NormalForm())) {
+	if err != nil {
 		return nil, err
 	}
+
+	hash = v.hashWith(parsed.NormalForm())
+	if v.parsedHash != nil {
+		v.parsedHash.Store(&hash)
+	}
+	if !isOwn(hash) {
+		return nil, nil
+	}
 	return new(schema.NumberingOf(parsed)), nil
+}
+
+// knownNormalHash returns "" if the schema must be parsed first.
+func (v *Version) knownNormalHash() string {
+	if v.parsedHash != nil && v.parsedHash.Load() != nil {
+		return *v.parsedHash.Load()
+	}
+	return v.normalHash
 }
 
 // hasContractOf compares the metadata and rule sets. With ignoreUnset, a field that the request

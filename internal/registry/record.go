@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"strings"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/multiraftd/multiraftd/internal/registry/schema"
@@ -141,6 +142,9 @@ type Version struct {
 	normalHash  string // empty if another registry wrote the record, or with an earlier normal form
 	earlierHash string // normalHashHeader of a Protobuf schema, which earlier releases need
 	guid        string
+	derivedGUID string // differs from guid if another registry has assigned that
+	// parsedHash remembers the missing normalHash once a search has parsed the schema.
+	parsedHash *atomic.Pointer[string]
 }
 
 func (v *Version) key() recordKey { return recordKey{schemaKey, v.Subject, v.Number} }
@@ -196,7 +200,11 @@ func decodeVersion(key recordKey, fields Fields, headers []recordbatch.Header) (
 		}
 	}
 
-	v.guid = v.deriveGUID()
+	if v.normalHash == "" {
+		v.parsedHash = new(atomic.Pointer[string])
+	}
+
+	v.setGUIDs()
 	return v, nil
 }
 

@@ -32,7 +32,7 @@ func ValidateSubject(subject string) error {
 }
 
 // Register adds a schema to a subject. If the subject already has the schema, Register returns that
-// version and an empty change.
+// version, and changes nothing except to import its GUID.
 func (s *State) Register(subject string, r Request, w Writer, parse schema.Parser) (*Version, Change, error) {
 	c, err := s.newCandidate(subject, r, parse)
 	if err != nil {
@@ -40,8 +40,11 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 	}
 
 	existing, err := c.findRegistered(r)
-	if existing != nil || err != nil {
-		return existing, Change{}, err
+	if err != nil {
+		return nil, Change{}, err
+	}
+	if existing != nil {
+		return s.importGUID(existing, r)
 	}
 	if err := cmp.Or(s.checkRegistrationMode(subject, r), c.assignNumber(r)); err != nil {
 		return nil, Change{}, err
@@ -62,7 +65,7 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 			"declared after a map; if records have such a type, "+OrderAdvice)
 	}
 
-	c.guid = c.deriveGUID()
+	c.setGUIDs()
 	change.usedID = c.ID
 	if r.ID > 0 && s.effectiveMode("") != modeImport {
 		// Other subjects take new IDs while one subject imports, so the skip cannot wait for the
@@ -167,7 +170,7 @@ func (c *candidate) prepareImport(r Request) (warnings []string, err error) {
 	if r.IsDuplicateID && CodeOf(err) == NotPermitted {
 		warnings, err = append(warnings, fmt.Sprintf("the ID %d also belongs to another schema", c.ID)), nil
 	}
-	if r.GUID != "" && !strings.EqualFold(r.GUID, c.deriveGUID()) {
+	if c.setGUIDs(); r.GUID != "" && !strings.EqualFold(r.GUID, c.guid) {
 		c.otherFields[guidField] = encodeJSON(r.GUID)
 	}
 	return warnings, err

@@ -177,3 +177,36 @@ func TestGlobalImportAssignsNoID(t *testing.T) {
 		t.Errorf("ID of an existing schema = %d, want 1", v.ID)
 	}
 }
+
+func TestRepeatedImportAddsGUID(t *testing.T) {
+	const guid = "11111111-2222-3333-4444-555555555555"
+	f := newFixture(t)
+	f.commit(f.SetMode("", Fields{modeField: encodeJSON(modeImport)}, false))
+	f.commit(f.Register("s", Request{Text: "a", ID: 7, Version: 1}, f.writer, f.parse))
+	derived := f.get("s", 1).GUID()
+	f.commit(f.Register("s", Request{Text: "a", ID: 7, Version: 1, GUID: guid}, f.writer, f.parse))
+
+	for _, name := range []string{guid, derived} {
+		if v := f.WithGUID(name); v == nil || v.ID != 7 || v.GUID() != guid {
+			t.Errorf("WithGUID(%s) = %+v, want schema 7 with the imported GUID", name, v)
+		}
+	}
+}
+
+func TestLookupParsesUnindexedVersionsOnce(t *testing.T) {
+	f := newFixture(t)
+	for i := 1; i <= 20; i++ {
+		f.storeRecord(fmt.Sprintf(`{"keytype":"SCHEMA","subject":"s","version":%d,"magic":1}`, i),
+			fmt.Sprintf(`{"subject":"s","version":%d,"id":%d,"schema":"a%d"}`, i, i, i))
+	}
+
+	for _, want := range []int{21, 1} {
+		f.parses = 0
+		if _, err := f.Lookup("s", Request{Text: "b"}, false, f.parse); CodeOf(err) != SchemaNotFound {
+			t.Fatalf("Lookup = %v, want no schema", err)
+		}
+		if f.parses != want {
+			t.Errorf("parses = %d, want %d", f.parses, want)
+		}
+	}
+}
