@@ -118,7 +118,7 @@ func TestRegistryKeepsNumberingOfEarlierRelease(t *testing.T) {
 
 		f.wantHealthyWithNote("IDs 7, 8 are ambiguous")
 		c.run(
-			`GET /schemas/ids/7 => 200 int32\u003e x = 1; message A {} }`,
+			`GET /schemas/ids/7 => 200 int32> x = 1; message A {} }`,
 			`POST /subjects/old/versions {$python} => 200 {"id":7}`,
 			`POST /subjects/old {$python} => 200 "id":7`,
 			`POST /subjects/old {$file} => 200 "id":7`,

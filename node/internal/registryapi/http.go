@@ -91,8 +91,15 @@ func writeResponse(w io.Writer, response any) error {
 	case objectList:
 		return response.writeTo(w)
 	default:
-		return json.NewEncoder(w).Encode(response)
+		return encodeJSON(w, response)
 	}
+}
+
+// encodeJSON does not escape HTML, which could make a response six times as large as its schema.
+func encodeJSON(w io.Writer, value any) error {
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	return e.Encode(value)
 }
 
 func (l objectList) writeTo(w io.Writer) error {
@@ -101,7 +108,7 @@ func (l objectList) writeTo(w io.Writer) error {
 		if i > 0 {
 			pending.WriteByte(',')
 		}
-		if err := json.NewEncoder(pending).Encode(l.toObject(v)); err != nil {
+		if err := encodeJSON(pending, l.toObject(v)); err != nil {
 			return err
 		}
 		if _, err := pending.WriteTo(w); err != nil {
