@@ -8,8 +8,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestBodiesShareBudget(t *testing.T) {
@@ -54,7 +55,7 @@ type pipeWriter struct {
 func (pipeWriter) Write([]byte) (int, error) { return 0, nil }
 
 func TestStalledUploadGivesWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
 		const size = 100_000
 		results := make(chan error, 1)
 		handler := Handler(size, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -69,13 +70,13 @@ func TestStalledUploadGivesWay(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		synctest.Wait()
+		testkit.AdvanceClock(t, time.Millisecond)
 		go post()
 		if err := <-results; !errors.Is(err, ErrExhausted) {
 			t.Errorf("upload beside a recent one = %v, want %v", err, ErrExhausted)
 		}
 
-		time.Sleep(slowUploadAge)
+		testkit.AdvanceClock(t, slowUploadAge)
 		go post()
 		if stalled, newer := <-results, <-results; !errors.Is(stalled, ErrExhausted) || newer != nil {
 			t.Errorf("stalled and newer upload = %v and %v, want only the first to fail", stalled, newer)
