@@ -202,6 +202,8 @@ func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
 		// A follower that has missed many acknowledgements must still reach the next truncation.
 		if !partition.HasOnlyShareCommands(e.GetData()) {
 			bytes += len(e.GetData())
+		} else if len(e.GetData()) > 0 && d.cfg.Space.isExhausted() {
+			return true
 		}
 	}
 	return bytes > d.cfg.ShortEntriesBytesMax

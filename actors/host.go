@@ -23,6 +23,7 @@ type host interface {
 
 	// termAsLeader returns the term in which this replica is leader, or 0 if it is not the leader.
 	termAsLeader() uint64
+	isTransferringLeadership() bool
 	lastApplied() raftcore.Position
 	hasFailed() bool
 	notLeaderError() error
@@ -59,6 +60,8 @@ func (r *Replica) readIndex(reply EndOffsetReply) {
 }
 
 func (r *Replica) termAsLeader() uint64 { return r.leaderTerm }
+
+func (r *Replica) isTransferringLeadership() bool { return r.leaderTransfer.hasPendingWork() }
 
 func (r *Replica) lastApplied() raftcore.Position {
 	return raftcore.Position{Index: r.appliedState.AppliedIndex, Term: r.appliedState.AppliedTerm}

@@ -11,6 +11,8 @@ type leaderTransfer struct {
 	*sharedState
 	proposer *proposer
 	traces   *traces
+	// handOverLocks queues the proposals that the next leader needs, and reports whether there are any.
+	handOverLocks func() bool
 
 	leaderTransferState
 }
@@ -44,6 +46,10 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 	}
 	if h.hasPendingWork() {
 		return
+	}
+
+	if h.handOverLocks() {
+		h.proposer.proposeQueued()
 	}
 
 	h.leaderTransferState.newLeader = to

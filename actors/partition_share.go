@@ -84,6 +84,14 @@ func (s *shareLeader) flush() {
 	}
 }
 
+// handOverLocks queues the locks of queues for the next leader, and reports whether there are any.
+func (r *Replica) handOverLocks() bool {
+	if r.partition == nil || !r.partition.hasSubscriptions() || r.partition.shareGroups.activate() != nil {
+		return false
+	}
+	return r.partition.shareGroups.leader.HandOver()
+}
+
 func (s *shareLeader) advanceTicks(ticks int) {
 	if ticks == 0 || !s.hasSubscriptions() || s.termAsLeader() == 0 || s.activate() != nil {
 		return
@@ -143,6 +151,12 @@ func (h shareHost) ConfirmSubscription(id uint64) bool {
 	has := h.cfg.HasShareSubscription
 	return has != nil && h.settingsChecker.checkOrRequestConfirmation() && has(id)
 }
+
+func (h shareHost) HasQueueControl() bool {
+	return h.cfg.Gate.Version().Has(raftcore.FeatureQueueControl)
+}
+
+func (h shareHost) IsTransferring() bool { return h.isTransferringLeadership() }
 
 func (h shareHost) AppliedIndex() raftcore.Index { return h.lastApplied().Index }
 

@@ -199,7 +199,9 @@ func newReplica(cfg ReplicaConfig) *Replica {
 	r.storage = raftStorage{replicaState: m, disk: &r.disk, catchUp: &r.catchUp, applyLoader: &r.applyLoader}
 
 	r.campaigner.sharedState = m
-	r.leaderTransfer = leaderTransfer{sharedState: m, proposer: &r.proposer, traces: &r.traces}
+	r.leaderTransfer = leaderTransfer{
+		sharedState: m, proposer: &r.proposer, traces: &r.traces, handOverLocks: r.handOverLocks,
+	}
 	r.membershipChanger = membershipChanger{
 		sharedState: m, leaderTransfer: &r.leaderTransfer, traces: &r.traces, snapshots: &r.outgoingSnapshots,
 	}

@@ -92,6 +92,12 @@ func (s *Space) Level() SpaceLevel {
 	return SpaceLevel(s.level.Load())
 }
 
+// isExhausted reports whether the remaining space must be kept for the store's own writes.
+func (s *Space) isExhausted() bool {
+	free, total := s.Bytes()
+	return free < diskspace.ThresholdsFor(total).Critical/4
+}
+
 // ReclaimPriority returns the disk budget's priority for reads that lead to freeing space.
 func (s *Space) ReclaimPriority() diskbudget.Priority {
 	if s.IsScarce() {

@@ -43,7 +43,8 @@ var queueGauges = []gaugeDefinition{
 		})},
 	{"queue_warnings",
 		"Partitions of all queues that this node leads and that have a health note. The kind is records_lost, " +
-			"unfinished_expiring, dead_expiring, dead_letters_failing, unfinished_limit or dead_limit.",
+			"unfinished_expiring, dead_expiring, dead_letters_failing, unfinished_limit or dead_limit. " +
+			"The kind topic_recreated counts the topics of the cluster that a queue no longer reads.",
 		[]string{"kind"}, func(s *scrapeSnapshot, f emitSeriesFunc) {
 			for _, kind := range slices.Sorted(maps.Keys(s.queueReport.Warnings)) {
 				f(float64(s.queueReport.Warnings[kind]), kind)

@@ -200,7 +200,8 @@ func TestQueueRestoreKeepsPendingDeadLetter(t *testing.T) {
 
 func TestQueueBackupAtRangeLimit(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
-		const ranges = share.UnfinishedRangesMax + share.DeadRangesMax
+		const deadRanges = 10_000 // an earlier release kept these in addition
+		const ranges = share.RangesMax + deadRanges
 		_, q := startJobCluster(t, 1)
 		q.create(1, 1)
 		for range 2 * ranges / 10_000 {
@@ -214,7 +215,7 @@ func TestQueueBackupAtRangeLimit(t *testing.T) {
 		}
 		for i := range int64(ranges) {
 			r := &multiraftv1.QueueRange{FirstOffset: 2 * i, EndOffset: 2*i + 1, Attempts: 1}
-			if i < share.DeadRangesMax {
+			if i < deadRanges {
 				r.Cause = multiraftv1.DeadCause_DEAD_CAUSE_REJECTED
 			}
 			req.Ranges = append(req.Ranges, r)
@@ -224,7 +225,7 @@ func TestQueueBackupAtRangeLimit(t *testing.T) {
 		_, target := startJobCluster(t, 1)
 		target.restore(backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 7)}, "")
 		got := target.state()
-		if got.GetWaiting() != share.UnfinishedRangesMax || got.GetDead() != share.DeadRangesMax {
+		if got.GetWaiting() != share.RangesMax || got.GetDead() != deadRanges {
 			t.Errorf("restored state = %v, want the maximum numbers of unfinished and dead ranges", got)
 		}
 	})

@@ -110,6 +110,12 @@ func (q *jobQueue) acknowledge(job *multiraftv1.QueueRecord, action multiraftv1.
 	return err
 }
 
+// returnJob fails the test unless the job is still locked.
+func (q *jobQueue) returnJob(job *multiraftv1.QueueRecord) {
+	q.Helper()
+	must(q, q.acknowledge(job, multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RETURN))
+}
+
 func (q *jobQueue) wantStaleReceipt(job *multiraftv1.QueueRecord) {
 	q.Helper()
 	err := q.acknowledge(job, acceptJob)

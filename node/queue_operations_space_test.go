@@ -99,7 +99,7 @@ func TestQueueAcknowledgesOnCriticalDisks(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		q := newFullDiskQueue(t)
 		jobs := q.receive(fullDiskJobs)
-		q.setFreeSpace(mib, actors.DiskSpaceCritical)
+		q.setFreeSpace(32*mib, actors.DiskSpaceCritical)
 
 		lagging := raftcore.NodeID(q.partition().GetLeader())%3 + 1
 		q.cluster.Stop(lagging)
@@ -107,7 +107,7 @@ func TestQueueAcknowledgesOnCriticalDisks(t *testing.T) {
 
 		// The last acknowledgements need the follower that has missed the others.
 		q.cluster.Start(lagging)
-		q.setFreeSpace(mib, actors.DiskSpaceCritical)
+		q.setFreeSpace(32*mib, actors.DiskSpaceCritical)
 		q.cluster.Stop(lagging%3 + 1)
 		q.acknowledgeInThirds(jobs[:3])
 
@@ -118,5 +118,23 @@ func TestQueueAcknowledgesOnCriticalDisks(t *testing.T) {
 
 		q.setFreeSpace(200*mib, actors.DiskSpaceLow)
 		q.wantReleasedThird()
+	})
+}
+
+func TestQueueLeavesLastSpaceOfFollowers(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		q := newFullDiskQueue(t)
+		jobs := q.receive(1)
+		q.setFreeSpace(mib, actors.DiskSpaceCritical)
+
+		result := make(chan error, 1)
+		go func() { result <- q.acknowledge(jobs[0], acceptJob) }()
+		testkit.AdvanceClock(t, time.Second)
+		if len(result) > 0 {
+			t.Fatalf("Acknowledge() = %v, want it to wait for space", <-result)
+		}
+
+		q.setFreeSpace(200*mib, actors.DiskSpaceLow)
+		must(t, <-result)
 	})
 }

@@ -105,7 +105,7 @@ func TestQueueStartsOverInRecreatedTopic(t *testing.T) {
 func TestQueueSurvivesReplicaMove(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		cluster, q := startJobCluster(t, 3)
-		q.createWithMixedState(1)
+		locked := q.createWithMixedState(1)
 
 		from := q.partition().GetLeader()
 		move, err := q.MovePartition(q.ctx, "jobs", 0, []uint64{from%3 + 1})
@@ -117,6 +117,7 @@ func TestQueueSurvivesReplicaMove(t *testing.T) {
 		})
 
 		cluster.Stop(raftcore.NodeID(from))
+		q.returnJob(locked)
 		q.wantMixedState()
 	})
 }
@@ -124,12 +125,14 @@ func TestQueueSurvivesReplicaMove(t *testing.T) {
 func TestQueueSurvivesRollingRestart(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		cluster, q := startJobCluster(t, 3)
-		q.createWithMixedState(3)
+		locked := q.createWithMixedState(3)
 		for _, id := range cluster.IDs() {
 			must(t, cluster.Nodes[id].Handover(q.ctx))
 			cluster.Stop(id)
 			cluster.Start(id)
 		}
+
+		q.returnJob(locked)
 		q.wantMixedState()
 	})
 }

@@ -173,6 +173,9 @@ const (
 	// FeatureMessageNumbering lets the schema registry store Protobuf text whose map entries do not
 	// count in message indexes. An earlier build would count them.
 	FeatureMessageNumbering = Feature(Version10)
+	// FeatureQueueControl adds to queues: pausing, chosen delays, failure reasons, locks that survive a
+	// leadership transfer, and topics that only Kafka consumers read.
+	FeatureQueueControl = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.

@@ -180,7 +180,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Queues have lost unfinished or dead records in {{ $value }} partitions"
-          description: "Run mrctl cluster health for the queues and the counts. Retention, a deletion or the limit on dead records removed the records."
+          description: "Run mrctl cluster health for the queues and the counts. Retention, compaction or a deletion removed the records."
 
       - alert: MultiraftdQueueNeedsAttention
         expr: sum by (job, kind) (multiraft_queue_warnings{kind!="records_lost"}) > 0
@@ -188,7 +188,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} queue partitions have the warning {{ $labels.kind }}"
-          description: "Run mrctl cluster health for the queues and the fix. Records are close to a retention or range limit, or dead letters cannot be written."
+          description: "Run mrctl cluster health for the queues and the fix. Records are close to a retention or range limit, dead letters cannot be written, or a topic was created again."
 
       - alert: MultiraftdQueueBehind
         expr: max by (job, group, topic) (multiraft_queue_lag_seconds) > 3600

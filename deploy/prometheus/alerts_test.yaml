@@ -127,7 +127,7 @@ tests:
           - exp_labels: {job: multiraftd, severity: warning}
             exp_annotations:
               summary: Queues have lost unfinished or dead records in 3 partitions
-              description: "Run mrctl cluster health for the queues and the counts. Retention, a deletion or the limit on dead records removed the records."
+              description: "Run mrctl cluster health for the queues and the counts. Retention, compaction or a deletion removed the records."
       - {eval_time: 4m, alertname: MultiraftdQueueNeedsAttention, exp_alerts: []}
       - eval_time: 7m
         alertname: MultiraftdQueueNeedsAttention
@@ -135,7 +135,7 @@ tests:
           - exp_labels: {job: multiraftd, severity: warning, kind: dead_limit}
             exp_annotations:
               summary: 2 queue partitions have the warning dead_limit
-              description: "Run mrctl cluster health for the queues and the fix. Records are close to a retention or range limit, or dead letters cannot be written."
+              description: "Run mrctl cluster health for the queues and the fix. Records are close to a retention or range limit, dead letters cannot be written, or a topic was created again."
       - {eval_time: 9m, alertname: MultiraftdQueueBehind, exp_alerts: []}
       - eval_time: 11m
         alertname: MultiraftdQueueBehind

@@ -109,8 +109,13 @@ func (s *State) AlteredShareGroup(c *metav1.AlterShareGroup) (*ShareGroup, error
 // c.
 func (s *State) checkSameShareGroup(g *ShareGroup, c *metav1.AlterShareGroup) error {
 	isNew := func(subscription *metav1.ShareSubscription) bool { return !g.Reads(subscription.GetTopicId()) }
+	settings := maps.Clone(g.GetSettings())
+	if _, isGiven := c.GetSettings()[share.ConfigPaused]; !isGiven {
+		delete(settings, share.ConfigPaused) // a deploy script can create the queue again during a pause
+	}
+
 	if len(s.SubscribedTopics(g)) != len(c.GetSubscribe()) || slices.ContainsFunc(c.GetSubscribe(), isNew) ||
-		!maps.Equal(g.GetSettings(), c.GetSettings()) {
+		!maps.Equal(settings, c.GetSettings()) {
 		return fmt.Errorf("%w: %.80q", ErrShareGroupExists, g.GetName())
 	}
 	return nil
@@ -157,6 +162,7 @@ func (s *State) subscribe(g *metav1.ShareGroup, c *metav1.ShareSubscription) err
 	hasSameID := func(other *metav1.ShareSubscription) bool { return other.GetSubscriptionId() == id }
 	switch {
 	case isSubscribed:
+		g.Subscriptions[i].ConsumersOnly = g.GetSubscriptions()[i].GetConsumersOnly() && c.GetConsumersOnly()
 		return nil
 	case len(g.GetSubscriptions()) >= ShareGroupTopicsMax:
 		return &LimitError{"topics per queue", ShareGroupTopicsMax}
@@ -175,6 +181,7 @@ func (s *State) subscribe(g *metav1.ShareGroup, c *metav1.ShareSubscription) err
 		StartMs:        c.GetStartMs(),
 		Partitions:     uint32(len(topic.GetPartitions())),
 		Epoch:          FirstShareEpoch,
+		ConsumersOnly:  c.GetConsumersOnly(),
 	})
 	return nil
 }

@@ -62,6 +62,12 @@ func (g *ShareGroup) Reads(topicID uint64) bool {
 	return ok
 }
 
+// IsConsumersOnly reports whether only Kafka consumers receive the records of a subscribed topic.
+func (g *ShareGroup) IsConsumersOnly(topicID uint64) bool {
+	i, ok := findSubscription(g.ShareGroup, topicID)
+	return ok && g.GetSubscriptions()[i].GetConsumersOnly()
+}
+
 // ReceiptKey returns the secret that authenticates receipts for a topic, or nil if the group does
 // not read the topic.
 func (g *ShareGroup) ReceiptKey(topicID uint64) []byte {
@@ -121,6 +127,23 @@ func (s *State) SubscribedTopics(g *ShareGroup) []*metav1.Topic {
 
 	slices.SortFunc(topics, func(a, b *metav1.Topic) int { return compareTopicName(a, b.GetName()) })
 	return topics
+}
+
+// RecreatedTopics returns the sorted names of g's topics that were deleted and created again. A queue
+// does not follow the name, because the new topic can have another owner and purpose.
+func (s *State) RecreatedTopics(g *ShareGroup) []string {
+	names := slices.Clone(g.GetPurgedTopics())
+	for _, subscription := range g.GetSubscriptions() {
+		if d, ok := s.DeletedTopic(subscription.GetTopicId()); ok {
+			names = append(names, d.GetTopic().GetName())
+		}
+	}
+
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		t, exists := s.TopicByName(name)
+		return !exists || g.Reads(t.GetTopicId())
+	})
 }
 
 // DeadLetterTopic returns the topic that g's settings name for dead letters, or the reason why they

@@ -2,6 +2,7 @@ package share
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -22,6 +23,8 @@ type Source struct {
 	Inflate func(batch []byte) ([]byte, error)
 	// AlwaysInflate also decompresses the batches that need no cutting.
 	AlwaysInflate bool
+	// NowMillis is the time for DelayHeader. If it is 0, the header has no effect.
+	NowMillis int64
 }
 
 // Collected is the result of Collect.
@@ -29,7 +32,8 @@ type Collected struct {
 	Batches [][]byte // exactly the records of Sent
 	Bytes   int
 	Sent    []Delivery
-	Empty   []Span // offsets without a record, which can extend beyond the wanted ones
+	Empty   []Span  // offsets without a record, which can extend beyond the wanted ones
+	Delayed []Delay // these too
 }
 
 // Collect reads the records at the wanted offsets, which must ascend. It stops before a batch that
@@ -55,7 +59,51 @@ func Collect(src Source, wanted []Delivery, bytesMax int) (Collected, error) {
 		c.skipTo(next)
 	}
 
+	if len(c.Sent) == 0 && len(c.Delayed) > 0 {
+		if err := c.lookAhead(); err != nil {
+			return Collected{}, err
+		}
+	}
 	return c.Collected, nil
+}
+
+// lookAhead finds the delayed records that follow the known ones. A worker that asks for one record
+// would otherwise need a fetch for each of them.
+func (c *collector) lookAhead() error {
+	from := c.Delayed[len(c.Delayed)-1].End
+	batches, _, err := c.src.Read(from, lookaheadBytes)
+	for _, batch := range batches {
+		known := len(c.Delayed)
+		info, err := recordbatch.ParseStoredHeader(batch)
+		if err == nil && raftcore.Offset(info.BaseOffset) >= from {
+			_, _, err = c.findDelayed(batch, info.Compression != 0)
+			if len(c.Delayed) == known && err == nil {
+				break
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// findDelayed adds the delayed records of a batch to c.Delayed. It returns their due times, and the
+// uncompressed batch.
+func (c *collector) findDelayed(batch []byte, isCompressed bool) (_ []byte, due map[raftcore.Offset]int64, err error) {
+	if isCompressed {
+		batch, err = c.src.Inflate(batch)
+	}
+	if err == nil {
+		due, err = findDelays(batch, c.src.NowMillis)
+	}
+
+	for _, o := range slices.Sorted(maps.Keys(due)) {
+		if n := len(c.Delayed); n == 0 || c.Delayed[n-1].End <= o {
+			c.Delayed = appendDelay(c.Delayed, o, due[o])
+		}
+	}
+	return batch, due, err
 }
 
 type collector struct {
@@ -129,8 +177,21 @@ func (c *collector) cut(batch []byte) (_ []byte, sent []Delivery, err error) {
 		return nil, nil, err
 	}
 
-	isWhole := !info.HasGaps() && c.take(span, &sent)
-	if info.Compression != 0 && (!isWhole || c.src.AlwaysInflate) {
+	var inflated []byte
+	var due map[raftcore.Offset]int64
+	if c.src.NowMillis != 0 {
+		inflated, due, err = c.findDelayed(batch, info.Compression != 0)
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+
+	isWhole := !info.HasGaps() && len(due) == 0 && c.take(span, &sent)
+	switch {
+	case info.Compression == 0, isWhole && !c.src.AlwaysInflate:
+	case inflated != nil:
+		batch = inflated
+	default:
 		batch, err = c.src.Inflate(batch)
 	}
 	if err != nil || isWhole {
@@ -138,7 +199,13 @@ func (c *collector) cut(batch []byte) (_ []byte, sent []Delivery, err error) {
 	}
 
 	batch, err = recordbatch.Filter(batch, func(r recordbatch.KeyedRecord) bool {
-		return c.take(SpanOf(raftcore.Offset(r.Offset)), &sent)
+		o := raftcore.Offset(r.Offset)
+		c.skipTo(o)
+		if due[o] != 0 && len(c.wanted) > 0 && c.wanted[0].Attempt == 1 {
+			c.advanceTo(o + 1)
+			return false
+		}
+		return c.take(SpanOf(o), &sent)
 	})
 	return batch, sent, err
 }

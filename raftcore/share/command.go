@@ -1,5 +1,7 @@
 package share
 
+import "github.com/multiraftd/multiraftd/raftcore"
+
 // A command is a sequence of changes. Each change is these uvarints: the operation, the
 // subscription ID (0 if it is that of the previous change), the first offset, the number of
 // offsets, and the operation's own fields.
@@ -12,15 +14,19 @@ const (
 	opDrop      operation = 1  // deletes the subscription
 	opAccept    operation = 2  // finishes unfinished and dead offsets
 	opSkip      operation = 3  // finishes unfinished offsets that hold no record
-	opFail      operation = 4  // sets the state of unfinished offsets, and invalidates their receipts
-	opExpire    operation = 5  // like opFail, but receipts can still accept the records
+	opFail      operation = 4  // sets the state of unfinished offsets, after an acknowledgement
+	opExpire    operation = 5  // like opFail, but without an acknowledgement
 	opRevive    operation = 6  // makes dead offsets unfinished
 	opMoveDead  operation = 7  // finishes dead offsets that the dead-letter topic has stored
 	opSkipDead  operation = 8  // finishes dead offsets that hold no record
-	opLimitDead operation = 9  // drops the first dead ranges, until DeadRangesMax are left
+	opLimitDead operation = 9  // drops the first dead ranges; only earlier releases propose it
 	opCapDelays operation = 10 // lowers all later retry times to RetryMillis
 
-	opLast = opCapDelays
+	// These require raftcore.FeatureQueueControl.
+	opCapSomeDelays operation = 11 // like opCapDelays, for at most cappedRangesMax ranges
+	opHandOver      operation = 12 // passes a lock to the next leader
+
+	opLast = opHandOver
 )
 
 type change struct {
@@ -28,12 +34,16 @@ type change struct {
 	subscription uint64
 	epoch        uint64 // only for opStart
 	Range
+
+	// These are only for opHandOver.
+	term   uint64 // of the proposer
+	ticket Ticket // without its epoch
 }
 
 func changeOf(op operation, s Span) change { return change{op: op, Range: Range{Span: s}} }
 
 func (c *change) hasRangeState() bool {
-	return c.op == opFail || c.op == opExpire || c.op == opCapDelays
+	return c.op == opFail || c.op == opExpire || c.op >= opCapDelays
 }
 
 // appendChange appends c, and merges it with the last change if possible.
@@ -68,6 +78,9 @@ func (e *commandEncoder) add(c *change) {
 	if c.hasRangeState() {
 		e.body = appendRangeState(e.body, &c.Range)
 	}
+	if c.op == opHandOver {
+		e.body = appendUvarints(e.body, c.term, c.ticket.Term, c.ticket.Sequence, uint64(c.ticket.Index))
+	}
 }
 
 func decodeCommand(body []byte) (changes []change, ok bool) {
@@ -89,6 +102,10 @@ func decodeCommand(body []byte) (changes []change, ok bool) {
 		}
 		if c.hasRangeState() {
 			d.rangeState(&c.Range)
+		}
+		if c.op == opHandOver {
+			c.term = d.uint64()
+			c.ticket = Ticket{Term: d.uint64(), Sequence: d.uint64(), Index: raftcore.Index(d.uint64())}
 		}
 		changes = append(changes, c)
 	}

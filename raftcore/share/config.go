@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 )
 
 // These group configs decide which data reaches the dead-letter topic.
@@ -15,6 +17,9 @@ const (
 	ConfigDeadLetterTopic    = "errors.deadletterqueue.topic.name"
 	ConfigDeadLetterContents = "errors.deadletterqueue.copy.record.enable"
 )
+
+// ConfigPaused stops all deliveries. It requires raftcore.FeatureQueueControl.
+const ConfigPaused = queuecontrol.PausedSetting
 
 const (
 	configValueBytesMax = 249 // the longest topic name
@@ -75,6 +80,9 @@ var ConfigKeys = []ConfigKey{
 	intConfig("share.delivery.count.limit", 5, 1, 1000,
 		"Number of failed attempts after which a record is dead.",
 		func(c *Config, n int64) { c.AttemptsMax = int(n) }),
+	choiceConfig(ConfigPaused, ConfigBoolean, "false", "true",
+		"Whether deliveries are stopped. Locked records can still be acknowledged.",
+		func(c *Config, value string) { c.IsPaused = value == "true" }),
 	intConfig("share.heartbeat.interval.ms", 5000, 100, 15_000,
 		"Time between the heartbeats of a Kafka share consumer.",
 		func(c *Config, n int64) { c.HeartbeatMillis = n }),

@@ -18,17 +18,20 @@
 // # Locks
 //
 // Leader serves requests during one Raft term, and keeps locks in memory. Acquiring and renewing
-// write nothing, so after a leader change the locked records are delivered again, with the same
-// attempt number. Acknowledged offsets stay held until their command is applied. A Leader has one
-// command in flight, and merges the changes that arrive meanwhile into the next one.
+// write nothing, so after a failover the locked records are delivered again, with the same attempt
+// number. Before a planned transfer, HandOver sends the locks through the log.
+//
+// Acknowledged offsets stay held until their command is applied. A Leader has one command in
+// flight, and merges the changes that arrive meanwhile into the next one.
 //
 // A fetch has three steps, so that the replica never waits for a read: Reserve sets offsets aside,
 // Collect reads them on the request's goroutine, and Settle locks the records that were found.
+// Settle also stores the due times of the records that Collect found to have a DelayHeader.
 //
 // # Receipts
 //
 // A Kafka share session owns its locks. Other clients have no session, and get a signed Receipt for
 // each record. A receipt can accept its record even after the lock has expired or the leader has
-// changed, because the work is done. To reject a used receipt, each range stores the Raft index of
-// its latest acknowledgement, and each receipt the applied index at its delivery.
+// changed, because the work is done. To reject a used receipt, each range stores which delivery
+// reported its latest failure.
 package share

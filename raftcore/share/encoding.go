@@ -45,12 +45,48 @@ func (d *decoder) spanFrom(first raftcore.Offset) Span {
 
 func (d *decoder) isDone() bool { return !d.isMalformed && len(d.rest) == 0 }
 
+// These flags share a number with the Cause. They require raftcore.FeatureQueueControl.
+const (
+	causeMask     = 3
+	scheduledFlag = 4
+	failureFlag   = 8 // failedBy and the reason follow
+)
+
 func appendRangeState(dst []byte, r *Range) []byte {
-	return appendUvarints(dst, uint64(r.Attempts), uint64(r.RetryMillis), uint64(r.Cause))
+	flags := uint64(r.Cause)
+	if r.isScheduled {
+		flags |= scheduledFlag
+	}
+
+	dst = appendUvarints(dst, uint64(r.Attempts), uint64(r.RetryMillis))
+	if r.failedBy == 0 && r.Reason == "" {
+		return appendUvarints(dst, flags)
+	}
+	return append(appendUvarints(dst, flags|failureFlag, r.failedBy, uint64(len(r.Reason))), r.Reason...)
 }
 
 func (d *decoder) rangeState(r *Range) {
 	r.Attempts = int(d.atMost(attemptsStoredMax))
 	r.RetryMillis = d.int64()
-	r.Cause = Cause(d.atMost(uint64(Exhausted)))
+
+	flags := d.atMost(causeMask | scheduledFlag | failureFlag)
+	r.Cause = Cause(flags & causeMask)
+	r.isScheduled = flags&scheduledFlag != 0
+	d.isMalformed = d.isMalformed || r.Cause > Exhausted
+	if flags&failureFlag != 0 {
+		r.failedBy = d.uint64()
+		r.Reason = d.text(ReasonBytesMax)
+	}
+}
+
+func (d *decoder) text(bytesMax uint64) string {
+	n := d.atMost(bytesMax)
+	if n > uint64(len(d.rest)) {
+		*d = decoder{isMalformed: true}
+		return ""
+	}
+
+	text := string(d.rest[:n])
+	d.rest = d.rest[n:]
+	return text
 }

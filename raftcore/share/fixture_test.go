@@ -11,6 +11,9 @@ import (
 
 var testPrefix = []byte{1, 8}
 
+// sessionOwner is the only owner whose fetches have no receipts.
+const sessionOwner = 1 << 40
+
 // fixture is a Host whose commands commit when the test calls commit.
 type fixture struct {
 	t      *testing.T
@@ -25,6 +28,8 @@ type fixture struct {
 	wall, steady int64
 	isConfirmed  bool
 	notified     int
+
+	isVersion9, isTransferring bool
 
 	delaysSearch bool
 	finishSearch func(raftcore.Offset, error)
@@ -45,6 +50,10 @@ func newFixture(t *testing.T, records raftcore.Offset) *fixture {
 }
 
 func (f *fixture) Propose(command []byte, done func(error)) {
+	if f.isTransferring {
+		f.want(f.apply(command), true)
+		return
+	}
 	if f.done != nil || len(command) > commandBytesMax+100 {
 		f.t.Fatalf("Propose(%d bytes) with a command in flight: %t", len(command), f.done != nil)
 	}
@@ -58,6 +67,9 @@ func (f *fixture) Log() Span                        { return f.log }
 func (f *fixture) ReadableEnd(bool) raftcore.Offset { return f.log.End }
 func (f *fixture) WallMillis() int64                { return f.wall }
 func (f *fixture) SteadyMillis() int64              { return f.steady }
+
+func (f *fixture) HasQueueControl() bool { return !f.isVersion9 }
+func (f *fixture) IsTransferring() bool  { return f.isTransferring }
 
 func (f *fixture) FindOffsetAtTime(_ int64, done func(raftcore.Offset, error)) {
 	f.finishSearch = done
@@ -149,7 +161,9 @@ func (f *fixture) describe() (d Description) {
 func (f *fixture) reserve(owner Owner, n int64) (res Reservation) {
 	f.leader.ExpireLocks()
 	f.commit()
-	f.serve(&Reserve{Owner: owner, RecordsMax: n, Reply: func(got Reservation, err error) {
+
+	hasReceipts := owner != sessionOwner
+	f.serve(&Reserve{Owner: owner, RecordsMax: n, HasReceipts: hasReceipts, Reply: func(got Reservation, err error) {
 		f.want(err, nil)
 		res = got
 	}})
@@ -158,7 +172,7 @@ func (f *fixture) reserve(owner Owner, n int64) (res Reservation) {
 
 func (f *fixture) settle(t Ticket, sent []Delivery, empty ...Span) error {
 	reply, err := newReply()
-	f.serve(&Settle{t, sent, empty, reply})
+	f.serve(&Settle{Ticket: t, Sent: sent, Empty: empty, Reply: reply})
 	return *err
 }
 
@@ -175,9 +189,11 @@ func (f *fixture) acknowledge(owner Owner, acks ...Acknowledgement) error {
 }
 
 // useReceipt acknowledges the first record of a reservation.
-func (f *fixture) useReceipt(res Reservation, a Action) error {
+func (f *fixture) useReceipt(res Reservation, a Action) error { return f.report(res, a, Failure{}) }
+
+func (f *fixture) report(res Reservation, a Action, failure Failure) error {
 	reply, err := newReply()
-	f.serve(&AcknowledgeReceipt{Receipt{Offset: res.Deliveries[0].First, Ticket: res.Ticket}, a, reply})
+	f.serve(&AcknowledgeReceipt{Receipt{Offset: res.Deliveries[0].First, Ticket: res.Ticket}, a, failure, reply})
 	return *err
 }
 

@@ -22,7 +22,9 @@ type hold struct {
 	Delivery
 	kind           holdKind
 	owner          Owner
-	sequence       uint64 // identifies the reservation, or the write of a committing hold
+	ticket         Ticket
+	hasReceipts    bool   // the worker can acknowledge at a later leader
+	write          uint64 // identifies the write of a committing hold
 	deadlineMillis int64  // monotonic
 }
 

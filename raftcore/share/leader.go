@@ -18,6 +18,11 @@ type Host interface {
 	// subscription.
 	ConfirmSubscription(id uint64) bool
 
+	// HasQueueControl reports whether the cluster version has raftcore.FeatureQueueControl.
+	HasQueueControl() bool
+	// IsTransferring reports whether a leadership transfer is in progress. See Leader.HandOver.
+	IsTransferring() bool
+
 	AppliedIndex() raftcore.Index
 	// Log returns the applied offsets, and ReadableEnd the end of those that a fetch can read.
 	Log() Span
@@ -44,7 +49,7 @@ type Leader struct {
 	lastSequence uint64
 }
 
-// NewLeader returns a Leader without locks.
+// NewLeader returns a Leader that has only the locks that its predecessor has handed over.
 func NewLeader(host Host, term uint64, state *State) *Leader {
 	w := writer{host: host, resumeMillis: host.SteadyMillis()}
 	return &Leader{host: host, term: term, state: state, writer: w, groups: map[uint64]*groupLeader{}}
@@ -53,6 +58,10 @@ func NewLeader(host Host, term uint64, state *State) *Leader {
 // Serve serves or queues a request. It first starts the subscription's epoch, if necessary.
 func (l *Leader) Serve(s Subscription, r Request) {
 	reserve, isReserve := r.(*Reserve)
+	if isReserve && l.host.IsTransferring() {
+		l.writer.pauseFetches()
+	}
+
 	switch {
 	case l.writer.closeErr != nil:
 		r.Fail(l.writer.closeErr)
@@ -67,14 +76,17 @@ func (l *Leader) Serve(s Subscription, r Request) {
 		return
 	}
 
-	g := l.groups[s.ID]
-	if g == nil {
+	g, wasServed := l.groups[s.ID]
+	if !wasServed {
 		g = &groupLeader{leader: l, host: l.host}
 		l.groups[s.ID] = g
 	}
 
 	g.subscription = s
 	g.state = l.state.groups[s.ID]
+	if !wasServed && g.state != nil {
+		g.inheritLocks()
+	}
 	if g.isStarting || g.state == nil || g.state.epoch < s.Epoch {
 		g.serveAfterStart(r)
 		return
@@ -93,7 +105,15 @@ func (l *Leader) HasPendingWork() bool { return l.writer.isInFlight || len(l.wri
 
 // ExpireLocks counts a failed attempt for each lock whose time is up.
 func (l *Leader) ExpireLocks() {
-	for _, id := range slices.Sorted(maps.Keys(l.groups)) {
+	var ids []uint64
+	for id, g := range l.groups { // order: sorted below
+		if len(g.holds) > 0 {
+			ids = append(ids, id)
+		}
+	}
+
+	slices.Sort(ids)
+	for _, id := range ids {
 		l.groups[id].expireLocks()
 	}
 }
@@ -138,7 +158,8 @@ type groupLeader struct {
 	// startErr is the error of the last start, which the next request reports.
 	startErr        error
 	isCappingDelays bool
-	wasAtRangeLimit bool // UnfinishedRangesMax withheld new records from the last fetch
+	wasAtRangeLimit bool // RangesMax withheld new records from the last fetch
+	prefersNew      bool // the last fetch delivered only retries
 }
 
 func (g *groupLeader) settings() *Settings { return &g.subscription.Settings }

@@ -2,20 +2,20 @@ package share
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func (r *Acknowledge) serve(g *groupLeader) {
-	g.acknowledge(r.Acknowledgements, func(h *hold) bool { return h.kind == locked && h.owner == r.Owner }, r.Reply)
+	isOwn := func(h *hold) bool { return h.kind == locked && h.owner == r.Owner }
+	g.acknowledge(r.Acknowledgements, Failure{}, isOwn, r.Reply)
 }
 
 func (r *AcknowledgeReceipt) serve(g *groupLeader) {
 	ticket := r.Receipt.Ticket
 	span := SpanOf(r.Receipt.Offset)
-	isOwn := func(h *hold) bool {
-		return h.kind == locked && h.sequence == ticket.Sequence && ticket.Term == g.leader.term
-	}
+	isOwn := func(h *hold) bool { return h.kind == locked && h.ticket == ticket }
 
 	holds := g.holds.overlapping(span)
 	stored, isUnfinished := g.state.find(span.First)
@@ -25,17 +25,23 @@ func (r *AcknowledgeReceipt) serve(g *groupLeader) {
 	case ticket.Epoch != g.state.epoch:
 		r.Fail(ErrReset)
 	case r.Action != Accept || len(holds) > 0 && isOwn(&holds[0]):
-		g.acknowledge([]Acknowledgement{{span, r.Action}}, isOwn, r.Reply)
+		g.acknowledge([]Acknowledgement{{span, r.Action}}, r.Failure, isOwn, r.Reply)
 	case len(holds) > 0 && holds[0].kind == committing:
 		g.serveAfterWrites(r)
-	case !isUnfinished || stored.fence > ticket.Index:
+	case !isUnfinished || g.isUsed(ticket, stored):
 		r.Fail(ErrReceiptUsed)
 	default:
 		g.commit([]change{changeOf(opAccept, span)}, r.Reply)
 	}
 }
 
-func (g *groupLeader) acknowledge(acks []Acknowledgement, isOwn func(*hold) bool, reply func(error)) {
+// isUsed reports whether a ticket's own worker has reported a failure of r. The failure of another
+// worker does not overrule a success, if the cluster version can tell the two apart.
+func (g *groupLeader) isUsed(t Ticket, r Range) bool {
+	return r.fence > t.Index && (r.failedBy == t.id() || !g.host.HasQueueControl())
+}
+
+func (g *groupLeader) acknowledge(acks []Acknowledgement, f Failure, isOwn func(*hold) bool, reply func(error)) {
 	if err := g.validate(acks); err != nil {
 		reply(err)
 		return
@@ -56,7 +62,7 @@ func (g *groupLeader) acknowledge(acks []Acknowledgement, isOwn func(*hold) bool
 		}
 
 		for _, h := range parts {
-			changes = appendChange(changes, g.changeFor(h.Delivery, a.Action, now))
+			changes = appendChange(changes, g.changeFor(&h, a.Action, f, now))
 		}
 	}
 
@@ -81,50 +87,73 @@ func (g *groupLeader) validate(acks []Acknowledgement) error {
 	return nil
 }
 
-func (g *groupLeader) changeFor(d Delivery, action Action, nowMillis int64) change {
+func (g *groupLeader) changeFor(h *hold, action Action, f Failure, nowMillis int64) change {
 	if action == Accept {
-		return changeOf(opAccept, d.Span)
+		return changeOf(opAccept, h.Span)
 	}
 
-	c := changeOf(opFail, d.Span)
-	c.Attempts = min(d.Attempt, attemptsStoredMax)
-	switch delay := g.settings().backoffMillis(d.Attempt); {
+	c := changeOf(opFail, h.Span)
+	c.Attempts = min(h.Attempt, attemptsStoredMax)
+	switch delay := g.settings().backoffMillis(h.Attempt); {
 	case action == Return:
 		c.Attempts--
 	case action == Reject:
 		c.Cause = Rejected
-	case d.Attempt >= g.settings().AttemptsMax:
+	case h.Attempt >= g.settings().AttemptsMax:
 		c.Cause = Exhausted
 	case delay > 0:
 		c.RetryMillis = max(0, nowMillis+delay)
 	}
+	if !h.hasReceipts || !g.host.HasQueueControl() {
+		return c
+	}
+
+	c.failedBy = h.ticket.id()
+	switch {
+	case c.Cause != NotDead && g.state.dead.len() < rangesWithReasonMax:
+		c.Reason = CleanReason(f.Reason)
+	case c.Cause == NotDead && f.DelayMillis != nil:
+		c.RetryMillis = max(0, nowMillis+*f.DelayMillis)
+		c.isScheduled = *f.DelayMillis > 0
+	}
 	return c
 }
 
+// CleanReason returns the start of a failure's reason, as valid UTF-8 of at most ReasonBytesMax bytes.
+func CleanReason(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), ReasonBytesMax)], "")
+}
+
 func (r *ReleaseAll) serve(g *groupLeader) {
-	g.endHolds(func(h *hold) bool { return h.kind != committing && h.owner == r.Owner }, r.CountsAsAttempt)
-}
-
-func (g *groupLeader) expireLocks() {
-	now := g.host.SteadyMillis()
-	g.endHolds(func(h *hold) bool { return h.kind != committing && h.deadlineMillis <= now }, true)
-}
-
-// endHolds removes holds that no acknowledgement has ended.
-func (g *groupLeader) endHolds(matches func(*hold) bool, countsAsAttempt bool) {
-	ended := g.holds.take(matches)
+	ended := g.holds.take(func(h *hold) bool { return h.kind != committing && h.owner == r.Owner })
 	if len(ended) == 0 {
 		return
 	}
 
+	failed := slices.DeleteFunc(ended, func(h hold) bool { return h.kind != locked || r.Ending == Withdrawn })
+	if r.Ending == Closed && len(failed) > 0 && failed[0].Attempt == 1 {
+		failed = failed[:1]
+		failed[0].Span = SpanOf(failed[0].First)
+	}
+	g.failAttempts(failed)
+}
+
+func (g *groupLeader) expireLocks() {
+	now := g.host.SteadyMillis()
+	ended := g.holds.take(func(h *hold) bool { return h.kind != committing && h.deadlineMillis <= now })
+	if len(ended) > 0 {
+		g.failAttempts(slices.DeleteFunc(ended, func(h hold) bool { return h.kind != locked }))
+	}
+}
+
+// failAttempts counts the attempts of locks that have ended without an acknowledgement.
+func (g *groupLeader) failAttempts(locks []hold) {
 	var changes []change
 	now := g.host.WallMillis()
-	for _, h := range ended {
-		if h.kind == locked && countsAsAttempt {
-			c := g.changeFor(h.Delivery, Release, now)
-			c.op = opExpire
-			changes = appendChange(changes, c)
-		}
+	for _, h := range locks {
+		c := g.changeFor(&h, Release, Failure{Reason: "the lock expired"}, now)
+		c.op, c.failedBy = opExpire, 0
+		changes = appendChange(changes, c)
 	}
 
 	g.commitInBackground(changes)
@@ -149,22 +178,22 @@ func (g *groupLeader) commit(changes []change, reply func(error)) {
 
 	sequence := g.leader.nextSequence()
 	for _, c := range changes {
-		g.holds.set(hold{Delivery: Delivery{Span: c.Span}, kind: committing, sequence: sequence})
+		// The hold of a lock keeps its ticket, for HandOver.
+		previous := slices.Clone(g.holds.overlapping(c.Span))
+		g.holds.set(hold{Delivery: Delivery{Span: c.Span}, kind: committing, write: sequence})
+		for _, h := range previous {
+			if h.kind == locked && h.hasReceipts {
+				h.Span, h.kind, h.write = h.intersect(c.Span), committing, sequence
+				g.holds.set(h)
+			}
+		}
 	}
 
-	g.write(g.withDeadLimit(changes), func(err error) {
-		g.holds.take(func(h *hold) bool { return h.sequence == sequence })
+	g.write(changes, func(err error) {
+		g.holds.take(func(h *hold) bool { return h.write == sequence })
 		if mayUnblock || g.wasAtRangeLimit || err != nil {
 			g.host.NotifyAvailable()
 		}
 		reply(err)
 	})
-}
-
-func (g *groupLeader) withDeadLimit(changes []change) []change {
-	isDead := func(c change) bool { return c.Cause != NotDead }
-	if g.settings().DeadLetterTopic == "" && slices.ContainsFunc(changes, isDead) {
-		return append(changes, change{op: opLimitDead})
-	}
-	return changes
 }

@@ -34,8 +34,10 @@ func (r *Describe) serve(g *groupLeader) {
 			d.Locked += h.intersect(log).Len()
 		}
 	}
-	for _, delayed := range s.delayedAt(g.host.WallMillis()) {
-		d.Delayed += delayed.Len()
+	for _, t := range s.timelines() {
+		for _, delayed := range t.delayedAt(g.host.WallMillis()) {
+			d.Delayed += delayed.Len()
+		}
 	}
 	d.Waiting = max(0, s.unfinished.offsets+int64(log.End-s.end)-d.Locked-d.Delayed)
 
@@ -78,7 +80,7 @@ func (r *Restore) serve(g *groupLeader) {
 	}
 	changes = slices.DeleteFunc(changes, func(c change) bool { return c.Len() == 0 })
 
-	g.writeAndNotify(g.withDeadLimit(changes), r.Reply)
+	g.writeAndNotify(changes, r.Reply)
 }
 
 func (r *ListDead) serve(g *groupLeader) {

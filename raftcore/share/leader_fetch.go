@@ -10,16 +10,21 @@ func (r *Reserve) serve(g *groupLeader) {
 	g.capDelays(now)
 
 	held, deadline := g.holds.summarize()
-	res := g.pick(now, min(max(r.RecordsMax, 1), g.settings().LocksMax-held), r.HasOtherRecords)
+	res := g.pick(r, now, min(max(r.RecordsMax, 1), g.settings().LocksMax-held))
 	if !res.HasAvailable {
 		res.IdleMillis = min(deadline, g.host.SteadyMillis()+idleMillisMax) - g.host.SteadyMillis()
-		for next := range g.state.delayedAt(now) {
-			res.IdleMillis = min(res.IdleMillis, next.millis-now)
-			break
+		for _, t := range g.state.timelines() {
+			for next := range t.delayedAt(now) {
+				res.IdleMillis = min(res.IdleMillis, next.millis-now)
+				break
+			}
 		}
 	}
 	if r.RecordsMax <= 0 {
 		res.Deliveries = nil
+	}
+	if g.host.HasQueueControl() {
+		res.NowMillis = now
 	}
 
 	res.Ticket = g.newTicket()
@@ -27,73 +32,108 @@ func (r *Reserve) serve(g *groupLeader) {
 
 	settleBy := min(g.newDeadline(), g.host.SteadyMillis()+reservationMillisMax)
 	for _, d := range res.Deliveries {
-		g.holds.set(hold{d, reserved, r.Owner, res.Ticket.Sequence, settleBy})
+		g.holds.set(hold{
+			Delivery: d, kind: reserved, owner: r.Owner, ticket: res.Ticket, hasReceipts: r.HasReceipts,
+			deadlineMillis: settleBy,
+		})
 	}
 	r.Reply(res, nil)
 }
 
 func (g *groupLeader) newDeadline() int64 { return g.host.SteadyMillis() + g.settings().LockMillis }
 
-// pick selects at most the given number of available offsets: due retries first, then new ones.
-func (g *groupLeader) pick(nowMillis, wanted int64, hasOtherRecords bool) (res Reservation) {
-	readable := Span{0, g.host.ReadableEnd(g.settings().ReadCommitted)}
-	add := func(r Range) {
-		// A record that crashes its worker must not use up the last attempt of its neighbors.
-		isLastAttempt := r.Attempts > 0 && r.Attempts+1 >= g.settings().AttemptsMax
-		for free := range g.holds.free(r.intersect(readable)) {
-			if wanted <= 0 {
-				return
-			}
-
-			res.HasAvailable = true
-			if isLastAttempt && (hasOtherRecords || len(res.Deliveries) > 0) {
-				wanted = 0
-				return
-			}
-			if isLastAttempt {
-				res.IsLastAttempt = true
-				wanted = 1
-			}
-
-			free = free.prefix(wanted)
-			wanted -= free.Len()
-			res.Deliveries = append(res.Deliveries, Delivery{free, r.Attempts + 1})
-		}
+// pick selects at most the given number of available offsets. Retries come first, except after a
+// fetch that had only retries, so neither they nor new records can starve.
+func (g *groupLeader) pick(r *Reserve, nowMillis, wanted int64) Reservation {
+	if g.settings().IsPaused {
+		return Reservation{}
 	}
 
-	for _, r := range g.state.dueAt(nowMillis) {
-		add(r)
-		if wanted <= 0 {
-			return res
-		}
+	p := picker{
+		group:           g,
+		readable:        Span{0, g.host.ReadableEnd(g.settings().ReadCommitted)},
+		wanted:          wanted,
+		hasOtherRecords: r.HasOtherRecords,
+	}
+	if !r.PrefersNew && !g.prefersNew {
+		p.addDue(g.state.retries, nowMillis)
 	}
 
-	g.wasAtRangeLimit = g.isAtRangeLimit()
+	retries := len(p.Deliveries)
+	p.addDue(g.state.scheduled, nowMillis)
+	g.wasAtRangeLimit = g.state.unfinished.len()+g.state.dead.len() >= RangesMax
 	if !g.wasAtRangeLimit {
-		add(Range{Span: Span{g.state.end, readable.End}})
+		p.add(Range{Span: Span{g.state.end, p.readable.End}})
 	}
-	return res
+
+	hasNew := len(p.Deliveries) > retries
+	if r.PrefersNew || g.prefersNew {
+		p.addDue(g.state.retries, nowMillis)
+	}
+	if r.RecordsMax > 0 && len(p.Deliveries) > 0 {
+		g.prefersNew = !hasNew && p.wanted <= 0 && !g.prefersNew
+	}
+	return p.Reservation
 }
 
-func (g *groupLeader) isAtRangeLimit() bool {
-	n := g.state.unfinished.len()
-	if g.settings().DeadLetterTopic != "" {
-		n += g.state.dead.len()
+// picker builds a Reservation.
+type picker struct {
+	Reservation
+	group           *groupLeader
+	readable        Span
+	wanted          int64
+	hasOtherRecords bool
+}
+
+func (p *picker) addDue(t timeline, nowMillis int64) {
+	for _, r := range t.dueAt(nowMillis) {
+		if p.wanted <= 0 {
+			return
+		}
+		p.add(r)
 	}
-	return n >= UnfinishedRangesMax
+}
+
+func (p *picker) add(r Range) {
+	// A record that crashes its worker must not use up the last attempt of its neighbors.
+	isLastAttempt := r.Attempts > 0 && r.Attempts+1 >= p.group.settings().AttemptsMax
+	for free := range p.group.holds.free(r.intersect(p.readable)) {
+		if p.wanted <= 0 {
+			return
+		}
+
+		p.HasAvailable = true
+		if isLastAttempt && (p.hasOtherRecords || len(p.Deliveries) > 0) {
+			p.wanted = 0
+			return
+		}
+		if isLastAttempt {
+			p.IsLastAttempt = true
+			p.wanted = 1
+		}
+
+		free = free.prefix(p.wanted)
+		p.wanted -= free.Len()
+		p.Deliveries = append(p.Deliveries, Delivery{free, r.Attempts + 1})
+	}
 }
 
 // capDelays shortens delays that exceed the maximum backoff, because a clock was wrong or the
 // setting was lowered. If the command fails, a later request repeats it.
 func (g *groupLeader) capDelays(nowMillis int64) {
 	limit := max(0, nowMillis+g.settings().BackoffMillisMax)
-	last, _, _ := g.state.byRetryTime.Max()
+	last, _, _ := g.state.retries.Max()
 	if g.isCappingDelays || last.millis <= limit+clockSkewMillisMax {
 		return
 	}
 
+	op := opCapDelays
+	if g.host.HasQueueControl() {
+		op = opCapSomeDelays
+	}
+
 	g.isCappingDelays = true
-	g.write([]change{{op: opCapDelays, Range: Range{RetryMillis: limit}}}, func(err error) {
+	g.write([]change{{op: op, Range: Range{RetryMillis: limit}}}, func(err error) {
 		g.isCappingDelays = false
 		if err == nil {
 			g.host.NotifyAvailable()
@@ -107,26 +147,49 @@ func (r *Settle) serve(g *groupLeader) {
 		return
 	}
 
-	isOwn := func(h *hold) bool { return h.kind == reserved && h.sequence == r.Ticket.Sequence }
+	isOwn := func(h *hold) bool { return h.kind == reserved && h.ticket == r.Ticket }
 	err := g.lock(r.Sent, isOwn)
 	if unsent := g.holds.take(isOwn); len(unsent) > 0 {
 		g.host.NotifyAvailable()
 	}
 
 	// A gap can reach far beyond the reservation. Other holds in it end by themselves.
-	var skips []change
+	var changes []change
 	for _, empty := range r.Empty {
 		for free := range g.holds.free(empty) {
-			skips = appendChange(skips, changeOf(opSkip, free))
+			changes = appendChange(changes, changeOf(opSkip, free))
 		}
 	}
 
-	g.commitInBackground(skips)
+	g.commitInBackground(changes)
+	g.schedule(r.Delayed)
 	r.Reply(err)
+}
+
+// schedule stores the due times of records that were never tried.
+func (g *groupLeader) schedule(delays []Delay) {
+	var changes []change
+	for _, d := range delays {
+		for _, r := range g.state.unfinishedIn(d.Span) {
+			if r.Attempts > 0 || r.RetryMillis >= d.DueMillis {
+				continue
+			}
+
+			for free := range g.holds.free(r.Span) {
+				scheduled := Range{Span: free, RetryMillis: d.DueMillis, isScheduled: true}
+				changes = appendChange(changes, change{op: opExpire, Range: scheduled})
+			}
+		}
+	}
+	g.commitInBackground(changes)
 }
 
 // lock turns reservations into locks: either all of them or none.
 func (g *groupLeader) lock(sent []Delivery, isOwn func(*hold) bool) error {
+	if len(sent) > 0 && g.host.IsTransferring() {
+		return ErrNotLocked // the handover lacks these locks
+	}
+
 	var all []hold
 	for _, d := range sent {
 		parts, ok := g.holds.covering(d.Span, isOwn)

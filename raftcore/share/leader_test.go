@@ -52,10 +52,10 @@ func TestLeaderDeliversLastAttemptAlone(t *testing.T) {
 	f.serve(&ReleaseAll{Owner: 1})
 	f.want(f.fetch(1, 2).Deliveries, "[{{0 2} 1}]")
 
-	f.serve(&ReleaseAll{Owner: 1, CountsAsAttempt: true})
+	f.serve(&ReleaseAll{Owner: 1, Ending: Broken})
 	f.want(f.fetch(1, 9).Deliveries, "[{{0 1} 2}]")
-	f.want(f.fetch(1, 9).Deliveries, "[{{1 2} 2}]")
 	f.want(f.fetch(1, 9).Deliveries, "[{{2 10} 1}]")
+	f.want(f.fetch(1, 9).Deliveries, "[{{1 2} 2}]")
 }
 
 func TestLeaderRenewsOnlyNamedOffsets(t *testing.T) {
@@ -197,10 +197,10 @@ func TestLeaderLockLimitWithSeparateLocks(t *testing.T) {
 }
 
 func TestLeaderRangeLimitDeliversOnlyRetries(t *testing.T) {
-	f := newFixture(t, 2*UnfinishedRangesMax+1)
-	ranges := everyOther(UnfinishedRangesMax, Range{Attempts: 1, RetryMillis: f.wall + 1})
+	f := newFixture(t, 2*RangesMax+1)
+	ranges := everyOther(RangesMax, Range{Attempts: 1, RetryMillis: f.wall + 1})
 	ranges[0].RetryMillis = 0
-	f.want(f.restore(2*UnfinishedRangesMax, ranges...), nil)
+	f.want(f.restore(2*RangesMax, ranges...), nil)
 	f.want(f.fetch(1, 9).Deliveries, "[{{0 1} 2}]")
 
 	f.notified = 0
@@ -209,19 +209,21 @@ func TestLeaderRangeLimitDeliversOnlyRetries(t *testing.T) {
 	f.want(f.fetch(1, 9).Deliveries, "[{{200000 200001} 1}]")
 }
 
-func TestLeaderLimitsDeadRangesWithoutTopic(t *testing.T) {
-	for topic, dropped := range map[string]int64{"": 5, "dead": 0} {
-		f := newFixture(t, 3*DeadRangesMax)
-		f.sub.Settings.DeadLetterTopic = topic
-		f.want(f.restore(f.log.End, everyOther(DeadRangesMax+5, Range{Cause: Rejected})...), nil)
+func TestLeaderStopsInsteadOfDroppingDeadRecords(t *testing.T) {
+	f := newFixture(t, 2*RangesMax)
+	f.want(f.restore(2*RangesMax-2, everyOther(RangesMax-1, Range{Cause: Exhausted})...), nil)
+	f.want(f.useReceipt(f.fetch(1, 1), Reject), nil)
 
-		d := f.describe()
-		f.want([]any{d.DeadDropped, d.Dead, d.FirstDead}, []any{dropped, DeadRangesMax + 5 - dropped, 2 * dropped})
-	}
+	d := f.describe()
+	f.want([]any{d.DeadDropped, d.Dead, d.Waiting, f.fetch(1, 1).HasAvailable}, []any{0, RangesMax, 1, false})
+
+	f.serve(&RetryDead{SpanOf(0), func(_ int64, err error) { f.want(err, nil) }})
+	f.want(f.useReceipt(f.fetch(1, 1), Accept), nil)
+	f.want(f.fetch(1, 1).Deliveries[0].First, 2*RangesMax-1)
 }
 
 func TestLeaderKeepsConsecutiveDeadRecords(t *testing.T) {
-	const records = DeadRangesMax + 5
+	const records = 1000
 
 	f := newFixture(t, records)
 	first, second := f.fetch(1, 1), f.fetch(1, 1)
@@ -234,7 +236,6 @@ func TestLeaderKeepsConsecutiveDeadRecords(t *testing.T) {
 	f.failOver()
 	d := f.describe()
 	f.want([]any{d.Dead, d.DeadRanges, d.DeadDropped}, []any{records, 1, 0})
-	f.want(f.useReceipt(second, Accept), ErrReceiptUsed)
 }
 
 func TestLeaderFreesAbandonedReservation(t *testing.T) {
@@ -249,7 +250,7 @@ func TestLeaderFreesAbandonedReservation(t *testing.T) {
 func TestLeaderDrainsTenTimesRangeLimit(t *testing.T) {
 	testkit.SkipUnlessLong(t, "releases a million records")
 
-	const failures, perFetch = 10 * UnfinishedRangesMax, 200
+	const failures, perFetch = 10 * RangesMax, 200
 
 	f := newFixture(t, 2*failures)
 	f.sub.Settings.BackoffMillis = 1000
@@ -272,7 +273,7 @@ func TestLeaderDrainsTenTimesRangeLimit(t *testing.T) {
 		if len(acks) == 0 {
 			stalls++
 			f.failOver()
-			f.want(f.describe().Delayed, UnfinishedRangesMax)
+			f.want(f.describe().Delayed, RangesMax)
 			f.advance(1000)
 		}
 	}

@@ -1,16 +1,27 @@
 package share
 
+import (
+	"time"
+
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+)
+
 // Limits for one subscription in one partition.
 const (
-	// UnfinishedRangesMax is the number of ranges from which only retries are delivered. Dead
-	// ranges count too if they wait for a dead-letter topic.
-	UnfinishedRangesMax = 100_000
-	// DeadRangesMax is the number of dead ranges that are kept without a dead-letter topic. It is
-	// part of the replicated state machine.
-	DeadRangesMax = 10_000
+	// RangesMax is the number of unfinished and dead ranges from which no new record is delivered.
+	RangesMax = 100_000
+	// DelayMillisMax is the longest delay that a producer or a worker can choose.
+	DelayMillisMax = int64(queuecontrol.DelayMax / time.Millisecond)
+	// ReasonBytesMax is the length to which the reason for a failure is cut.
+	ReasonBytesMax = 256
 )
 
 const (
+	// rangesWithReasonMax is the number of dead ranges from which further ones get no reason.
+	rangesWithReasonMax = 5000
+	// These two are part of the replicated state machine. See opLimitDead and opCapSomeDelays.
+	limitedDeadRanges = 10_000
+	cappedRangesMax   = 1000
 	// commandBytesMax is about half of what a follower accepts on a nearly full disk, which leaves
 	// room for a truncation in the same Raft entry.
 	commandBytesMax = 2 << 10

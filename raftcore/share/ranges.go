@@ -2,6 +2,8 @@ package share
 
 import (
 	"cmp"
+	"iter"
+	"math"
 
 	"github.com/RaduBerinde/btreemap"
 
@@ -45,9 +47,14 @@ type Range struct {
 	Attempts    int   // failed attempts
 	RetryMillis int64 // earliest time of the next attempt, in Unix milliseconds
 	Cause       Cause
+	Reason      string // why the last attempt of a dead record failed
 
-	// fence is the Raft index of the latest acknowledgement or retry. Older receipts are used.
+	// isScheduled means that a producer or a worker chose RetryMillis, so no backoff limit applies.
+	isScheduled bool
+	// fence is the Raft index of the latest acknowledgement or retry. Older locks have ended.
 	fence raftcore.Index
+	// failedBy is the Ticket.id of the latest failure that a worker reported, or 0 if it is unknown.
+	failedBy uint64
 }
 
 const treeDegree = 8
@@ -107,4 +114,21 @@ type retryKey struct {
 
 func compareRetryKeys(a, b retryKey) int {
 	return cmp.Or(cmp.Compare(a.millis, b.millis), cmp.Compare(a.first, b.first))
+}
+
+// timeline orders unfinished ranges by retryKey.
+type timeline struct {
+	*btreemap.BTreeMap[retryKey, Range]
+}
+
+func newTimeline() timeline {
+	return timeline{btreemap.New[retryKey, Range](treeDegree, compareRetryKeys)}
+}
+
+func (t timeline) dueAt(millis int64) iter.Seq2[retryKey, Range] {
+	return t.Ascend(btreemap.Min[retryKey](), btreemap.LE(retryKey{millis, math.MaxInt64}))
+}
+
+func (t timeline) delayedAt(millis int64) iter.Seq2[retryKey, Range] {
+	return t.Ascend(btreemap.GT(retryKey{millis, math.MaxInt64}), btreemap.Max[retryKey]())
 }

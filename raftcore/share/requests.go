@@ -28,7 +28,12 @@ type Reserve struct {
 	// HasOtherRecords excludes last attempts, because the response has records of another
 	// partition.
 	HasOtherRecords bool
-	Reply           func(Reservation, error)
+	// HasReceipts is false for a Kafka share session.
+	HasReceipts bool
+	// PrefersNew is for a worker whose jobs keep failing. It gets retries only if nothing else is
+	// available, so that it does not use up the attempts of any one record.
+	PrefersNew bool
+	Reply      func(Reservation, error)
 }
 
 // Reservation is the result of Reserve.
@@ -43,6 +48,8 @@ type Reservation struct {
 	IdleMillis   int64
 	// IsStarting means that the first command of the subscription's epoch is not committed yet.
 	IsStarting bool
+	// NowMillis is for Source.NowMillis.
+	NowMillis int64
 }
 
 // Ticket identifies a reservation, and the locks that result from it.
@@ -51,13 +58,18 @@ type Ticket struct {
 	Index                 raftcore.Index // the applied index at the time of the reservation
 }
 
-// Settle ends a reservation. It locks Sent, finishes Empty, and makes the other offsets available
-// again. The caller may deliver the records only if Settle succeeds. See Collect.
+// id tells apart the deliveries of one record. It is not 0.
+func (t Ticket) id() uint64 { return t.Sequence<<16 | t.Term&0xffff }
+
+// Settle ends a reservation. It locks Sent, finishes Empty, schedules Delayed, and makes the other
+// offsets available again. The caller may deliver the records only if Settle succeeds. See
+// Collect.
 type Settle struct {
-	Ticket Ticket
-	Sent   []Delivery
-	Empty  []Span
-	Reply  func(error)
+	Ticket  Ticket
+	Sent    []Delivery
+	Empty   []Span
+	Delayed []Delay
+	Reply   func(error)
 }
 
 // Action is the result of a delivery. The first four have the values of Kafka's acknowledge types.
@@ -87,19 +99,41 @@ type Acknowledge struct {
 }
 
 // AcknowledgeReceipt is like Acknowledge, for the record of a verified Receipt. Accept also
-// succeeds after the lock was lost, unless the record has since been finished, released, rejected
-// or retried.
+// succeeds after the lock was lost, unless the record is finished, or the same receipt has reported
+// its latest failure.
 type AcknowledgeReceipt struct {
 	Receipt Receipt
 	Action  Action
-	Reply   func(error)
+	Failure
+	Reply func(error)
+}
+
+// Failure holds the details of an action other than Accept and Renew. Both are optional, and are
+// ignored without raftcore.FeatureQueueControl.
+type Failure struct {
+	DelayMillis *int64 // replaces the backoff
+	Reason      string
 }
 
 // ReleaseAll ends all locks of an owner. It has no reply, because locks also expire.
 type ReleaseAll struct {
-	Owner           Owner
-	CountsAsAttempt bool // the connection broke
+	Owner  Owner
+	Ending Ending
 }
+
+// Ending is the way in which an owner has ended. It decides whose attempts have failed.
+type Ending uint8
+
+// The endings.
+const (
+	// Withdrawn fails no attempt: the node has ended the locks for its own reasons.
+	Withdrawn Ending = iota
+	// Closed is a consumer's clean close, which follows both a deploy and an exception. It fails the
+	// attempt of the first record, and all attempts if that record has failed before.
+	Closed
+	// Broken fails all attempts: the connection broke.
+	Broken
+)
 
 // Describe returns the committed delivery state.
 type Describe struct {

@@ -2,10 +2,7 @@ package share
 
 import (
 	"encoding/binary"
-	"iter"
 	"math"
-
-	"github.com/RaduBerinde/btreemap"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -15,7 +12,7 @@ import (
 // epoch.
 type Totals struct {
 	DeadLettered int64
-	DeadDropped  int64 // dead, and removed by DeadRangesMax, retention or compaction
+	DeadDropped  int64 // dead, and removed by retention, compaction or an earlier release
 	// Deleted counts unfinished offsets that a truncation removed, and records that compaction
 	// removed after a failed attempt.
 	Deleted int64
@@ -31,19 +28,25 @@ type groupState struct {
 	totals Totals
 
 	unfinished, dead rangeSet
-	byRetryTime      *btreemap.BTreeMap[retryKey, Range] // the unfinished ranges
+	// Each unfinished range is in one of these, according to Range.isScheduled.
+	retries, scheduled timeline
+
+	handover handover
 }
 
 func newGroupState(key []byte) *groupState {
 	return &groupState{
-		key:         key,
-		unfinished:  newRangeSet(),
-		dead:        newRangeSet(),
-		byRetryTime: btreemap.New[retryKey, Range](treeDegree, compareRetryKeys),
+		key:        key,
+		unfinished: newRangeSet(),
+		dead:       newRangeSet(),
+		retries:    newTimeline(),
+		scheduled:  newTimeline(),
 	}
 }
 
 func (g *groupState) apply(c *change, at raftcore.Index, b *store.Batch) {
+	g.handover.apply(c)
+
 	switch c.op {
 	case opAccept:
 		g.takeUnfinished(c.Span, b)
@@ -58,10 +61,12 @@ func (g *groupState) apply(c *change, at raftcore.Index, b *store.Batch) {
 
 	case opFail, opExpire:
 		for _, r := range g.takeUnfinished(c.Span, b) {
-			if c.op == opFail {
-				r.fence = at
+			failed := c.Range
+			failed.Span, failed.fence = r.Span, at
+			if c.op == opExpire {
+				failed.fence, failed.failedBy = r.fence, r.failedBy
 			}
-			g.putFailed(Range{r.Span, c.Attempts, c.RetryMillis, c.Cause, r.fence}, b)
+			g.putFailed(failed, b)
 		}
 
 	case opRevive:
@@ -76,18 +81,30 @@ func (g *groupState) apply(c *change, at raftcore.Index, b *store.Batch) {
 		g.totals.DeadDropped += countOffsets(g.take(&g.dead, c.Span, b))
 
 	case opLimitDead:
-		for g.dead.len() > DeadRangesMax {
+		for g.dead.len() > limitedDeadRanges {
 			r, _ := g.dead.first()
 			g.remove(r, b)
 			g.totals.DeadDropped += r.Len()
 		}
 
 	case opCapDelays:
-		for key, r, ok := g.byRetryTime.Max(); ok && key.millis > c.RetryMillis; key, r, ok = g.byRetryTime.Max() {
-			g.remove(r, b)
-			r.RetryMillis = c.RetryMillis
-			g.put(r, b)
+		g.capDelays(c.RetryMillis, math.MaxInt, b)
+
+	case opCapSomeDelays:
+		g.capDelays(c.RetryMillis, cappedRangesMax, b)
+	}
+}
+
+func (g *groupState) capDelays(millis int64, rangesMax int, b *store.Batch) {
+	for range rangesMax {
+		key, r, ok := g.retries.Max()
+		if !ok || key.millis <= millis {
+			return
 		}
+
+		g.remove(r, b)
+		r.RetryMillis = millis
+		g.put(r, b)
 	}
 }
 
@@ -146,17 +163,31 @@ func (g *groupState) find(o raftcore.Offset) (Range, bool) {
 	return Range{Span: SpanOf(o)}, o >= g.end
 }
 
+// unfinishedIn returns the unfinished offsets of span in ascending order, including those from end on.
+func (g *groupState) unfinishedIn(span Span) []Range {
+	found := g.unfinished.overlapping(span)
+	for i := range found {
+		found[i].Span = found[i].intersect(span)
+	}
+
+	if rest := (Span{max(g.end, span.First), span.End}); rest.Len() > 0 {
+		found = append(found, Range{Span: rest})
+	}
+	return found
+}
+
 // ranges returns the unfinished and then the dead ranges that overlap span.
 func (g *groupState) ranges(span Span) []Range {
 	return append(g.unfinished.overlapping(span), g.dead.overlapping(span)...)
 }
 
-func (g *groupState) dueAt(millis int64) iter.Seq2[retryKey, Range] {
-	return g.byRetryTime.Ascend(btreemap.Min[retryKey](), btreemap.LE(retryKey{millis, math.MaxInt64}))
-}
+func (g *groupState) timelines() []timeline { return []timeline{g.retries, g.scheduled} }
 
-func (g *groupState) delayedAt(millis int64) iter.Seq2[retryKey, Range] {
-	return g.byRetryTime.Ascend(btreemap.GT(retryKey{millis, math.MaxInt64}), btreemap.Max[retryKey]())
+func (g *groupState) timelineOf(r Range) timeline {
+	if r.isScheduled {
+		return g.scheduled
+	}
+	return g.retries
 }
 
 func (g *groupState) setOf(r Range) *rangeSet {
@@ -171,7 +202,7 @@ func (g *groupState) insert(r Range) {
 	set.byOffset.ReplaceOrInsert(r.First, r)
 	set.offsets += r.Len()
 	if r.Cause == NotDead {
-		g.byRetryTime.ReplaceOrInsert(retryKey{r.RetryMillis, r.First}, r)
+		g.timelineOf(r).ReplaceOrInsert(retryKey{r.RetryMillis, r.First}, r)
 	}
 }
 
@@ -186,14 +217,16 @@ func (g *groupState) put(r Range, b *store.Batch) {
 }
 
 // putFailed is like put, but merges a dead range with its neighbors in the same state. Records die
-// one at a time, so an outage would otherwise reach DeadRangesMax. The higher fence can refuse a
-// late accept, which leaves its record dead.
+// one at a time, so an outage would otherwise reach RangesMax.
 func (g *groupState) putFailed(r Range, b *store.Batch) {
 	for _, neighbor := range g.dead.overlapping(Span{r.First - 1, r.End + 1}) {
-		if neighbor.Cause == r.Cause && neighbor.Attempts == r.Attempts {
+		if neighbor.Cause == r.Cause && neighbor.Attempts == r.Attempts && neighbor.Reason == r.Reason {
 			g.remove(neighbor, b)
 			r.Span = Span{min(r.First, neighbor.First), max(r.End, neighbor.End)}
 			r.fence = max(r.fence, neighbor.fence)
+			if neighbor.failedBy != r.failedBy {
+				r.failedBy = 0
+			}
 		}
 	}
 
@@ -204,7 +237,7 @@ func (g *groupState) remove(r Range, b *store.Batch) {
 	set := g.setOf(r)
 	set.byOffset.Delete(r.First)
 	set.offsets -= r.Len()
-	g.byRetryTime.Delete(retryKey{r.RetryMillis, r.First})
+	g.timelineOf(r).Delete(retryKey{r.RetryMillis, r.First})
 	b.Delete(g.rangeKey(r.First))
 }
 

@@ -27,6 +27,7 @@ type Settings struct {
 
 	ReadCommitted bool
 	AllowsRenewal bool
+	IsPaused      bool
 
 	DeadLetterTopic       string // empty if dead records stay in place
 	DeadLetterHasContents bool

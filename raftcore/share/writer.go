@@ -24,7 +24,8 @@ type writer struct {
 	queue      []*write
 	isInFlight bool
 	closeErr   error
-	// resumeMillis is the monotonic time until which fetches pause after a failed command.
+	// resumeMillis is the monotonic time until which fetches pause, after a failed command or during
+	// a leadership transfer.
 	resumeMillis int64
 }
 
@@ -42,6 +43,8 @@ func (w *writer) add(subscription uint64, changes []change, done func(error)) {
 	w.queue = append(w.queue, &write{changes: changes, done: done})
 }
 
+func (w *writer) pauseFetches() { w.resumeMillis = w.host.SteadyMillis() + pauseAfterFailureMillis }
+
 func (w *writer) flush() {
 	for !w.isInFlight && len(w.queue) > 0 {
 		body, writes := w.takeCommand()
@@ -53,7 +56,7 @@ func (w *writer) flush() {
 		w.isInFlight = true
 		w.host.Propose(body, func(err error) {
 			if err != nil {
-				w.resumeMillis = w.host.SteadyMillis() + pauseAfterFailureMillis
+				w.pauseFetches()
 			}
 
 			w.isInFlight = false

@@ -35,7 +35,7 @@ func (g *authFixture) queuePermissionCases() []permissionCase {
 		needs(&v1.CreateQueueRequest{Group: "q", Topics: orders, Settings: dead},
 			configure, readTopic, "write topic:dead"),
 		needs(&v1.AlterQueueRequest{Group: "q", RemoveSettings: []string{attemptsSetting}}, configure),
-		needs(&v1.AlterQueueRequest{Group: "q", AddTopics: orders}, readGroup, readTopic),
+		needs(&v1.AlterQueueRequest{Group: "q", AddTopics: orders}, configure, readTopic),
 		needs(&v1.AlterQueueRequest{Group: "h", RemoveTopics: orders}, "delete group:h", readTopic),
 		needs(&v1.AlterQueueRequest{Group: "q", Settings: dead}, configure, readTopic, "write topic:dead"),
 		needs(&v1.SubscribeQueueRequest{Group: "q", Topics: orders}, readGroup, readTopic),

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
 func (l *listener) startShareFetch(ctx context.Context, c *conn, req kmsg.Request) buildResponseFunc {
@@ -19,14 +21,14 @@ func (l *listener) startShareAcknowledge(ctx context.Context, c *conn, req kmsg.
 // counts as a failed attempt, because a record may have crashed the consumer, unless the node
 // itself is stopping.
 func (c *conn) closeShareSessions() {
-	countsAsAttempt := true
+	ending := share.Broken
 	select {
 	case <-c.listener.broker.Stopping():
-		countsAsAttempt = false
+		ending = share.Withdrawn
 	default:
 	}
 
-	c.listener.server.shareSessions.CloseConn(c, countsAsAttempt)
+	c.listener.server.shareSessions.CloseConn(c, ending)
 }
 
 // ReserveResponse implements sharegroups.Conn.

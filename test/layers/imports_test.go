@@ -11,7 +11,7 @@ type importRule struct {
 
 // importsAllowedEverywhere lists the packages that all files may import.
 var importsAllowedEverywhere = splitWords(
-	"internal/aclspec internal/namecheck internal/quote internal/units raftcore/diskspace")
+	"internal/aclspec internal/namecheck internal/queuecontrol internal/quote internal/units raftcore/diskspace")
 
 // importsAllowedInAllTests lists the packages that all test files may import.
 var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit test/testkit/ports")
@@ -38,6 +38,7 @@ var importRules = []importRule{
 	{packagePattern: "internal/remedy", allowedImports: ""},
 	{packagePattern: "internal/recordshift", allowedImports: ""},
 	{packagePattern: "internal/topicdefaults", allowedImports: ""},
+	{packagePattern: "internal/queuecontrol", allowedImports: "proto/..."},
 	{packagePattern: "internal/units", allowedImports: ""},
 	{packagePattern: "raftcore", allowedImports: "proto/...", allowedTestImports: "raftcore/..."},
 	{packagePattern: "raftcore/diskspace", allowedImports: ""},

@@ -164,7 +164,7 @@ var faultNames = [numFaultKinds]string{
 	"acknowledgements without a lock rejected", "receipts rejected after a reset", "receipts rejected after a recovery",
 	"dead letters written", "retries of dead jobs", "checks that found deleted jobs counted", "queues reset",
 	"queues deleted", "share fetches rejected before the upgrade", "queues drained on full disks",
-	"idle periods of share fetches checked",
+	"idle periods of share fetches checked", "workers closed by a poison record", "locks used at the next leader",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

@@ -151,9 +151,11 @@ type Queue struct {
 	// Settings that were set explicitly, under Kafka's names, such as share.delivery.count.limit.
 	Settings map[string]string `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Default values of the other settings. ListQueues omits them.
-	Defaults      map[string]string `protobuf:"bytes,4,rep,name=defaults,proto3" json:"defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Defaults map[string]string `protobuf:"bytes,4,rep,name=defaults,proto3" json:"defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Topics that the queue does not read, although it read a deleted topic of the same name.
+	RecreatedTopics []string `protobuf:"bytes,5,rep,name=recreated_topics,json=recreatedTopics,proto3" json:"recreated_topics,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -214,6 +216,13 @@ func (x *Queue) GetDefaults() map[string]string {
 	return nil
 }
 
+func (x *Queue) GetRecreatedTopics() []string {
+	if x != nil {
+		return x.RecreatedTopics
+	}
+	return nil
+}
+
 // QueueTopic is a topic that a queue reads.
 type QueueTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -222,7 +231,9 @@ type QueueTopic struct {
 	// Topic ID.
 	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Number of partitions.
-	Partitions    uint32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// True if a Kafka consumer has added the topic. Receive omits it until AlterQueue adds it too.
+	ConsumersOnly bool `protobuf:"varint,4,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +287,13 @@ func (x *QueueTopic) GetPartitions() uint32 {
 		return x.Partitions
 	}
 	return 0
+}
+
+func (x *QueueTopic) GetConsumersOnly() bool {
+	if x != nil {
+		return x.ConsumersOnly
+	}
+	return false
 }
 
 // CreateQueueRequest defines a queue.
@@ -648,7 +666,10 @@ type ResetQueueRequest struct {
 	Offsets map[uint32]int64 `protobuf:"bytes,3,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// If offsets is empty, all partitions start at the first record that was appended at or after this
 	// time, in Unix milliseconds. 0 means the start of the log, and -1 the current time.
-	TimeMs        int64 `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// If the queue does not read the topic yet, adds it with QueueTopic.consumers_only. That also
+	// happens if the caller may not alter the queue's configs.
+	ConsumersOnly bool `protobuf:"varint,5,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -709,6 +730,13 @@ func (x *ResetQueueRequest) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *ResetQueueRequest) GetConsumersOnly() bool {
+	if x != nil {
+		return x.ConsumersOnly
+	}
+	return false
 }
 
 // ResetQueueResponse has no fields.
@@ -872,9 +900,11 @@ func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
 type ListQueuesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Queues, sorted by name.
-	Queues        []*Queue `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Queues []*Queue `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty"`
+	// True if queues obey the record header multiraft.delay, which requires cluster version 10.
+	SupportsDelays bool `protobuf:"varint,2,opt,name=supports_delays,json=supportsDelays,proto3" json:"supports_delays,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListQueuesResponse) Reset() {
@@ -912,6 +942,13 @@ func (x *ListQueuesResponse) GetQueues() []*Queue {
 		return x.Queues
 	}
 	return nil
+}
+
+func (x *ListQueuesResponse) GetSupportsDelays() bool {
+	if x != nil {
+		return x.SupportsDelays
+	}
+	return false
 }
 
 // DescribeQueueRequest names a queue.
@@ -1039,13 +1076,13 @@ type QueuePartition struct {
 	Waiting int64 `protobuf:"varint,9,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Records that a worker holds.
 	Locked int64 `protobuf:"varint,10,opt,name=locked,proto3" json:"locked,omitempty"`
-	// Records that wait for the end of their backoff.
+	// Records that wait for the end of their backoff or delay.
 	Delayed int64 `protobuf:"varint,11,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// Dead records that are kept in place, or are not yet in the dead-letter topic.
 	Dead int64 `protobuf:"varint,12,opt,name=dead,proto3" json:"dead,omitempty"`
 	// Records written to the dead-letter topic since the last reset.
 	DeadLettered int64 `protobuf:"varint,13,opt,name=dead_lettered,json=deadLettered,proto3" json:"dead_lettered,omitempty"`
-	// Dead records that a limit, retention or compaction has removed since the last reset.
+	// Dead records that retention, compaction or an earlier release has removed since the last reset.
 	DeadDropped int64 `protobuf:"varint,14,opt,name=dead_dropped,json=deadDropped,proto3" json:"dead_dropped,omitempty"`
 	// Unfinished records that were deleted from the topic since the last reset.
 	Deleted int64 `protobuf:"varint,15,opt,name=deleted,proto3" json:"deleted,omitempty"`
@@ -1063,8 +1100,10 @@ type QueuePartition struct {
 	Term uint64 `protobuf:"varint,21,opt,name=term,proto3" json:"term,omitempty"`
 	// Offset of the first dead record. It is set only if dead is not 0.
 	FirstDeadOffset int64 `protobuf:"varint,22,opt,name=first_dead_offset,json=firstDeadOffset,proto3" json:"first_dead_offset,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// True if the partition delivers no new record, because it has too many unfinished and dead ranges.
+	AtRangeLimit  bool `protobuf:"varint,23,opt,name=at_range_limit,json=atRangeLimit,proto3" json:"at_range_limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueuePartition) Reset() {
@@ -1251,6 +1290,13 @@ func (x *QueuePartition) GetFirstDeadOffset() int64 {
 	return 0
 }
 
+func (x *QueuePartition) GetAtRangeLimit() bool {
+	if x != nil {
+		return x.AtRangeLimit
+	}
+	return false
+}
+
 // QueueRange is a range of unfinished or dead records.
 type QueueRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1263,7 +1309,9 @@ type QueueRange struct {
 	// Earliest time of the next attempt in Unix milliseconds, or 0.
 	RetryMs int64 `protobuf:"varint,4,opt,name=retry_ms,json=retryMs,proto3" json:"retry_ms,omitempty"`
 	// Set if the records are dead.
-	Cause         DeadCause `protobuf:"varint,5,opt,name=cause,proto3,enum=multiraft.v1.DeadCause" json:"cause,omitempty"`
+	Cause DeadCause `protobuf:"varint,5,opt,name=cause,proto3,enum=multiraft.v1.DeadCause" json:"cause,omitempty"`
+	// Why the last attempt of the dead records failed, if that is known. A restore ignores it.
+	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1331,6 +1379,13 @@ func (x *QueueRange) GetCause() DeadCause {
 		return x.Cause
 	}
 	return DeadCause_DEAD_CAUSE_UNSPECIFIED
+}
+
+func (x *QueueRange) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // DescribeQueuePartitionRequest names one partition of a queue.
@@ -1712,7 +1767,10 @@ type ReceiveRequest struct {
 	// Limits the call to the partitions that the responding node leads. Nodes use it among themselves.
 	LocalOnly bool `protobuf:"varint,4,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
 	// Sets ReceiveResponse.available instead of locking records. It requires local_only.
-	Peek          bool `protobuf:"varint,5,opt,name=peek,proto3" json:"peek,omitempty"`
+	Peek bool `protobuf:"varint,5,opt,name=peek,proto3" json:"peek,omitempty"`
+	// Delivers retries only after all new records. Set it while the caller's jobs keep failing, so that
+	// a broken worker does not use up the attempts of any one record.
+	PreferNew     bool `protobuf:"varint,6,opt,name=prefer_new,json=preferNew,proto3" json:"prefer_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1782,6 +1840,13 @@ func (x *ReceiveRequest) GetPeek() bool {
 	return false
 }
 
+func (x *ReceiveRequest) GetPreferNew() bool {
+	if x != nil {
+		return x.PreferNew
+	}
+	return false
+}
+
 // ReceiveResponse has no records if the wait ended first.
 type ReceiveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1790,9 +1855,11 @@ type ReceiveResponse struct {
 	// Duration of the locks, in milliseconds.
 	LockMs uint32 `protobuf:"varint,2,opt,name=lock_ms,json=lockMs,proto3" json:"lock_ms,omitempty"`
 	// Response to peek: whether a record may be available.
-	Available     bool `protobuf:"varint,3,opt,name=available,proto3" json:"available,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Available bool `protobuf:"varint,3,opt,name=available,proto3" json:"available,omitempty"`
+	// Queue.recreated_topics, in a response without records.
+	RecreatedTopics []string `protobuf:"bytes,4,rep,name=recreated_topics,json=recreatedTopics,proto3" json:"recreated_topics,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReceiveResponse) Reset() {
@@ -1844,6 +1911,13 @@ func (x *ReceiveResponse) GetAvailable() bool {
 		return x.Available
 	}
 	return false
+}
+
+func (x *ReceiveResponse) GetRecreatedTopics() []string {
+	if x != nil {
+		return x.RecreatedTopics
+	}
+	return nil
 }
 
 // QueueRecord is one delivery of a record.
@@ -1946,7 +2020,12 @@ type AcknowledgeRequest struct {
 	// QueueRecord.receipt.
 	Receipt string `protobuf:"bytes,2,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// The result.
-	Action        AcknowledgeAction `protobuf:"varint,3,opt,name=action,proto3,enum=multiraft.v1.AcknowledgeAction" json:"action,omitempty"`
+	Action AcknowledgeAction `protobuf:"varint,3,opt,name=action,proto3,enum=multiraft.v1.AcknowledgeAction" json:"action,omitempty"`
+	// With RELEASE or RETURN, the time until the next delivery in milliseconds, at most 365 days. It
+	// replaces the backoff, and requires cluster version 10.
+	DelayMs *int64 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	// Why the attempt failed. If the record is dead afterwards, the first 256 bytes are kept.
+	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2002,6 +2081,20 @@ func (x *AcknowledgeRequest) GetAction() AcknowledgeAction {
 	return AcknowledgeAction_ACKNOWLEDGE_ACTION_UNSPECIFIED
 }
 
+func (x *AcknowledgeRequest) GetDelayMs() int64 {
+	if x != nil && x.DelayMs != nil {
+		return *x.DelayMs
+	}
+	return 0
+}
+
+func (x *AcknowledgeRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // AcknowledgeResponse confirms an acknowledgement.
 type AcknowledgeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2052,25 +2145,27 @@ var File_multiraft_v1_queue_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x18multiraft/v1/queue.proto\x12\fmultiraft.v1\x1a\x16multiraft/v1/log.proto\"\xc7\x02\n" +
+	"\x18multiraft/v1/queue.proto\x12\fmultiraft.v1\x1a\x16multiraft/v1/log.proto\"\xf2\x02\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x120\n" +
 	"\x06topics\x18\x02 \x03(\v2\x18.multiraft.v1.QueueTopicR\x06topics\x12=\n" +
 	"\bsettings\x18\x03 \x03(\v2!.multiraft.v1.Queue.SettingsEntryR\bsettings\x12=\n" +
-	"\bdefaults\x18\x04 \x03(\v2!.multiraft.v1.Queue.DefaultsEntryR\bdefaults\x1a;\n" +
+	"\bdefaults\x18\x04 \x03(\v2!.multiraft.v1.Queue.DefaultsEntryR\bdefaults\x12)\n" +
+	"\x10recreated_topics\x18\x05 \x03(\tR\x0frecreatedTopics\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"[\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x82\x01\n" +
 	"\n" +
 	"QueueTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x03 \x01(\rR\n" +
-	"partitions\"\xcb\x01\n" +
+	"partitions\x12%\n" +
+	"\x0econsumers_only\x18\x04 \x01(\bR\rconsumersOnly\"\xcb\x01\n" +
 	"\x12CreateQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12J\n" +
@@ -2098,12 +2193,13 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x15SubscribeQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\"\x18\n" +
-	"\x16SubscribeQueueResponse\"\xdc\x01\n" +
+	"\x16SubscribeQueueResponse\"\x83\x02\n" +
 	"\x11ResetQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12F\n" +
 	"\aoffsets\x18\x03 \x03(\v2,.multiraft.v1.ResetQueueRequest.OffsetsEntryR\aoffsets\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x1a:\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12%\n" +
+	"\x0econsumers_only\x18\x05 \x01(\bR\rconsumersOnly\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x14\n" +
@@ -2111,16 +2207,17 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x12DeleteQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x15\n" +
 	"\x13DeleteQueueResponse\"\x13\n" +
-	"\x11ListQueuesRequest\"A\n" +
+	"\x11ListQueuesRequest\"j\n" +
 	"\x12ListQueuesResponse\x12+\n" +
-	"\x06queues\x18\x01 \x03(\v2\x13.multiraft.v1.QueueR\x06queues\",\n" +
+	"\x06queues\x18\x01 \x03(\v2\x13.multiraft.v1.QueueR\x06queues\x12'\n" +
+	"\x0fsupports_delays\x18\x02 \x01(\bR\x0esupportsDelays\",\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x80\x01\n" +
 	"\x15DescribeQueueResponse\x12)\n" +
 	"\x05queue\x18\x01 \x01(\v2\x13.multiraft.v1.QueueR\x05queue\x12<\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x1c.multiraft.v1.QueuePartitionR\n" +
-	"partitions\"\xba\x05\n" +
+	"partitions\"\xe0\x05\n" +
 	"\x0eQueuePartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -2146,7 +2243,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x0eoldest_dead_ms\x18\x13 \x01(\x03R\foldestDeadMs\x12*\n" +
 	"\x11dead_letter_error\x18\x14 \x01(\tR\x0fdeadLetterError\x12\x12\n" +
 	"\x04term\x18\x15 \x01(\x04R\x04term\x12*\n" +
-	"\x11first_dead_offset\x18\x16 \x01(\x03R\x0ffirstDeadOffset\"\xb4\x01\n" +
+	"\x11first_dead_offset\x18\x16 \x01(\x03R\x0ffirstDeadOffset\x12$\n" +
+	"\x0eat_range_limit\x18\x17 \x01(\bR\fatRangeLimit\"\xcc\x01\n" +
 	"\n" +
 	"QueueRange\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x03R\vfirstOffset\x12\x1d\n" +
@@ -2154,7 +2252,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"end_offset\x18\x02 \x01(\x03R\tendOffset\x12\x1a\n" +
 	"\battempts\x18\x03 \x01(\rR\battempts\x12\x19\n" +
 	"\bretry_ms\x18\x04 \x01(\x03R\aretryMs\x12-\n" +
-	"\x05cause\x18\x05 \x01(\x0e2\x17.multiraft.v1.DeadCauseR\x05cause\"\x8f\x01\n" +
+	"\x05cause\x18\x05 \x01(\x0e2\x17.multiraft.v1.DeadCauseR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x8f\x01\n" +
 	"\x1dDescribeQueuePartitionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -2179,7 +2278,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03H\x00R\x06offset\x88\x01\x01B\t\n" +
 	"\a_offset\"4\n" +
 	"\x18RetryDeadRecordsResponse\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x03R\arecords\"\x93\x01\n" +
+	"\arecords\x18\x01 \x01(\x03R\arecords\"\xb2\x01\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vmax_records\x18\x02 \x01(\rR\n" +
@@ -2187,22 +2286,28 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\await_ms\x18\x03 \x01(\rR\x06waitMs\x12\x1d\n" +
 	"\n" +
 	"local_only\x18\x04 \x01(\bR\tlocalOnly\x12\x12\n" +
-	"\x04peek\x18\x05 \x01(\bR\x04peek\"}\n" +
+	"\x04peek\x18\x05 \x01(\bR\x04peek\x12\x1d\n" +
+	"\n" +
+	"prefer_new\x18\x06 \x01(\bR\tpreferNew\"\xa8\x01\n" +
 	"\x0fReceiveResponse\x123\n" +
 	"\arecords\x18\x01 \x03(\v2\x19.multiraft.v1.QueueRecordR\arecords\x12\x17\n" +
 	"\alock_ms\x18\x02 \x01(\rR\x06lockMs\x12\x1c\n" +
-	"\tavailable\x18\x03 \x01(\bR\tavailable\"\xbb\x01\n" +
+	"\tavailable\x18\x03 \x01(\bR\tavailable\x12)\n" +
+	"\x10recreated_topics\x18\x04 \x03(\tR\x0frecreatedTopics\"\xbb\x01\n" +
 	"\vQueueRecord\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12,\n" +
 	"\x06record\x18\x04 \x01(\v2\x14.multiraft.v1.RecordR\x06record\x12\x18\n" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x12\x18\n" +
-	"\areceipt\x18\x06 \x01(\tR\areceipt\"}\n" +
+	"\areceipt\x18\x06 \x01(\tR\areceipt\"\xc2\x01\n" +
 	"\x12AcknowledgeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\areceipt\x18\x02 \x01(\tR\areceipt\x127\n" +
-	"\x06action\x18\x03 \x01(\x0e2\x1f.multiraft.v1.AcknowledgeActionR\x06action\".\n" +
+	"\x06action\x18\x03 \x01(\x0e2\x1f.multiraft.v1.AcknowledgeActionR\x06action\x12\x1e\n" +
+	"\bdelay_ms\x18\x04 \x01(\x03H\x00R\adelayMs\x88\x01\x01\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reasonB\v\n" +
+	"\t_delay_ms\".\n" +
 	"\x13AcknowledgeResponse\x12\x17\n" +
 	"\alock_ms\x18\x01 \x01(\rR\x06lockMs*Z\n" +
 	"\tDeadCause\x12\x1a\n" +
@@ -2343,6 +2448,7 @@ func file_multiraft_v1_queue_proto_init() {
 	}
 	file_multiraft_v1_log_proto_init()
 	file_multiraft_v1_queue_proto_msgTypes[22].OneofWrappers = []any{}
+	file_multiraft_v1_queue_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

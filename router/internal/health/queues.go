@@ -108,6 +108,14 @@ func (q *QueueChecker) Check(meta *metadata.State, partitions []QueuePartition, 
 		report.Warnings[check.kind] = count
 		report.Notes = append(report.Notes, notes.findingsWithOverflowSummary()...)
 	}
+
+	// Every node counts these, and recreatedTopicNotes describes them.
+	recreated := 0
+	for _, g := range meta.ShareGroups() {
+		recreated += len(meta.RecreatedTopics(g))
+	}
+
+	report.Warnings["topic_recreated"] = recreated
 	return report
 }
 
@@ -234,34 +242,48 @@ func (c *queueCheck) failingDeadLetters() *multiraftv1.HealthReason {
 	}
 }
 
-func (c *queueCheck) unfinishedRangeLimit() *multiraftv1.HealthReason {
-	ranges := c.GetUnfinishedRanges()
-	if c.Group.Config.DeadLetterTopic != "" {
-		ranges += c.GetDeadRanges() // they wait to be written, and are never dropped
-	}
-	if !isNearLimit(ranges, share.UnfinishedRangesMax) {
+// rangeLimit completes the note about a partition that is near share.RangesMax, or returns nil.
+func (c *queueCheck) rangeLimit(near *multiraftv1.HealthReason) *multiraftv1.HealthReason {
+	if !isNearLimit(c.GetUnfinishedRanges()+c.GetDeadRanges(), share.RangesMax) {
 		return nil
 	}
 
+	near.Why = fmt.Sprintf("%d ranges of records are unfinished, and %d are dead. From %d in all, the partition "+
+		"delivers only retries and delayed records", c.GetUnfinishedRanges(), c.GetDeadRanges(), share.RangesMax)
+	if !c.GetAtRangeLimit() {
+		return near
+	}
+
 	return &multiraftv1.HealthReason{
-		What: fmt.Sprintf("queue %s is near its limit for unfinished records of topic %s", c.name(), c.GetTopic()),
-		Why: fmt.Sprintf("%d ranges of records are unfinished. At %d, the partition delivers only retries",
-			ranges, share.UnfinishedRangesMax),
-		Try: "find out why the workers fail, or shorten the backoff. For the counts, run " + c.describeCommand(),
+		What: fmt.Sprintf("queue %s delivers no new records of topic %s", c.name(), c.GetTopic()),
+		Why:  near.GetWhy(),
+		Try:  near.GetTry(),
 	}
 }
 
-func (c *queueCheck) deadRangeLimit() *multiraftv1.HealthReason {
-	if c.Group.Config.DeadLetterTopic != "" || !isNearLimit(c.GetDeadRanges(), share.DeadRangesMax) {
+// isMostlyDead is false with a dead-letter topic, for which dead records only wait.
+func (c *queueCheck) isMostlyDead() bool {
+	return c.Group.Config.DeadLetterTopic == "" && c.GetDeadRanges() > c.GetUnfinishedRanges()
+}
+
+func (c *queueCheck) unfinishedRangeLimit() *multiraftv1.HealthReason {
+	if c.isMostlyDead() {
 		return nil
 	}
+	return c.rangeLimit(&multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s is near its limit for unfinished records of topic %s", c.name(), c.GetTopic()),
+		Try:  "find out why the workers fail, or shorten the backoff. For the counts, run " + c.describeCommand(),
+	})
+}
 
-	return &multiraftv1.HealthReason{
-		What: fmt.Sprintf("queue %s is near its limit for dead records of topic %s", c.name(), c.GetTopic()),
-		Why: fmt.Sprintf("%d ranges of records are dead. Above %d, the oldest are dropped",
-			c.GetDeadRanges(), share.DeadRangesMax),
-		Try: c.deadRecordsAdvice(),
+func (c *queueCheck) deadRangeLimit() *multiraftv1.HealthReason {
+	if !c.isMostlyDead() {
+		return nil
 	}
+	return c.rangeLimit(&multiraftv1.HealthReason{
+		What: fmt.Sprintf("queue %s is near its limit for dead records of topic %s", c.name(), c.GetTopic()),
+		Try:  c.deadRecordsAdvice(),
+	})
 }
 
 // queueNotes merges the notes of all nodes, of which several can lead partitions of one topic.
@@ -279,23 +301,11 @@ func (c *ClusterView) queueNotes() []*multiraftv1.HealthReason {
 	return notes
 }
 
-// recreatedTopicNotes reports the queues whose topic was deleted and created again. A queue does
-// not follow the name, because the new topic can have another owner and purpose.
+// recreatedTopicNotes reports the queues whose topic was deleted and created again.
 func recreatedTopicNotes(meta *metadata.State) []*multiraftv1.HealthReason {
 	var notes FindingList
 	for _, g := range meta.ShareGroups() {
-		names := slices.Clone(g.GetPurgedTopics())
-		for _, s := range g.GetSubscriptions() {
-			if d, ok := meta.DeletedTopic(s.GetTopicId()); ok {
-				names = append(names, d.GetTopic().GetName())
-			}
-		}
-		slices.Sort(names)
-
-		for _, name := range slices.Compact(names) {
-			if t, exists := meta.TopicByName(name); !exists || g.Reads(t.GetTopicId()) {
-				continue
-			}
+		for _, name := range meta.RecreatedTopics(g) {
 			notes.Add(fmt.Sprintf("queue %s does not read the new topic %s", quote.Word(g.GetName()), name),
 				"the queue's topic was deleted, and another topic now has its name",
 				fmt.Sprintf("to read the new topic, run %s. Otherwise run %s",

@@ -29,7 +29,7 @@ func TestQueueWarningThresholds(t *testing.T) {
 		"": {
 			{},
 			{Waiting: 1, StartOffset: 126, OldestMs: 251, UnfinishedRanges: 74_999},
-			{Dead: 1, FirstDeadOffset: 126, OldestDeadMs: 251, DeadRanges: 7499},
+			{Dead: 1, FirstDeadOffset: 126, OldestDeadMs: 251, DeadRanges: 74_999},
 			{DeadLettered: 1, DeadLetterError: "resolved by a retry"},
 		},
 		"records_lost":         {{Deleted: 1}, {DeadDropped: 1}},
@@ -37,7 +37,7 @@ func TestQueueWarningThresholds(t *testing.T) {
 		"dead_expiring":        {{Dead: 1, FirstDeadOffset: 125}, {Dead: 1, FirstDeadOffset: 199, OldestDeadMs: 250}},
 		"dead_letters_failing": {{Dead: 1, FirstDeadOffset: 199, DeadLetterError: "missing"}},
 		"unfinished_limit":     {{UnfinishedRanges: 75_000}},
-		"dead_limit":           {{DeadRanges: 7500}},
+		"dead_limit":           {{DeadRanges: 75_000}, {DeadRanges: 60_000, UnfinishedRanges: 40_000}},
 	} {
 		want := map[string]int{kind: 1}
 		delete(want, "")

@@ -9,7 +9,10 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -47,7 +50,7 @@ func (s *Service) AlterQueue(
 func (s *Service) SubscribeQueue(
 	ctx context.Context, req *multiraftv1.SubscribeQueueRequest,
 ) (*multiraftv1.SubscribeQueueResponse, error) {
-	a := alteration{AlterQueueRequest: &multiraftv1.AlterQueueRequest{
+	a := alteration{isFromConsumer: true, AlterQueueRequest: &multiraftv1.AlterQueueRequest{
 		Group: req.GetGroup(), AddTopics: req.GetTopics(), Create: true,
 	}}
 
@@ -67,7 +70,8 @@ func (s *Service) SubscribeQueue(
 // alteration is the common form of the requests that create or alter a queue.
 type alteration struct {
 	*multiraftv1.AlterQueueRequest
-	isExclusive bool // see metav1.AlterShareGroup
+	isExclusive    bool // see metav1.AlterShareGroup
+	isFromConsumer bool
 }
 
 func (s *Service) alter(
@@ -99,6 +103,9 @@ func (s *Service) newAlterCommand(
 	if err != nil {
 		return nil, err
 	}
+	if _, isSet := a.GetSettings()[share.ConfigPaused]; isSet && !s.hasQueueControl() {
+		return nil, clienterr.NeedsUpgrade(s.deps.Backend, "pausing a queue", raftcore.FeatureQueueControl)
+	}
 	if err := s.checkDeadLetterChange(ctx, table.Meta, a, config.DeadLetterTopic); err != nil {
 		return nil, err
 	}
@@ -116,6 +123,8 @@ func (s *Service) newAlterCommand(
 		if err != nil {
 			return nil, err
 		}
+
+		subscription.ConsumersOnly = a.isFromConsumer && s.hasOtherWorkers(table.Meta, a.GetGroup())
 		c.Subscribe = append(c.Subscribe, subscription)
 	}
 
@@ -123,6 +132,12 @@ func (s *Service) newAlterCommand(
 		return c, s.checkNoConsumerGroup(ctx, a.GetGroup())
 	}
 	return c, nil
+}
+
+// hasOtherWorkers reports whether a topic that a consumer adds must be kept from other workers. That
+// holds for all topics except those with which the queue starts.
+func (s *Service) hasOtherWorkers(meta *metadata.State, queue string) bool {
+	return meta.IsQueueName(queue) && s.hasQueueControl()
 }
 
 func distinct(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
@@ -153,7 +168,7 @@ func (s *Service) showsAlteration(a alteration) func(*metadata.ShareGroup) bool 
 			t, _ := s.meta().TopicByName(name)
 			return g.Reads(t.GetTopicId())
 		}
-		return g != nil && maps.Equal(g.GetSettings(), a.applyToSettings(g)) &&
+		return g != nil && (maps.Equal(g.GetSettings(), a.applyToSettings(g)) || a.isExclusive && g.Config.IsPaused) &&
 			!slices.ContainsFunc(a.GetRemoveTopics(), reads) &&
 			!slices.ContainsFunc(a.GetAddTopics(), func(name string) bool { return !reads(name) })
 	}
@@ -226,6 +241,10 @@ func (s *Service) newResetCommand(
 	if err != nil {
 		return nil, err
 	}
+
+	mayAlter := s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
+	subscription.ConsumersOnly = g.IsConsumersOnly(subscription.GetTopicId()) ||
+		req.GetConsumersOnly() && s.hasQueueControl() || !mayAlter && s.hasOtherWorkers(table.Meta, g.GetName())
 
 	c := &metav1.ResetShareGroup{
 		Name:      req.GetGroup(),

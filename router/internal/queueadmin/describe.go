@@ -41,7 +41,7 @@ func (s *Service) ListQueues(
 	}
 
 	meta := s.meta()
-	resp := new(multiraftv1.ListQueuesResponse)
+	resp := &multiraftv1.ListQueuesResponse{SupportsDelays: s.hasQueueControl()}
 	for _, g := range meta.ShareGroups() {
 		resp.Queues = append(resp.Queues, queueToAPI(meta, g))
 	}
@@ -139,9 +139,11 @@ func (s *Service) describePartition(
 
 func queueToAPI(meta *metadata.State, g *metadata.ShareGroup) *multiraftv1.Queue {
 	q := &multiraftv1.Queue{Group: g.GetName(), Settings: maps.Clone(g.GetSettings())}
+	q.RecreatedTopics = meta.RecreatedTopics(g)
 	for _, t := range meta.SubscribedTopics(g) {
 		q.Topics = append(q.Topics, &multiraftv1.QueueTopic{
 			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())),
+			ConsumersOnly: g.IsConsumersOnly(t.GetTopicId()),
 		})
 	}
 	return q

@@ -73,6 +73,10 @@ func (s *Service) checkVersion() error {
 	return nil
 }
 
+func (s *Service) hasQueueControl() bool {
+	return s.deps.Backend.Version().Has(raftcore.FeatureQueueControl)
+}
+
 // queueRequest is a request that names a queue.
 type queueRequest interface {
 	proto.Message

@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -37,9 +38,11 @@ func (s *Service) StartAcknowledge(
 }
 
 // ReleaseAll ends an owner's locks in the given partitions. It does not wait.
-func (s *Service) ReleaseAll(group string, o share.Owner, partitions []Partition, countsAsAttempt bool) {
+func (s *Service) ReleaseAll(group string, o share.Owner, partitions []Partition, ending share.Ending) {
 	// A stopping node closes its connections, which is not the fault of the records.
-	countsAsAttempt = countsAsAttempt && s.deps.CallTracker.DrainStartedCtx.Err() == nil
+	if s.deps.CallTracker.DrainStartedCtx.Err() != nil {
+		ending = share.Withdrawn
+	}
 
 	table := s.deps.Backend.Table()
 	for _, p := range partitions {
@@ -48,7 +51,7 @@ func (s *Service) ReleaseAll(group string, o share.Owner, partitions []Partition
 			continue // a deleted queue or topic has no locks
 		}
 
-		request := &share.ReleaseAll{Owner: o, CountsAsAttempt: countsAsAttempt}
+		request := &share.ReleaseAll{Owner: o, Ending: ending}
 		s.deps.Backend.Dispatch(dispatch.Routed{
 			Group: t.raftGroup,
 			Msg:   &actors.ShareRequest{Subscription: t.subscription, Request: request},
@@ -65,8 +68,8 @@ func (s *Service) Acknowledge(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	if a := int32(req.GetAction()); a < int32(share.Accept) || a > int32(share.Return) {
-		return nil, reason.InvalidField("action", "must be accept, release, reject, renew or return")
+	if err := s.validateAcknowledge(req); err != nil {
+		return nil, err
 	}
 
 	group, err := s.awaitQueue(ctx, req.GetGroup())
@@ -96,8 +99,25 @@ func (s *Service) Acknowledge(
 				resp.LockMs = uint32(t.subscription.Settings.LockMillis)
 			}
 
+			failure := share.Failure{DelayMillis: req.DelayMs, Reason: req.GetReason()}
 			return resp, s.run(ctx, t, func(reply func(error)) share.Request {
-				return &share.AcknowledgeReceipt{Receipt: receipt, Action: action, Reply: reply}
+				return &share.AcknowledgeReceipt{Receipt: receipt, Action: action, Failure: failure, Reply: reply}
 			})
 		})
+}
+
+func (s *Service) validateAcknowledge(req *multiraftv1.AcknowledgeRequest) error {
+	switch a := int32(req.GetAction()); {
+	case a < int32(share.Accept) || a > int32(share.Return):
+		return reason.InvalidField("action", "must be accept, release, reject, renew or return")
+	case req.DelayMs == nil:
+		return nil
+	case a != int32(share.Release) && a != int32(share.Return):
+		return reason.InvalidField("delay_ms", "requires the action release or return")
+	case req.GetDelayMs() < 0 || req.GetDelayMs() > share.DelayMillisMax:
+		return reason.InvalidField("delay_ms", "must be from 0 to 365 days")
+	case !s.deps.Backend.Version().Has(raftcore.FeatureQueueControl):
+		return clienterr.NeedsUpgrade(s.deps.Backend, "a delay", raftcore.FeatureQueueControl)
+	}
+	return nil
 }

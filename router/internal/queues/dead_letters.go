@@ -99,7 +99,7 @@ func (w *deadLetterWriter) writeNext(ctx context.Context, from raftcore.Offset) 
 		return dead.ranges[len(dead.ranges)-1].End, nil
 	}
 
-	c, err := w.service.collect(ctx, w.replica, w.target, wanted, deadLetterBytesMax, true)
+	c, err := w.service.collect(ctx, w.replica, w.target, share.Source{AlwaysInflate: true}, wanted, deadLetterBytesMax)
 	if err != nil {
 		return from, err
 	}
@@ -160,6 +160,9 @@ func (w *deadLetterWriter) newDeadLetter(r recordbatch.Record, state share.Range
 		header("group", w.target.group.GetName()),
 		header("delivery.count", state.Attempts),
 		header("message", message))
+	if state.Reason != "" {
+		r.Headers = append(r.Headers, header("reason", state.Reason))
+	}
 	return r
 }
 

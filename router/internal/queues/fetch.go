@@ -70,6 +70,7 @@ type fetcher struct {
 	FetchRequest
 	// isForReceive ignores the partitions that other nodes lead, and decompresses all batches.
 	isForReceive bool
+	prefersNew   bool
 
 	fetchRound
 	readingSince time.Time // when the read of the first records began
@@ -199,6 +200,8 @@ func (f *fetcher) visit(ctx context.Context, table *dispatch.Table, q *localQueu
 			Owner:           f.Owner,
 			RecordsMax:      int64(f.RecordsMax - f.records),
 			HasOtherRecords: f.records > 0,
+			HasReceipts:     f.isForReceive,
+			PrefersNew:      f.prefersNew,
 			Reply:           reply,
 		}
 	})
@@ -217,6 +220,7 @@ func (f *fetcher) visit(ctx context.Context, table *dispatch.Table, q *localQueu
 		f.mustRespond = true
 		f.isFull = true
 	case len(res.Deliveries) > 0:
+		defer local.updateReport(func(r *report) { r.fetches++ })
 		return f.readAndSettle(ctx, h, &t, &res)
 	}
 	return nil
@@ -238,12 +242,12 @@ func (f *fetcher) watchFollower(table *dispatch.Table, q *localQueue, t *target,
 func (f *fetcher) readAndSettle(ctx context.Context, h *dispatch.Hosted, t *target, res *share.Reservation) error {
 	c, readErr := f.read(ctx, h, t, res)
 	if f.records > 0 && f.bytes+c.Bytes > f.BytesMax {
-		c = share.Collected{Empty: c.Empty}
+		c = share.Collected{Empty: c.Empty, Delayed: c.Delayed}
 		f.isFull = true
 	}
 
 	err := f.service.run(context.WithoutCancel(ctx), t, func(reply func(error)) share.Request {
-		return &share.Settle{Ticket: res.Ticket, Sent: c.Sent, Empty: c.Empty, Reply: reply}
+		return &share.Settle{Ticket: res.Ticket, Sent: c.Sent, Empty: c.Empty, Delayed: c.Delayed, Reply: reply}
 	})
 	if readErr != nil {
 		// Settle has made the offsets available again, so waiting would repeat the read without
@@ -286,5 +290,6 @@ func (f *fetcher) read(
 	if f.records == 0 {
 		f.readingSince = time.Now()
 	}
-	return f.service.collect(ctx, h, t, res.Deliveries, f.BytesMax-f.bytes, f.isForReceive)
+	src := share.Source{AlwaysInflate: f.isForReceive, NowMillis: res.NowMillis}
+	return f.service.collect(ctx, h, t, src, res.Deliveries, f.BytesMax-f.bytes)
 }

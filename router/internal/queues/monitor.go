@@ -23,18 +23,21 @@ type report struct {
 	counts       *multiraftv1.QueuePartition // immutable; nil before the first description
 	subscription share.Subscription
 	applied      raftcore.Index
+	// fetches counts those that may have locked records. The counts reflect describedFetches of them.
+	fetches, describedFetches uint64
 
 	isDescribing, isWritingDeadLetters bool
 	deadLetterError                    string
 	refused                            refusedRecords
 }
 
-// isCurrent reports whether the counts still hold. Only unfinished records change without a Raft
+// isCurrent reports whether the counts still hold. Only locks and delays change without a Raft
 // entry.
 func (r *report) isCurrent(t *target, applied raftcore.Index) bool {
 	c := r.counts
 	return c != nil && r.subscription == t.subscription && r.applied == applied &&
-		c.GetStartOffset() == c.GetHighWatermark() && !r.hasDeadLetters()
+		r.fetches == r.describedFetches && c.GetLocked()+c.GetDelayed() == 0 && !r.hasDeadLetters() &&
+		(c.GetOldestMs() != 0 || c.GetStartOffset() == c.GetHighWatermark()) // the store can lag
 }
 
 func (r *report) hasDeadLetters() bool {
@@ -134,7 +137,8 @@ type monitor struct {
 
 func (m *monitor) startDescribe(ctx context.Context, t *target, p *localPartition) {
 	applied := p.replica.Board.Load().Applied
-	if r := p.loadReport(); r.isDescribing || r.isCurrent(t, applied) {
+	last := p.loadReport()
+	if last.isDescribing || last.isCurrent(t, applied) {
 		return
 	}
 
@@ -152,6 +156,7 @@ func (m *monitor) startDescribe(ctx context.Context, t *target, p *localPartitio
 			r.counts = resp.GetPartition()
 			r.subscription = t.subscription
 			r.applied = applied
+			r.describedFetches = last.fetches
 
 			mustWrite = r.hasDeadLetters() && !r.isWritingDeadLetters
 			r.isWritingDeadLetters = r.isWritingDeadLetters || mustWrite

@@ -17,7 +17,7 @@ import (
 )
 
 // restoredRangesMax is above the number of ranges that a partition can reach in practice.
-const restoredRangesMax = 4 * share.UnfinishedRangesMax
+const restoredRangesMax = 4 * share.RangesMax
 
 type queueRequest interface {
 	proto.Message
@@ -103,6 +103,7 @@ func (s *Service) describe(
 		UnfinishedRanges: int64(d.UnfinishedRanges),
 		DeadRanges:       int64(d.DeadRanges),
 		FirstDeadOffset:  int64(d.FirstDead),
+		AtRangeLimit:     d.UnfinishedRanges+d.DeadRanges >= share.RangesMax,
 		Term:             h.Board.Load().Term,
 	}
 
@@ -124,6 +125,7 @@ func (s *Service) describe(
 			Attempts:    uint32(r.Attempts),
 			RetryMs:     r.RetryMillis,
 			Cause:       multiraftv1.DeadCause(r.Cause),
+			Reason:      r.Reason,
 		})
 	}
 	return resp, err

@@ -14,16 +14,16 @@ import (
 )
 
 // collect reads the wanted records from a local replica. It returns only the first ones if
-// they exceed bytesMax or the disk is slow.
+// they exceed bytesMax or the disk is slow. It sets the functions of src.
 func (s *Service) collect(
-	ctx context.Context, h *dispatch.Hosted, t *target, wanted []share.Delivery, bytesMax int, alwaysInflate bool,
+	ctx context.Context, h *dispatch.Hosted, t *target, src share.Source, wanted []share.Delivery, bytesMax int,
 ) (share.Collected, error) {
 	release := func() {}
 	defer func() { release() }()
 
 	began := time.Now()
 	hasBatches := false
-	read := func(from raftcore.Offset, bytesMax int) (_ [][]byte, _ raftcore.Offset, err error) {
+	src.Read = func(from raftcore.Offset, bytesMax int) (_ [][]byte, _ raftcore.Offset, err error) {
 		if hasBatches && s.logs.ShouldEndRead(began) {
 			return nil, from, nil
 		}
@@ -39,8 +39,8 @@ func (s *Service) collect(
 		return c.Batches, c.Next, err
 	}
 
-	inflate := func(batch []byte) ([]byte, error) { return s.inflated.get(h.Group, batch, s.logs.Inflate) }
-	return share.Collect(share.Source{Read: read, Inflate: inflate, AlwaysInflate: alwaysInflate}, wanted, bytesMax)
+	src.Inflate = func(batch []byte) ([]byte, error) { return s.inflated.get(h.Group, batch, s.logs.Inflate) }
+	return share.Collect(src, wanted, bytesMax)
 }
 
 // decodeAll returns the records of uncompressed batches.

@@ -54,6 +54,9 @@ func (s *Service) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) 
 		case err != nil:
 			return nil, clienterr.From(s.deps.Backend, err)
 		case len(resp.GetRecords()) > 0 || resp.GetAvailable() || time.Until(deadline) < time.Millisecond:
+			if len(resp.GetRecords()) == 0 && !req.GetLocalOnly() {
+				resp.RecreatedTopics = s.recreatedTopics(ctx, req.GetGroup())
+			}
 			return resp, nil
 		case ctx.Err() != nil:
 			return nil, clienterr.From(s.deps.Backend, ctx.Err())
@@ -61,6 +64,19 @@ func (s *Service) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) 
 			return nil, reason.Errorf(reason.Stopping, "the node is stopping")
 		}
 	}
+}
+
+// recreatedTopics returns those of metadata.State.RecreatedTopics that the caller may describe.
+func (s *Service) recreatedTopics(ctx context.Context, queue string) []string {
+	meta := s.deps.Backend.Table().Meta
+	group, ok := meta.ShareGroup(queue)
+	if !ok {
+		return nil
+	}
+
+	return slices.DeleteFunc(meta.RecreatedTopics(group), func(name string) bool {
+		return !s.deps.Config.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
+	})
 }
 
 func (s *Service) receiveRound(
@@ -81,7 +97,9 @@ func (s *Service) receiveRound(
 	nodes := s.nodesOf(group)
 	next := &s.localQueue(req.GetGroup()).nextNode
 	first := int(next.Add(1) % uint32(len(nodes)))
-	take := &multiraftv1.ReceiveRequest{Group: req.GetGroup(), MaxRecords: req.GetMaxRecords(), LocalOnly: true}
+	take := &multiraftv1.ReceiveRequest{
+		Group: req.GetGroup(), MaxRecords: req.GetMaxRecords(), PreferNew: req.GetPreferNew(), LocalOnly: true,
+	}
 
 	var failure error
 	for _, n := range slices.Concat(nodes[first:], nodes[:first]) {
@@ -113,7 +131,7 @@ func (s *Service) authorizeReceive(ctx context.Context, group *metadata.ShareGro
 		return err
 	}
 
-	topics := topicsOf(s.deps.Backend.Table(), group)
+	topics := receivedTopicsOf(s.deps.Backend.Table(), group)
 	for _, topic := range topics {
 		if err := gate.May(ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: topic.GetName()}); err != nil {
 			return err
@@ -127,7 +145,7 @@ func (s *Service) nodesOf(group *metadata.ShareGroup) []raftcore.NodeID {
 	self := s.deps.Backend.Node()
 	table := s.deps.Backend.Table()
 	nodes := []raftcore.NodeID{self}
-	for _, topic := range topicsOf(table, group) {
+	for _, topic := range receivedTopicsOf(table, group) {
 		for _, p := range topic.GetPartitions() {
 			if len(nodes) == len(table.Meta.Nodes()) {
 				break

@@ -21,7 +21,7 @@ import (
 func (s *Service) receiveLocally(
 	ctx context.Context, group *metadata.ShareGroup, req *multiraftv1.ReceiveRequest, wait time.Duration,
 ) (*multiraftv1.ReceiveResponse, error) {
-	f := fetcher{service: s, isForReceive: true, FetchRequest: FetchRequest{
+	f := fetcher{service: s, isForReceive: true, prefersNew: req.GetPreferNew(), FetchRequest: FetchRequest{
 		Group:      group.GetName(),
 		Partitions: hostedPartitions(s.deps.Backend.Table(), group),
 		Wait:       wait,
@@ -55,7 +55,7 @@ func (s *Service) receiveLocally(
 	resp, err := s.buildResponse(f.results)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		for _, r := range f.results {
-			s.ReleaseAll(f.Group, f.Owner, []Partition{r.Partition}, false)
+			s.ReleaseAll(f.Group, f.Owner, []Partition{r.Partition}, share.Withdrawn)
 		}
 		return nil, err
 	}

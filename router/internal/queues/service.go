@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,9 +129,16 @@ func topicsOf(table *dispatch.Table, g *metadata.ShareGroup) (topics []*metav1.T
 	return topics
 }
 
-// hostedPartitions returns the partitions of a queue that have a replica on this node.
+// receivedTopicsOf returns the topics of a queue that Receive serves.
+func receivedTopicsOf(table *dispatch.Table, g *metadata.ShareGroup) []*metav1.Topic {
+	return slices.DeleteFunc(topicsOf(table, g), func(t *metav1.Topic) bool {
+		return g.IsConsumersOnly(t.GetTopicId())
+	})
+}
+
+// hostedPartitions returns the partitions that Receive serves, and that have a replica on this node.
 func hostedPartitions(table *dispatch.Table, g *metadata.ShareGroup) (hosted []Partition) {
-	for _, topic := range topicsOf(table, g) {
+	for _, topic := range receivedTopicsOf(table, g) {
 		for i, p := range topic.GetPartitions() {
 			if _, ok := table.Hosted(raftcore.GroupID(p.GetGroupId())); ok {
 				hosted = append(hosted, Partition{topic.GetTopicId(), int32(i)})

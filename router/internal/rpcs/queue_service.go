@@ -31,7 +31,7 @@ var queueService = newService("QueueService", []*RPC{
 		HandledBy: "QueueAdmin",
 		Requires: []Permission{
 			onlyIf("unless it changes only topics", altersQueueSettings, onConsumerGroup(acl.AlterConfigs)),
-			toChangeQueueTopics("to add a topic", acl.Read, (*multiraftv1.AlterQueueRequest).GetAddTopics),
+			toChangeQueueTopics("to add a topic", acl.AlterConfigs, (*multiraftv1.AlterQueueRequest).GetAddTopics),
 			toChangeQueueTopics("to remove a topic", acl.Delete, (*multiraftv1.AlterQueueRequest).GetRemoveTopics),
 			toConfigureDeadLetters("alter-configs group:g", "read topic:orders"),
 		},
@@ -185,6 +185,9 @@ func toChangeQueueTopics(
 func removeHiddenQueueTopics(a *Authorizer, q *multiraftv1.Queue) {
 	q.Topics = slices.DeleteFunc(q.GetTopics(), func(t *multiraftv1.QueueTopic) bool {
 		return !a.canDescribeTopic(t.GetName())
+	})
+	q.RecreatedTopics = slices.DeleteFunc(q.GetRecreatedTopics(), func(name string) bool {
+		return !a.canDescribeTopic(name)
 	})
 }
 

@@ -511,10 +511,11 @@
     - {request: SASLAuthenticate, versions: 0+, field: (outcome), kafka: connection closed, multiraftd: response, when: no handshake}
 
 - reason: >-
-    Share groups have two more settings for the retry backoff, and wider ranges. No broker setting
+    Share groups have more settings, for the retry backoff and for pausing, and wider ranges. No broker setting
     changes their defaults, and a default is not listed as a synonym.
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[share.retry.backoff.*]", kafka: absent, multiraftd: present}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[share.delivery.paused]", kafka: absent, multiraftd: present}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[*].ConfigSynonyms[*]", kafka: present, multiraftd: absent}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[GROUP_CONFIG *].Configs[share.assign*].Value", kafka: 0 | false, multiraftd: 1000 | true}
     - {request: IncrementalAlterConfigs, versions: "1", field: "Resources[GROUP_CONFIG share].ErrorCode", kafka: INVALID_CONFIG, multiraftd: NONE, when: 'Name:share.*Value:(1|1000)\}'}

@@ -75,5 +75,7 @@ const (
 	RejectedBeforeUpgrade
 	DrainedOnFullDisks
 	IdlePeriodChecked
+	WorkerClosed
+	LockInherited
 	EventKindCount
 )

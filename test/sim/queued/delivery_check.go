@@ -34,6 +34,7 @@ func (f *fetch) recordDelivery(j *job, attempt int) {
 		fetch:           f,
 		job:             j,
 		attempt:         attempt,
+		lockTerm:        f.ticket.Term,
 		deadlineMillis:  f.node.SteadyMillis() + lockMillis,
 		failedMillisMin: f.NowMillis() + lockTrueMillisMin,
 	}
@@ -62,7 +63,7 @@ func (d *delivery) checkAfter(earlier *delivery) {
 	term := f.ticket.Term
 	f.countIf(term > earlier.fetch.ticket.Term && !earlier.mayBeUnlocked, RedeliveredByNewLeader)
 
-	if term == earlier.fetch.ticket.Term && !earlier.mayBeUnlocked && f.node.SteadyMillis() < earlier.deadlineMillis {
+	if term == earlier.lockTerm && !earlier.mayBeUnlocked && f.node.SteadyMillis() < earlier.deadlineMillis {
 		f.failf("a record has two locks in one term", "%v and %v", earlier, d)
 	}
 	if earlier.confirmed != 0 && term >= earlier.confirmedTerm {

@@ -22,6 +22,8 @@ func (r replica) reserve() {
 		Owner:           share.Owner(r.newID()),
 		RecordsMax:      r.rnd.Int64N(9),
 		HasOtherRecords: r.rnd.IntN(8) == 0,
+		HasReceipts:     !r.closesOnPoison && r.rnd.IntN(2) == 0,
+		PrefersNew:      r.rnd.IntN(8) == 0,
 	}
 
 	request.Reply = func(res share.Reservation, err error) {
@@ -49,7 +51,7 @@ func (r replica) readAndSettle(reserve *share.Reserve, res share.Reservation) {
 			replica:      r.inEpochOf(res.Ticket),
 			owner:        reserve.Owner,
 			ticket:       res.Ticket,
-			usesReceipts: r.rnd.IntN(2) == 0,
+			usesReceipts: reserve.HasReceipts,
 			recoveryThen: r.recovery,
 		}
 

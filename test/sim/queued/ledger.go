@@ -45,8 +45,9 @@ type delivery struct {
 	job     *job
 	attempt int
 
-	deadlineMillis int64 // on the node's monotonic clock
-	mayBeUnlocked  bool  // a request may have ended the lock before its deadline
+	lockTerm       uint64 // of the leader that delivered the record or last renewed the lock
+	deadlineMillis int64  // on the monotonic clock of that leader
+	mayBeUnlocked  bool   // a request may have ended the lock before its deadline
 	// failedMillisMin is the earliest true time at which the attempt can have failed.
 	failedMillisMin int64
 

@@ -21,12 +21,20 @@ type acknowledgement struct {
 	action        share.Action
 	isForeign     bool  // another member sends the request
 	arrivalMillis int64 // on the node's monotonic clock
+	// mayBeInherited means that a later leader gets the request, and has not delivered the record.
+	mayBeInherited bool
 }
 
 // work decides what the worker does with the records.
 func (f *fetch) work() {
 	if !f.isDraining && f.rnd.IntN(12) == 0 {
 		f.afterUpTo(workDurationMax, f.crash)
+		return
+	}
+
+	if f.closesOnPoison && slices.ContainsFunc(f.deliveries, func(d *delivery) bool { return d.job.isPoison }) {
+		f.CountEvent(WorkerClosed)
+		f.releaseAll(share.Closed)
 		return
 	}
 
@@ -85,16 +93,17 @@ func (w *Workload) randomAction() share.Action {
 // crash ends the worker without acknowledgements. Only the end of a session releases its locks.
 func (f *fetch) crash() {
 	f.CountEvent(WorkerCrashed)
-	if f.usesReceipts {
-		return
+	if !f.usesReceipts {
+		f.releaseAll([]share.Ending{share.Withdrawn, share.Closed, share.Broken}[f.rnd.IntN(3)])
 	}
+}
 
+func (f *fetch) releaseAll(ending share.Ending) {
 	f.runOnReplica(f.node, f.target, func(r replica) {
-		request := &share.ReleaseAll{Owner: f.owner, CountsAsAttempt: f.rnd.IntN(3) > 0}
 		for _, d := range f.deliveries {
-			d.recordUnlock(request.CountsAsAttempt)
+			d.recordUnlock(ending != share.Withdrawn)
 		}
-		r.dispatch(request)
+		r.dispatch(&share.ReleaseAll{Owner: f.owner, Ending: ending})
 	})
 }
 

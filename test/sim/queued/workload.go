@@ -26,6 +26,8 @@ type Workload struct {
 
 	rnd            *rand.Rand
 	faultsPerMille int // the chance of each fault, per request
+	// closesOnPoison means that all workers have sessions, which a poison record closes.
+	closesOnPoison bool
 	lastID         uint64
 	isDraining     bool   // the producers and the operator have stopped
 	recovery       uint64 // the number of disaster recoveries
@@ -56,6 +58,7 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 		rnd:            rnd,
 		faultsPerMille: 5 + rnd.IntN(50),
 		queueNames:     []string{"first", "second"}[:1+rnd.IntN(2)],
+		closesOnPoison: rnd.IntN(5) == 0,
 		deletableUpTo:  map[string]uint64{},
 		retriedSpans:   map[target][]share.Span{},
 		ledgers:        map[ledgerKey]*ledger{},

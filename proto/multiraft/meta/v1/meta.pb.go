@@ -810,7 +810,9 @@ type ShareSubscription struct {
 	// Epoch of the partitions that are not in start_offsets. Each reset raises it.
 	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Partitions that were reset to an offset, sorted by partition.
-	StartOffsets  []*ShareStartOffset `protobuf:"bytes,7,rep,name=start_offsets,json=startOffsets,proto3" json:"start_offsets,omitempty"`
+	StartOffsets []*ShareStartOffset `protobuf:"bytes,7,rep,name=start_offsets,json=startOffsets,proto3" json:"start_offsets,omitempty"`
+	// True if only the Kafka consumers that subscribe to the topic receive its records. Since version 10.
+	ConsumersOnly bool `protobuf:"varint,8,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -894,6 +896,13 @@ func (x *ShareSubscription) GetStartOffsets() []*ShareStartOffset {
 	return nil
 }
 
+func (x *ShareSubscription) GetConsumersOnly() bool {
+	if x != nil {
+		return x.ConsumersOnly
+	}
+	return false
+}
+
 // ShareStartOffset overrides the start of a subscription in one partition.
 type ShareStartOffset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -973,7 +982,7 @@ type AlterShareGroup struct {
 	// Settings to remove.
 	RemoveSettings []string `protobuf:"bytes,5,rep,name=remove_settings,json=removeSettings,proto3" json:"remove_settings,omitempty"`
 	// Subscriptions to add, with topic_id, subscription_id, receipt_key and start_ms. An existing
-	// subscription to the same topic stays unchanged.
+	// subscription to the same topic stays unchanged, except that it can lose consumers_only.
 	Subscribe []*ShareSubscription `protobuf:"bytes,6,rep,name=subscribe,proto3" json:"subscribe,omitempty"`
 	// Names of the topics whose subscriptions end, including deleted and purged topics.
 	Unsubscribe   []string `protobuf:"bytes,7,rep,name=unsubscribe,proto3" json:"unsubscribe,omitempty"`
@@ -5366,7 +5375,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\rpurged_topics\x18\x05 \x03(\tR\fpurgedTopics\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xba\x02\n" +
 	"\x11ShareSubscription\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12'\n" +
 	"\x0fsubscription_id\x18\x02 \x01(\x06R\x0esubscriptionId\x12\x1f\n" +
@@ -5377,7 +5386,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"partitions\x18\x05 \x01(\rR\n" +
 	"partitions\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12H\n" +
-	"\rstart_offsets\x18\a \x03(\v2#.multiraft.meta.v1.ShareStartOffsetR\fstartOffsets\"^\n" +
+	"\rstart_offsets\x18\a \x03(\v2#.multiraft.meta.v1.ShareStartOffsetR\fstartOffsets\x12%\n" +
+	"\x0econsumers_only\x18\b \x01(\bR\rconsumersOnly\"^\n" +
 	"\x10ShareStartOffset\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x14\n" +

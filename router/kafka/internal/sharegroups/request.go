@@ -130,23 +130,21 @@ func (r *sessionRequest) findTopic(ctx context.Context, uuid [16]byte) (*metav1.
 // proposeAcknowledgements starts the acknowledgements of all partitions, and then closes the
 // session if the epoch requests that.
 func (r *sessionRequest) proposeAcknowledgements(ctx context.Context, epoch int32, allowsRenewal bool) {
-	// A clean close costs no attempt, even if the library sends releases for its prefetched
-	// records.
-	isReleaseFree := epoch == closeEpoch && r.conn.ReleasesOnClose()
+	// Some libraries release their remaining records when they close. The close ends those locks.
+	omitsReleases := epoch == closeEpoch && r.conn.ReleasesOnClose()
+	isRelease := func(a share.Acknowledgement) bool { return a.Action == share.Release }
 
 	for key, result := range r.results { // order does not matter
 		partition, lookupErr := r.findPartition(ctx, key)
 		acks, parseErr := parseBatches(result.batches, allowsRenewal)
 		result.acknowledgeErr = cmp.Or(lookupErr, parseErr)
+		if omitsReleases {
+			acks = slices.DeleteFunc(acks, isRelease)
+		}
 		if result.acknowledgeErr != nil || len(acks) == 0 {
 			continue
 		}
 
-		for i := range acks {
-			if isReleaseFree && acks[i].Action == share.Release {
-				acks[i].Action = share.Return
-			}
-		}
 		result.awaitCommit = r.broker.Queues().StartAcknowledge(r.session.group, r.session.owner, partition, acks)
 	}
 

@@ -25,7 +25,7 @@ const (
 // block.
 type Locks interface {
 	NewOwner() share.Owner
-	ReleaseAll(group string, owner share.Owner, partitions []broker.SharePartition, countsAsAttempt bool)
+	ReleaseAll(group string, owner share.Owner, partitions []broker.SharePartition, ending share.Ending)
 }
 
 // Sessions holds the share sessions of a node. It is safe for concurrent use.
@@ -83,12 +83,12 @@ func NewSessions(locks Locks, bytesMax int) *Sessions {
 }
 
 // CloseConn ends the sessions that a connection has opened, and releases their records.
-func (t *Sessions) CloseConn(conn Conn, countsAsAttempt bool) {
+func (t *Sessions) CloseConn(conn Conn, ending share.Ending) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	for s := range t.byConn[conn] { // order does not matter
-		t.end(s, countsAsAttempt)
+		t.end(s, ending)
 	}
 }
 
@@ -99,8 +99,11 @@ func (t *Sessions) open(key sessionKey, conn Conn, host string) *session {
 	defer t.mu.Unlock()
 
 	if old, ok := t.byKey[key]; ok {
-		isConnBroken := old.conn != conn
-		t.end(old, isConnBroken)
+		ending := share.Withdrawn
+		if old.conn != conn {
+			ending = share.Broken
+		}
+		t.end(old, ending)
 	}
 
 	s := &session{
@@ -156,7 +159,7 @@ func (t *Sessions) update(s *session, added, removed []partitionKey) error {
 	// A map does not shrink, so the session counts with its largest size.
 	growth := max(0, sessionBytes+len(s.group)+len(s.member)+len(s.partitions)*sessionPartitionBytes-s.bytes)
 	if !t.budget.hasSpace(s.host, growth) {
-		t.end(s, false)
+		t.end(s, share.Withdrawn)
 		return errSessionsFull
 	}
 	t.budget.add(s.host, growth)
@@ -192,7 +195,7 @@ func (t *Sessions) keepLocks(s *session, key partitionKey, p broker.SharePartiti
 	defer t.mu.Unlock()
 
 	if s.ctx.Err() != nil {
-		t.locks.ReleaseAll(s.group, s.owner, []broker.SharePartition{p}, false)
+		t.locks.ReleaseAll(s.group, s.owner, []broker.SharePartition{p}, share.Withdrawn)
 		return false
 	}
 
@@ -200,17 +203,17 @@ func (t *Sessions) keepLocks(s *session, key partitionKey, p broker.SharePartiti
 	return true
 }
 
-// close ends a session at the consumer's request, which costs its records no attempt.
+// close ends a session at the consumer's request.
 func (t *Sessions) close(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	if s.ctx.Err() == nil {
-		t.end(s, false)
+		t.end(s, share.Closed)
 	}
 }
 
-func (t *Sessions) end(s *session, countsAsAttempt bool) {
+func (t *Sessions) end(s *session, ending share.Ending) {
 	var locked []broker.SharePartition
 	for key, p := range s.partitions { // order does not matter
 		if p.lockedTopicID != 0 {
@@ -220,7 +223,7 @@ func (t *Sessions) end(s *session, countsAsAttempt bool) {
 
 	s.cancel()
 	s.partitions = nil
-	t.locks.ReleaseAll(s.group, s.owner, locked, countsAsAttempt)
+	t.locks.ReleaseAll(s.group, s.owner, locked, ending)
 
 	t.budget.add(s.host, -s.bytes)
 	delete(t.byKey, s.sessionKey)

@@ -26,9 +26,9 @@ func (l *recordedLocks) NewOwner() share.Owner {
 	return l.lastOwner
 }
 
-func (l *recordedLocks) ReleaseAll(_ string, owner share.Owner, partitions []broker.SharePartition, counts bool) {
+func (l *recordedLocks) ReleaseAll(_ string, owner share.Owner, partitions []broker.SharePartition, e share.Ending) {
 	if len(partitions) > 0 {
-		l.releases = append(l.releases, fmt.Sprintf("owner %d, counts %v", owner, counts))
+		l.releases = append(l.releases, fmt.Sprintf("owner %d, counts %v", owner, e == share.Broken))
 	}
 }
 
@@ -49,7 +49,7 @@ func TestSessionsLimitMemory(t *testing.T) {
 	}
 	testkit.Must(t, open("b", 0))
 
-	table.CloseConn(numberedConn{}, true)
+	table.CloseConn(numberedConn{}, share.Broken)
 	if len(table.byKey) != 0 || len(table.byConn) != 0 || table.budget.usedBytes != 0 {
 		t.Errorf("CloseConn left %d sessions and %d bytes, want none", len(table.byKey), table.budget.usedBytes)
 	}
@@ -73,7 +73,7 @@ func TestSessionsReplaceOldSession(t *testing.T) {
 		t.Errorf("releases = %q, want %q", locks.releases, want)
 	}
 
-	table.CloseConn(numberedConn{number: 1}, true)
+	table.CloseConn(numberedConn{number: 1}, share.Broken)
 	_, err := table.resume(sessionKey{}, 1)
 	testkit.Must(t, err)
 }

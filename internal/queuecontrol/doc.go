@@ -1,0 +1,3 @@
+// Package queuecontrol holds the names that a node and its clients share to pause queues and to
+// delay jobs.
+package queuecontrol
