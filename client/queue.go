@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -39,6 +40,35 @@ func (q Queues) Create(
 func (q Queues) Alter(ctx context.Context, req *multiraftv1.AlterQueueRequest) (*multiraftv1.Queue, error) {
 	resp, err := callQueueService(ctx, q, "alter queue "+req.GetGroup(), multiraftv1.QueueServiceClient.AlterQueue, req)
 	return resp.GetQueue(), err
+}
+
+// Pause stops the deliveries of a queue until [Queues.Resume]. Running jobs can still be
+// acknowledged. It requires cluster version 10.
+func (q Queues) Pause(ctx context.Context, queue string) error {
+	_, err := q.Alter(ctx, queuecontrol.NewPauseRequest(queue, true))
+	return err
+}
+
+// Resume undoes [Queues.Pause].
+func (q Queues) Resume(ctx context.Context, queue string) error {
+	_, err := q.Alter(ctx, queuecontrol.NewPauseRequest(queue, false))
+	return err
+}
+
+// DelayHeader returns the record header with which queues deliver a record no sooner than delay after
+// its timestamp. It fails if the delay exceeds 365 days, or the cluster version is below 10.
+func (q Queues) DelayHeader(ctx context.Context, delay time.Duration) (Header, error) {
+	if delay < 0 || delay > queuecontrol.DelayMax {
+		return Header{}, fmt.Errorf("the delay is %v, but must be from 0 to 365 days", delay)
+	}
+
+	resp, err := callQueueService(ctx, q, "check support for delays", multiraftv1.QueueServiceClient.ListQueues,
+		&multiraftv1.ListQueuesRequest{})
+	if err == nil && !resp.GetSupportsDelays() {
+		err = fmt.Errorf("a delay requires cluster version 10; upgrade all nodes, then run mrctl cluster finalize: %w",
+			UpgradeIncomplete)
+	}
+	return Header{Key: queuecontrol.DelayHeader, Value: []byte(delay.String())}, err
 }
 
 // Reset discards a queue's delivery state in one topic, and starts again at the given position.
@@ -117,8 +147,14 @@ func (q Queues) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) (*
 func (q Queues) Acknowledge(
 	ctx context.Context, queue, receipt string, action multiraftv1.AcknowledgeAction,
 ) (lock time.Duration, err error) {
-	req := &multiraftv1.AcknowledgeRequest{Group: queue, Receipt: receipt, Action: action}
-	resp, err := callQueueService(ctx, q, "acknowledge a record of queue "+queue,
+	return q.AcknowledgeWith(ctx, &multiraftv1.AcknowledgeRequest{Group: queue, Receipt: receipt, Action: action})
+}
+
+// AcknowledgeWith is like [Queues.Acknowledge], but can set a delay and the reason for a failure.
+func (q Queues) AcknowledgeWith(
+	ctx context.Context, req *multiraftv1.AcknowledgeRequest,
+) (lock time.Duration, err error) {
+	resp, err := callQueueService(ctx, q, "acknowledge a record of queue "+req.GetGroup(),
 		multiraftv1.QueueServiceClient.Acknowledge, req)
 	return time.Duration(resp.GetLockMs()) * time.Millisecond, err
 }

@@ -19,19 +19,29 @@ const renewalsPerLock = 3
 // process runs the handler for a record, and acknowledges the result.
 func (w *worker) process(d *delivery, lock time.Duration) {
 	job := newJob(d.record)
-	action := multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RETURN
+	req := &multiraftv1.AcknowledgeRequest{
+		Group:  w.queue,
+		Action: multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RETURN,
+	}
 	if w.active.Err() == nil {
 		renewing, stopRenewing := context.WithCancel(w.acknowledging)
 		var renewer sync.WaitGroup
 		renewer.Go(func() { w.renewLock(renewing, d, job, lock) })
 
-		action = w.chooseAction(job, w.callHandler(job))
+		w.fillAcknowledgement(req, job, w.callHandler(job))
 		stopRenewing()
 		renewer.Wait()
 	}
 
 	w.untrack(d)
-	_, err := w.queues.Acknowledge(w.acknowledging, w.queue, w.latestReceipt(d), action)
+	req.Receipt = w.latestReceipt(d)
+	_, err := w.queues.AcknowledgeWith(w.acknowledging, req)
+	if errors.Is(err, UpgradeIncomplete) && req.DelayMs != nil {
+		w.logger.Warn("multiraftd: the queue's backoff replaces a job's delay", "job", job.String(), "because", err)
+		req.DelayMs = nil
+		_, err = w.queues.AcknowledgeWith(w.acknowledging, req)
+	}
+
 	switch {
 	case err == nil:
 	case isRetryRejected(err, InvalidReceipt):
@@ -97,6 +107,28 @@ func (w *worker) callHandler(job Job) error {
 		return fmt.Errorf("the job timeout of %v expired: %w", w.cfg.JobTimeout, err)
 	}
 	return err
+}
+
+// fillAcknowledgement sets the fields for a handler's result, and counts consecutive failures.
+func (w *worker) fillAcknowledgement(req *multiraftv1.AcknowledgeRequest, job Job, result error) {
+	req.Action = w.chooseAction(job, result)
+	switch req.GetAction() {
+	case multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_ACCEPT:
+		if w.failures.end() {
+			w.logger.Info("multiraftd: a job succeeded; the worker runs at full speed again", "queue", w.queue)
+		}
+
+	case multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_REJECT:
+		req.Reason = reasonOf(result)
+
+	case multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RELEASE:
+		req.Reason = reasonOf(result)
+		req.DelayMs = chosenDelayMillis(result)
+		if req.DelayMs == nil && w.cfg.FailurePauseMax > 0 && w.failures.addFailure() {
+			w.logger.Warn("multiraftd: the worker slows down until a job succeeds", "queue", w.queue,
+				"failures", failuresBeforePause)
+		}
+	}
 }
 
 // chooseAction returns the acknowledgement for a handler's result, and reports a failure.

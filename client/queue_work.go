@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -17,6 +19,7 @@ import (
 const (
 	DefaultJobTimeout      = 30 * time.Minute
 	DefaultShutdownTimeout = 20 * time.Second
+	DefaultFailurePauseMax = 5 * time.Second
 	ParallelJobsMax        = 1000
 )
 
@@ -62,6 +65,10 @@ type WorkConfig struct {
 	// ShutdownTimeout is how long running jobs may continue when the worker stops. The default is
 	// 20 seconds, and a negative value ends their contexts immediately.
 	ShutdownTimeout time.Duration
+	// FailurePauseMax limits the pause between receives, which starts after five consecutive failed
+	// jobs and doubles until a job succeeds. The default is 5 seconds, and a negative value disables
+	// the pause.
+	FailurePauseMax time.Duration
 }
 
 // Work calls handler for the records of an existing queue, one at a time, and renews each record's
@@ -83,6 +90,7 @@ func (c *Client) WorkWith(ctx context.Context, queue string, cfg WorkConfig, han
 	setDefault(&cfg.Parallel, 1)
 	setDefault(&cfg.JobTimeout, DefaultJobTimeout)
 	setDefault(&cfg.ShutdownTimeout, DefaultShutdownTimeout)
+	setDefault(&cfg.FailurePauseMax, DefaultFailurePauseMax)
 	if cfg.Parallel < 0 || cfg.Parallel > ParallelJobsMax {
 		return fmt.Errorf("client: WorkConfig.Parallel is %d, but must be between 0 and %d",
 			cfg.Parallel, ParallelJobsMax)
@@ -134,6 +142,9 @@ type worker struct {
 	active, handling, acknowledging context.Context
 	beginShutdown                   context.CancelFunc
 
+	failures        failureStreak
+	recreatedTopics []string // as of the last warning
+
 	mu       sync.Mutex
 	running  map[jobKey]*delivery
 	firstErr error
@@ -167,14 +178,28 @@ func (w *worker) run(ctx context.Context) error {
 	w.acknowledging = acknowledging
 
 	var jobs sync.WaitGroup
+	var isSlow, hasReceived bool
 	for w.awaitFreeSlot() {
+		if hasReceived {
+			isSlow = w.failures.wait(w.active.Done(), w.cfg.FailurePauseMax)
+		}
+		if w.active.Err() != nil {
+			break
+		}
+
 		resp, err := w.queues.Receive(receiving, &multiraftv1.ReceiveRequest{
 			Group:      w.queue,
 			MaxRecords: uint32(cap(w.slots) - len(w.slots)),
 			WaitMs:     uint32(receiveWait.Milliseconds()),
+			PreferNew:  isSlow,
 		})
 		if err != nil && w.active.Err() == nil {
 			w.fail(err)
+		}
+
+		hasReceived = len(resp.GetRecords()) > 0
+		if err == nil && !hasReceived {
+			w.warnAboutRecreatedTopics(resp.GetRecreatedTopics())
 		}
 
 		for _, record := range resp.GetRecords() {
@@ -193,6 +218,17 @@ func (w *worker) run(ctx context.Context) error {
 
 	jobs.Wait()
 	return w.firstErr
+}
+
+func (w *worker) warnAboutRecreatedTopics(topics []string) {
+	for _, topic := range topics {
+		if !slices.Contains(w.recreatedTopics, topic) {
+			w.logger.Warn("multiraftd: the queue does not read a topic that was deleted and created again",
+				"queue", w.queue, "topic", topic,
+				"try", quote.Command("mrctl queue alter %s --add-topic %s", w.queue, topic))
+		}
+	}
+	w.recreatedTopics = topics
 }
 
 // awaitFreeSlot waits until another job can start. It returns false once the shutdown has begun.

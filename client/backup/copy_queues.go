@@ -73,6 +73,9 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 	}
 
 	saved := Queue{Name: q.GetGroup(), Settings: q.GetSettings(), Partitions: partitions}
+	saved.ConsumersOnly = slices.ContainsFunc(q.GetTopics(), func(read *multiraftv1.QueueTopic) bool {
+		return read.GetTopicId() == t.GetTopicId() && read.GetConsumersOnly()
+	})
 	b.queuesByTopic[t.GetTopicId()] = append(b.queuesByTopic[t.GetTopicId()], saved)
 	return nil
 }

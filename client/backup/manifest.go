@@ -33,7 +33,8 @@ const (
 	//   - 6: batches of the timestamp type LogAppendTime, ACLs for CIDR ranges, the setting that
 	//     requires authentication, compacted topics, and gaps between offsets
 	//   - 7: queues
-	latestFormatVersion = 7
+	//   - 8: topics that only the Kafka consumers of a queue read
+	latestFormatVersion = 8
 
 	topicDirPrefix     = "topic-"
 	segmentExtension   = ".batches"
@@ -167,6 +168,11 @@ type Segment struct {
 
 // requiredFormatVersion returns the lowest format version that can represent m.
 func (m *Manifest) requiredFormatVersion() int {
+	for _, t := range m.topicsWithQueues() {
+		if slices.ContainsFunc(t.Queues, func(q Queue) bool { return q.ConsumersOnly }) {
+			return 8
+		}
+	}
 	if len(m.topicsWithQueues()) > 0 {
 		return 7
 	}

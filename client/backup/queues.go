@@ -26,6 +26,8 @@ type Queue struct {
 	// Partitions is indexed by partition number. In a missing partition, all records are
 	// unfinished.
 	Partitions []QueuePartition `json:"partitions"`
+	// ConsumersOnly means that only Kafka consumers receive the records of this topic.
+	ConsumersOnly bool `json:"consumers_only,omitempty"`
 }
 
 // QueuePartition is the delivery state of a queue in one partition. It can extend beyond the
@@ -179,7 +181,8 @@ func (u *pointInTimeResolver) useEarlierQueues(view, before, after *Manifest) (n
 
 		for _, later := range after.queuesOf(t.ID) {
 			if !slices.ContainsFunc(t.Queues, func(q Queue) bool { return q.Name == later.Name }) {
-				t.Queues = append(t.Queues, Queue{Name: later.Name, Settings: later.Settings})
+				later.Partitions = nil
+				t.Queues = append(t.Queues, later)
 				restarted = append(restarted, later.Name)
 			}
 		}

@@ -32,7 +32,9 @@ func TestManifestWithQueuesRoundTrips(t *testing.T) {
 		var queues []Queue
 		for i := range 1000 {
 			settings := map[string]string{"share.retry.backoff.ms": "0"}
-			queues = append(queues, Queue{fmt.Sprintf("%s%03d", prefix, i), settings, []QueuePartition{{}}})
+			queues = append(queues, Queue{
+				Name: fmt.Sprintf("%s%03d", prefix, i), Settings: settings, Partitions: []QueuePartition{{}},
+			})
 		}
 
 		encoded, err := manifestWithQueues(queues...).encode()

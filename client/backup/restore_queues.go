@@ -71,7 +71,7 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	if err != nil {
 		return err
 	}
-	if err := s.addTopicIfMissing(ctx, topic, q.Name, states); err != nil {
+	if err := s.addTopicIfMissing(ctx, topic, q, states); err != nil {
 		return err
 	}
 
@@ -179,10 +179,10 @@ func (s *queueRestorer) clampDeliveryState(
 // addTopicIfMissing starts each partition at its first unfinished or dead record. A worker that
 // is still running therefore cannot receive the finished records before that one.
 func (s *queueRestorer) addTopicIfMissing(
-	ctx context.Context, topic *Restored, queue string, states []*multiraftv1.RestoreQueuePartitionRequest,
+	ctx context.Context, topic *Restored, q Queue, states []*multiraftv1.RestoreQueuePartitionRequest,
 ) error {
 	reads := func(name string) bool {
-		return slices.ContainsFunc(s.existing[queue].GetTopics(), func(t *multiraftv1.QueueTopic) bool {
+		return slices.ContainsFunc(s.existing[q.Name].GetTopics(), func(t *multiraftv1.QueueTopic) bool {
 			return t.GetName() == name
 		})
 	}
@@ -201,7 +201,9 @@ func (s *queueRestorer) addTopicIfMissing(
 	ctx, cancel := withTimeout(ctx, s.options.Timeout)
 	defer cancel()
 
-	return s.client.Queues().Reset(ctx, &multiraftv1.ResetQueueRequest{Group: queue, Topic: topic.As, Offsets: offsets})
+	return s.client.Queues().Reset(ctx, &multiraftv1.ResetQueueRequest{
+		Group: q.Name, Topic: topic.As, Offsets: offsets, ConsumersOnly: q.ConsumersOnly,
+	})
 }
 
 func firstUnfinishedOrDead(state *multiraftv1.RestoreQueuePartitionRequest) int64 {

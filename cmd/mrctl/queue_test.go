@@ -138,6 +138,20 @@ func TestQueueUsageErrors(t *testing.T) {
 	f.want("queue list", 1, "mrctl cluster finalize")
 }
 
+func TestQueuePauseAndDelay(t *testing.T) {
+	withQueueFixture(t, 1, func(f *queueFixture) {
+		f.want("queue create q --topic t", 0)
+		f.want("queue pause q", 0, "PAUSED")
+		f.want("queue create q --topic t", 0, "EXISTS")
+		f.want("queue describe q", 0, "mrctl queue resume q")
+		f.want("queue resume q", 0, "RESUMED")
+		f.want("queue pause missing", 1, "missing")
+
+		f.want("produce t --delay 400d", 2, "365 days")
+		f.want("queue work q --retry-delay 75 -- true", 2, "duration")
+	})
+}
+
 func TestQueueDeadAndRetry(t *testing.T) {
 	withQueueFixture(t, 1, func(f *queueFixture) {
 		f.append(numberedLines(1200) + "a\tb" + strings.Repeat("é", 200))
@@ -145,7 +159,7 @@ func TestQueueDeadAndRetry(t *testing.T) {
 		f.reject(1, 2, 5, 1200)
 
 		f.want("queue dead q", 0, "é...",
-			`VALUE t 0 1 1 rejected - 1 t 0 2 1 rejected - 2 t 0 5 1 rejected - 5 t 0 1200 1 rejected - a\tb`)
+			`REASON t 0 1 1 rejected - 1 - t 0 2 1 rejected - 2 - t 0 5 1 rejected - 5 - t 0 1200 1 rejected - a\tb`)
 		f.want("queue dead q -o json", 0, strings.Repeat("é", 200),
 			`{"topic":"t","attempt":1,"cause":"rejected","partition":0,"offset":5,`)
 		f.want("queue dead q --partition 2", 1, "no such topic or partition")

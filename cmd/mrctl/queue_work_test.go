@@ -189,14 +189,35 @@ func TestQueueWorkStopsCleanlyOnHangup(t *testing.T) {
 	s.run("kill $!; wait $!")
 }
 
-// The record is larger than a pipe's buffer.
-func TestQueueWorkInputOutlivesWorker(t *testing.T) {
+// The FIFO reaches its end only when the command is dead.
+func TestQueueWorkCommandDiesWithWorker(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("other systems pass the input through a pipe")
+		t.Skip("other systems have no signal for the death of the parent")
 	}
 
 	s := startQueueShell(t)
-	s.append(strings.Repeat("x", 300_000) + "\n")
-	s.run(`mrctl queue create q --topic t
-		mrctl queue work q -- sh -c 'kill -KILL $PPID; wc -c' | cat`, "300000")
+	s.append("job\n")
+	s.run(`mrctl queue create q --topic t; mkfifo held
+		mrctl queue work q -- sh -c 'exec 3> held; kill -KILL $PPID; exec sleep 200' &
+		cat held`)
+}
+
+func TestQueueWorkStopsChildrenOfFailedAttempt(t *testing.T) {
+	s := startQueueShell(t)
+	s.append("job\n")
+	s.run(`mrctl queue create q --topic t --attempts 1; mkfifo ready cleaned
+		echo 'trap "sleep 0.3; echo clean > cleaned; exit" TERM; sleep 200 & : > ready; wait' > child
+		mrctl queue work q -- sh -c 'sh child & cat ready; exit 3' &
+		cat cleaned`, "clean")
+	s.awaitCounts("q", idleCounts(1))
+	s.run("kill $!; wait $!; mrctl queue dead q", "exit status 3")
+}
+
+func TestQueueWorkDelays(t *testing.T) {
+	s := startQueueShell(t)
+	s.run(`mrctl queue create q --topic t --backoff 0 --backoff-max 0
+		echo 0 | mrctl produce t --delay 1h; echo 75 | mrctl produce t
+		mrctl queue work q --retry-delay 75=1h -- sh -c 'exit "$(cat)"' &`)
+	s.awaitCounts("q", `"total":{"waiting":0,"locked":0,"delayed":2,`)
+	s.run("kill $!; wait $!")
 }

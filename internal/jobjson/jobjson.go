@@ -16,6 +16,7 @@ type Fields struct {
 	Receipt    string `json:"receipt,omitempty"`
 	LockMillis uint32 `json:"lock_ms,omitempty"`
 	DeadCause  string `json:"cause,omitempty"`
+	Reason     string `json:"reason,omitempty"` // of a dead record's last failure
 }
 
 // Write writes the fields and the record as one JSON object on one line.

@@ -83,7 +83,7 @@ type deadPrinter struct {
 func (d *deadPrinter) printAll(ctx context.Context, partitions []*multiraftv1.QueuePartition) error {
 	d.table = tabwriter.NewWriter(d.Stdout, 0, 4, 2, ' ', 0)
 	if d.OutputFormat != "json" {
-		fmt.Fprintln(d.table, "TOPIC\tPARTITION\tOFFSET\tATTEMPTS\tCAUSE\tKEY\tVALUE")
+		fmt.Fprintln(d.table, "TOPIC\tPARTITION\tOFFSET\tATTEMPTS\tCAUSE\tKEY\tVALUE\tREASON")
 	}
 
 	var err error
@@ -155,12 +155,15 @@ func (d *deadPrinter) printRanges(
 func (d *deadPrinter) printRecord(p *multiraftv1.QueuePartition, in *multiraftv1.QueueRange, r *client.Record) error {
 	cause := output.EnumName(in.GetCause(), "DEAD_CAUSE_")
 	if d.OutputFormat == "json" {
-		fields := jobjson.Fields{Topic: p.GetTopic(), Attempt: int(in.GetAttempts()), DeadCause: cause}
+		fields := jobjson.Fields{
+			Topic: p.GetTopic(), Attempt: int(in.GetAttempts()), DeadCause: cause, Reason: in.GetReason(),
+		}
 		return jobjson.Write(d.Stdout, fields, p.GetPartition(), r)
 	}
 
-	fmt.Fprintf(d.table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\n",
-		p.GetTopic(), p.GetPartition(), r.Offset, in.GetAttempts(), cause, formatCell(r.Key), formatCell(r.Value))
+	fmt.Fprintf(d.table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%s\n",
+		p.GetTopic(), p.GetPartition(), r.Offset, in.GetAttempts(), cause, formatCell(r.Key), formatCell(r.Value),
+		formatCell([]byte(in.GetReason())))
 	d.rows++
 	if d.rows%bufferedRowsMax == 0 {
 		return d.table.Flush()

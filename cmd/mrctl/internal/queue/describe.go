@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -70,6 +71,8 @@ type queueDescription struct {
 	Settings   map[string]string      `json:"settings"` // includes the defaults
 	Total      *counts                `json:"total"`    // null if any partition is unavailable
 	Partitions []partitionDescription `json:"partitions"`
+	// Notes says why records are not delivered.
+	Notes []string `json:"notes,omitempty"`
 }
 
 type partitionDescription struct {
@@ -78,6 +81,7 @@ type partitionDescription struct {
 	*counts                // nil if Error is set
 	Error           string `json:"error,omitempty"`
 	DeadLetterError string `json:"dead_letter_error,omitempty"`
+	AtRangeLimit    bool   `json:"at_range_limit,omitempty"`
 }
 
 // counts holds the numbers of a multiraftv1.QueuePartition, or their sums.
@@ -124,8 +128,8 @@ func newDescribeCommand(o *cli.Options) *cobra.Command {
 		Short: "Show a queue's settings, and its waiting, locked, delayed and dead records",
 		Long: `Show a queue's main settings, and count its records in each partition.
 
-WAITING records need a worker, LOCKED records have one, and DELAYED records wait for a
-retry. OLDEST is the age of the oldest of those. DEAD records are no longer delivered.
+WAITING records need a worker, LOCKED records have one, and DELAYED records are not
+due yet. OLDEST is the age of the oldest of those. DEAD records are no longer delivered.
 With -o json, the output has all settings. If a partition is unavailable, mrctl prints
 the others and exits with code 1.`,
 		Example: cli.FormatExamples("mrctl queue describe mailer"),
@@ -151,12 +155,15 @@ func newQueueDescription(resp *multiraftv1.DescribeQueueResponse, now time.Time)
 		Settings:     map[string]string{},
 		Total:        &counts{},
 		Partitions:   []partitionDescription{},
+		Notes:        deliveryNotes(q),
 	}
 	maps.Copy(d.Settings, q.GetDefaults())
 	maps.Copy(d.Settings, q.GetSettings())
 
 	for _, p := range resp.GetPartitions() {
-		row := partitionDescription{p.GetTopic(), p.GetPartition(), nil, p.GetError(), p.GetDeadLetterError()}
+		row := partitionDescription{
+			p.GetTopic(), p.GetPartition(), nil, p.GetError(), p.GetDeadLetterError(), p.GetAtRangeLimit(),
+		}
 		if row.Error == "" {
 			row.counts = &counts{}
 			row.add(p, now)
@@ -169,6 +176,28 @@ func newQueueDescription(resp *multiraftv1.DescribeQueueResponse, now time.Time)
 		d.Total = nil
 	}
 	return d
+}
+
+func deliveryNotes(q *multiraftv1.Queue) (notes []string) {
+	addTopic := func(topic string) string {
+		return quote.Command("mrctl queue alter %s --add-topic %s", q.GetGroup(), topic)
+	}
+
+	if queuecontrol.IsPaused(q.GetSettings()) {
+		notes = append(notes, "the queue is paused; to continue, run "+
+			quote.Command("mrctl queue resume %s", q.GetGroup()))
+	}
+	for _, topic := range q.GetRecreatedTopics() {
+		notes = append(notes, fmt.Sprintf("topic %s was deleted and created again; to read the new one, run %s",
+			topic, addTopic(topic)))
+	}
+	for _, t := range q.GetTopics() {
+		if t.GetConsumersOnly() {
+			notes = append(notes, fmt.Sprintf("only Kafka consumers read topic %s; for all workers, run %s",
+				t.GetName(), addTopic(t.GetName())))
+		}
+	}
+	return notes
 }
 
 func (d *queueDescription) writeText(w io.Writer) {
@@ -186,6 +215,9 @@ func (d *queueDescription) writeText(w io.Writer) {
 		fmt.Fprintf(w, "TOTAL\t-\t%s\n", d.Total.formatCells())
 	}
 
+	for _, note := range d.Notes {
+		fmt.Fprintln(w, quote.Printable(note))
+	}
 	for _, p := range d.Partitions {
 		for _, note := range p.notes() {
 			fmt.Fprintf(w, "%s/%d: %s\n", p.Topic, p.Partition, quote.Printable(note))
@@ -199,6 +231,10 @@ func (p *partitionDescription) notes() (notes []string) {
 		return []string{p.Error}
 	}
 
+	if p.AtRangeLimit {
+		notes = append(notes, "no new records are delivered, because too many are unfinished or dead; "+
+			"see mrctl cluster health")
+	}
 	if p.DeadLetterError != "" {
 		notes = append(notes, "cannot write dead letters: "+p.DeadLetterError)
 	}
@@ -206,7 +242,7 @@ func (p *partitionDescription) notes() (notes []string) {
 		notes = append(notes, fmt.Sprint("records moved to the dead-letter topic: ", p.DeadLettered))
 	}
 	if p.DeadDropped > 0 {
-		notes = append(notes, fmt.Sprint("dead records dropped by a limit, retention or compaction: ", p.DeadDropped))
+		notes = append(notes, fmt.Sprint("dead records dropped by retention or compaction: ", p.DeadDropped))
 	}
 	if p.Deleted > 0 {
 		notes = append(notes, fmt.Sprint("unfinished records deleted from the topic: ", p.Deleted))

@@ -31,12 +31,13 @@ const killDelay = 3 * time.Second
 
 // jobRunner starts one process per job.
 type jobRunner struct {
-	queue          string
-	args           []string
-	sendsJSON      bool
-	stdout, stderr io.Writer
-	hasSucceeded   atomic.Bool
-	firstUnstarted atomic.Value // the location of the first job that exited with 126 or 127
+	queue           string
+	args            []string
+	sendsJSON       bool
+	stdout, stderr  io.Writer
+	delayByExitCode map[int]time.Duration
+	hasSucceeded    atomic.Bool
+	firstUnstarted  atomic.Value // the location of the first job that exited with 126 or 127
 }
 
 // checkExecutable finds most commands that cannot start before any record is locked.
@@ -91,12 +92,15 @@ func (r *jobRunner) run(ctx context.Context, job client.Job) error {
 	)
 
 	err = runInProcessGroup(cmd)
-	switch code := cmd.ProcessState.ExitCode(); {
+	code := cmd.ProcessState.ExitCode()
+	switch delay, hasDelay := r.delayByExitCode[code]; {
 	case err == nil, errors.Is(err, exec.ErrWaitDelay): // a background process may still hold stdin
 		r.hasSucceeded.Store(true)
 		return nil
 	case ctx.Err() != nil:
 		return err
+	case hasDelay:
+		return client.RetryAfter(delay, err)
 	case code == exitReject:
 		return fmt.Errorf("%w: %w", client.ErrRejectJob, err)
 	case cmd.Process == nil, (code == exitNotExecutable || code == exitNotFound) && r.isCommandAtFault(job):

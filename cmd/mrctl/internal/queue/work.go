@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -15,17 +16,20 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 )
 
 type workOptions struct {
 	*cli.Options
 	parallel                    number
 	jobTimeout, shutdownTimeout time.Duration
+	failurePauseMax             time.Duration
 	stdinFormat                 string
+	delayByExitCode             map[int]time.Duration
 }
 
 func newWorkCommand(o *cli.Options) *cobra.Command {
-	w := &workOptions{Options: o, parallel: number{value: 1}}
+	w := &workOptions{Options: o, parallel: number{value: 1}, delayByExitCode: map[int]time.Duration{}}
 	cmd := &cobra.Command{
 		Use:   "work QUEUE [flags] -- COMMAND [ARGUMENT]...",
 		Short: "Run a command for each record of a queue",
@@ -38,7 +42,7 @@ MULTIRAFT_JOB_OFFSET and MULTIRAFT_JOB_ATTEMPT. A record can be delivered more t
 Exit code 0 accepts the record, and 65 rejects it without further attempts. Any other
 result is a failed attempt. If the command cannot start, mrctl returns the record to the
 queue and exits. It also does so if two records end with exit code 126 or 127 before any
-job has succeeded.
+job has succeeded. After five consecutive failures, it slows down until a job succeeds.
 
 On SIGTERM, SIGHUP or Ctrl-C, mrctl waits up to --shutdown-timeout for the running
 commands. It then kills them, and returns their records without counting the attempt.`,
@@ -61,9 +65,29 @@ commands. It then kills them, and returns their records without counting the att
 		"kill a command after this time, and count the attempt as failed; 0 means no limit")
 	cliutil.DurationVar(f, &w.shutdownTimeout, "shutdown-timeout", client.DefaultShutdownTimeout,
 		"how long running commands may continue after SIGTERM or Ctrl-C")
+	cliutil.DurationVar(f, &w.failurePauseMax, "failure-pause-max", client.DefaultFailurePauseMax,
+		"longest pause between jobs while they keep failing; 0 means no pause")
+	f.Func("retry-delay", "retry a job after this time instead of the backoff if it exits with this code, given as "+
+		"`CODE=DURATION`; can be repeated", w.addRetryDelay)
 	f.StringVar(&w.stdinFormat, "stdin", "value",
 		"`format` of the command's input: value, or json for the record with its key and headers")
 	return cmd
+}
+
+func (w *workOptions) addRetryDelay(text string) error {
+	codeText, delayText, _ := strings.Cut(text, "=")
+	code, err := strconv.Atoi(strings.TrimSpace(codeText))
+	if err != nil || code < 1 || code > 255 || code == exitReject {
+		return errors.New("want an exit code from 1 to 255 except 65, and a duration, as in 75=10m")
+	}
+
+	delay, err := cliutil.ParseDuration(delayText)
+	if err == nil && (delay < 0 || delay > queuecontrol.DelayMax) {
+		return errors.New("the delay must be from 0 to 365 days")
+	}
+
+	w.delayByExitCode[code] = delay
+	return err
 }
 
 func (w *workOptions) validate(cmd *cobra.Command, args []string) error {
@@ -76,6 +100,8 @@ func (w *workOptions) validate(cmd *cobra.Command, args []string) error {
 		return fmt.Errorf("--parallel must be between 1 and %d", client.ParallelJobsMax)
 	case w.jobTimeout < 0 || w.shutdownTimeout < 0:
 		return errors.New("--job-timeout and --shutdown-timeout must not be negative")
+	case w.failurePauseMax < 0:
+		return errors.New("--failure-pause-max must not be negative")
 	case w.stdinFormat != "value" && w.stdinFormat != "json":
 		return fmt.Errorf("--stdin must be value or json, not %q", w.stdinFormat)
 	}
@@ -112,16 +138,18 @@ func (w *workOptions) work(ctx context.Context, queue string, args []string) err
 	defer unregister()
 
 	r := &jobRunner{
-		queue:     queue,
-		args:      args,
-		sendsJSON: w.stdinFormat == "json",
-		stdout:    w.Stdout.Writer,
-		stderr:    w.RawStderr,
+		queue:           queue,
+		args:            args,
+		sendsJSON:       w.stdinFormat == "json",
+		stdout:          w.Stdout.Writer,
+		stderr:          w.RawStderr,
+		delayByExitCode: w.delayByExitCode,
 	}
 	cfg := client.WorkConfig{ // here, 0 would select the default
 		Parallel:        int(w.parallel.value),
 		JobTimeout:      cmp.Or(w.jobTimeout, -1),
 		ShutdownTimeout: cmp.Or(w.shutdownTimeout, -1),
+		FailurePauseMax: cmp.Or(w.failurePauseMax, -1),
 	}
 	return errors.Join(c.WorkWith(ctx, queue, cfg, r.run), c.Close())
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -57,6 +58,9 @@ type appendOptions struct {
 
 	keyEncoding, valueEncoding partEncoding
 	registryURL                string
+
+	delay   time.Duration
+	headers []client.Header // of every record
 }
 
 const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
@@ -110,6 +114,11 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 			if err := a.loadEncoders(cmd.Context()); err != nil {
 				return err
 			}
+			if cmd.Flags().Changed("delay") {
+				if err := a.WithClient(cmd, a.addDelayHeader); err != nil {
+					return err
+				}
+			}
 			if cmd.Flags().Changed("at") {
 				return a.runConditional(cmd)
 			}
@@ -141,6 +150,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&a.otlpEndpoint, "otlp-endpoint", "",
 		"with --trace, export mrctl's own spans to this OTLP `endpoint` (default: "+
 			"from the OTEL_* environment variables, if set)")
+	cliutil.DurationVar(f, &a.delay, "delay", 0, "let queues deliver the records only after this time")
 	a.bindEncodingFlags(f)
 	cliutil.SetUnexpectedArgHint(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
 	return cmd
@@ -162,6 +172,8 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		return cli.UsageError(fmt.Errorf("--input must be bytes or text, not %q", a.inputFormat))
 	case f.Changed("otlp-endpoint") && !a.tracingEnabled:
 		return cli.UsageError(errors.New("--otlp-endpoint requires --trace"))
+	case a.delay < 0 || a.delay > queuecontrol.DelayMax:
+		return cli.UsageError(errors.New("--delay must be from 0 to 365 days"))
 	case a.recordsPerSecond < 0 || a.batchBytes < 0:
 		return cli.UsageError(errors.New("--rate and --batch-bytes must not be negative"))
 	}
@@ -176,6 +188,12 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
 	}
 	return cli.UsageError(cmp.Or(err, a.validateEncodingFlags(cmd.Flags())))
+}
+
+func (a *appendOptions) addDelayHeader(ctx context.Context, c *client.Client) error {
+	header, err := c.Queues().DelayHeader(ctx, a.delay)
+	a.headers = append(a.headers, header)
+	return err
 }
 
 // run appends records until stdin ends, a permanent error occurs, or the command is interrupted.

@@ -161,7 +161,7 @@ func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error)
 }
 
 func (a *appendOptions) recordFromLine(line []byte) client.Record {
-	r := client.Record{Value: line}
+	r := client.Record{Value: line, Headers: a.headers}
 	if a.keyFlagGiven {
 		r.Key = []byte(a.key)
 	} else if a.keySeparator != "" {
