@@ -121,7 +121,10 @@ func (p *httpHandlers) newConsole() *console.Console {
 // httpAPIHandler returns the handler of the HTTP API. Call it only after the services have been
 // created.
 func (h *sharedNodeState) httpAPIHandler() http.Handler {
-	h.httpAPIOnce.Do(func() { h.httpAPI = httpapi.New(h.grpcServices.Inside()) })
+	h.httpAPIOnce.Do(func() {
+		_, openFilesMax := memoryAndOpenFileLimits()
+		h.httpAPI = httpapi.NewWithReceiveLimit(h.grpcServices.Inside(), httpReceiveLimit(openFilesMax))
+	})
 	return h.httpAPI
 }
 

@@ -17,7 +17,7 @@ const (
 	// The connection limit is a fraction of the open file limit, within these bounds. Applications
 	// often start together, and each connects to the schema registry.
 	httpConnectionsMin        = 128
-	httpConnectionsMax        = 1024
+	httpConnectionsMax        = 2048
 	fileLimitToHTTPLimitRatio = 8
 )
 
@@ -34,9 +34,18 @@ type httpConnLimiter struct {
 	lastIdleSequence   uint64
 }
 
+func httpConnectionLimit(openFilesMax uint64) int {
+	return int(min(max(openFilesMax/fileLimitToHTTPLimitRatio, httpConnectionsMin), httpConnectionsMax))
+}
+
+// httpReceiveLimit leaves at least 80 connections for other requests, such as acknowledgements.
+func httpReceiveLimit(openFilesMax uint64) int {
+	connections := httpConnectionLimit(openFilesMax)
+	return min(connections-80, connections*3/4)
+}
+
 func newHTTPConnLimiter(openFilesMax uint64) *httpConnLimiter {
-	limit := min(max(openFilesMax/fileLimitToHTTPLimitRatio, httpConnectionsMin), httpConnectionsMax)
-	return &httpConnLimiter{limit: int(limit), idleSequenceByConn: map[net.Conn]uint64{}}
+	return &httpConnLimiter{limit: httpConnectionLimit(openFilesMax), idleSequenceByConn: map[net.Conn]uint64{}}
 }
 
 // onStateChange tracks a connection's state and enforces the connection limit. It is the

@@ -118,6 +118,9 @@ var successMessages = map[string]string{
 	"undeleted-no-acls": "The topic was undeleted. The ACLs for its former name were not moved, " +
 		"because you may not change ACLs.",
 	"group-deleted":    "The consumer group was deleted.",
+	"queue-paused":     "The queue was paused.",
+	"queue-resumed":    "The queue was resumed.",
+	"queue-retried":    "The dead records are available again.",
 	"user-created":     "The user was created.",
 	"password-changed": "The password was changed.",
 	"user-deleted":     "The user and its ACLs were deleted.",

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -14,6 +15,7 @@ type queuePage struct {
 	Total                 *multiraftv1.QueuePartition
 	Partitions            pagedList[queuePartitionRow]
 	UnavailablePartitions int
+	IsPaused, CanModify   bool
 }
 
 type queuePartitionRow struct{ *multiraftv1.QueuePartition }
@@ -40,6 +42,9 @@ func (c *Console) serveQueue(_ http.ResponseWriter, r *http.Request, v *visitor)
 	}
 
 	page := queuePage{Queue: resp.GetQueue(), Total: &multiraftv1.QueuePartition{}}
+	page.IsPaused = queuecontrol.IsPaused(page.Queue.GetSettings())
+	page.CanModify = v.hasDataAndAdminAccess
+
 	var rows []queuePartitionRow
 	for _, p := range resp.GetPartitions() {
 		rows = append(rows, queuePartitionRow{p})
@@ -67,5 +72,6 @@ func (q *queuePage) addToTotal(p *multiraftv1.QueuePartition) {
 	q.Total.DeadLettered += p.GetDeadLettered()
 	q.Total.DeadDropped += p.GetDeadDropped()
 	q.Total.Deleted += p.GetDeleted()
+	q.Total.AtRangeLimit = q.Total.GetAtRangeLimit() || p.GetAtRangeLimit()
 	q.Total.DeadLetterError = cmp.Or(q.Total.GetDeadLetterError(), p.GetDeadLetterError())
 }

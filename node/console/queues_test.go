@@ -61,5 +61,17 @@ func TestQueuePagesEscapeNamesAndEnforceACLs(t *testing.T) {
 		check("ada:pw", 403, path, "", "Waiting")
 		check("bob:pw", 200, "/queues", escaped, "salaries")
 		check("bob:pw", 200, path, "Waiting</dt><dd>0<", "salaries")
+
+		query := strings.TrimPrefix(path, "/queue")
+		r.assertPageContains(403, "", "/pause-queue"+query, url.Values{})
+		r.userAndPassword = "root:secret"
+		for _, step := range [][3]string{
+			{"/pause-queue", "Resume queue", "Pause queue"},
+			{"/resume-queue", "Pause queue", "Paused."},
+			{"/retry-queue", "Waiting</dt><dd>3<", "Retry dead records"},
+		} {
+			r.assertPageContains(200, "", step[0]+query, url.Values{})
+			check("root:secret", 200, path, step[1], step[2])
+		}
 	})
 }

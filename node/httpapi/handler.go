@@ -21,9 +21,9 @@ import (
 const (
 	concurrentAppendsMax = 32
 	concurrentReadsMax   = 32
-	// All concurrent requests together must stay below the lowest HTTP connection limit, which is
-	// 128.
-	concurrentReceivesMax = 48
+	// concurrentJobWritesMax limits the responses of receives that are larger than smallJobsBytesMax.
+	concurrentJobWritesMax = 48
+	smallJobsBytesMax      = 16 << 10
 
 	bodyBytesMax  = 8 << 20 // each record is also subject to the node's record size limit
 	batchBytesMax = 8 << 20 // the same limit that the node applies to any record batch
@@ -37,18 +37,25 @@ type Handler struct {
 	queueClient multiraftv1.QueueServiceClient
 
 	appendSemaphore, readSemaphore, receiveSemaphore chan struct{} // limit concurrent requests
+	jobWriteSemaphore                                chan struct{}
 }
 
 // New returns a handler that calls the log, admin and queue services through conn.
 func New(conn grpc.ClientConnInterface) *Handler {
+	return NewWithReceiveLimit(conn, concurrentJobWritesMax)
+}
+
+// NewWithReceiveLimit is like New, but sets the limit on concurrent receives, which mostly wait.
+func NewWithReceiveLimit(conn grpc.ClientConnInterface, receivesMax int) *Handler {
 	h := &Handler{
-		mux:              http.NewServeMux(),
-		logClient:        multiraftv1.NewLogServiceClient(conn),
-		adminClient:      multiraftv1.NewAdminServiceClient(conn),
-		queueClient:      multiraftv1.NewQueueServiceClient(conn),
-		appendSemaphore:  make(chan struct{}, concurrentAppendsMax),
-		readSemaphore:    make(chan struct{}, concurrentReadsMax),
-		receiveSemaphore: make(chan struct{}, concurrentReceivesMax),
+		mux:               http.NewServeMux(),
+		logClient:         multiraftv1.NewLogServiceClient(conn),
+		adminClient:       multiraftv1.NewAdminServiceClient(conn),
+		queueClient:       multiraftv1.NewQueueServiceClient(conn),
+		appendSemaphore:   make(chan struct{}, concurrentAppendsMax),
+		readSemaphore:     make(chan struct{}, concurrentReadsMax),
+		receiveSemaphore:  make(chan struct{}, receivesMax),
+		jobWriteSemaphore: make(chan struct{}, concurrentJobWritesMax),
 	}
 	for _, route := range h.routes() {
 		h.mux.Handle(route.pattern, route)
@@ -69,9 +76,12 @@ func (h *Handler) routes() []route {
 		{"POST /v1/queues/{queue}/receive", []string{"wait", "limit"},
 			limitConcurrency(h.receiveSemaphore, h.serveReceive)},
 		h.acknowledgeRoute("accept", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_ACCEPT),
-		h.acknowledgeRoute("release", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RELEASE),
-		h.acknowledgeRoute("reject", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_REJECT),
+		h.acknowledgeRoute("release", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RELEASE, "delay", "reason"),
+		h.acknowledgeRoute("return", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RETURN, "delay"),
+		h.acknowledgeRoute("reject", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_REJECT, "reason"),
 		h.acknowledgeRoute("renew", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RENEW),
+		h.pauseRoute("pause", true),
+		h.pauseRoute("resume", false),
 	}
 }
 

@@ -60,3 +60,14 @@ func TestUnknownParametersListedInHeader(t *testing.T) {
 		}
 	}
 }
+
+func TestHandlerLimitsReceives(t *testing.T) {
+	h := NewWithReceiveLimit(nil, 1)
+	h.receiveSemaphore <- struct{}{}
+
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/queues/q/receive", nil))
+	if w.Code != http.StatusTooManyRequests || !strings.Contains(w.Body.String(), "limit 1") {
+		t.Errorf("receive = %d %s, want 429 with the limit", w.Code, w.Body)
+	}
+}

@@ -11,10 +11,13 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/internal/jobjson"
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -56,12 +59,43 @@ func (h *Handler) serveReceive(w http.ResponseWriter, r *http.Request, q url.Val
 		return
 	}
 
+	if proto.Size(resp) > smallJobsBytesMax {
+		select {
+		case h.jobWriteSemaphore <- struct{}{}:
+			defer func() { <-h.jobWriteSemaphore }()
+		default:
+			h.returnJobs(w, r, resp.GetRecords())
+			return
+		}
+	}
+
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	for _, record := range resp.GetRecords() {
 		if err := writeJob(w, record, resp.GetLockMs()); err != nil {
 			return // the client has disconnected, and the locks will expire
 		}
 	}
+}
+
+// returnJobs rejects a receive whose records would wait in memory behind slow clients.
+func (h *Handler) returnJobs(w http.ResponseWriter, r *http.Request, records []*multiraftv1.QueueRecord) {
+	var calls errgroup.Group
+	for _, record := range records {
+		calls.Go(func() error {
+			_, err := h.queueClient.Acknowledge(r.Context(), &multiraftv1.AcknowledgeRequest{
+				Group:   r.PathValue("queue"),
+				Receipt: record.GetReceipt(),
+				Action:  multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RETURN,
+			})
+			return err
+		})
+	}
+
+	if err := calls.Wait(); err != nil {
+		writeError(w, r, err)
+		return
+	}
+	Reject(w, r, "this node is sending too many large jobs; retry later", http.StatusTooManyRequests)
 }
 
 func parseReceiveRequest(q url.Values) (*multiraftv1.ReceiveRequest, error) {
@@ -106,8 +140,8 @@ type renewResponse struct {
 
 // acknowledgeRoute returns the endpoint that applies action to the receipt in the request body. It
 // uses the slots of appends, so that waiting receives cannot keep a worker from finishing a job.
-func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAction) route {
-	serve := func(w http.ResponseWriter, r *http.Request, _ url.Values) {
+func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAction, parameters ...string) route {
+	serve := func(w http.ResponseWriter, r *http.Request, q url.Values) {
 		body, ok := readDecodedBody(w, r)
 		if !ok {
 			return
@@ -120,6 +154,17 @@ func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAc
 		}
 
 		req := &multiraftv1.AcknowledgeRequest{Group: r.PathValue("queue"), Receipt: receipt, Action: action}
+		req.Reason = strings.ToValidUTF8(q.Get("reason"), "\uFFFD")
+		if q.Has("delay") {
+			delay, err := units.ParseDuration(q.Get("delay"))
+			if err != nil {
+				writeBadRequest(w, "invalid parameter delay=%.100q: use a duration with a unit, such as 10m",
+					q.Get("delay"))
+				return
+			}
+			req.DelayMs = new(delay.Milliseconds())
+		}
+
 		resp, err := h.queueClient.Acknowledge(r.Context(), req)
 		switch {
 		case status.Code(err) == codes.Aborted: // an unknown outcome, reported as for an append
@@ -131,6 +176,20 @@ func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAc
 		default:
 			w.WriteHeader(http.StatusNoContent)
 		}
+	}
+
+	return route{"POST /v1/queues/{queue}/" + name, parameters, limitConcurrency(h.appendSemaphore, serve)}
+}
+
+// pauseRoute returns the endpoint that stops or resumes the deliveries of a queue.
+func (h *Handler) pauseRoute(name string, isPaused bool) route {
+	serve := func(w http.ResponseWriter, r *http.Request, _ url.Values) {
+		_, err := h.queueClient.AlterQueue(r.Context(), queuecontrol.NewPauseRequest(r.PathValue("queue"), isPaused))
+		if err != nil {
+			writeError(w, r, err)
+			return
+		}
+		w.WriteHeader(http.StatusNoContent)
 	}
 
 	return route{"POST /v1/queues/{queue}/" + name, nil, limitConcurrency(h.appendSemaphore, serve)}

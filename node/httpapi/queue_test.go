@@ -91,7 +91,7 @@ func TestQueueChecksRequests(t *testing.T) {
 
 // Waiting receives must block no other request, and must lock nothing after their clients have
 // left.
-func TestQueueLimitsWaitingReceives(t *testing.T) {
+func TestQueueWaitingReceivesBlockNothing(t *testing.T) {
 	withEmptyQueue(t, func(t *testing.T, s *httpAPIFixture) {
 		s.addJob("first")
 		receipt := s.receive("first")
@@ -100,7 +100,7 @@ func TestQueueLimitsWaitingReceives(t *testing.T) {
 		defer disconnect()
 
 		var waiting sync.WaitGroup
-		for range 48 {
+		for range 40 {
 			req, err := http.NewRequestWithContext(ctx, "POST", s.baseURL+queuePath+"receive?wait=1m",
 				strings.NewReader("{}"))
 			must(t, err)
@@ -112,7 +112,7 @@ func TestQueueLimitsWaitingReceives(t *testing.T) {
 		}
 
 		testkit.AdvanceClock(t, time.Second)
-		s.assertResponse("POST", queuePath+"receive", "", 429, "limit 48")
+		s.assertResponse("POST", queuePath+"receive", "", 204, "")
 		s.assertResponse("POST", queuePath+"accept", receipt, 204, "")
 
 		disconnect()

@@ -1,0 +1,57 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// queueForm returns a form that only asks for a confirmation.
+func queueForm(title, text string) func(*http.Request, *visitor) (*formPage, error) {
+	return func(r *http.Request, _ *visitor) (*formPage, error) {
+		name := r.FormValue("name")
+		cancelURL := pageURL("/queue", "name", name)
+		return &formPage{Title: title, Subject: name, Text: []string{text}, CancelURL: cancelURL}, nil
+	}
+}
+
+func (c *Console) pauseQueueAction(isPaused bool) formAction {
+	form, done := queueForm("Resume queue", "Workers receive records again."), "queue-resumed"
+	if isPaused {
+		form = queueForm("Pause queue", "Workers receive no more records. Running jobs and producers continue.")
+		done = "queue-paused"
+	}
+
+	return formAction{form, func(r *http.Request, v *visitor) (string, error) {
+		name := r.FormValue("name")
+		_, err := c.queueClient.AlterQueue(v.ctx, queuecontrol.NewPauseRequest(name, isPaused))
+		return pageURL("/queue", "name", name, "done", done), err
+	}}
+}
+
+func (c *Console) retryQueueAction() formAction {
+	form := queueForm("Retry dead records", "The dead records are delivered again, with all their attempts.")
+	return formAction{form, c.retryDeadRecords}
+}
+
+func (c *Console) retryDeadRecords(r *http.Request, v *visitor) (string, error) {
+	name := r.FormValue("name")
+	resp, err := c.queueClient.DescribeQueue(v.ctx, &multiraftv1.DescribeQueueRequest{Group: name})
+	if err != nil {
+		return "", err
+	}
+
+	for _, p := range resp.GetPartitions() {
+		if p.GetDead() == 0 && p.GetError() == "" {
+			continue
+		}
+
+		req := &multiraftv1.RetryDeadRecordsRequest{Group: name, TopicId: p.GetTopicId(), Partition: p.GetPartition()}
+		if _, err := c.queueClient.RetryDeadRecords(v.ctx, req); err != nil {
+			return "", fmt.Errorf("the retry stopped at %s/%d: %w", p.GetTopic(), p.GetPartition(), err)
+		}
+	}
+	return pageURL("/queue", "name", name, "done", "queue-retried"), nil
+}

@@ -1,0 +1,242 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// startWorker runs a worker until the test ends.
+func (q *jobQueue) startWorker(parallel int, handler client.JobHandler) {
+	ctx, stop := context.WithCancel(q.ctx)
+	result := make(chan error)
+	go func() {
+		result <- q.WorkWith(ctx, "q", client.WorkConfig{Parallel: parallel, ShutdownTimeout: -1}, handler)
+	}()
+	q.Cleanup(func() {
+		stop()
+		must(q, <-result)
+	})
+}
+
+func (q *jobQueue) wantNoJobFor(wait time.Duration) {
+	q.Helper()
+	resp, err := q.Queues().Receive(q.ctx, &multiraftv1.ReceiveRequest{Group: "q", WaitMs: uint32(wait.Milliseconds())})
+	if err != nil || len(resp.GetRecords()) > 0 {
+		q.Fatalf("Receive() = %v, %v, want no record for %v", resp, err, wait)
+	}
+}
+
+func TestQueueKeepsLocksInRollingRestarts(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		const jobs = 50
+
+		cluster, q := startJobCluster(t, 3)
+		q.create(1, 3)
+		q.produce(jobs)
+
+		var starts atomic.Int64
+		finish := make(chan struct{})
+		for range 4 {
+			q.startWorker(25, func(ctx context.Context, _ client.Job) error {
+				starts.Add(1)
+				select {
+				case <-finish:
+				case <-ctx.Done():
+				}
+				return ctx.Err()
+			})
+		}
+
+		testkit.AdvanceClock(t, 5*time.Second)
+		for _, id := range slices.Concat(cluster.IDs(), cluster.IDs()) {
+			must(t, cluster.Nodes[id].Handover(q.ctx))
+			cluster.Stop(id)
+			cluster.Start(id)
+			testkit.AdvanceClock(t, 15*time.Second)
+		}
+
+		close(finish)
+		testkit.AdvanceClock(t, 5*time.Second)
+		if state := q.state(); starts.Load() != jobs || state.GetStartOffset() != jobs {
+			t.Errorf("%d jobs started %d times, and left %v", jobs, starts.Load(), state)
+		}
+	})
+}
+
+func TestQueueSurvivesBrokenWorker(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		const jobs = 120
+
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		q.alter(&multiraftv1.AlterQueueRequest{Settings: map[string]string{"share.delivery.count.limit": "5"}})
+		q.produce(jobs)
+
+		q.startWorker(12, func(context.Context, client.Job) error {
+			testkit.AdvanceClock(t, 10*time.Second)
+			return nil
+		})
+		q.startWorker(4, func(context.Context, client.Job) error { return errors.New("broken") })
+
+		testkit.AdvanceClock(t, 2*time.Minute)
+		if state := q.state(); state.GetDead() > 5 || state.GetStartOffset() != jobs {
+			t.Errorf("state = %v, want all jobs finished, and at most 5 dead", state)
+		}
+	})
+}
+
+func TestQueueWorkerChoosesDelayAndReason(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		q.produce(1)
+
+		attempts := make(chan time.Time, 2)
+		q.startWorker(1, func(_ context.Context, job client.Job) error {
+			attempts <- time.Now()
+			if job.Attempt == 1 {
+				return client.RetryAfter(time.Minute, errors.New("rate limit"))
+			}
+			return fmt.Errorf("%w: <b>no address\nstack", client.ErrRejectJob)
+		})
+
+		first, second := <-attempts, <-attempts
+		if delay := second.Sub(first); delay < time.Minute || delay > time.Minute+3*time.Second {
+			t.Errorf("delay = %v, want a minute", delay)
+		}
+
+		testkit.AdvanceClock(t, time.Second)
+		state, err := q.Queues().DescribePartition(q.ctx, "q", q.state().GetTopicId(), 0)
+		must(t, err)
+		if r := state.GetRanges(); len(r) != 1 || r[0].GetReason() != "the job was rejected: <b>no address" {
+			t.Errorf("ranges = %v, want one with the first line of the error", r)
+		}
+	})
+}
+
+func TestQueueDeliversDueJobBehindDelayedOnes(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		const batches, batchRecords = 50, 1000
+
+		cluster, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		header, err := q.Queues().DelayHeader(q.ctx, time.Minute)
+		must(t, err)
+
+		delayed := client.Record{Headers: []client.Header{header}}
+		for range batches {
+			_, err := q.AppendOnce(q.ctx, "jobs", 0, slices.Repeat([]client.Record{delayed}, batchRecords)...)
+			must(t, err)
+		}
+		malformed := client.Record{Headers: []client.Header{{Key: header.Key, Value: []byte("soon")}}}
+		_, err = q.AppendOnce(q.ctx, "jobs", 0, delayed, malformed)
+		must(t, err)
+
+		due := q.receive(1)[0]
+		must(t, q.acknowledge(due, acceptJob))
+		if state := q.state(); due.GetOffset() != batches*batchRecords+1 || state.GetDelayed() != due.GetOffset() {
+			t.Fatalf("received offset %d and left %v, want the last record, and all others delayed",
+				due.GetOffset(), state)
+		}
+
+		cluster.Stop(1)
+		cluster.Start(1)
+		q.wantNoJobFor(40 * time.Second)
+
+		testkit.AdvanceClock(t, 20*time.Second)
+		if job := q.receive(1)[0]; job.GetOffset() != 0 || job.GetAttempt() != 1 {
+			t.Errorf("first delayed job = %v, want attempt 1 of offset 0", job)
+		}
+	})
+}
+
+func TestQueueIgnoresTopicOfStrayConsumer(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		cluster, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		_, _, err := q.CreateTopic(q.ctx, "customers", 1, 1)
+		must(t, err)
+
+		service := multiraftv1.NewQueueServiceClient(cluster.Nodes[1].grpcServices.Inside())
+		_, err = service.SubscribeQueue(access.ContextWithoutCaller(q.ctx),
+			&multiraftv1.SubscribeQueueRequest{Group: "q", Topics: []string{"customers"}})
+		must(t, err)
+		_, err = q.AppendOnce(q.ctx, "customers", 0, client.Record{})
+		must(t, err)
+		q.wantNoJobFor(5 * time.Second)
+
+		must(t, q.Queues().Reset(q.ctx, &multiraftv1.ResetQueueRequest{Group: "q", Topic: "customers"}))
+		q.wantNoJobFor(5 * time.Second)
+
+		q.alter(&multiraftv1.AlterQueueRequest{AddTopics: []string{"customers"}})
+		if job := q.receive(1)[0]; job.GetTopic() != "customers" {
+			t.Errorf("job = %v, want one of the added topic", job)
+		}
+	})
+}
+
+func TestQueueReportsRecreatedTopic(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		q.purgeTopic("jobs")
+		_, _, err := q.CreateTopic(q.ctx, "jobs", 1, 1)
+		must(t, err)
+
+		described, err := q.Queues().Describe(q.ctx, "q")
+		must(t, err)
+		received, err := q.Queues().Receive(q.ctx, &multiraftv1.ReceiveRequest{Group: "q"})
+		must(t, err)
+
+		got := slices.Concat(described.GetQueue().GetRecreatedTopics(), received.GetRecreatedTopics())
+		if !slices.Equal(got, []string{"jobs", "jobs"}) {
+			t.Errorf("recreated topics of Describe and Receive = %q, want jobs in both", got)
+		}
+	})
+}
+
+func TestQueueControlOverHTTP(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		cluster, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		q.produce(1)
+
+		httpClient := newHTTPClient(t, nil)
+		post := func(path, body string, want int) {
+			url := "http://" + cluster.Configs[1].HTTPAddr + "/v1/queues/q/" + path
+			resp, err := httpClient.Post(url, "", strings.NewReader(body))
+			if err != nil || resp.Body.Close() != nil || resp.StatusCode != want {
+				t.Errorf("POST %s = %v, %v, want status %d", path, resp, err, want)
+			}
+		}
+
+		post("pause", "", http.StatusNoContent)
+		_, openFilesMax := memoryAndOpenFileLimits()
+		var idle sync.WaitGroup
+		for range min(100, httpReceiveLimit(openFilesMax)) {
+			idle.Go(func() { post("receive?wait=5s", "", http.StatusNoContent) })
+		}
+		idle.Wait()
+		post("resume", "", http.StatusNoContent)
+
+		receipt := q.receive(1)[0].GetReceipt()
+		post("return?delay=soon", receipt, http.StatusBadRequest)
+		post("return?delay=400d", receipt, http.StatusBadRequest)
+		post("return?delay=20s", receipt, http.StatusNoContent)
+		q.wantNoJobFor(15 * time.Second)
+		q.wantJobs("0#1")
+	})
+}
