@@ -167,6 +167,9 @@ func parse(s schema.Source) (schema.Parsed, error) { return familySchema{text: s
 // NormalForm implements schema.Parsed.
 func (f familySchema) NormalForm() string { return f.text }
 
+// Text implements schema.Parsed.
+func (f familySchema) Text() (string, error) { return f.text, nil }
+
 // CheckReads implements schema.Parsed.
 func (f familySchema) CheckReads(writer schema.Parsed, _ schema.CompareOptions) []schema.Incompatibility {
 	if f.text[0] == writer.NormalForm()[0] {
