@@ -45,8 +45,9 @@ type Leader struct {
 	state  *State
 	writer writer
 
-	groups       map[uint64]*groupLeader // by subscription ID
-	lastSequence uint64
+	groups        map[uint64]*groupLeader // by subscription ID
+	lastSequence  uint64
+	fatalReceipts recentReceipts
 }
 
 // NewLeader returns a Leader that has only the locks that its predecessor has handed over.
@@ -159,7 +160,7 @@ type groupLeader struct {
 	startErr        error
 	isCappingDelays bool
 	wasAtRangeLimit bool // RangesMax withheld new records from the last fetch
-	prefersNew      bool // the last fetch delivered only retries
+	firstSource     source
 }
 
 func (g *groupLeader) settings() *Settings { return &g.subscription.Settings }

@@ -25,10 +25,15 @@ func (r *AcknowledgeReceipt) serve(g *groupLeader) {
 	case ticket.Epoch != g.state.epoch:
 		r.Fail(ErrReset)
 	case r.Action != Accept || len(holds) > 0 && isOwn(&holds[0]):
-		g.acknowledge([]Acknowledgement{{span, r.Action}}, r.Failure, isOwn, r.Reply)
+		g.acknowledge([]Acknowledgement{{span, r.Action}}, r.Failure, isOwn, func(err error) {
+			if err == nil && len(g.state.dead.overlapping(span)) > 0 && r.Action != Renew {
+				g.leader.fatalReceipts.add(r.Receipt)
+			}
+			r.Reply(err)
+		})
 	case len(holds) > 0 && holds[0].kind == committing:
 		g.serveAfterWrites(r)
-	case !isUnfinished || g.isUsed(ticket, stored):
+	case !isUnfinished || g.isUsed(ticket, stored) || g.leader.fatalReceipts.has(r.Receipt):
 		r.Fail(ErrReceiptUsed)
 	default:
 		g.commit([]change{changeOf(opAccept, span)}, r.Reply)
@@ -135,24 +140,28 @@ func (r *ReleaseAll) serve(g *groupLeader) {
 		failed = failed[:1]
 		failed[0].Span = SpanOf(failed[0].First)
 	}
-	g.failAttempts(failed)
+	g.failAttempts(failed, r.Ending)
 }
 
 func (g *groupLeader) expireLocks() {
 	now := g.host.SteadyMillis()
 	ended := g.holds.take(func(h *hold) bool { return h.kind != committing && h.deadlineMillis <= now })
 	if len(ended) > 0 {
-		g.failAttempts(slices.DeleteFunc(ended, func(h hold) bool { return h.kind != locked }))
+		g.failAttempts(slices.DeleteFunc(ended, func(h hold) bool { return h.kind != locked }), Broken)
 	}
 }
 
 // failAttempts counts the attempts of locks that have ended without an acknowledgement.
-func (g *groupLeader) failAttempts(locks []hold) {
+func (g *groupLeader) failAttempts(locks []hold, ending Ending) {
 	var changes []change
 	now := g.host.WallMillis()
 	for _, h := range locks {
 		c := g.changeFor(&h, Release, Failure{Reason: "the lock expired"}, now)
 		c.op, c.failedBy = opExpire, 0
+		if ending == Closed && h.Attempt == 1 && c.Cause != NotDead {
+			// With a limit of one attempt, a deploy would kill a prefetched record.
+			c.Cause, c.RetryMillis = NotDead, max(0, now+g.settings().BackoffMillis)
+		}
 		changes = appendChange(changes, c)
 	}
 

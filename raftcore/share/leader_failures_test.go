@@ -70,6 +70,45 @@ func TestLeaderAlternatesRetriesAndNewRecords(t *testing.T) {
 	}
 }
 
+func TestLeaderChosenDelaysStarveNothing(t *testing.T) {
+	f := newFixture(t, 3)
+	f.want(f.restore(1, Range{Span: SpanOf(0), Attempts: 1}), nil)
+	f.want(f.useReceipt(f.fetch(1, 1), Return), nil)
+
+	for _, want := range []int{1, 0, 1, 2} {
+		res := f.fetch(1, 1)
+		f.want(res.Deliveries[0].First, want)
+
+		var failure Failure
+		if want == 1 {
+			failure.DelayMillis = new(int64(1))
+		}
+		f.want(f.report(res, Return, failure), nil)
+		f.advance(1)
+	}
+}
+
+func TestLeaderKeepsLastAttemptFromFailingWorker(t *testing.T) {
+	f := newFixture(t, 1)
+	f.want(f.restore(1, Range{Span: f.log, Attempts: 4, RetryMillis: f.wall}), nil)
+	for _, want := range []string{"[]", "[{{0 1} 5}]"} {
+		f.serve(&Reserve{RecordsMax: 1, PrefersNew: true, Reply: func(res Reservation, err error) {
+			f.want([]any{res.HasAvailable, res.Deliveries, err}, []any{true, want, nil})
+		}})
+		f.advance(lastAttemptHoldMillis)
+	}
+}
+
+func TestLeaderCloseSparesFirstDelivery(t *testing.T) {
+	f := newFixture(t, 1)
+	f.sub.Settings.AttemptsMax = 1
+	for dead := range 2 {
+		f.fetch(sessionOwner, 1)
+		f.serve(&ReleaseAll{Owner: sessionOwner, Ending: Closed})
+		f.want(f.describe().Dead, dead)
+	}
+}
+
 func TestLeaderCapsDelaysInSteps(t *testing.T) {
 	const ranges = 2*cappedRangesMax + 1
 

@@ -42,36 +42,53 @@ func (r *Reserve) serve(g *groupLeader) {
 
 func (g *groupLeader) newDeadline() int64 { return g.host.SteadyMillis() + g.settings().LockMillis }
 
-// pick selects at most the given number of available offsets. Retries come first, except after a
-// fetch that had only retries, so neither they nor new records can starve.
+// source is a kind of available records.
+type source uint8
+
+const (
+	dueRetries source = iota
+	dueScheduled
+	newRecords
+	sourceCount
+)
+
+// pick selects at most the given number of available offsets. Each fetch starts at the source after
+// the last one that delivered, so that none can starve.
 func (g *groupLeader) pick(r *Reserve, nowMillis, wanted int64) Reservation {
 	if g.settings().IsPaused {
 		return Reservation{}
 	}
 
 	p := picker{
-		group:           g,
-		readable:        Span{0, g.host.ReadableEnd(g.settings().ReadCommitted)},
-		wanted:          wanted,
-		hasOtherRecords: r.HasOtherRecords,
+		group:              g,
+		readable:           Span{0, g.host.ReadableEnd(g.settings().ReadCommitted)},
+		wanted:             wanted,
+		hasOtherRecords:    r.HasOtherRecords,
+		isForFailingWorker: r.PrefersNew,
+		nowMillis:          nowMillis,
 	}
-	if !r.PrefersNew && !g.prefersNew {
-		p.addDue(g.state.retries, nowMillis)
-	}
-
-	retries := len(p.Deliveries)
-	p.addDue(g.state.scheduled, nowMillis)
 	g.wasAtRangeLimit = g.state.unfinished.len()+g.state.dead.len() >= RangesMax
-	if !g.wasAtRangeLimit {
-		p.add(Range{Span: Span{g.state.end, p.readable.End}})
+
+	first := g.firstSource
+	order := [...]source{first, (first + 1) % sourceCount, (first + 2) % sourceCount}
+	if r.PrefersNew {
+		order = [...]source{newRecords, dueScheduled, dueRetries}
 	}
 
-	hasNew := len(p.Deliveries) > retries
-	if r.PrefersNew || g.prefersNew {
-		p.addDue(g.state.retries, nowMillis)
-	}
-	if r.RecordsMax > 0 && len(p.Deliveries) > 0 {
-		g.prefersNew = !hasNew && p.wanted <= 0 && !g.prefersNew
+	for _, s := range order {
+		before := len(p.Deliveries)
+		switch {
+		case s == dueRetries:
+			p.addDue(g.state.retries)
+		case s == dueScheduled:
+			p.addDue(g.state.scheduled)
+		case !g.wasAtRangeLimit:
+			p.add(Range{Span: Span{g.state.end, p.readable.End}})
+		}
+
+		if len(p.Deliveries) > before && r.RecordsMax > 0 && !r.PrefersNew {
+			g.firstSource = (s + 1) % sourceCount
+		}
 	}
 	return p.Reservation
 }
@@ -79,14 +96,16 @@ func (g *groupLeader) pick(r *Reserve, nowMillis, wanted int64) Reservation {
 // picker builds a Reservation.
 type picker struct {
 	Reservation
-	group           *groupLeader
-	readable        Span
-	wanted          int64
-	hasOtherRecords bool
+	group              *groupLeader
+	readable           Span
+	wanted             int64
+	hasOtherRecords    bool
+	isForFailingWorker bool
+	nowMillis          int64
 }
 
-func (p *picker) addDue(t timeline, nowMillis int64) {
-	for _, r := range t.dueAt(nowMillis) {
+func (p *picker) addDue(t timeline) {
+	for _, r := range t.dueAt(p.nowMillis) {
 		if p.wanted <= 0 {
 			return
 		}
@@ -103,6 +122,9 @@ func (p *picker) add(r Range) {
 		}
 
 		p.HasAvailable = true
+		if isLastAttempt && p.isForFailingWorker && p.nowMillis-r.RetryMillis < lastAttemptHoldMillis {
+			return
+		}
 		if isLastAttempt && (p.hasOtherRecords || len(p.Deliveries) > 0) {
 			p.wanted = 0
 			return

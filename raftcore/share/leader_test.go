@@ -232,6 +232,7 @@ func TestLeaderKeepsConsecutiveDeadRecords(t *testing.T) {
 		f.want(f.useReceipt(f.fetch(1, 1), Reject), nil)
 	}
 	f.want(f.useReceipt(second, Reject), nil)
+	f.want(f.useReceipt(second, Accept), ErrReceiptUsed)
 
 	f.failOver()
 	d := f.describe()

@@ -35,6 +35,8 @@ const (
 	// reservationMillisMax frees the offsets of a fetch that timed out before the replica served
 	// it.
 	reservationMillisMax = 60_000
+	// lastAttemptHoldMillis is how long a due last attempt waits for a worker that is not failing.
+	lastAttemptHoldMillis = 60_000
 	// idleMillisMax bounds the effect of a jump of the wall clock on waiting fetches.
 	idleMillisMax = 30_000
 	// clockSkewMillisMax is how far a retry time may exceed the maximum backoff before it is

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"math"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -68,3 +69,16 @@ func ParseReceipt(text string, recovery uint64, keyOf func(topicID uint64) []byt
 	}
 	return r, nil
 }
+
+// recentReceiptsMax bounds a recentReceipts at about 100 KiB.
+const recentReceiptsMax = 1024
+
+// recentReceipts holds the latest receipts that have made their records dead. The state forgets them
+// when it merges or revives dead ranges, and a worker may accept in a cleanup after its failure.
+type recentReceipts struct{ all []Receipt }
+
+func (r *recentReceipts) add(used Receipt) {
+	r.all = append(r.all[max(0, len(r.all)+1-recentReceiptsMax):], used)
+}
+
+func (r *recentReceipts) has(used Receipt) bool { return slices.Contains(r.all, used) }

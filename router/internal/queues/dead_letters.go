@@ -152,8 +152,13 @@ func (w *deadLetterWriter) newDeadLetter(r recordbatch.Record, state share.Range
 		return recordbatch.Header{Key: "__dlq.errors." + name, Value: fmt.Append(nil, value)}
 	}
 
+	// The delay would start again at the new timestamp.
+	r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), func(h recordbatch.Header) bool {
+		return h.Key == share.DelayHeader
+	})
+
 	r.TimestampMillis = time.Now().UnixMilli()
-	r.Headers = append(slices.Clip(r.Headers),
+	r.Headers = append(r.Headers,
 		header("topic", w.target.topic.GetName()),
 		header("partition", w.target.Number),
 		header("offset", r.Offset),

@@ -64,7 +64,7 @@ func (a *acknowledgement) checkRefusedAccept(d *delivery) {
 
 // mayHaveLaterFailure reports whether the state can have forgotten that d's worker reported a failure.
 func (d *delivery) mayHaveLaterFailure() bool {
-	mayBeDead := d.confirmed == share.Reject || d.attempt == d.fetch.subscription.Settings.AttemptsMax
+	mayBeDead := d.confirmed == share.Reject || d.attempt >= d.fetch.subscription.Settings.AttemptsMax
 	return d.confirmed != share.Accept && (mayBeDead || len(d.job.deliveries) > 1)
 }
 

@@ -97,7 +97,8 @@ func (d *delivery) checkRetry() {
 	}
 
 	f.countIf(backoff > f.ClockErrorMillis(), RetriedAfterBackoff)
-	if d.attempt > s.AttemptsMax {
+	followsClose := func(earlier *delivery) bool { return d.attempt == 2 && earlier.mayBeClosed }
+	if d.attempt > s.AttemptsMax && !slices.ContainsFunc(d.job.deliveries, followsClose) {
 		f.failf("a record has too many attempts", "%v, with a limit of %d", d, s.AttemptsMax)
 	}
 	if !slices.ContainsFunc(d.job.deliveries, isDue) {
@@ -111,7 +112,7 @@ func (f *fetch) checkSize(r *share.Reserve) {
 		f.failf("a fetch has too many records", "%v, with a limit of %d", f.deliveries, limit)
 	}
 
-	isLastRetry := func(d *delivery) bool { return d.attempt > 1 && d.attempt == s.AttemptsMax }
+	isLastRetry := func(d *delivery) bool { return d.attempt > 1 && d.attempt >= s.AttemptsMax }
 	if !slices.ContainsFunc(f.deliveries, isLastRetry) {
 		return
 	}

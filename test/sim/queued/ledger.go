@@ -48,6 +48,7 @@ type delivery struct {
 	lockTerm       uint64 // of the leader that delivered the record or last renewed the lock
 	deadlineMillis int64  // on the monotonic clock of that leader
 	mayBeUnlocked  bool   // a request may have ended the lock before its deadline
+	mayBeClosed    bool   // a first attempt that ends in a clean close is never the last
 	// failedMillisMin is the earliest true time at which the attempt can have failed.
 	failedMillisMin int64
 

@@ -119,7 +119,7 @@ func (l *ledger) checkJob(j *job, s *storedState) {
 	cause := s.Ranges[i].Cause
 	explainsCause := func(d *delivery) bool {
 		return cause == share.Rejected && d.possible[share.Reject] > 0 ||
-			cause == share.Exhausted && d.attempt == l.subscription.Settings.AttemptsMax
+			cause == share.Exhausted && d.attempt >= l.subscription.Settings.AttemptsMax
 	}
 	if cause != share.NotDead && !slices.ContainsFunc(j.deliveries, explainsCause) {
 		l.failf("a record is dead without a reason", "offset %d, cause %d, delivered as %v",

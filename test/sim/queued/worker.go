@@ -102,6 +102,7 @@ func (f *fetch) releaseAll(ending share.Ending) {
 	f.runOnReplica(f.node, f.target, func(r replica) {
 		for _, d := range f.deliveries {
 			d.recordUnlock(ending != share.Withdrawn)
+			d.mayBeClosed = d.mayBeClosed || ending == share.Closed
 		}
 		r.dispatch(&share.ReleaseAll{Owner: f.owner, Ending: ending})
 	})
