@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -163,6 +164,33 @@ func TestQueueDeliversDueJobBehindDelayedOnes(t *testing.T) {
 	})
 }
 
+func TestQueueDeadLetterHasReasonButNoDelay(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		q.createDeadLetterTopic()
+		q.configureMissingDeadLetterTopic()
+
+		header, err := q.Queues().DelayHeader(q.ctx, time.Second)
+		must(t, err)
+		_, err = q.AppendOnce(q.ctx, "jobs", 0, client.Record{Headers: []client.Header{header}})
+		must(t, err)
+		_, err = q.Queues().AcknowledgeWith(q.ctx, &multiraftv1.AcknowledgeRequest{
+			Group: "q", Receipt: q.receive(1)[0].GetReceipt(), Action: rejectJob, Reason: "no address",
+		})
+		must(t, err)
+
+		settings := map[string]string{"share.auto.offset.reset": "earliest"}
+		_, err = q.Queues().Create(q.ctx, "dlq", []string{"dead"}, settings)
+		must(t, err)
+		resp, err := q.Queues().Receive(q.ctx, &multiraftv1.ReceiveRequest{Group: "dlq", WaitMs: 10_000})
+		text := resp.String()
+		if err != nil || !strings.Contains(text, "no address") || strings.Contains(text, header.Key) {
+			t.Errorf("dead letter = %v, %v, want the reason and no delay header", resp, err)
+		}
+	})
+}
+
 func TestQueueIgnoresTopicOfStrayConsumer(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		cluster, q := startJobCluster(t, 1)
@@ -171,7 +199,7 @@ func TestQueueIgnoresTopicOfStrayConsumer(t *testing.T) {
 		must(t, err)
 
 		service := multiraftv1.NewQueueServiceClient(cluster.Nodes[1].grpcServices.Inside())
-		_, err = service.SubscribeQueue(access.ContextWithoutCaller(q.ctx),
+		_, err = service.SubscribeQueue(access.ContextWithCaller(q.ctx, access.Caller{Node: 1}),
 			&multiraftv1.SubscribeQueueRequest{Group: "q", Topics: []string{"customers"}})
 		must(t, err)
 		_, err = q.AppendOnce(q.ctx, "customers", 0, client.Record{})
@@ -181,6 +209,15 @@ func TestQueueIgnoresTopicOfStrayConsumer(t *testing.T) {
 		must(t, q.Queues().Reset(q.ctx, &multiraftv1.ResetQueueRequest{Group: "q", Topic: "customers"}))
 		q.wantNoJobFor(5 * time.Second)
 
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 8)}
+		q.purgeTopic("customers")
+		q.purgeTopic("jobs")
+		must(t, q.Queues().Delete(q.ctx, "q"))
+		q.restore(options, "")
+		q.wantNoJobFor(5 * time.Second)
+
+		_, err = q.Queues().Create(q.ctx, "q", []string{"jobs"}, map[string]string{"share.delivery.count.limit": "7"})
+		must(t, err)
 		q.alter(&multiraftv1.AlterQueueRequest{AddTopics: []string{"customers"}})
 		if job := q.receive(1)[0]; job.GetTopic() != "customers" {
 			t.Errorf("job = %v, want one of the added topic", job)
@@ -204,6 +241,13 @@ func TestQueueReportsRecreatedTopic(t *testing.T) {
 		got := slices.Concat(described.GetQueue().GetRecreatedTopics(), received.GetRecreatedTopics())
 		if !slices.Equal(got, []string{"jobs", "jobs"}) {
 			t.Errorf("recreated topics of Describe and Receive = %q, want jobs in both", got)
+		}
+
+		reset := &multiraftv1.ResetQueueRequest{Group: "q", Topic: "jobs", ConsumersOnly: true}
+		must(t, q.Queues().Reset(q.ctx, reset))
+		received, err = q.Queues().Receive(q.ctx, &multiraftv1.ReceiveRequest{Group: "q"})
+		if err != nil || len(received.GetRecreatedTopics()) != 1 {
+			t.Errorf("Receive() after a consumer has followed the topic = %v, %v, want the warning", received, err)
 		}
 	})
 }

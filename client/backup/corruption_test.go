@@ -409,9 +409,9 @@ func TestMissingManifestIsReported(t *testing.T) {
 
 func TestLoadRejectsNewerFormat(t *testing.T) {
 	v := newBackupCorruptor(t, newFixtureWithRecords(t))
-	v.editManifest(func(m *Manifest) { m.Version = 8 })
+	v.editManifest(func(m *Manifest) { m.Version = latestFormatVersion + 1 })
 	_, err := Load(v.dir)
-	wantError(t, err, ErrNewer, "version 8")
+	wantError(t, err, ErrNewer, fmt.Sprint("version ", latestFormatVersion+1))
 }
 
 // Reading a backup must fail if a topic directory or the manifest is a symlink to a path outside

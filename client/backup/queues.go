@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	queuesMinClusterVersion = 9
+	queuesMinClusterVersion    = 9
+	queueControlClusterVersion = 10
 	// queueRangeBytesMax limits the encoded ranges of all restore points, so that failing jobs
 	// cannot push the manifest over its size limit.
 	queueRangeBytesMax = 16 << 20

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -24,8 +26,9 @@ var (
 type queueRestorer struct {
 	*restoreRun
 	// existing holds the cluster's queues by name, without the topics that this run has added.
-	existing map[string]*multiraftv1.Queue
-	noteMu   sync.Mutex // serializes the calls of options.Note
+	existing      map[string]*multiraftv1.Queue
+	targetVersion uint32
+	noteMu        sync.Mutex // serializes the calls of options.Note
 }
 
 func (r *restoreRun) restoreQueues(ctx context.Context, restored []Restored) error {
@@ -63,6 +66,9 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	if err := s.listQueuesOnce(ctx); err != nil {
 		return err
 	}
+	if err := s.checkClusterVersion(q); err != nil {
+		return err
+	}
 	if err := s.createQueueIfMissing(ctx, q); err != nil {
 		return err
 	}
@@ -92,13 +98,30 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	return nil
 }
 
+// checkClusterVersion keeps an earlier cluster from delivering records that the original did not.
+func (s *queueRestorer) checkClusterVersion(q Queue) error {
+	_, hasPauseSetting := q.Settings[queuecontrol.PausedSetting]
+	if s.targetVersion < queueControlClusterVersion && (q.ConsumersOnly || hasPauseSetting) {
+		return fmt.Errorf("a paused queue, or a topic that only Kafka consumers read, requires cluster version %d: %w",
+			queueControlClusterVersion, client.UpgradeIncomplete)
+	}
+
+	if _, exists := s.existing[q.Name]; !exists && queuecontrol.IsPaused(q.Settings) {
+		s.options.Note(fmt.Sprintf("queue %q is restored as paused; to continue, run %s", q.Name,
+			quote.Command("mrctl queue resume %s", q.Name)))
+	}
+	return nil
+}
+
 func (s *queueRestorer) listQueuesOnce(ctx context.Context) error {
 	if s.existing != nil {
 		return nil
 	}
-	if _, err := s.awaitSettledClusterVersion(ctx); err != nil {
+	version, err := s.awaitSettledClusterVersion(ctx)
+	if err != nil {
 		return err
 	}
+	s.targetVersion = version
 
 	ctx, cancel := withTimeout(ctx, s.options.Timeout)
 	defer cancel()

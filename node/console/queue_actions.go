@@ -1,8 +1,12 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -39,6 +43,11 @@ func (c *Console) retryQueueAction() formAction {
 func (c *Console) retryDeadRecords(r *http.Request, v *visitor) (string, error) {
 	name := r.FormValue("name")
 	resp, err := c.queueClient.DescribeQueue(v.ctx, &multiraftv1.DescribeQueueRequest{Group: name})
+	if status.Code(err) == codes.PermissionDenied {
+		// This is denied too, and puts the attempted action into the audit log.
+		_, retryErr := c.queueClient.RetryDeadRecords(v.ctx, &multiraftv1.RetryDeadRecordsRequest{Group: name})
+		return "", cmp.Or(retryErr, err)
+	}
 	if err != nil {
 		return "", err
 	}

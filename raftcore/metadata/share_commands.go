@@ -108,13 +108,19 @@ func (s *State) AlteredShareGroup(c *metav1.AlterShareGroup) (*ShareGroup, error
 // checkSameShareGroup returns ErrShareGroupExists unless g has exactly the topics and settings of
 // c.
 func (s *State) checkSameShareGroup(g *ShareGroup, c *metav1.AlterShareGroup) error {
-	isNew := func(subscription *metav1.ShareSubscription) bool { return !g.Reads(subscription.GetTopicId()) }
+	topics := slices.DeleteFunc(s.SubscribedTopics(g), func(t *metav1.Topic) bool {
+		return g.IsConsumersOnly(t.GetTopicId())
+	})
+	isNew := func(subscription *metav1.ShareSubscription) bool {
+		return !g.Reads(subscription.GetTopicId()) || g.IsConsumersOnly(subscription.GetTopicId())
+	}
+
 	settings := maps.Clone(g.GetSettings())
 	if _, isGiven := c.GetSettings()[share.ConfigPaused]; !isGiven {
 		delete(settings, share.ConfigPaused) // a deploy script can create the queue again during a pause
 	}
 
-	if len(s.SubscribedTopics(g)) != len(c.GetSubscribe()) || slices.ContainsFunc(c.GetSubscribe(), isNew) ||
+	if len(topics) != len(c.GetSubscribe()) || slices.ContainsFunc(c.GetSubscribe(), isNew) ||
 		!maps.Equal(settings, c.GetSettings()) {
 		return fmt.Errorf("%w: %.80q", ErrShareGroupExists, g.GetName())
 	}
@@ -157,6 +163,10 @@ func (s *State) subscribe(g *metav1.ShareGroup, c *metav1.ShareSubscription) err
 		return fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId())
 	}
 
+	if !c.GetConsumersOnly() {
+		g.PurgedTopics = withoutName(g.GetPurgedTopics(), topic.GetName())
+	}
+
 	i, isSubscribed := findSubscription(g, c.GetTopicId())
 	id := c.GetSubscriptionId()
 	hasSameID := func(other *metav1.ShareSubscription) bool { return other.GetSubscriptionId() == id }
@@ -173,7 +183,6 @@ func (s *State) subscribe(g *metav1.ShareGroup, c *metav1.ShareSubscription) err
 	}
 
 	g.HasSubscribed = true
-	g.PurgedTopics = withoutName(g.GetPurgedTopics(), topic.GetName())
 	g.Subscriptions = slices.Insert(g.GetSubscriptions(), i, &metav1.ShareSubscription{
 		TopicId:        c.GetTopicId(),
 		SubscriptionId: id,

@@ -131,7 +131,9 @@ func (s *State) SubscribedTopics(g *ShareGroup) []*metav1.Topic {
 
 // RecreatedTopics returns the sorted names of g's topics that were deleted and created again. A queue
 // does not follow the name, because the new topic can have another owner and purpose.
-func (s *State) RecreatedTopics(g *ShareGroup) []string {
+//
+// With forReceive, the result includes the new topics that only Kafka consumers have followed.
+func (s *State) RecreatedTopics(g *ShareGroup, forReceive bool) []string {
 	names := slices.Clone(g.GetPurgedTopics())
 	for _, subscription := range g.GetSubscriptions() {
 		if d, ok := s.DeletedTopic(subscription.GetTopicId()); ok {
@@ -142,7 +144,7 @@ func (s *State) RecreatedTopics(g *ShareGroup) []string {
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
 		t, exists := s.TopicByName(name)
-		return !exists || g.Reads(t.GetTopicId())
+		return !exists || g.Reads(t.GetTopicId()) && !(forReceive && g.IsConsumersOnly(t.GetTopicId()))
 	})
 }
 

@@ -51,6 +51,7 @@ const auditSecret = "do-not-log-this-32-byte-password"
 // auditCases creates the topics and consumer groups that the cases need, and returns the cases in
 // the order in which they must run.
 func auditCases(c *auditedCluster) (cases []auditCase) {
+	addQueueWithDeadRecord(c, "dead")
 	id := c.addTopic("t", 1)
 	for _, name := range []string{"gone", "k", "k-gone", "k-zero"} {
 		c.addTopic(name, 1)
@@ -137,6 +138,20 @@ func grpcMirrorCases(id uint64) []auditCase {
 	}
 }
 
+func addQueueWithDeadRecord(c *auditedCluster, name string) {
+	id := c.addTopic(name, 1)
+	_, err := c.goClient.AppendOnce(c.ctx, name, 0, client.Record{})
+	must(c.t, err)
+
+	queues := c.goClient.Queues()
+	_, err = queues.Create(c.ctx, name, []string{name}, map[string]string{"share.auto.offset.reset": "earliest"})
+	must(c.t, err)
+
+	dead := []*v1.QueueRange{{EndOffset: 1, Cause: v1.DeadCause_DEAD_CAUSE_REJECTED}}
+	must(c.t, queues.RestorePartition(c.ctx,
+		&v1.RestoreQueuePartitionRequest{Group: name, TopicId: id, EndOffset: 1, Ranges: dead}))
+}
+
 func grpcQueueCases(id uint64) []auditCase {
 	const limit = "share.delivery.count.limit"
 	topics := []string{"mirrored"}
@@ -155,6 +170,9 @@ func grpcQueueCases(id uint64) []auditCase {
 			"done restore-queue group:jobs topic=mirrored partition=0 end=0"},
 		{&v1.RetryDeadRecordsRequest{Group: "jobs", TopicId: id, Offset: new(int64(4))},
 			"done retry-dead-records group:jobs topic=mirrored partition=0 offset=4"},
+		{consoleForm{"/pause-queue", "name=jobs"}, "done alter-queue group:jobs share.delivery.paused=true"},
+		{consoleForm{"/resume-queue", "name=jobs"}, "done alter-queue group:jobs share.delivery.paused=(default)"},
+		{consoleForm{"/retry-queue", "name=dead"}, "done retry-dead-records group:dead topic=dead partition=0"},
 		{&v1.DeleteQueueRequest{Group: "jobs"}, "done delete-queue group:jobs"},
 	}
 }

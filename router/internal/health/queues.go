@@ -112,7 +112,7 @@ func (q *QueueChecker) Check(meta *metadata.State, partitions []QueuePartition, 
 	// Every node counts these, and recreatedTopicNotes describes them.
 	recreated := 0
 	for _, g := range meta.ShareGroups() {
-		recreated += len(meta.RecreatedTopics(g))
+		recreated += len(meta.RecreatedTopics(g, false))
 	}
 
 	report.Warnings["topic_recreated"] = recreated
@@ -272,7 +272,8 @@ func (c *queueCheck) unfinishedRangeLimit() *multiraftv1.HealthReason {
 	}
 	return c.rangeLimit(&multiraftv1.HealthReason{
 		What: fmt.Sprintf("queue %s is near its limit for unfinished records of topic %s", c.name(), c.GetTopic()),
-		Try:  "find out why the workers fail, or shorten the backoff. For the counts, run " + c.describeCommand(),
+		Try: "find out why the workers fail, or shorten the backoff. If producers delay the records, give them " +
+			"their own topic or more partitions. For the counts, run " + c.describeCommand(),
 	})
 }
 
@@ -305,7 +306,7 @@ func (c *ClusterView) queueNotes() []*multiraftv1.HealthReason {
 func recreatedTopicNotes(meta *metadata.State) []*multiraftv1.HealthReason {
 	var notes FindingList
 	for _, g := range meta.ShareGroups() {
-		for _, name := range meta.RecreatedTopics(g) {
+		for _, name := range meta.RecreatedTopics(g, false) {
 			notes.Add(fmt.Sprintf("queue %s does not read the new topic %s", quote.Word(g.GetName()), name),
 				"the queue's topic was deleted, and another topic now has its name",
 				fmt.Sprintf("to read the new topic, run %s. Otherwise run %s",

@@ -139,7 +139,7 @@ func (s *Service) describePartition(
 
 func queueToAPI(meta *metadata.State, g *metadata.ShareGroup) *multiraftv1.Queue {
 	q := &multiraftv1.Queue{Group: g.GetName(), Settings: maps.Clone(g.GetSettings())}
-	q.RecreatedTopics = meta.RecreatedTopics(g)
+	q.RecreatedTopics = meta.RecreatedTopics(g, false)
 	for _, t := range meta.SubscribedTopics(g) {
 		q.Topics = append(q.Topics, &multiraftv1.QueueTopic{
 			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())),

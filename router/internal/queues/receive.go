@@ -74,7 +74,7 @@ func (s *Service) recreatedTopics(ctx context.Context, queue string) []string {
 		return nil
 	}
 
-	return slices.DeleteFunc(meta.RecreatedTopics(group), func(name string) bool {
+	return slices.DeleteFunc(meta.RecreatedTopics(group, true), func(name string) bool {
 		return !s.deps.Config.AccessGate.Sees(ctx, acl.Resource{Kind: acl.Topic, Name: name})
 	})
 }
