@@ -163,11 +163,11 @@ func (s *State) subscribe(g *metav1.ShareGroup, c *metav1.ShareSubscription) err
 		return fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId())
 	}
 
-	if !c.GetConsumersOnly() {
+	i, isSubscribed := findSubscription(g, c.GetTopicId())
+	if !c.GetConsumersOnly() && (!isSubscribed || g.GetSubscriptions()[i].GetConsumersOnly()) {
 		g.PurgedTopics = withoutName(g.GetPurgedTopics(), topic.GetName())
 	}
 
-	i, isSubscribed := findSubscription(g, c.GetTopicId())
 	id := c.GetSubscriptionId()
 	hasSameID := func(other *metav1.ShareSubscription) bool { return other.GetSubscriptionId() == id }
 	switch {
