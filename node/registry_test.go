@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -161,7 +160,7 @@ func checkRegistryQueries(t *testing.T, n *Node) {
 
 		_, listErr := n.schemaRegistry.Versions(ctx, "orders-key")
 		_, versionErr := n.schemaRegistry.Version(ctx, "orders-key", registry.Latest)
-		_, parseErr := n.schemaRegistry.Parsed(ctx, decoding.SchemaRef{ID: 3})
+		_, parseErr := n.schemaRegistry.Parsed(ctx, 3)
 		errs := []error{listErr, versionErr, parseErr}
 		if slices.ContainsFunc(errs, func(err error) bool { return registry.CodeOf(err) != want }) {
 			t.Errorf("queries as %s = %v, want code %d from all three", user, errors.Join(errs...), want)

@@ -44,7 +44,7 @@ func (c *Console) newRecordDecoder(topic string) *recordDecoder {
 	lookup := func(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
 		ctx, cancel := context.WithTimeout(ctx, schemaLookupTimeout)
 		defer cancel()
-		return c.cfg.Schemas.Parsed(ctx, ref)
+		return c.cfg.Schemas.Resolve(ctx, ref)
 	}
 	return &recordDecoder{decoder: decoding.New(decoding.Typed(lookup), cachedSchemasMax), topic: topic}
 }

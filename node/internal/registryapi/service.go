@@ -122,9 +122,14 @@ func (s *Service) Version(ctx context.Context, subject string, number int) (*reg
 	})
 }
 
-// Parsed returns the schema that a record names, even if it is soft-deleted. An unknown one costs a
+// Parsed is like Resolve, for a schema ID.
+func (s *Service) Parsed(ctx context.Context, id int) (schema.Parsed, error) {
+	return s.Resolve(ctx, decoding.SchemaRef{ID: id})
+}
+
+// Resolve returns the schema that a record names, even if it is soft-deleted. An unknown one costs a
 // call to the metadata leader, so a caller that decodes many records should remember its misses.
-func (s *Service) Parsed(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
+func (s *Service) Resolve(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
 	ctx, cancel := s.beginRequest(ctx, readTimeout)
 	defer cancel()
 
@@ -146,7 +151,7 @@ func (s *Service) Encode(ctx context.Context, v *registry.Version, message strin
 			"the text exceeds the limit of %d KiB for this node's --memory; use mrctl produce --encode", bytesMax>>10)
 	}
 
-	parsed, err := s.Parsed(ctx, decoding.SchemaRef{ID: v.ID, Subject: v.Subject})
+	parsed, err := s.Resolve(ctx, decoding.SchemaRef{ID: v.ID, Subject: v.Subject})
 	if err != nil {
 		return nil, err
 	}

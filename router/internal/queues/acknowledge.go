@@ -37,8 +37,17 @@ func (s *Service) StartAcknowledge(
 	return func(ctx context.Context) error { return clienterr.From(s.deps.Backend, await(ctx)) }
 }
 
-// ReleaseAll ends an owner's locks in the given partitions. It does not wait.
-func (s *Service) ReleaseAll(group string, o share.Owner, partitions []Partition, ending share.Ending) {
+// ReleaseAll is EndLocks with the ending share.Broken or share.Withdrawn.
+func (s *Service) ReleaseAll(group string, o share.Owner, partitions []Partition, countsAsAttempt bool) {
+	ending := share.Withdrawn
+	if countsAsAttempt {
+		ending = share.Broken
+	}
+	s.EndLocks(group, o, partitions, ending)
+}
+
+// EndLocks ends an owner's locks in the given partitions. It does not wait.
+func (s *Service) EndLocks(group string, o share.Owner, partitions []Partition, ending share.Ending) {
 	// A stopping node closes its connections, which is not the fault of the records.
 	if s.deps.CallTracker.DrainStartedCtx.Err() != nil {
 		ending = share.Withdrawn

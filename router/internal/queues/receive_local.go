@@ -55,7 +55,7 @@ func (s *Service) receiveLocally(
 	resp, err := s.buildResponse(f.results)
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		for _, r := range f.results {
-			s.ReleaseAll(f.Group, f.Owner, []Partition{r.Partition}, share.Withdrawn)
+			s.ReleaseAll(f.Group, f.Owner, []Partition{r.Partition}, false)
 		}
 		return nil, err
 	}

@@ -25,7 +25,7 @@ const (
 // block.
 type Locks interface {
 	NewOwner() share.Owner
-	ReleaseAll(group string, owner share.Owner, partitions []broker.SharePartition, ending share.Ending)
+	EndLocks(group string, owner share.Owner, partitions []broker.SharePartition, ending share.Ending)
 }
 
 // Sessions holds the share sessions of a node. It is safe for concurrent use.
@@ -195,7 +195,7 @@ func (t *Sessions) keepLocks(s *session, key partitionKey, p broker.SharePartiti
 	defer t.mu.Unlock()
 
 	if s.ctx.Err() != nil {
-		t.locks.ReleaseAll(s.group, s.owner, []broker.SharePartition{p}, share.Withdrawn)
+		t.locks.EndLocks(s.group, s.owner, []broker.SharePartition{p}, share.Withdrawn)
 		return false
 	}
 
@@ -223,7 +223,7 @@ func (t *Sessions) end(s *session, ending share.Ending) {
 
 	s.cancel()
 	s.partitions = nil
-	t.locks.ReleaseAll(s.group, s.owner, locked, ending)
+	t.locks.EndLocks(s.group, s.owner, locked, ending)
 
 	t.budget.add(s.host, -s.bytes)
 	delete(t.byKey, s.sessionKey)

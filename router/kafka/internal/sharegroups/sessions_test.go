@@ -26,7 +26,7 @@ func (l *recordedLocks) NewOwner() share.Owner {
 	return l.lastOwner
 }
 
-func (l *recordedLocks) ReleaseAll(_ string, owner share.Owner, partitions []broker.SharePartition, e share.Ending) {
+func (l *recordedLocks) EndLocks(_ string, owner share.Owner, partitions []broker.SharePartition, e share.Ending) {
 	if len(partitions) > 0 {
 		l.releases = append(l.releases, fmt.Sprintf("owner %d, counts %v", owner, e == share.Broken))
 	}
