@@ -15,7 +15,7 @@ var ErrRuleSet = errors.New("the version has a rule set, which only Confluent's 
 // NewEncoder returns an encoder whose results start with the schema ID. message names a Protobuf
 // message, and may be empty.
 func NewEncoder(id int, parsed schema.Parsed, message string) (schema.Encoder, error) {
-	encode, err := parsed.NewEncoder(message)
+	encode, err := parsed.(schema.Typed).NewEncoder(message)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func NewEncoder(id int, parsed schema.Parsed, message string) (schema.Encoder, e
 	}, nil
 }
 
-// Typed returns a Lookup that makes a Decoder use schema.Parsed.DecodeTyped.
+// Typed returns a Lookup that makes a Decoder use schema.Typed.DecodeTyped.
 func Typed(lookup Lookup) Lookup {
 	return func(ctx context.Context, ref SchemaRef) (schema.Parsed, error) {
 		parsed, err := lookup(ctx, ref)
@@ -44,4 +44,6 @@ func Typed(lookup Lookup) Lookup {
 
 type typedSchema struct{ schema.Parsed }
 
-func (s typedSchema) Decode(payload []byte) ([]byte, error) { return s.DecodeTyped(payload) }
+func (s typedSchema) Decode(payload []byte) ([]byte, error) {
+	return s.Parsed.(schema.Typed).DecodeTyped(payload)
+}

@@ -25,7 +25,7 @@ func fuzzEncoder(f *testing.F, language schema.Type) {
 			return
 		}
 
-		encode, err := parsed.NewEncoder("")
+		encode, err := parsed.(schema.Typed).NewEncoder("")
 		checkNoPanic(t, err)
 		if err != nil {
 			return
@@ -37,7 +37,7 @@ func fuzzEncoder(f *testing.F, language schema.Type) {
 			return
 		}
 
-		decoded, err := parsed.DecodeTyped(payload)
+		decoded, err := parsed.(schema.Typed).DecodeTyped(payload)
 		if isOverLimit(err) {
 			return
 		}
@@ -55,7 +55,7 @@ func fuzzEncoder(f *testing.F, language schema.Type) {
 			t.Fatalf("encode(%s) failed: %v", decoded, err)
 		}
 
-		again, err := parsed.DecodeTyped(payload)
+		again, err := parsed.(schema.Typed).DecodeTyped(payload)
 		if !bytes.Equal(again, decoded) {
 			t.Fatalf("the second round trip = %s, %v, want %s", again, err, decoded)
 		}

@@ -24,7 +24,7 @@ func logical(kind, name string) string { return `{"type":"` + kind + `","logical
 func mustEncoder(t testing.TB, parsed schema.Parsed, message string) schema.Encoder {
 	t.Helper()
 
-	encode, err := parsed.NewEncoder(message)
+	encode, err := parsed.(schema.Typed).NewEncoder(message)
 	if err != nil {
 		t.Fatalf("NewEncoder(%q) failed: %v", message, err)
 	}
@@ -164,11 +164,11 @@ func TestEncodeSelectsProtobufMessage(t *testing.T) {
 	}
 
 	for _, name := range []string{"Note", "Order.ByNameEntry", "google.protobuf.Struct"} {
-		_, err := parsed.NewEncoder(name)
+		_, err := parsed.(schema.Typed).NewEncoder(name)
 		checkError(t, name, err, "declares no message")
 	}
 
-	_, err := mustParse(t, schema.Avro, `"int"`).NewEncoder("M")
+	_, err := mustParse(t, schema.Avro, `"int"`).(schema.Typed).NewEncoder("M")
 	checkError(t, "M", err, "only to Protobuf")
 }
 
@@ -188,7 +188,7 @@ func TestDecodeTypedKeepsPlainForm(t *testing.T) {
 	} {
 		parsed := mustParse(t, c.language, c.text)
 		plain, plainErr := parsed.Decode([]byte(c.payload))
-		typed, typedErr := parsed.DecodeTyped([]byte(c.payload))
+		typed, typedErr := parsed.(schema.Typed).DecodeTyped([]byte(c.payload))
 		if string(plain) != c.plain || string(typed) != c.typed {
 			t.Errorf("Decode(%q) = %s, %v, and typed %s, %v, want %s and %s",
 				c.payload, plain, plainErr, typed, typedErr, c.plain, c.typed)
@@ -222,7 +222,7 @@ func TestEncodeReadsNoFileOrURL(t *testing.T) {
 
 	for _, target := range []string{server.URL, "file://" + path} {
 		text := fmt.Sprintf(`{"items":{"$id":"urn:inner","$schema":%q}}`, target)
-		_, err := mustParse(t, schema.JSON, text).NewEncoder("")
+		_, err := mustParse(t, schema.JSON, text).(schema.Typed).NewEncoder("")
 		checkError(t, target, err, "reads no files or URLs")
 	}
 }
@@ -267,7 +267,7 @@ func TestLimitsOnEncoding(t *testing.T) {
 	} {
 		for i, c := range cases {
 			t.Run(fmt.Sprint(language, "/", i), func(t *testing.T) {
-				encode, err := mustParse(t, language, c.text).NewEncoder("")
+				encode, err := mustParse(t, language, c.text).(schema.Typed).NewEncoder("")
 				if err == nil {
 					_, err = encode([]byte(c.input))
 				}
@@ -279,7 +279,7 @@ func TestLimitsOnEncoding(t *testing.T) {
 }
 
 func TestEncodeDoesNotRoundIntegerInUnion(t *testing.T) {
-	encode, err := mustParse(t, schema.Avro, `["null","int","float"]`).NewEncoder("")
+	encode, err := mustParse(t, schema.Avro, `["null","int","float"]`).(schema.Typed).NewEncoder("")
 	checkError(t, "NewEncoder", err, "")
 	for text, want := range map[string]string{
 		"3000000001": "would be rounded", `{"float":3000000001}`: "", "3000000000": "", "0.1": "",
@@ -293,11 +293,11 @@ func TestTypedRecordKeepsItsMessageAndBytes(t *testing.T) {
 	parsed := mustParse(t, schema.Protobuf, `message A { optional int32 n = 1; optional string s = 2; }
 		message B { optional int32 n = 1; }`)
 	const payload = "\x02\x02\x08\x07"
-	typed, err := parsed.DecodeTyped([]byte(payload))
+	typed, err := parsed.(schema.Typed).DecodeTyped([]byte(payload))
 	checkError(t, payload, err, "")
 
 	for name, want := range map[string]string{"": "", "B": "", "A": "another message"} {
-		encode, err := parsed.NewEncoder(name)
+		encode, err := parsed.(schema.Typed).NewEncoder(name)
 		checkError(t, name, err, "")
 		got, err := encode(typed)
 		if checkError(t, name, err, want); err == nil && string(got) != payload {
@@ -305,8 +305,8 @@ func TestTypedRecordKeepsItsMessageAndBytes(t *testing.T) {
 		}
 	}
 
-	_, err = parsed.DecodeTyped([]byte("\x00\x12\x01\xff"))
+	_, err = parsed.(schema.Typed).DecodeTyped([]byte("\x00\x12\x01\xff"))
 	checkError(t, "Protobuf string", err, "not valid UTF-8")
-	_, err = mustParse(t, schema.Avro, `"string"`).DecodeTyped([]byte("\x02\xff"))
+	_, err = mustParse(t, schema.Avro, `"string"`).(schema.Typed).DecodeTyped([]byte("\x02\xff"))
 	checkError(t, "Avro string", err, "not valid UTF-8")
 }

@@ -40,7 +40,8 @@ func (g guarded) Decode(payload []byte) ([]byte, error) {
 }
 
 func (g guarded) DecodeTyped(payload []byte) ([]byte, error) {
-	return g.decode(schema.Parsed.DecodeTyped, payload)
+	decode := func(p schema.Parsed, payload []byte) ([]byte, error) { return p.(schema.Typed).DecodeTyped(payload) }
+	return g.decode(decode, payload)
 }
 
 func (g guarded) decode(method func(schema.Parsed, []byte) ([]byte, error), payload []byte) (_ []byte, err error) {
@@ -61,7 +62,7 @@ func (g guarded) NewEncoder(message string) (_ schema.Encoder, err error) {
 		return nil, fmt.Errorf("a message name applies only to Protobuf, but the schema has type %s", g.language)
 	}
 
-	encode, err := g.Parsed.NewEncoder(message)
+	encode, err := g.Parsed.(schema.Typed).NewEncoder(message)
 	if err != nil {
 		return nil, err
 	}

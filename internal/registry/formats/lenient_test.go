@@ -34,7 +34,7 @@ func TestProtobufAcceptsJavaSpellings(t *testing.T) {
 			t.Errorf("Decode with %s = %s, %v, want %s", text, got, err, want)
 		}
 
-		encode, err := parsed.NewEncoder("")
+		encode, err := parsed.(schema.Typed).NewEncoder("")
 		checkError(t, text, err, "")
 		_, err = encode([]byte("{" + want + "}"))
 		checkError(t, want, err, "")

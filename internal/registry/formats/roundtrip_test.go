@@ -173,7 +173,7 @@ func TestAvroRoundTripKeepsValues(t *testing.T) {
 		parsed, payload := mustParse(t, schema.Avro, generated.text), generated.value()
 		encode := mustEncoder(t, parsed, "")
 
-		typed, err := parsed.DecodeTyped(payload)
+		typed, err := parsed.(schema.Typed).DecodeTyped(payload)
 		testkit.Must(t, err)
 		got, err := encode(typed)
 		if err != nil || !bytes.Equal(got, payload) {
@@ -203,7 +203,7 @@ func TestAvroRoundTripKeepsValues(t *testing.T) {
 func equalExceptNumberTypes(t *testing.T, parsed schema.Parsed, a, b []byte) bool {
 	eraser := strings.NewReplacer(`{"int":`, `{#`, `{"long":`, `{#`, `{"float":`, `{#`, `{"double":`, `{#`)
 	show := func(payload []byte) string {
-		typed, err := parsed.DecodeTyped(payload)
+		typed, err := parsed.(schema.Typed).DecodeTyped(payload)
 		testkit.Must(t, err)
 		return eraser.Replace(string(typed))
 	}
@@ -318,7 +318,7 @@ func TestDecimalRoundTripKeepsScale(t *testing.T) {
 		payload, err := encode(fmt.Appendf(nil, `{"d":%de%d}`, unscaled, -scale))
 		testkit.Must(t, err)
 
-		for _, decode := range []func([]byte) ([]byte, error){parsed.Decode, parsed.DecodeTyped} {
+		for _, decode := range []func([]byte) ([]byte, error){parsed.Decode, parsed.(schema.Typed).DecodeTyped} {
 			text, err := decode(payload)
 			testkit.Must(t, err)
 			got, err := encode(text)

@@ -50,7 +50,11 @@ type Parsed interface {
 	CheckReads(writer Parsed, options CompareOptions) []Incompatibility
 	// Decode converts the bytes after the schema ID to JSON, in bounded time and memory.
 	Decode(payload []byte) ([]byte, error)
-	// DecodeTyped is like Decode, but shows Avro times of day as text and Confluent's Protobuf
+}
+
+// Typed is implemented by every result of formats.Parse.
+type Typed interface {
+	// DecodeTyped is like Parsed.Decode, but shows Avro times of day as text and Confluent's Protobuf
 	// decimals as numbers. It also names a Protobuf message other than the first, and the branch of
 	// an Avro union if the value may not show it. It fails for a string that is not UTF-8.
 	DecodeTyped(payload []byte) ([]byte, error)
