@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
 )
 
 // storeSchema appends version 1 of a subject, as another registry or an earlier release would.
@@ -45,6 +46,12 @@ func TestRegistryWithDuplicateID(t *testing.T) {
 		f.storeSchema("spelled", 1, `"schema":"{\"type\":\"int\"}"`)
 
 		f.wantHealthyWithNote("IDs 11 belong to several schemas")
+		ctx := access.ContextWithCaller(t.Context(), access.Caller{Node: 1})
+		_, err := f.Nodes[1].schemaRegistry.Encode(ctx, &registry.Version{ID: 11, Subject: "orders"}, "", []byte("1"))
+		if !strings.Contains(fmt.Sprint(err), "register the schema again") {
+			t.Errorf("Encode with the duplicate ID = %v, want a refusal", err)
+		}
+
 		c.run(
 			`GET /schemas/ids/11?subject=orders => 200 {$long}`,
 			`GET /schemas/ids/11 => 200 {$string}`,

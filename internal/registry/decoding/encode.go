@@ -12,6 +12,25 @@ import (
 // which the record would then expose.
 var ErrRuleSet = errors.New("the version has a rule set, which only Confluent's serializers can run")
 
+// ErrDuplicateID is the reason not to encode with an ID for which consumers can get another schema.
+var ErrDuplicateID = errors.New(
+	"the ID also belongs to another schema; register the schema again, which gives it a new ID")
+
+// LookUpForWriting returns the schema of a subject's version. It fails if a consumer that sends only
+// the ID gets another schema.
+func LookUpForWriting(ctx context.Context, lookup Lookup, ref SchemaRef) (schema.Parsed, error) {
+	own, err := lookup(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+
+	byID, err := lookup(ctx, SchemaRef{ID: ref.ID})
+	if err == nil && byID.NormalForm() != own.NormalForm() {
+		return nil, ErrDuplicateID
+	}
+	return own, err
+}
+
 // NewEncoder returns an encoder whose results start with the schema ID. message names a Protobuf
 // message, and may be empty.
 func NewEncoder(id int, parsed schema.Parsed, message string) (schema.Encoder, error) {

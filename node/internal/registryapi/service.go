@@ -3,6 +3,7 @@ package registryapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 	"sync"
@@ -151,7 +152,10 @@ func (s *Service) Encode(ctx context.Context, v *registry.Version, message strin
 			"the text exceeds the limit of %d KiB for this node's --memory; use mrctl produce --encode", bytesMax>>10)
 	}
 
-	parsed, err := s.Resolve(ctx, decoding.SchemaRef{ID: v.ID, Subject: v.Subject})
+	parsed, err := decoding.LookUpForWriting(ctx, s.Resolve, decoding.SchemaRef{ID: v.ID, Subject: v.Subject})
+	if errors.Is(err, decoding.ErrDuplicateID) {
+		return nil, registry.Errorf(http.StatusBadRequest, "%v", err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (c *Client) NewEncoder(ctx context.Context, subject string, number int, mes
 	}
 
 	// Consumers fetch the schema by its ID, so that schema is the one to write with.
-	parsed, err := c.Parsed(ctx, decoding.SchemaRef{ID: version.ID, Subject: subject})
+	parsed, err := decoding.LookUpForWriting(ctx, c.Parsed, decoding.SchemaRef{ID: version.ID, Subject: subject})
 	if err != nil {
 		return nil, fmt.Errorf("schema %d: %w", version.ID, err)
 	}
