@@ -189,6 +189,20 @@ func (h shareHost) FindOffsetAtTime(millis int64, done func(raftcore.Offset, err
 	}, func(err error) { done(offset, err) })
 }
 
+func (h shareHost) FindOffsetAtTimestamp(millis int64, done func(raftcore.Offset, error)) {
+	// The store can lack the latest applied records, and those are delivered.
+	offset := h.cfg.Board.StoredBounds().HighWatermark
+	group, generation := h.cfg.Group, h.keyGeneration()
+	h.searchInBackground(diskbudget.Consumer, func(v store.View) error {
+		entries := partition.NewRaftEntrySource(v, group, generation)
+		found, ok, err := partition.FindByTimestamp(v, store.StateMachineKeyPrefix(group, generation), entries, millis)
+		if ok {
+			offset = found.Offset
+		}
+		return err
+	}, func(err error) { done(offset, err) })
+}
+
 func (h shareHost) WallMillis() int64 {
 	if t := h.timeFromVoterClocks(); t.Known {
 		return t.Millis

@@ -133,6 +133,21 @@ func (q Queues) RetryDead(ctx context.Context, req *multiraftv1.RetryDeadRecords
 	return resp.GetRecords(), err
 }
 
+// Redrive appends the dead letters of a queue to their original topics, and returns the totals, also
+// after an error. A later call skips these letters, but a failure during a call can append some twice.
+//
+// Every reader of a topic gets the new records. Without force, Redrive fails with [InvalidArgument] if
+// that includes another queue.
+func (q Queues) Redrive(
+	ctx context.Context, queue string, force bool,
+) (*multiraftv1.RedriveDeadLettersResponse, error) {
+	return queuecontrol.RedriveAll(queue, force,
+		func(req *multiraftv1.RedriveDeadLettersRequest) (*multiraftv1.RedriveDeadLettersResponse, error) {
+			return callQueueService(ctx, q, "redrive the dead letters of queue "+queue,
+				multiraftv1.QueueServiceClient.RedriveDeadLetters, req)
+		})
+}
+
 // Receive locks and returns available records. It returns none if req.WaitMs passes first. If a
 // response is lost or ctx ends, records can stay locked until their locks expire.
 func (q Queues) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) (*multiraftv1.ReceiveResponse, error) {
@@ -166,6 +181,10 @@ func callQueueService[Req, Resp any](
 	timeout := rpcAttemptTimeout
 	if receive, ok := any(req).(*multiraftv1.ReceiveRequest); ok {
 		timeout += time.Duration(receive.GetWaitMs()) * time.Millisecond
+	}
+
+	if _, ok := any(req).(*multiraftv1.RedriveDeadLettersRequest); ok {
+		timeout *= 4 // the node makes several calls
 	}
 
 	reset, isReset := any(req).(*multiraftv1.ResetQueueRequest)

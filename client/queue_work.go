@@ -29,6 +29,8 @@ const (
 	// receiveWait is short because a stopping worker awaits its last Receive call. Canceling the
 	// call could leave records locked, and the expiry of a lock costs an attempt.
 	receiveWait = time.Second
+	// peekWait is the wait of an idle worker's call that locks nothing, and can be canceled.
+	peekWait = time.Minute
 	// handlerExitTimeout limits the wait for a handler whose context has ended.
 	handlerExitTimeout = 5 * time.Second
 	// lastCallTimeout limits the last calls of a stopping worker.
@@ -143,6 +145,7 @@ type worker struct {
 	beginShutdown                   context.CancelFunc
 
 	failures        failureStreak
+	lacksPeek       bool
 	recreatedTopics []string // as of the last warning
 
 	mu       sync.Mutex
@@ -178,8 +181,11 @@ func (w *worker) run(ctx context.Context) error {
 	w.acknowledging = acknowledging
 
 	var jobs sync.WaitGroup
-	var isSlow, hasReceived bool
+	var isSlow, hasReceived, isIdle bool
 	for w.awaitFreeSlot() {
+		if isIdle {
+			w.awaitRecord()
+		}
 		if hasReceived {
 			isSlow = w.failures.wait(w.active.Done(), w.cfg.FailurePauseMax)
 		}
@@ -198,7 +204,8 @@ func (w *worker) run(ctx context.Context) error {
 		}
 
 		hasReceived = len(resp.GetRecords()) > 0
-		if err == nil && !hasReceived {
+		isIdle = err == nil && !hasReceived
+		if isIdle {
 			w.warnAboutRecreatedTopics(resp.GetRecreatedTopics())
 		}
 
@@ -218,6 +225,18 @@ func (w *worker) run(ctx context.Context) error {
 
 	jobs.Wait()
 	return w.firstErr
+}
+
+// awaitRecord waits for a while, unless a record is available. The next Receive reports any error,
+// except that of an earlier release, which rejects such a peek.
+func (w *worker) awaitRecord() {
+	if w.lacksPeek {
+		return
+	}
+
+	req := &multiraftv1.ReceiveRequest{Group: w.queue, Peek: true, WaitMs: uint32(peekWait.Milliseconds())}
+	_, err := w.queues.Receive(w.active, req)
+	w.lacksPeek = errors.Is(err, InvalidArgument)
 }
 
 func (w *worker) warnAboutRecreatedTopics(topics []string) {

@@ -31,7 +31,7 @@ var queueGauges = []gaugeDefinition{
 		})},
 	{"queue_lag_seconds",
 		"Age of the queue's oldest record that is neither finished nor dead, in the topic's partitions that " +
-			"this node leads.",
+			"this node leads. A delayed job counts from its due time.",
 		[]string{"group", "topic"}, queueGauge(func(t *queueTotals, f emitSeriesFunc) {
 			f(float64(t.lagMillis)/1000, t.group, t.topic)
 		})},
@@ -75,8 +75,8 @@ func sumQueuePartitions(report api.QueueReport) (all []*queueTotals) {
 		t.deadLettered += p.GetDeadLettered()
 		t.deadDropped += p.GetDeadDropped()
 		t.deleted += p.GetDeleted()
-		if p.GetOldestMs() > 0 {
-			t.lagMillis = max(t.lagMillis, report.NowMillis-p.GetOldestMs())
+		if p.GetDueMs() > 0 {
+			t.lagMillis = max(t.lagMillis, report.NowMillis-p.GetDueMs())
 		}
 	}
 	return all

@@ -25,7 +25,7 @@ func TestQueueGauges(t *testing.T) {
 	for _, oldest := range []int64{7500, 8000} {
 		add("a", &multiraftv1.QueuePartition{
 			Topic: "t", Waiting: 1, Locked: 2, Delayed: 3, Dead: 4, DeadLettered: 5, DeadDropped: 6, Deleted: 7,
-			OldestMs: oldest,
+			DueMs: oldest,
 		})
 	}
 	add("a", &multiraftv1.QueuePartition{Topic: "u"})

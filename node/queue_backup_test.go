@@ -81,8 +81,13 @@ func TestQueueRestoreKeepsRetryAndReset(t *testing.T) {
 		q.restore(options, "differs from the backup")
 		q.wantJobs("0#1", "1#1", "2#1", "3#1", "4#1", "5#1")
 
-		// A restore that is interrupted after it has added the topic leaves this state.
 		reset.Offsets[0] = 1
+		must(t, q.Queues().Reset(q.ctx, reset))
+		q.restore(options, "differs from the backup")
+		q.wantJobs("1#1", "2#1", "3#1", "4#1", "5#1")
+
+		// A restore that is interrupted after it has added the topic leaves this state.
+		reset.IsFromRestore = true
 		must(t, q.Queues().Reset(q.ctx, reset))
 		q.restore(options, "")
 		q.wantMixedState()
@@ -99,6 +104,7 @@ func TestQueueRestoreResumesWithinPartition(t *testing.T) {
 		q.restore(options, "")
 
 		reset := &multiraftv1.ResetQueueRequest{Group: "q", Topic: "jobs", Offsets: map[uint32]int64{0: 1}}
+		reset.IsFromRestore = true
 		must(t, q.Queues().Reset(q.ctx, reset))
 		must(t, q.Queues().RestorePartition(q.ctx, &multiraftv1.RestoreQueuePartitionRequest{
 			Group:     "q",

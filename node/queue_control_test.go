@@ -284,3 +284,56 @@ func TestQueueControlOverHTTP(t *testing.T) {
 		q.wantJobs("0#1")
 	})
 }
+
+func TestQueueStartsByRecordTimestamp(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		_, _, err := q.CreateTopic(q.ctx, "jobs", 1, 1)
+		must(t, err)
+		_, err = q.AppendOnce(q.ctx, "jobs", 0,
+			client.Record{TimestampMillis: time.Now().Add(-2 * time.Hour).UnixMilli()},
+			client.Record{TimestampMillis: time.Now().UnixMilli()})
+		must(t, err)
+
+		settings := map[string]string{"share.auto.offset.reset": "by_duration:PT1H"}
+		_, err = q.Queues().Create(q.ctx, "q", []string{"jobs"}, settings)
+		must(t, err)
+		q.wantJobs("1#1")
+	})
+}
+
+func TestQueueWithoutWorkersFindsDelayedJob(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		header, err := q.Queues().DelayHeader(q.ctx, time.Hour)
+		must(t, err)
+		_, err = q.AppendOnce(q.ctx, "jobs", 0, client.Record{Headers: []client.Header{header}})
+		must(t, err)
+
+		testkit.AdvanceClock(t, 5*time.Second)
+		if state := q.state(); state.GetDelayed() != 1 || state.GetDueMs() < time.Now().UnixMilli() {
+			t.Errorf("state = %v, want a delayed job that is not due", state)
+		}
+	})
+}
+
+func TestQueueWithoutWorkersSkipsTransactionMarker(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		transactor, err := q.NewTransactor(q.ctx, "producer", client.TransactorConfig{})
+		must(t, err)
+		must(t, transactor.Do(q.ctx, func(tx *client.Tx) error {
+			_, err := tx.Append(q.ctx, "jobs", 0, client.Record{})
+			return err
+		}))
+		transactor.Close()
+
+		must(t, q.acknowledge(q.receive(1)[0], acceptJob))
+		testkit.AdvanceClock(t, 5*time.Second)
+		if state := q.state(); state.GetHighWatermark() != 2 || state.GetWaiting() != 0 {
+			t.Errorf("state = %v, want a record and a marker, and nothing waiting", state)
+		}
+	})
+}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -159,6 +162,31 @@ func TestQueueServesWaitingCallsBeyondPeekLimit(t *testing.T) {
 			if took := time.Since(producedAt); took > 2*time.Second {
 				t.Errorf("the last queue delivered from partition %d after %v, want at most 2s", partition, took)
 			}
+		}
+	})
+}
+
+func TestIdleWorkerMakesFewCalls(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		cluster, q := startJobCluster(t, 1)
+		q.create(1, 1)
+
+		var calls atomic.Int64
+		count := func(
+			ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker,
+			options ...grpc.CallOption,
+		) error {
+			calls.Add(1)
+			return invoke(ctx, method, req, reply, conn, options...)
+		}
+
+		options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(count)}
+		worker := newJobQueue(t, openClient(t, client.Config{Addrs: clientAddrs(cluster), DialOptions: options}))
+		worker.startWorker(1, func(context.Context, client.Job) error { return nil })
+
+		testkit.AdvanceClock(t, 3*time.Minute)
+		if n := calls.Load(); n == 0 || n > 12 {
+			t.Errorf("an idle worker made %d calls in 3 minutes, want 1 to 12", n)
 		}
 	})
 }

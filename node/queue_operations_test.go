@@ -233,7 +233,7 @@ func TestQueueKeepsUnwritableDeadLetters(t *testing.T) {
 		q.configureMissingDeadLetterTopic()
 
 		key := []byte("key")
-		records := []client.Record{{Key: key, Value: recordValue(0, 5000)}, {Value: key}, {Key: key, Value: key}}
+		records := []client.Record{{Key: key, Value: recordValue(0, 5000)}, {Value: recordValue(1, 5000)}, {Value: key}}
 		_, err := q.AppendOnce(q.ctx, "jobs", 0, records...)
 		must(t, err)
 		for _, job := range q.receive(3) {
@@ -242,7 +242,6 @@ func TestQueueKeepsUnwritableDeadLetters(t *testing.T) {
 
 		topic := client.NewTopic{Name: "dead", Partitions: 1, Replicas: 1, Settings: map[string]string{
 			"errors.deadletterqueue.group.enable": "true",
-			"cleanup.policy":                      "compact",
 			"max.message.bytes":                   "2000",
 		}}
 		_, _, err = q.CreateTopicOf(q.ctx, [client.RequestIDBytes]byte{1}, topic)

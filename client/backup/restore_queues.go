@@ -225,7 +225,7 @@ func (s *queueRestorer) addTopicIfMissing(
 	defer cancel()
 
 	return s.client.Queues().Reset(ctx, &multiraftv1.ResetQueueRequest{
-		Group: q.Name, Topic: topic.As, Offsets: offsets, ConsumersOnly: q.ConsumersOnly,
+		Group: q.Name, Topic: topic.As, Offsets: offsets, ConsumersOnly: q.ConsumersOnly, IsFromRestore: true,
 	})
 }
 
@@ -241,7 +241,12 @@ func firstUnfinishedOrDead(state *multiraftv1.RestoreQueuePartitionRequest) int6
 // retry, and skip their jobs.
 func (s *queueRestorer) applyOrResume(ctx context.Context, state *multiraftv1.RestoreQueuePartitionRequest) error {
 	isRestoredTopic := func(t *multiraftv1.QueueTopic) bool { return t.GetTopicId() == state.GetTopicId() }
-	if slices.ContainsFunc(s.existing[state.GetGroup()].GetTopics(), isRestoredTopic) {
+	topics := s.existing[state.GetGroup()].GetTopics()
+	if i := slices.IndexFunc(topics, isRestoredTopic); i >= 0 {
+		if s.targetVersion >= queueControlClusterVersion && !topics[i].GetIsFromRestore() {
+			return nil // compareDeliveryState reports any difference
+		}
+
 		resp, err := s.client.Queues().DescribePartition(ctx, state.GetGroup(), state.GetTopicId(),
 			state.GetPartition())
 		if err != nil {
@@ -252,7 +257,7 @@ func (s *queueRestorer) applyOrResume(ctx context.Context, state *multiraftv1.Re
 			return nil // compareDeliveryState reports any difference
 		}
 
-		// Print a note, because a reset can leave the same state.
+		// Print a note, because a reset can leave the same state before cluster version 10.
 		s.noteMu.Lock()
 		s.options.Note(fmt.Sprintf("queue %q: applying the backup's delivery state to partition %d from offset %d",
 			state.GetGroup(), state.GetPartition(), resp.GetPartition().GetEndOffset()))

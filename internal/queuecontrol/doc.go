@@ -1,3 +1,3 @@
-// Package queuecontrol holds the names that a node and its clients share to pause queues and to
-// delay jobs.
+// Package queuecontrol holds what a node and its clients share to pause queues, to delay jobs and to
+// redrive dead letters.
 package queuecontrol

@@ -3,9 +3,12 @@ package httpapi
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"errors"
+	"io"
 	"net/url"
 	"regexp"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -111,6 +114,24 @@ func FuzzQueueRequest(f *testing.F) {
 		req, err := parseReceiveRequest(url.Values{"wait": {wait}, "limit": {limit}})
 		if err == nil && (req.GetMaxRecords() < 1 || req.GetMaxRecords() > 1000 || req.GetWaitMs() > 300_000) {
 			t.Errorf("parseReceiveRequest(%q, %q) = %v, want values within the limits", wait, limit, req)
+		}
+	})
+}
+
+func FuzzJobShortener(f *testing.F) {
+	f.Add("\"\\\x01é", uint8(1))
+	f.Add("", uint8(0))
+	f.Fuzz(func(t *testing.T, text string, shift uint8) {
+		value := strings.Repeat("x", keptStringBytes-int(shift)) + strings.Repeat(text, 50)
+		job, err := json.Marshal(map[string]any{"key": value, "receipt": "r", "value": []string{value}})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		body, err := io.ReadAll(&jobShortener{ReadCloser: io.NopCloser(bytes.NewReader(job))})
+		receipt, parseErr := parseReceipt(string(body))
+		if err != nil || receipt != "r" || len(body) > 13*keptStringBytes {
+			t.Errorf("receipt = %q, %v, %v in %d bytes, want r in a short body", receipt, err, parseErr, len(body))
 		}
 	})
 }

@@ -82,6 +82,7 @@ func (h *Handler) routes() []route {
 		h.acknowledgeRoute("renew", multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RENEW),
 		h.pauseRoute("pause", true),
 		h.pauseRoute("resume", false),
+		{"POST /v1/queues/{queue}/redrive", []string{"force"}, limitConcurrency(h.readSemaphore, h.serveRedrive)},
 	}
 }
 

@@ -1,12 +1,10 @@
 package httpapi
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/jobjson"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/units"
+	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -142,6 +141,10 @@ type renewResponse struct {
 // uses the slots of appends, so that waiting receives cannot keep a worker from finishing a job.
 func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAction, parameters ...string) route {
 	serve := func(w http.ResponseWriter, r *http.Request, q url.Values) {
+		r.Body = bodybudget.Filter(r.Body, func(body io.ReadCloser) io.ReadCloser {
+			return &jobShortener{ReadCloser: http.MaxBytesReader(w, body, jobBytesMax)}
+		})
+
 		body, ok := readDecodedBody(w, r)
 		if !ok {
 			return
@@ -195,26 +198,21 @@ func (h *Handler) pauseRoute(name string, isPaused bool) route {
 	return route{"POST /v1/queues/{queue}/" + name, nil, limitConcurrency(h.appendSemaphore, serve)}
 }
 
-var receiptPattern = regexp.MustCompile(`^[\w.~=-]+$`)
-
-// parseReceipt extracts the receipt from a request body. It may be bare or quoted, or the field
-// "receipt" of a form or of a JSON object, such as the whole line that receive returned.
-func parseReceipt(body string) (string, error) {
-	text := strings.TrimSpace(strings.TrimPrefix(body, "\ufeff"))
-	if strings.HasPrefix(text, "{") {
-		var job struct{ Receipt string }
-		if err := json.Unmarshal([]byte(text), &job); err != nil {
-			return "", fmt.Errorf("the request body is not one JSON object with a receipt: %w", err)
-		}
-		text = strings.TrimSpace(job.Receipt)
+// serveRedrive appends a queue's dead letters to their topics.
+func (h *Handler) serveRedrive(w http.ResponseWriter, r *http.Request, q url.Values) {
+	force, err := parseBool(q, "force")
+	if err != nil {
+		writeBadRequest(w, "%v", err)
+		return
 	}
 
-	text = strings.Trim(strings.TrimPrefix(text, "receipt="), `"'`)
-	if text == "" || text == "null" {
-		return "", errors.New("the request body has no receipt; send the field receipt of a received record")
+	total, err := queuecontrol.RedriveAll(r.PathValue("queue"), force,
+		func(req *multiraftv1.RedriveDeadLettersRequest) (*multiraftv1.RedriveDeadLettersResponse, error) {
+			return h.queueClient.RedriveDeadLetters(r.Context(), req)
+		})
+	if err != nil {
+		writeError(w, r, err)
+		return
 	}
-	if !receiptPattern.MatchString(text) {
-		return "", fmt.Errorf("invalid receipt %.40q: send exactly one receipt per request, in UTF-8", text)
-	}
-	return text, nil
+	writeJSON(w, queuecontrol.NewRedriveCounts(total))
 }

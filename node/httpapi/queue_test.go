@@ -66,6 +66,15 @@ func TestQueueAppliesEachAction(t *testing.T) {
 	})
 }
 
+func TestQueueAcceptsJobLargerThanBodyLimit(t *testing.T) {
+	withEmptyQueue(t, func(_ *testing.T, s *httpAPIFixture) {
+		s.addJob("job")
+		job := `{"value":"` + strings.Repeat(`\u0001`, 4<<20) + `","receipt":"` + s.receive("job") + `"}`
+		s.assertResponse("POST", queuePath+"accept", job+job, 400, "one JSON object")
+		s.assertResponse("POST", queuePath+"accept", job, 204, "")
+	})
+}
+
 func TestQueueChecksRequests(t *testing.T) {
 	withEmptyQueue(t, func(_ *testing.T, s *httpAPIFixture) {
 		s.addJob("job")

@@ -1,5 +1,10 @@
 package acl
 
+import (
+	"maps"
+	"slices"
+)
+
 // Caller identifies the client that requests an operation.
 type Caller struct {
 	Principal string // in the form User:NAME
@@ -97,4 +102,42 @@ func (r *Rules) rulesForCaller(caller Caller) []Rule {
 		return all
 	}
 	return append(own[:len(own):len(own)], all...)
+}
+
+// MayOnlyRead reports whether an ACL lets some principal read one resource, and none certainly lets it
+// read the other from the same hosts. It ignores the exempt principals, and errs toward true.
+func (r *Rules) MayOnlyRead(one, other Resource, exempt []string) (found bool) {
+	for principal, rules := range r.byPrincipal { // the order does not affect the result
+		if slices.Contains(exempt, principal) {
+			continue
+		}
+
+		rules.forEachRuleMatching(one, func(rule Rule) bool {
+			found = found || !rule.Deny && rule.concernsRead() && !r.extendsTo(rule, other)
+			return !found
+		})
+	}
+	return found
+}
+
+func (r Rule) concernsRead() bool { return r.Operation == Read || r.Operation == All }
+
+// extendsTo reports whether all callers that an allow ACL matches may read a resource.
+func (r *Rules) extendsTo(allow Rule, resource Resource) bool {
+	principals := []string{allow.Principal, AnyPrincipal}
+	if allow.Principal == AnyPrincipal {
+		principals = slices.Collect(maps.Keys(r.byPrincipal)) // the order does not affect the result
+	}
+
+	isAllowed, isDenied := false, false
+	for _, principal := range principals {
+		r.rulesOf(principal).forEachRuleMatching(resource, func(rule Rule) bool {
+			hasSameHosts := rule.Host == AnyHost || rule.Host == allow.Host && rule.HostRange == allow.HostRange
+			hasSamePrincipals := principal == allow.Principal || principal == AnyPrincipal
+			isDenied = isDenied || rule.concernsRead() && rule.Deny
+			isAllowed = isAllowed || rule.concernsRead() && hasSameHosts && hasSamePrincipals
+			return true
+		})
+	}
+	return isAllowed && !isDenied
 }

@@ -99,6 +99,13 @@ func (s *State) AlteredShareGroup(c *metav1.AlterShareGroup) (*ShareGroup, error
 		}
 	}
 
+	g.IsManaged = g.GetIsManaged() || c.GetMarksManaged()
+	if approval := c.GetApproval(); approval != nil {
+		for _, subscription := range g.GetSubscriptions() {
+			subscription.DeadLettersUnapproved = !slices.Contains(approval.GetTopicIds(), subscription.GetTopicId())
+		}
+	}
+
 	if otherSubscriptions+len(g.GetSubscriptions()) > ShareSubscriptionsMax {
 		return nil, &LimitError{"subscriptions of queues to topics", ShareSubscriptionsMax}
 	}
@@ -191,6 +198,8 @@ func (s *State) subscribe(g *metav1.ShareGroup, c *metav1.ShareSubscription) err
 		Partitions:     uint32(len(topic.GetPartitions())),
 		Epoch:          FirstShareEpoch,
 		ConsumersOnly:  c.GetConsumersOnly(),
+
+		DeadLettersUnapproved: c.GetDeadLettersUnapproved(),
 	})
 	return nil
 }
@@ -233,6 +242,7 @@ func resetSubscription(s *metav1.ShareSubscription, partitions uint32, c *metav1
 		epoch = max(epoch, start.GetEpoch()+1)
 	}
 
+	s.IsFromRestore = c.GetIsFromRestore()
 	if len(c.GetStartOffsets()) == 0 {
 		s.Epoch = epoch
 		s.StartMs = c.GetStartMs()

@@ -12,10 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// SettingDeadLetterEnable is the topic setting that lets share groups write dead letters to a
-// topic.
-const SettingDeadLetterEnable = "errors.deadletterqueue.group.enable"
-
 // FirstShareEpoch is the epoch of a subscription that was never reset.
 const FirstShareEpoch = 1
 
@@ -52,6 +48,7 @@ func (g *ShareGroup) Subscription(topicID uint64, partition uint32) (share.Subsc
 		s.StartOffset = raftcore.Offset(stored.GetStartOffsets()[i].GetOffset())
 	} else if partition < stored.GetPartitions() {
 		s.StartMillis = stored.GetStartMs()
+		s.StartsAtTimestamp = s.Epoch == FirstShareEpoch && s.StartMillis > 0 && g.Config.StartsByDuration()
 	}
 	return s, true
 }
@@ -62,20 +59,23 @@ func (g *ShareGroup) Reads(topicID uint64) bool {
 	return ok
 }
 
+// StoredSubscription returns the group's subscription to a topic, or nil.
+func (g *ShareGroup) StoredSubscription(topicID uint64) *metav1.ShareSubscription {
+	if i, ok := findSubscription(g.ShareGroup, topicID); ok {
+		return g.GetSubscriptions()[i]
+	}
+	return nil
+}
+
 // IsConsumersOnly reports whether only Kafka consumers receive the records of a subscribed topic.
 func (g *ShareGroup) IsConsumersOnly(topicID uint64) bool {
-	i, ok := findSubscription(g.ShareGroup, topicID)
-	return ok && g.GetSubscriptions()[i].GetConsumersOnly()
+	return g.StoredSubscription(topicID).GetConsumersOnly()
 }
 
 // ReceiptKey returns the secret that authenticates receipts for a topic, or nil if the group does
 // not read the topic.
 func (g *ShareGroup) ReceiptKey(topicID uint64) []byte {
-	i, ok := findSubscription(g.ShareGroup, topicID)
-	if !ok {
-		return nil
-	}
-	return g.GetSubscriptions()[i].GetReceiptKey()
+	return g.StoredSubscription(topicID).GetReceiptKey()
 }
 
 func findSubscription(g *metav1.ShareGroup, topicID uint64) (int, bool) {
@@ -146,29 +146,6 @@ func (s *State) RecreatedTopics(g *ShareGroup, forReceive bool) []string {
 		t, exists := s.TopicByName(name)
 		return !exists || g.Reads(t.GetTopicId()) && !(forReceive && g.IsConsumersOnly(t.GetTopicId()))
 	})
-}
-
-// DeadLetterTopic returns the topic that g's settings name for dead letters, or the reason why they
-// cannot be written there.
-func (s *State) DeadLetterTopic(g *ShareGroup) (*metav1.Topic, error) {
-	name := g.Config.DeadLetterTopic
-	t, ok := s.TopicByName(name)
-	if !ok {
-		return nil, fmt.Errorf("the dead-letter topic %s does not exist", name)
-	}
-	if g.Reads(t.GetTopicId()) {
-		return nil, fmt.Errorf("the queue reads its own dead-letter topic %s", name)
-	}
-	if !AcceptsDeadLetters(t) {
-		return nil, fmt.Errorf("the dead-letter topic %s lacks the setting %s=true", name, SettingDeadLetterEnable)
-	}
-	return t, nil
-}
-
-// AcceptsDeadLetters reports whether t has SettingDeadLetterEnable.
-func AcceptsDeadLetters(t *metav1.Topic) bool {
-	value, _ := LookupSetting(t.GetConfig(), SettingDeadLetterEnable)
-	return value == "true"
 }
 
 // shareGroupTable holds the share groups of a State. Only a table that is not shared yet may

@@ -31,9 +31,15 @@ type Source struct {
 type Collected struct {
 	Batches [][]byte // exactly the records of Sent
 	Bytes   int
-	Sent    []Delivery
-	Empty   []Span  // offsets without a record, which can extend beyond the wanted ones
-	Delayed []Delay // these too
+	Findings
+}
+
+// Findings says what a read has found at the wanted offsets.
+type Findings struct {
+	Sent        []Delivery
+	Empty       []Span  // offsets without a record, which can extend beyond the wanted ones
+	Delayed     []Delay // these too
+	Undecodable []Span
 }
 
 // Collect reads the records at the wanted offsets, which must ascend. It stops before a batch that
@@ -75,14 +81,16 @@ func (c *collector) lookAhead() error {
 	for _, batch := range batches {
 		known := len(c.Delayed)
 		info, err := recordbatch.ParseStoredHeader(batch)
-		if err == nil && raftcore.Offset(info.BaseOffset) >= from {
-			_, _, err = c.findDelayed(batch, info.Compression != 0)
-			if len(c.Delayed) == known && err == nil {
-				break
-			}
-		}
 		if err != nil {
 			return err
+		}
+		if raftcore.Offset(info.BaseOffset) < from {
+			continue
+		}
+
+		// The fetch that wants an undecodable batch reports it.
+		if _, _, err := c.findDelayed(batch, info.Compression != 0); err != nil || len(c.Delayed) == known {
+			break
 		}
 	}
 	return err
@@ -151,9 +159,26 @@ func appendDelivery(all []Delivery, d Delivery) []Delivery {
 }
 
 func (c *collector) addBatch(batch []byte) error {
-	batch, sent, err := c.cut(batch)
-	if err != nil || len(sent) == 0 {
+	info, err := recordbatch.ParseStoredHeader(batch)
+	span := Span{raftcore.Offset(info.BaseOffset), raftcore.Offset(info.EndOffset())}
+	if err != nil || span.End <= c.wanted[0].First {
 		return err
+	}
+
+	// The read has verified the checksum, so a decoding error is permanent.
+	wanted, emptyCount := slices.Clone(c.wantedBefore(span.End)), len(c.Empty)
+	batch, sent, err := c.cut(batch, &info, span)
+	if err == nil && len(sent) > 0 && c.src.AlwaysInflate {
+		_, err = recordbatch.Decode(batch)
+	}
+	if err != nil {
+		c.Empty = c.Empty[:emptyCount]
+		c.addUndecodable(wanted, span)
+		return nil
+	}
+
+	if len(sent) == 0 {
+		return nil
 	}
 	if len(c.Batches) > 0 && c.Bytes+len(batch) > c.bytesMax {
 		c.wanted = nil
@@ -169,14 +194,25 @@ func (c *collector) addBatch(batch []byte) error {
 	return nil
 }
 
-// cut returns the batch with only its wanted records.
-func (c *collector) cut(batch []byte) (_ []byte, sent []Delivery, err error) {
-	info, err := recordbatch.ParseStoredHeader(batch)
-	span := Span{raftcore.Offset(info.BaseOffset), raftcore.Offset(info.EndOffset())}
-	if err != nil || span.End <= c.wanted[0].First {
-		return nil, nil, err
+func (c *collector) wantedBefore(end raftcore.Offset) []Delivery {
+	n := 0
+	for n < len(c.wanted) && c.wanted[n].First < end {
+		n++
 	}
+	return c.wanted[:n]
+}
 
+func (c *collector) addUndecodable(wanted []Delivery, batch Span) {
+	for _, d := range wanted {
+		if span := d.intersect(batch); span.Len() > 0 {
+			c.Undecodable = append(c.Undecodable, span)
+		}
+	}
+	c.advanceTo(batch.End)
+}
+
+// cut returns the batch with only its wanted records.
+func (c *collector) cut(batch []byte, info *recordbatch.Info, span Span) (_ []byte, sent []Delivery, err error) {
 	var inflated []byte
 	var due map[raftcore.Offset]int64
 	if c.src.NowMillis != 0 {

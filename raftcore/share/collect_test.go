@@ -61,3 +61,25 @@ func TestCollect(t *testing.T) {
 		}
 	}
 }
+
+func TestUndecodableBatchEndsDead(t *testing.T) {
+	f := newFixture(t, 0)
+	f.log.End = 4
+
+	src := sourceOf([]int64{0}, []int64{1, 2}, []int64{3})
+	src.Inflate = func(batch []byte) ([]byte, error) {
+		if info, _ := recordbatch.ParseStoredHeader(batch); info.BaseOffset == 1 {
+			return nil, errors.New("malformed")
+		}
+		return recordbatch.Inflate(batch)
+	}
+
+	res := f.reserve(1, 4)
+	c, err := Collect(src, res.Deliveries, 1000)
+	f.want(err, nil)
+	f.serve(res.NewSettle(c.Findings, func(err error) { f.want(err, nil) }))
+
+	d := f.describe()
+	f.want(c.Sent, "[{{0 1} 1} {{3 4} 1}]")
+	f.want([]any{d.Locked, d.Dead, d.Ranges[1].Reason}, "[2 2 the batch cannot be decoded]")
+}

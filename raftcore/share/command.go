@@ -25,8 +25,9 @@ const (
 	// These require raftcore.FeatureQueueControl.
 	opCapSomeDelays operation = 11 // like opCapDelays, for at most cappedRangesMax ranges
 	opHandOver      operation = 12 // passes a lock to the next leader
+	opSkipAndCount  operation = 13 // like opSkip, but also counts retried, returned and delayed records
 
-	opLast = opHandOver
+	opLast = opSkipAndCount
 )
 
 type change struct {
@@ -43,7 +44,7 @@ type change struct {
 func changeOf(op operation, s Span) change { return change{op: op, Range: Range{Span: s}} }
 
 func (c *change) hasRangeState() bool {
-	return c.op == opFail || c.op == opExpire || c.op >= opCapDelays
+	return c.op == opFail || c.op == opExpire || c.op >= opCapDelays && c.op <= opHandOver
 }
 
 // appendChange appends c, and merges it with the last change if possible.

@@ -40,6 +40,11 @@ type Config struct {
 // StartMillis returns Subscription.StartMillis for a subscription that is created at nowMillis.
 func (c *Config) StartMillis(nowMillis int64) int64 { return max(0, nowMillis-c.lookbackMillis) }
 
+// StartsByDuration reports whether share.auto.offset.reset is neither earliest nor latest.
+func (c *Config) StartsByDuration() bool {
+	return c.lookbackMillis != 0 && c.lookbackMillis != lookbackAll
+}
+
 // ConfigType is the type of a group config.
 type ConfigType int8
 

@@ -16,7 +16,7 @@ const sessionOwner = 1 << 40
 
 // fixture is a Host whose commands commit when the test calls commit.
 type fixture struct {
-	t      *testing.T
+	t      testing.TB
 	kv     *store.MemKV
 	state  *State
 	leader *Leader
@@ -38,7 +38,7 @@ type fixture struct {
 	done    func(error)
 }
 
-func newFixture(t *testing.T, records raftcore.Offset) *fixture {
+func newFixture(t testing.TB, records raftcore.Offset) *fixture {
 	f := &fixture{t: t, kv: store.NewMem(), log: Span{0, records}, wall: 1_000_000}
 	f.sub = Subscription{ID: 7, Epoch: 1, Settings: Settings{
 		LockMillis: 30_000, LocksMax: 2000, AttemptsMax: 5, BackoffMillisMax: 5000, AllowsRenewal: true,
@@ -76,6 +76,10 @@ func (f *fixture) FindOffsetAtTime(_ int64, done func(raftcore.Offset, error)) {
 	if !f.delaysSearch {
 		done(f.log.End, nil)
 	}
+}
+
+func (f *fixture) FindOffsetAtTimestamp(millis int64, done func(raftcore.Offset, error)) {
+	f.FindOffsetAtTime(millis, done)
 }
 
 func (f *fixture) want(got, want any) {
@@ -172,13 +176,13 @@ func (f *fixture) reserve(owner Owner, n int64) (res Reservation) {
 
 func (f *fixture) settle(t Ticket, sent []Delivery, empty ...Span) error {
 	reply, err := newReply()
-	f.serve(&Settle{Ticket: t, Sent: sent, Empty: empty, Reply: reply})
+	f.serve(&Settle{t, everyOffset, Findings{Sent: sent, Empty: empty}, reply})
 	return *err
 }
 
 func (f *fixture) fetch(owner Owner, n int64) Reservation {
 	res := f.reserve(owner, n)
-	f.want(f.settle(res.Ticket, res.Deliveries), nil)
+	f.serve(res.NewSettle(Findings{Sent: res.Deliveries}, func(err error) { f.want(err, nil) }))
 	return res
 }
 

@@ -40,9 +40,9 @@ func (g *groupState) inheritedLocks(term uint64) (locks holdList) {
 // inheritLocks gives each lock its full duration, because the previous leader may have renewed it
 // after the handover.
 func (g *groupLeader) inheritLocks() {
-	g.holds = g.state.inheritedLocks(g.leader.term)
-	for i := range g.holds {
-		g.holds[i].deadlineMillis = g.newDeadline()
+	for _, h := range g.state.inheritedLocks(g.leader.term) {
+		h.deadlineMillis = g.newDeadline()
+		g.holds.set(h)
 	}
 }
 
@@ -66,7 +66,7 @@ func (l *Leader) HandOver() (hasProposed bool) {
 		holds := l.state.groups[id].inheritedLocks(l.term)
 		if g := l.groups[id]; g != nil {
 			g.expireLocks()
-			holds = g.holds
+			holds = g.holds.holdList
 		}
 
 		// A committing hold counts, because its worker repeats a failed acknowledgement.

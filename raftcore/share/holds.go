@@ -102,29 +102,73 @@ func (l *holdList) set(h hold) {
 	*l = slices.Replace(*l, i, i+len(old), parts...)
 }
 
-// take removes and returns the holds that match.
-func (l *holdList) take(matches func(*hold) bool) (taken []hold) {
-	kept := (*l)[:0]
-	for i := range *l {
-		if h := &(*l)[i]; matches(h) {
-			taken = append(taken, *h)
-		} else {
-			kept = append(kept, *h)
+// holdTable is a holdList with totals, so that a request need not visit all holds.
+type holdTable struct {
+	holdList
+	offsets int64 // reserved or locked
+	// nextDeadlineMillis is at or before the first deadline of those offsets.
+	nextDeadlineMillis int64
+}
+
+// everyOffset is the span for a search of all holds.
+var everyOffset = Span{0, math.MaxInt64}
+
+func (t *holdTable) set(h hold) {
+	for _, old := range t.overlapping(h.Span) {
+		if old.kind != committing {
+			t.offsets -= old.intersect(h.Span).Len()
 		}
 	}
 
-	*l = kept
+	t.holdList.set(h)
+	if h.kind != committing {
+		t.offsets += h.Len()
+		t.nextDeadlineMillis = min(t.nextDeadlineMillis, h.deadlineMillis)
+	}
+}
+
+// take removes and returns the holds that overlap span and match.
+func (t *holdTable) take(span Span, matches func(*hold) bool) (taken []hold) {
+	first := t.search(span.First)
+	candidates := t.overlapping(span)
+	kept := 0
+	for i := range candidates {
+		h := &candidates[i]
+		if !matches(h) {
+			candidates[kept] = *h
+			kept++
+			continue
+		}
+
+		taken = append(taken, *h)
+		if h.kind != committing {
+			t.offsets -= h.Len()
+		}
+	}
+
+	t.holdList = slices.Delete(t.holdList, first+kept, first+len(candidates))
 	return taken
 }
 
-// summarize returns the number of reserved and locked offsets, and their first deadline.
-func (l holdList) summarize() (offsets, deadlineMillis int64) {
-	deadlineMillis = math.MaxInt64
-	for i := range l {
-		if l[i].kind != committing {
-			offsets += l[i].Len()
-			deadlineMillis = min(deadlineMillis, l[i].deadlineMillis)
-		}
+// takeExpired removes and returns the reservations and locks whose time is up.
+func (t *holdTable) takeExpired(nowMillis int64) []hold {
+	if nowMillis < t.nextDeadlineMillis {
+		return nil
 	}
-	return offsets, deadlineMillis
+
+	t.nextDeadlineMillis = math.MaxInt64
+	return t.take(everyOffset, func(h *hold) bool {
+		if h.kind != committing && h.deadlineMillis > nowMillis {
+			t.nextDeadlineMillis = min(t.nextDeadlineMillis, h.deadlineMillis)
+		}
+		return h.kind != committing && h.deadlineMillis <= nowMillis
+	})
+}
+
+// firstFree returns the first offset at or after o that has no hold.
+func (l holdList) firstFree(o raftcore.Offset) raftcore.Offset {
+	for i := l.search(o); i < len(l) && l[i].First <= o; i++ {
+		o = l[i].End
+	}
+	return o
 }

@@ -30,6 +30,8 @@ type Host interface {
 	// FindOffsetAtTime calls done with an offset at or before the first record appended since the
 	// given time. It may do so before it returns, and need not do so once the Leader is closed.
 	FindOffsetAtTime(millis int64, done func(raftcore.Offset, error))
+	// FindOffsetAtTimestamp is like FindOffsetAtTime, but compares the records' own timestamps.
+	FindOffsetAtTimestamp(millis int64, done func(raftcore.Offset, error))
 
 	// WallMillis returns the Unix time, for retries. SteadyMillis returns monotonic time, for
 	// locks.
@@ -108,7 +110,7 @@ func (l *Leader) HasPendingWork() bool { return l.writer.isInFlight || len(l.wri
 func (l *Leader) ExpireLocks() {
 	var ids []uint64
 	for id, g := range l.groups { // order: sorted below
-		if len(g.holds) > 0 {
+		if len(g.holds.holdList) > 0 {
 			ids = append(ids, id)
 		}
 	}
@@ -148,7 +150,8 @@ type groupLeader struct {
 	host         Host
 	subscription Subscription // from the latest request
 	state        *groupState
-	holds        holdList
+	holds        holdTable
+	held         heldPrefixes
 
 	// While isStarting is set, there are no holds and no request is served. No change of an old
 	// epoch can therefore follow the command that starts a new one.
@@ -207,7 +210,7 @@ func (g *groupLeader) serveAfterStart(r Request) {
 
 func (g *groupLeader) start() {
 	g.isStarting = true
-	g.holds = nil
+	g.holds = holdTable{}
 
 	c := change{op: opStart, epoch: g.subscription.Epoch}
 	c.First = g.subscription.StartOffset
@@ -216,8 +219,13 @@ func (g *groupLeader) start() {
 		return
 	}
 
+	find := g.host.FindOffsetAtTime
+	if g.subscription.StartsAtTimestamp {
+		find = g.host.FindOffsetAtTimestamp
+	}
+
 	g.isSearching = true
-	g.host.FindOffsetAtTime(g.subscription.StartMillis, func(first raftcore.Offset, err error) {
+	find(g.subscription.StartMillis, func(first raftcore.Offset, err error) {
 		switch {
 		case !g.isSearching: // the subscription was dropped, or the Leader closed
 		case err != nil:
@@ -248,6 +256,12 @@ func (g *groupLeader) endSearch(err error) {
 func (g *groupLeader) endStart(err error) {
 	g.isStarting = false
 	g.startErr = err
+	g.notifyAvailable()
+}
+
+// notifyAvailable must follow every change that can make known offsets available.
+func (g *groupLeader) notifyAvailable() {
+	g.held = heldPrefixes{}
 	g.host.NotifyAvailable()
 }
 

@@ -130,7 +130,7 @@ func CleanReason(text string) string {
 }
 
 func (r *ReleaseAll) serve(g *groupLeader) {
-	ended := g.holds.take(func(h *hold) bool { return h.kind != committing && h.owner == r.Owner })
+	ended := g.holds.take(everyOffset, func(h *hold) bool { return h.kind != committing && h.owner == r.Owner })
 	if len(ended) == 0 {
 		return
 	}
@@ -144,8 +144,7 @@ func (r *ReleaseAll) serve(g *groupLeader) {
 }
 
 func (g *groupLeader) expireLocks() {
-	now := g.host.SteadyMillis()
-	ended := g.holds.take(func(h *hold) bool { return h.kind != committing && h.deadlineMillis <= now })
+	ended := g.holds.takeExpired(g.host.SteadyMillis())
 	if len(ended) > 0 {
 		g.failAttempts(slices.DeleteFunc(ended, func(h hold) bool { return h.kind != locked }), Broken)
 	}
@@ -166,7 +165,7 @@ func (g *groupLeader) failAttempts(locks []hold, ending Ending) {
 	}
 
 	g.commitInBackground(changes)
-	g.host.NotifyAvailable()
+	g.notifyAvailable()
 }
 
 // commitInBackground is commit for changes that no request waits for. If they fail, their offsets
@@ -181,12 +180,14 @@ func (g *groupLeader) commit(changes []change, reply func(error)) {
 	}
 
 	// An accept makes records available only by lifting a limit.
-	held, _ := g.holds.summarize()
-	mayUnblock := held >= g.settings().LocksMax ||
+	mayUnblock := g.holds.offsets >= g.settings().LocksMax ||
 		slices.ContainsFunc(changes, func(c change) bool { return c.op != opAccept })
 
 	sequence := g.leader.nextSequence()
+	changed := changes[0].Span
 	for _, c := range changes {
+		changed = changed.including(c.Span)
+
 		// The hold of a lock keeps its ticket, for HandOver.
 		previous := slices.Clone(g.holds.overlapping(c.Span))
 		g.holds.set(hold{Delivery: Delivery{Span: c.Span}, kind: committing, write: sequence})
@@ -199,9 +200,9 @@ func (g *groupLeader) commit(changes []change, reply func(error)) {
 	}
 
 	g.write(changes, func(err error) {
-		g.holds.take(func(h *hold) bool { return h.write == sequence })
+		g.holds.take(changed, func(h *hold) bool { return h.write == sequence })
 		if mayUnblock || g.wasAtRangeLimit || err != nil {
-			g.host.NotifyAvailable()
+			g.notifyAvailable()
 		}
 		reply(err)
 	})

@@ -13,6 +13,7 @@ func (r *Describe) serve(g *groupLeader) {
 	d := Description{
 		Totals:           s.totals,
 		Epoch:            s.epoch,
+		Index:            g.host.AppliedIndex(),
 		Start:            s.end,
 		End:              s.end,
 		LogStart:         log.First,
@@ -29,7 +30,7 @@ func (r *Describe) serve(g *groupLeader) {
 		d.FirstDead = first.First
 	}
 
-	for _, h := range g.holds {
+	for _, h := range g.holds.holdList {
 		if h.kind == locked {
 			d.Locked += h.intersect(log).Len()
 		}
@@ -40,6 +41,8 @@ func (r *Describe) serve(g *groupLeader) {
 		}
 	}
 	d.Waiting = max(0, s.unfinished.offsets+int64(log.End-s.end)-d.Locked-d.Delayed)
+
+	d.FirstUnscheduled, d.FirstDueMillis = s.findOldest()
 
 	if r.WithRanges {
 		d.Ranges = s.ranges(log)
@@ -115,7 +118,7 @@ func (r *FinishDead) serve(g *groupLeader) {
 
 func (g *groupLeader) writeAndNotify(changes []change, reply func(error)) {
 	g.write(changes, func(err error) {
-		g.host.NotifyAvailable()
+		g.notifyAvailable()
 		reply(err)
 	})
 }

@@ -226,3 +226,27 @@ func TestLeaderLocksNothingDuringTransfer(t *testing.T) {
 	f.want(f.settle(res.Ticket, res.Deliveries), ErrNotLocked)
 	f.want(f.reserve(1, 1).HasAvailable, false)
 }
+
+func TestCompactionOfRetriedRecordIsCounted(t *testing.T) {
+	f := newFixture(t, 0)
+	f.log.End = 2
+	f.want(f.useReceipt(f.fetch(1, 1), Reject), nil)
+	f.serve(&RetryDead{Span{0, 2}, func(_ int64, err error) { f.want(err, nil) }})
+
+	f.want(f.settle(f.reserve(1, 2).Ticket, nil, Span{0, 2}), nil)
+	f.want(f.describe().Deleted, 1)
+}
+
+func TestFetchFindsRecordReleasedBetweenLocks(t *testing.T) {
+	f := newFixture(t, 0)
+	f.log.End = 4
+	first, second := f.fetch(1, 1), f.fetch(1, 1)
+	f.fetch(1, 1)
+	f.want(f.useReceipt(f.fetch(1, 1), Accept), nil)
+	f.want(f.reserve(1, 1).HasAvailable, false)
+
+	f.want(f.useReceipt(second, Release), nil)
+	f.want(f.fetch(1, 9).Deliveries, "[{{1 2} 2}]")
+	f.want(f.useReceipt(first, Return), nil)
+	f.want(f.fetch(1, 9).Deliveries, "[{{0 1} 1}]")
+}

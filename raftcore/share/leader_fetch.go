@@ -3,16 +3,17 @@ package share
 import (
 	"cmp"
 	"slices"
+
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 func (r *Reserve) serve(g *groupLeader) {
 	now := g.host.WallMillis()
 	g.capDelays(now)
 
-	held, deadline := g.holds.summarize()
-	res := g.pick(r, now, min(max(r.RecordsMax, 1), g.settings().LocksMax-held))
+	res := g.pick(r, now, min(max(r.RecordsMax, 1), g.settings().LocksMax-g.holds.offsets))
 	if !res.HasAvailable {
-		res.IdleMillis = min(deadline, g.host.SteadyMillis()+idleMillisMax) - g.host.SteadyMillis()
+		res.IdleMillis = min(g.holds.nextDeadlineMillis-g.host.SteadyMillis(), idleMillisMax)
 		for _, t := range g.state.timelines() {
 			for next := range t.delayedAt(now) {
 				res.IdleMillis = min(res.IdleMillis, next.millis-now)
@@ -67,7 +68,9 @@ func (g *groupLeader) pick(r *Reserve, nowMillis, wanted int64) Reservation {
 		isForFailingWorker: r.PrefersNew,
 		nowMillis:          nowMillis,
 	}
-	g.wasAtRangeLimit = g.state.unfinished.len()+g.state.dead.len() >= RangesMax
+	g.wasAtRangeLimit = g.state.unfinished.len()+g.state.dead.len() >= cmp.Or(g.settings().RangesMax, RangesMax)
+
+	g.skipHeld()
 
 	first := g.firstSource
 	order := [...]source{first, (first + 1) % sourceCount, (first + 2) % sourceCount}
@@ -79,11 +82,11 @@ func (g *groupLeader) pick(r *Reserve, nowMillis, wanted int64) Reservation {
 		before := len(p.Deliveries)
 		switch {
 		case s == dueRetries:
-			p.addDue(g.state.retries)
+			p.addDue(g.state.retries, g.held.immediate)
 		case s == dueScheduled:
-			p.addDue(g.state.scheduled)
+			p.addDue(g.state.scheduled, 0)
 		case !g.wasAtRangeLimit:
-			p.add(Range{Span: Span{g.state.end, p.readable.End}})
+			p.add(Range{Span: Span{g.held.fresh, p.readable.End}})
 		}
 
 		if len(p.Deliveries) > before && r.RecordsMax > 0 && !r.PrefersNew {
@@ -91,6 +94,22 @@ func (g *groupLeader) pick(r *Reserve, nowMillis, wanted int64) Reservation {
 		}
 	}
 	return p.Reservation
+}
+
+// heldPrefixes keeps a fetch from visiting every running job. All offsets before these have a hold.
+type heldPrefixes struct {
+	immediate raftcore.Offset // among the unfinished ranges without a retry time
+	fresh     raftcore.Offset // from the state's end on
+}
+
+func (g *groupLeader) skipHeld() {
+	g.held.fresh = g.holds.firstFree(max(g.held.fresh, g.state.end))
+	for _, r := range g.state.retries.between(retryKey{0, g.held.immediate}, 0) {
+		if _, isHeld := g.holds.covering(r.Span, func(*hold) bool { return true }); !isHeld {
+			return
+		}
+		g.held.immediate = r.End
+	}
 }
 
 // picker builds a Reservation.
@@ -104,8 +123,8 @@ type picker struct {
 	nowMillis          int64
 }
 
-func (p *picker) addDue(t timeline) {
-	for _, r := range t.dueAt(p.nowMillis) {
+func (p *picker) addDue(t timeline, heldEnd raftcore.Offset) {
+	for _, r := range t.between(retryKey{0, heldEnd}, p.nowMillis) {
 		if p.wanted <= 0 {
 			return
 		}
@@ -158,7 +177,7 @@ func (g *groupLeader) capDelays(nowMillis int64) {
 	g.write([]change{{op: op, Range: Range{RetryMillis: limit}}}, func(err error) {
 		g.isCappingDelays = false
 		if err == nil {
-			g.host.NotifyAvailable()
+			g.notifyAvailable()
 		}
 	})
 }
@@ -171,21 +190,39 @@ func (r *Settle) serve(g *groupLeader) {
 
 	isOwn := func(h *hold) bool { return h.kind == reserved && h.ticket == r.Ticket }
 	err := g.lock(r.Sent, isOwn)
-	if unsent := g.holds.take(isOwn); len(unsent) > 0 {
-		g.host.NotifyAvailable()
+	undecodable := g.rejectUndecodable(r.Undecodable, isOwn)
+	if unsent := g.holds.take(r.Reserved, isOwn); len(unsent) > 0 {
+		g.notifyAvailable()
 	}
 
 	// A gap can reach far beyond the reservation. Other holds in it end by themselves.
+	skip := opSkip
+	if g.host.HasQueueControl() {
+		skip = opSkipAndCount
+	}
+
 	var changes []change
 	for _, empty := range r.Empty {
 		for free := range g.holds.free(empty) {
-			changes = appendChange(changes, changeOf(opSkip, free))
+			changes = appendChange(changes, changeOf(skip, free))
 		}
 	}
 
-	g.commitInBackground(changes)
+	g.commitInBackground(slices.Concat(changes, undecodable))
 	g.schedule(r.Delayed)
 	r.Reply(err)
+}
+
+// rejectUndecodable returns the changes that make reserved records dead, so that they block no fetch.
+func (g *groupLeader) rejectUndecodable(spans []Span, isOwn func(*hold) bool) (changes []change) {
+	for _, span := range spans {
+		parts, _ := g.holds.covering(span, isOwn) // if the reservation has expired, a later fetch repeats this
+		for _, h := range parts {
+			h.hasReceipts = true // keeps the reason
+			changes = append(changes, g.changeFor(&h, Reject, Failure{Reason: "the batch cannot be decoded"}, 0))
+		}
+	}
+	return changes
 }
 
 // schedule stores the due times of records that were never tried.

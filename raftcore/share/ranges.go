@@ -28,6 +28,11 @@ func (s Span) intersect(other Span) Span {
 	return Span{max(s.First, other.First), min(s.End, other.End)}
 }
 
+// including returns the smallest span that contains both.
+func (s Span) including(other Span) Span {
+	return Span{min(s.First, other.First), max(s.End, other.End)}
+}
+
 // prefix returns at most the first n offsets.
 func (s Span) prefix(n int64) Span { return Span{s.First, s.First + raftcore.Offset(min(n, s.Len()))} }
 
@@ -125,8 +130,9 @@ func newTimeline() timeline {
 	return timeline{btreemap.New[retryKey, Range](treeDegree, compareRetryKeys)}
 }
 
-func (t timeline) dueAt(millis int64) iter.Seq2[retryKey, Range] {
-	return t.Ascend(btreemap.Min[retryKey](), btreemap.LE(retryKey{millis, math.MaxInt64}))
+// between yields the ranges from a key on that are due at the given time.
+func (t timeline) between(from retryKey, millis int64) iter.Seq2[retryKey, Range] {
+	return t.Ascend(btreemap.GE(from), btreemap.LE(retryKey{millis, math.MaxInt64}))
 }
 
 func (t timeline) delayedAt(millis int64) iter.Seq2[retryKey, Range] {

@@ -52,6 +52,14 @@ type Reservation struct {
 	NowMillis int64
 }
 
+// Span returns the smallest span that contains the reserved offsets.
+func (r *Reservation) Span() Span {
+	if len(r.Deliveries) == 0 {
+		return Span{}
+	}
+	return r.Deliveries[0].including(r.Deliveries[len(r.Deliveries)-1].Span)
+}
+
 // Ticket identifies a reservation, and the locks that result from it.
 type Ticket struct {
 	Epoch, Term, Sequence uint64
@@ -61,15 +69,19 @@ type Ticket struct {
 // id tells apart the deliveries of one record. It is not 0.
 func (t Ticket) id() uint64 { return t.Sequence<<16 | t.Term&0xffff }
 
-// Settle ends a reservation. It locks Sent, finishes Empty, schedules Delayed, and makes the other
-// offsets available again. The caller may deliver the records only if Settle succeeds. See
-// Collect.
+// Settle ends a reservation. It locks Sent, finishes Empty, schedules Delayed, rejects Undecodable,
+// and makes the other offsets available again. The caller may deliver the records only if Settle
+// succeeds. See Collect.
 type Settle struct {
-	Ticket  Ticket
-	Sent    []Delivery
-	Empty   []Span
-	Delayed []Delay
-	Reply   func(error)
+	Ticket   Ticket
+	Reserved Span // Reservation.Span
+	Findings
+	Reply func(error)
+}
+
+// NewSettle returns the request that ends the reservation.
+func (r *Reservation) NewSettle(found Findings, reply func(error)) *Settle {
+	return &Settle{r.Ticket, r.Span(), found, reply}
 }
 
 // Action is the result of a delivery. The first four have the values of Kafka's acknowledge types.
@@ -145,10 +157,16 @@ type Describe struct {
 type Description struct {
 	Totals
 	Epoch uint64
+	Index raftcore.Index // the applied index
 	// Start is the first offset that is neither finished nor dead. The offsets below End are
 	// finished unless they are in a range.
-	Start, End, FirstDead          raftcore.Offset
-	LogStart, HighWatermark        raftcore.Offset
+	Start, End, FirstDead   raftcore.Offset
+	LogStart, HighWatermark raftcore.Offset
+	// FirstUnscheduled is like Start, but omits the records for which a producer or a worker has chosen
+	// a time. FirstDueMillis is the earliest such time, or 0.
+	FirstUnscheduled raftcore.Offset
+	FirstDueMillis   int64
+
 	Waiting, Locked, Delayed, Dead int64
 	UnfinishedRanges, DeadRanges   int
 	Ranges                         []Range // unfinished and dead, in ascending order

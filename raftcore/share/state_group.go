@@ -14,7 +14,7 @@ type Totals struct {
 	DeadLettered int64
 	DeadDropped  int64 // dead, and removed by retention, compaction or an earlier release
 	// Deleted counts unfinished offsets that a truncation removed, and records that compaction
-	// removed after a failed attempt.
+	// removed after a fetch had reached them.
 	Deleted int64
 }
 
@@ -52,9 +52,9 @@ func (g *groupState) apply(c *change, at raftcore.Index, b *store.Batch) {
 		g.takeUnfinished(c.Span, b)
 		g.take(&g.dead, c.Span, b)
 
-	case opSkip:
+	case opSkip, opSkipAndCount:
 		for _, r := range g.takeUnfinished(c.Span, b) {
-			if r.Attempts > 0 {
+			if r.Attempts > 0 || c.op == opSkipAndCount && (r.fence > 0 || r.isScheduled) {
 				g.totals.Deleted += r.Len()
 			}
 		}
@@ -179,6 +179,21 @@ func (g *groupState) unfinishedIn(span Span) []Range {
 // ranges returns the unfinished and then the dead ranges that overlap span.
 func (g *groupState) ranges(span Span) []Range {
 	return append(g.unfinished.overlapping(span), g.dead.overlapping(span)...)
+}
+
+// findOldest returns the first unfinished offset without a chosen due time, and the earliest of those
+// times, or 0.
+func (g *groupState) findOldest() (unscheduled raftcore.Offset, dueMillis int64) {
+	unscheduled = g.end
+	g.unfinished.visit(everyOffset, func(r Range) bool {
+		if !r.isScheduled {
+			unscheduled = r.First
+		}
+		return r.isScheduled
+	})
+
+	due, _, _ := g.scheduled.Min()
+	return unscheduled, due.millis
 }
 
 func (g *groupState) timelines() []timeline { return []timeline{g.retries, g.scheduled} }

@@ -13,6 +13,8 @@ type Subscription struct {
 	// at the first record that was appended at or after StartMillis.
 	StartOffset raftcore.Offset
 	StartMillis int64
+	// StartsAtTimestamp compares StartMillis with the records' timestamps instead.
+	StartsAtTimestamp bool
 
 	Settings Settings
 }
@@ -22,6 +24,7 @@ type Settings struct {
 	LockMillis  int64
 	LocksMax    int64 // locked records per partition
 	AttemptsMax int
+	RangesMax   int // 0 means the constant RangesMax; only the simulator sets another value
 	// BackoffMillis is the delay after the first failure. It doubles up to BackoffMillisMax.
 	BackoffMillis, BackoffMillisMax int64
 

@@ -249,3 +249,9 @@ func (g *Gate) Explain(caller Caller, op acl.Operation, resource acl.Resource) (
 	}
 	return g.cfg.Meta().Access().Rules().Decide(caller.toACLCaller(), op, resource), false
 }
+
+// ExposesTopic reports whether some user could read the records of a topic only through a copy.
+func (g *Gate) ExposesTopic(topic, copyTopic string) bool {
+	return g.On() && g.cfg.Meta().Access().Rules().MayOnlyRead(
+		acl.Resource{Kind: acl.Topic, Name: copyTopic}, acl.Resource{Kind: acl.Topic, Name: topic}, g.cfg.Admins)
+}

@@ -58,7 +58,7 @@ func acceptRequest(group, receipt string) *v1.AcknowledgeRequest {
 func requestsToQueue(group string, topic uint64) []proto.Message {
 	return append(slices.Concat(queueSubscribers(group, "t")[2:], queuePartitionRequests(group, topic, 0)),
 		&v1.DeleteQueueRequest{Group: group}, &v1.DescribeQueueRequest{Group: group}, &v1.ReceiveRequest{Group: group},
-		acceptRequest(group, "x"))
+		&v1.RedriveDeadLettersRequest{Group: group}, acceptRequest(group, "x"))
 }
 
 func (r *rpcErrorFixture) bind(req proto.Message) (rpc string, call func() error) {
@@ -91,6 +91,7 @@ func (r *rpcErrorFixture) addQueueCases() {
 	q.addInvalidQueueCases()
 	q.addQueueNameCases()
 	q.addQueueResourceCases()
+	q.addRedriveCases()
 
 	partitionRequests := queuePartitionRequests("g", q.topicID, 0)
 	for _, req := range append(slices.Concat(queueSubscribers("g", "t"), partitionRequests[1:]),
@@ -124,6 +125,38 @@ func (r *rpcErrorFixture) addInvalidQueueCases() {
 		&v1.RetryDeadRecordsRequest{Group: "g", TopicId: r.topicID, Offset: proto.Int64(-1)},
 		&v1.ReceiveRequest{Group: "g", MaxRecords: 1001},
 		&v1.AcknowledgeRequest{Group: "g"})
+}
+
+func (r *rpcErrorFixture) addRedriveCases() {
+	redriveOf := func(queue, deadLetters string) proto.Message {
+		r.createQueue(r.ctx, queue, "t")
+		must(r.t, r.invoke(r.ctx, &v1.AlterQueueRequest{Group: queue, Settings: deadLettersTo(deadLetters)}))
+		return &v1.RedriveDeadLettersRequest{Group: queue}
+	}
+
+	r.addRequests(reason.InvalidArgument, &v1.RedriveDeadLettersRequest{Group: "g"})
+	r.addRequests(reason.UnknownTopic, redriveOf("without-topic", "none"))
+
+	req := redriveOf("with-letter", "letters")
+	id := r.createTopic(r.ctx, "letters", 1, 1)
+	r.addCase(rpcNameOf(req), reason.NoLeader, func() error {
+		r.interceptingCore.frozenTable.Store(dispatch.NewTable(r.core.Table().Meta))
+		defer r.interceptingCore.frozenTable.Store(nil)
+		return r.invoke(r.ctx, &v1.RedriveDeadLettersRequest{Group: "none"})
+	})
+	r.addCase(rpcNameOf(req), reason.DiskFull, func() error {
+		letter := &v1.Record{Value: []byte("job")}
+		for _, h := range [][2]string{{"topic", "t"}, {"partition", "0"}, {"group", "with-letter"}} {
+			letter.Headers = append(letter.Headers, &v1.Header{Key: "__dlq.errors." + h[0], Value: []byte(h[1])})
+		}
+		must(r.t, r.invoke(r.ctx, &v1.AppendOnceRequest{Item: &v1.AppendItem{
+			TopicId: id, Content: &v1.AppendItem_Records{Records: &v1.RecordList{Records: []*v1.Record{letter}}},
+		}}))
+
+		r.diskSpace.Set(actors.DiskSpaceLow)
+		defer r.diskSpace.Set(actors.DiskSpaceEnough)
+		return r.invoke(r.ctx, &v1.RedriveDeadLettersRequest{Group: "with-letter", Force: true})
+	})
 }
 
 // addQueueNameCases checks that a name is either a queue or a consumer group. Settings alone do not

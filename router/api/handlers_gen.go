@@ -477,6 +477,13 @@ func (s *Services) RetryDeadRecords(
 	return callBroker(ctx, req, s.broker.Queues.RetryDeadRecords)
 }
 
+// RedriveDeadLetters implements QueueService.RedriveDeadLetters.
+func (s *Services) RedriveDeadLetters(
+	ctx context.Context, req *multiraftv1.RedriveDeadLettersRequest,
+) (*multiraftv1.RedriveDeadLettersResponse, error) {
+	return callBroker(ctx, req, s.broker.QueueAdmin.RedriveDeadLetters)
+}
+
 // Receive implements QueueService.Receive.
 func (s *Services) Receive(
 	ctx context.Context, req *multiraftv1.ReceiveRequest,

@@ -18,9 +18,12 @@ import (
 // calls that would end it.
 func (g *authFixture) queuePermissionCases() []permissionCase {
 	root := g.contextAs("root")
-	g.raiseVersionAndWait(raftcore.FeatureShareGroups.Version())
+	g.raiseVersionAndWait(raftcore.FeatureQueueControl.Version())
 	g.appendValues(root, g.topicID, 0, "job")
 	g.createQueue(root, "q", "orders")
+	g.createQueue(root, "g", "orders")
+	must(g.t, g.invoke(root, &v1.AlterQueueRequest{Group: "g", Settings: deadLettersTo("dead")}))
+	must(g.t, g.invoke(root, &v1.SubscribeQueueRequest{Group: "k", Topics: []string{"orders"}}))
 
 	needs := func(req proto.Message, acls ...string) permissionCase {
 		return permissionCase{rpcNameOf(req), acls, func(ctx context.Context) error { return g.invoke(ctx, req) }}
@@ -39,13 +42,17 @@ func (g *authFixture) queuePermissionCases() []permissionCase {
 		needs(&v1.AlterQueueRequest{Group: "h", RemoveTopics: orders}, "delete group:h", readTopic),
 		needs(&v1.AlterQueueRequest{Group: "q", Settings: dead}, configure, readTopic, "write topic:dead"),
 		needs(&v1.SubscribeQueueRequest{Group: "q", Topics: orders}, readGroup, readTopic),
-		needs(&v1.ResetQueueRequest{Group: "q", Topic: "orders"}, readGroup, readTopic),
+		needs(&v1.ResetQueueRequest{Group: "k", Topic: "orders"}, "read group:k", readTopic),
+		needs(&v1.ResetQueueRequest{Group: "q", Topic: "orders"}, readGroup, readTopic, configure),
 		needs(&v1.DeleteQueueRequest{Group: "h"}, "delete group:h"),
 		needs(&v1.ListQueuesRequest{}),
 		needs(&v1.DescribeQueueRequest{Group: "q"}, "describe group:q"),
 		needs(partitionRequests[0], "describe group:q", "describe topic:orders"),
-		needs(partitionRequests[1], readGroup, readTopic),
+		needs(queuePartitionRequests("k", g.topicID, 0)[1], "read group:k", readTopic),
+		needs(partitionRequests[1], readGroup, readTopic, configure),
 		needs(partitionRequests[2], readGroup, readTopic),
+		needs(&v1.RedriveDeadLettersRequest{Group: "g"},
+			"alter-configs group:g", "read topic:dead", "write topic:orders"),
 		needs(&v1.ReceiveRequest{Group: "q"}, readGroup, readTopic),
 		needs(acceptRequest("q", g.receiveOne(root, "q").GetReceipt()), readGroup, readTopic),
 	}

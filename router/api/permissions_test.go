@@ -313,7 +313,7 @@ func (g *authFixture) checkPermissionCase(t *testing.T, a permissionCase) {
 // docResourceNameReplacer replaces the resource names of some test calls with the names that
 // docs/permissions.md uses.
 var docResourceNameReplacer = strings.NewReplacer(
-	"topic:none", "topic:orders", "group:h", "group:g", "group:q", "group:g")
+	"topic:none", "topic:orders", "group:h", "group:g", "group:q", "group:g", "group:k", "group:g")
 
 func TestPermissionsOfEveryRPC(t *testing.T) {
 	testkit.Integration(t)

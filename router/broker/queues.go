@@ -24,6 +24,12 @@ type (
 	ShareFetched = queues.Fetched
 )
 
+// The values of ShareFetchRequest.Withhold.
+const (
+	WithholdLastAttempts = queues.WithholdLastAttempts
+	WithholdAll          = queues.WithholdAll
+)
+
 // Queues returns the delivery path of share groups.
 func (d *Direct) Queues() *Queues { return d.broker.Queues }
 

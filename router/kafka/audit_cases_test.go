@@ -31,7 +31,8 @@ var nonAdminRequests = map[string]string{
 		ShareGroupHeartbeat ShareFetch ShareAcknowledge ShareGroupDescribe DescribeShareGroupOffsets
 		AlterReplicaLogDirs CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken
 		AddPartitionsToTxn AddOffsetsToTxn EndTxn TxnOffsetCommit DescribeProducers ListTransactions DescribeTransactions`,
-	"POST": `/append /v1/topics/{topic}/records /v1/queues/{queue}/ /v1/queues/{queue}/receive`,
+	"POST": `/append /v1/topics/{topic}/records /v1/queues/{queue}/ /v1/queues/{queue}/receive
+		/v1/queues/{queue}/redrive`,
 }
 
 // auditCase is a request, and the audit log lines that it must produce in a cluster of three nodes
@@ -170,6 +171,7 @@ func grpcQueueCases(id uint64) []auditCase {
 			"done restore-queue group:jobs topic=mirrored partition=0 end=0"},
 		{&v1.RetryDeadRecordsRequest{Group: "jobs", TopicId: id, Offset: new(int64(4))},
 			"done retry-dead-records group:jobs topic=mirrored partition=0 offset=4"},
+		{&v1.RedriveDeadLettersRequest{Group: "jobs"}, "failed redrive-dead-letters group:jobs"},
 		{consoleForm{"/pause-queue", "name=jobs"}, "done alter-queue group:jobs share.delivery.paused=true"},
 		{consoleForm{"/resume-queue", "name=jobs"}, "done alter-queue group:jobs share.delivery.paused=(default)"},
 		{consoleForm{"/retry-queue", "name=dead"}, "done retry-dead-records group:dead topic=dead partition=0"},

@@ -61,6 +61,11 @@ func TestShareAdminOffsets(t *testing.T) {
 
 		wantListed(t, "offsets of an unknown group", a.offsets("t", "none"), "t/0 -1-1", "none/0 -1-1")
 		wantErrorCode(t, "deleting offsets of an unknown group", a.deleteOffsets("t"), kerr.GroupIDNotFound)
+		wantErrors(t, "reset of an unknown group and topic", a.reset("none", 0, 0), kerr.UnknownTopicOrPartition)
+		if queues, err := a.goClient.Queues().List(a.ctx); len(queues) > 0 || err != nil {
+			t.Errorf("queues after a failed reset = %v, %v, want none", queues, err)
+		}
+
 		wantErrors(t, "reset", a.reset("t", 2, 0, 1), nil, kerr.UnknownTopicOrPartition)
 		wantErrors(t, "reset of no valid partition", a.reset("t", 0, -1), kerr.UnknownTopicOrPartition)
 		wantErrors(t, "reset of an unknown topic", a.reset("none", 0, 0), kerr.UnknownTopicOrPartition)

@@ -46,3 +46,6 @@ func (c *conn) ThrottleReads(wait time.Duration) int32 {
 
 // ReleasesOnClose implements sharegroups.Conn.
 func (c *conn) ReleasesOnClose() bool { return c.clientLibrary() == franzGoLibrary }
+
+// FetchesFromAllNodes implements sharegroups.Conn.
+func (c *conn) FetchesFromAllNodes() bool { return c.clientLibrary() == javaLibrary }

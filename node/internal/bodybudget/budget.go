@@ -68,6 +68,14 @@ func Count(ctx context.Context, from io.ReadCloser) io.ReadCloser {
 	return from
 }
 
+// Filter passes a request body through a filter. Only the bytes that the filter returns count.
+func Filter(body io.ReadCloser, filter func(io.ReadCloser) io.ReadCloser) io.ReadCloser {
+	if r, ok := body.(*reader); ok {
+		return &reader{filter(r.ReadCloser), r.usage}
+	}
+	return filter(body)
+}
+
 type reader struct {
 	io.ReadCloser
 	*usage

@@ -234,6 +234,8 @@ type QueueTopic struct {
 	Partitions uint32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// True if a Kafka consumer has added the topic. Receive omits it until AlterQueue adds it too.
 	ConsumersOnly bool `protobuf:"varint,4,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
+	// True if the latest reset in this topic had is_from_restore.
+	IsFromRestore bool `protobuf:"varint,5,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -292,6 +294,13 @@ func (x *QueueTopic) GetPartitions() uint32 {
 func (x *QueueTopic) GetConsumersOnly() bool {
 	if x != nil {
 		return x.ConsumersOnly
+	}
+	return false
+}
+
+func (x *QueueTopic) GetIsFromRestore() bool {
+	if x != nil {
+		return x.IsFromRestore
 	}
 	return false
 }
@@ -670,6 +679,8 @@ type ResetQueueRequest struct {
 	// If the queue does not read the topic yet, adds it with QueueTopic.consumers_only. That also
 	// happens if the caller may not alter the queue's configs.
 	ConsumersOnly bool `protobuf:"varint,5,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
+	// Marks the reset as the start of a restore, which a repeated restore may continue.
+	IsFromRestore bool `protobuf:"varint,6,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -735,6 +746,13 @@ func (x *ResetQueueRequest) GetTimeMs() int64 {
 func (x *ResetQueueRequest) GetConsumersOnly() bool {
 	if x != nil {
 		return x.ConsumersOnly
+	}
+	return false
+}
+
+func (x *ResetQueueRequest) GetIsFromRestore() bool {
+	if x != nil {
+		return x.IsFromRestore
 	}
 	return false
 }
@@ -1101,7 +1119,10 @@ type QueuePartition struct {
 	// Offset of the first dead record. It is set only if dead is not 0.
 	FirstDeadOffset int64 `protobuf:"varint,22,opt,name=first_dead_offset,json=firstDeadOffset,proto3" json:"first_dead_offset,omitempty"`
 	// True if the partition delivers no new record, because it has too many unfinished and dead ranges.
-	AtRangeLimit  bool `protobuf:"varint,23,opt,name=at_range_limit,json=atRangeLimit,proto3" json:"at_range_limit,omitempty"`
+	AtRangeLimit bool `protobuf:"varint,23,opt,name=at_range_limit,json=atRangeLimit,proto3" json:"at_range_limit,omitempty"`
+	// Like oldest_ms, but a record with a delay header or a chosen delay counts from its due time, which
+	// can be in the future.
+	DueMs         int64 `protobuf:"varint,24,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1295,6 +1316,13 @@ func (x *QueuePartition) GetAtRangeLimit() bool {
 		return x.AtRangeLimit
 	}
 	return false
+}
+
+func (x *QueuePartition) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
 }
 
 // QueueRange is a range of unfinished or dead records.
@@ -1755,6 +1783,143 @@ func (x *RetryDeadRecordsResponse) GetRecords() int64 {
 	return 0
 }
 
+// RedriveDeadLettersRequest names a queue that has a dead-letter topic.
+type RedriveDeadLettersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the queue.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Maximum number of dead letters to examine. 0 means 1,000, which is also the limit.
+	MaxRecords uint32 `protobuf:"varint,2,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	// Appends to a topic even if other queues read it, which then also receive the new records.
+	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveDeadLettersRequest) Reset() {
+	*x = RedriveDeadLettersRequest{}
+	mi := &file_multiraft_v1_queue_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveDeadLettersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveDeadLettersRequest) ProtoMessage() {}
+
+func (x *RedriveDeadLettersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_queue_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveDeadLettersRequest.ProtoReflect.Descriptor instead.
+func (*RedriveDeadLettersRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *RedriveDeadLettersRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RedriveDeadLettersRequest) GetMaxRecords() uint32 {
+	if x != nil {
+		return x.MaxRecords
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+// RedriveDeadLettersResponse counts the dead letters that the call has examined.
+type RedriveDeadLettersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Dead letters that were appended.
+	Redriven int64 `protobuf:"varint,1,opt,name=redriven,proto3" json:"redriven,omitempty"`
+	// Records of the dead-letter topic that are not from this queue.
+	Skipped int64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Dead letters that cannot be appended. They are dead in __redrive.QUEUE, with the reason.
+	Failed int64 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
+	// Offsets of the dead-letter topic that are not examined yet.
+	Remaining     int64 `protobuf:"varint,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveDeadLettersResponse) Reset() {
+	*x = RedriveDeadLettersResponse{}
+	mi := &file_multiraft_v1_queue_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveDeadLettersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveDeadLettersResponse) ProtoMessage() {}
+
+func (x *RedriveDeadLettersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_queue_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveDeadLettersResponse.ProtoReflect.Descriptor instead.
+func (*RedriveDeadLettersResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *RedriveDeadLettersResponse) GetRedriven() int64 {
+	if x != nil {
+		return x.Redriven
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetFailed() int64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetRemaining() int64 {
+	if x != nil {
+		return x.Remaining
+	}
+	return 0
+}
+
 // ReceiveRequest asks for records of any partition of a queue.
 type ReceiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1766,7 +1931,8 @@ type ReceiveRequest struct {
 	WaitMs uint32 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Limits the call to the partitions that the responding node leads. Nodes use it among themselves.
 	LocalOnly bool `protobuf:"varint,4,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
-	// Sets ReceiveResponse.available instead of locking records. It requires local_only.
+	// Sets ReceiveResponse.available instead of locking records, so the call is safe to cancel. Without
+	// local_only it requires wait_ms, and nodes of earlier releases reject it.
 	Peek bool `protobuf:"varint,5,opt,name=peek,proto3" json:"peek,omitempty"`
 	// Delivers retries only after all new records. Set it while the caller's jobs keep failing, so that
 	// a broken worker does not use up the attempts of any one record.
@@ -1777,7 +1943,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_multiraft_v1_queue_proto_msgTypes[24]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1955,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_queue_proto_msgTypes[24]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1968,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReceiveRequest) GetGroup() string {
@@ -1864,7 +2030,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_multiraft_v1_queue_proto_msgTypes[25]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2042,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_queue_proto_msgTypes[25]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2055,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReceiveResponse) GetRecords() []*QueueRecord {
@@ -1941,7 +2107,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_multiraft_v1_queue_proto_msgTypes[26]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2119,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_queue_proto_msgTypes[26]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2132,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *QueueRecord) GetTopic() string {
@@ -2032,7 +2198,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_multiraft_v1_queue_proto_msgTypes[27]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2210,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_queue_proto_msgTypes[27]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2223,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AcknowledgeRequest) GetGroup() string {
@@ -2106,7 +2272,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_multiraft_v1_queue_proto_msgTypes[28]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2284,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_queue_proto_msgTypes[28]
+	mi := &file_multiraft_v1_queue_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2297,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_v1_queue_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AcknowledgeResponse) GetLockMs() uint32 {
@@ -2157,7 +2323,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x82\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x01\n" +
 	"\n" +
 	"QueueTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
@@ -2165,7 +2331,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x01(\rR\n" +
 	"partitions\x12%\n" +
-	"\x0econsumers_only\x18\x04 \x01(\bR\rconsumersOnly\"\xcb\x01\n" +
+	"\x0econsumers_only\x18\x04 \x01(\bR\rconsumersOnly\x12&\n" +
+	"\x0fis_from_restore\x18\x05 \x01(\bR\risFromRestore\"\xcb\x01\n" +
 	"\x12CreateQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12J\n" +
@@ -2193,13 +2360,14 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x15SubscribeQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\"\x18\n" +
-	"\x16SubscribeQueueResponse\"\x83\x02\n" +
+	"\x16SubscribeQueueResponse\"\xab\x02\n" +
 	"\x11ResetQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12F\n" +
 	"\aoffsets\x18\x03 \x03(\v2,.multiraft.v1.ResetQueueRequest.OffsetsEntryR\aoffsets\x12\x17\n" +
 	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12%\n" +
-	"\x0econsumers_only\x18\x05 \x01(\bR\rconsumersOnly\x1a:\n" +
+	"\x0econsumers_only\x18\x05 \x01(\bR\rconsumersOnly\x12&\n" +
+	"\x0fis_from_restore\x18\x06 \x01(\bR\risFromRestore\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x14\n" +
@@ -2217,7 +2385,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x05queue\x18\x01 \x01(\v2\x13.multiraft.v1.QueueR\x05queue\x12<\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x1c.multiraft.v1.QueuePartitionR\n" +
-	"partitions\"\xe0\x05\n" +
+	"partitions\"\xf7\x05\n" +
 	"\x0eQueuePartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -2244,7 +2412,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x11dead_letter_error\x18\x14 \x01(\tR\x0fdeadLetterError\x12\x12\n" +
 	"\x04term\x18\x15 \x01(\x04R\x04term\x12*\n" +
 	"\x11first_dead_offset\x18\x16 \x01(\x03R\x0ffirstDeadOffset\x12$\n" +
-	"\x0eat_range_limit\x18\x17 \x01(\bR\fatRangeLimit\"\xcc\x01\n" +
+	"\x0eat_range_limit\x18\x17 \x01(\bR\fatRangeLimit\x12\x15\n" +
+	"\x06due_ms\x18\x18 \x01(\x03R\x05dueMs\"\xcc\x01\n" +
 	"\n" +
 	"QueueRange\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x03R\vfirstOffset\x12\x1d\n" +
@@ -2278,7 +2447,17 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03H\x00R\x06offset\x88\x01\x01B\t\n" +
 	"\a_offset\"4\n" +
 	"\x18RetryDeadRecordsResponse\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x03R\arecords\"\xb2\x01\n" +
+	"\arecords\x18\x01 \x01(\x03R\arecords\"h\n" +
+	"\x19RedriveDeadLettersRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
+	"\vmax_records\x18\x02 \x01(\rR\n" +
+	"maxRecords\x12\x14\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\"\x88\x01\n" +
+	"\x1aRedriveDeadLettersResponse\x12\x1a\n" +
+	"\bredriven\x18\x01 \x01(\x03R\bredriven\x12\x18\n" +
+	"\askipped\x18\x02 \x01(\x03R\askipped\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\x03R\x06failed\x12\x1c\n" +
+	"\tremaining\x18\x04 \x01(\x03R\tremaining\"\xb2\x01\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vmax_records\x18\x02 \x01(\rR\n" +
@@ -2320,7 +2499,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x1aACKNOWLEDGE_ACTION_RELEASE\x10\x02\x12\x1d\n" +
 	"\x19ACKNOWLEDGE_ACTION_REJECT\x10\x03\x12\x1c\n" +
 	"\x18ACKNOWLEDGE_ACTION_RENEW\x10\x04\x12\x1d\n" +
-	"\x19ACKNOWLEDGE_ACTION_RETURN\x10\x052\xc6\b\n" +
+	"\x19ACKNOWLEDGE_ACTION_RETURN\x10\x052\xaf\t\n" +
 	"\fQueueService\x12R\n" +
 	"\vCreateQueue\x12 .multiraft.v1.CreateQueueRequest\x1a!.multiraft.v1.CreateQueueResponse\x12O\n" +
 	"\n" +
@@ -2334,7 +2513,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\rDescribeQueue\x12\".multiraft.v1.DescribeQueueRequest\x1a#.multiraft.v1.DescribeQueueResponse\x12s\n" +
 	"\x16DescribeQueuePartition\x12+.multiraft.v1.DescribeQueuePartitionRequest\x1a,.multiraft.v1.DescribeQueuePartitionResponse\x12p\n" +
 	"\x15RestoreQueuePartition\x12*.multiraft.v1.RestoreQueuePartitionRequest\x1a+.multiraft.v1.RestoreQueuePartitionResponse\x12a\n" +
-	"\x10RetryDeadRecords\x12%.multiraft.v1.RetryDeadRecordsRequest\x1a&.multiraft.v1.RetryDeadRecordsResponse\x12F\n" +
+	"\x10RetryDeadRecords\x12%.multiraft.v1.RetryDeadRecordsRequest\x1a&.multiraft.v1.RetryDeadRecordsResponse\x12g\n" +
+	"\x12RedriveDeadLetters\x12'.multiraft.v1.RedriveDeadLettersRequest\x1a(.multiraft.v1.RedriveDeadLettersResponse\x12F\n" +
 	"\aReceive\x12\x1c.multiraft.v1.ReceiveRequest\x1a\x1d.multiraft.v1.ReceiveResponse\x12R\n" +
 	"\vAcknowledge\x12 .multiraft.v1.AcknowledgeRequest\x1a!.multiraft.v1.AcknowledgeResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
@@ -2351,7 +2531,7 @@ func file_multiraft_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_multiraft_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_multiraft_v1_queue_proto_goTypes = []any{
 	(DeadCause)(0),                         // 0: multiraft.v1.DeadCause
 	(AcknowledgeAction)(0),                 // 1: multiraft.v1.AcknowledgeAction
@@ -2379,27 +2559,29 @@ var file_multiraft_v1_queue_proto_goTypes = []any{
 	(*RestoreQueuePartitionResponse)(nil),  // 23: multiraft.v1.RestoreQueuePartitionResponse
 	(*RetryDeadRecordsRequest)(nil),        // 24: multiraft.v1.RetryDeadRecordsRequest
 	(*RetryDeadRecordsResponse)(nil),       // 25: multiraft.v1.RetryDeadRecordsResponse
-	(*ReceiveRequest)(nil),                 // 26: multiraft.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),                // 27: multiraft.v1.ReceiveResponse
-	(*QueueRecord)(nil),                    // 28: multiraft.v1.QueueRecord
-	(*AcknowledgeRequest)(nil),             // 29: multiraft.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),            // 30: multiraft.v1.AcknowledgeResponse
-	nil,                                    // 31: multiraft.v1.Queue.SettingsEntry
-	nil,                                    // 32: multiraft.v1.Queue.DefaultsEntry
-	nil,                                    // 33: multiraft.v1.CreateQueueRequest.SettingsEntry
-	nil,                                    // 34: multiraft.v1.AlterQueueRequest.SettingsEntry
-	nil,                                    // 35: multiraft.v1.ResetQueueRequest.OffsetsEntry
-	(*Record)(nil),                         // 36: multiraft.v1.Record
+	(*RedriveDeadLettersRequest)(nil),      // 26: multiraft.v1.RedriveDeadLettersRequest
+	(*RedriveDeadLettersResponse)(nil),     // 27: multiraft.v1.RedriveDeadLettersResponse
+	(*ReceiveRequest)(nil),                 // 28: multiraft.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),                // 29: multiraft.v1.ReceiveResponse
+	(*QueueRecord)(nil),                    // 30: multiraft.v1.QueueRecord
+	(*AcknowledgeRequest)(nil),             // 31: multiraft.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),            // 32: multiraft.v1.AcknowledgeResponse
+	nil,                                    // 33: multiraft.v1.Queue.SettingsEntry
+	nil,                                    // 34: multiraft.v1.Queue.DefaultsEntry
+	nil,                                    // 35: multiraft.v1.CreateQueueRequest.SettingsEntry
+	nil,                                    // 36: multiraft.v1.AlterQueueRequest.SettingsEntry
+	nil,                                    // 37: multiraft.v1.ResetQueueRequest.OffsetsEntry
+	(*Record)(nil),                         // 38: multiraft.v1.Record
 }
 var file_multiraft_v1_queue_proto_depIdxs = []int32{
 	3,  // 0: multiraft.v1.Queue.topics:type_name -> multiraft.v1.QueueTopic
-	31, // 1: multiraft.v1.Queue.settings:type_name -> multiraft.v1.Queue.SettingsEntry
-	32, // 2: multiraft.v1.Queue.defaults:type_name -> multiraft.v1.Queue.DefaultsEntry
-	33, // 3: multiraft.v1.CreateQueueRequest.settings:type_name -> multiraft.v1.CreateQueueRequest.SettingsEntry
+	33, // 1: multiraft.v1.Queue.settings:type_name -> multiraft.v1.Queue.SettingsEntry
+	34, // 2: multiraft.v1.Queue.defaults:type_name -> multiraft.v1.Queue.DefaultsEntry
+	35, // 3: multiraft.v1.CreateQueueRequest.settings:type_name -> multiraft.v1.CreateQueueRequest.SettingsEntry
 	2,  // 4: multiraft.v1.CreateQueueResponse.queue:type_name -> multiraft.v1.Queue
-	34, // 5: multiraft.v1.AlterQueueRequest.settings:type_name -> multiraft.v1.AlterQueueRequest.SettingsEntry
+	36, // 5: multiraft.v1.AlterQueueRequest.settings:type_name -> multiraft.v1.AlterQueueRequest.SettingsEntry
 	2,  // 6: multiraft.v1.AlterQueueResponse.queue:type_name -> multiraft.v1.Queue
-	35, // 7: multiraft.v1.ResetQueueRequest.offsets:type_name -> multiraft.v1.ResetQueueRequest.OffsetsEntry
+	37, // 7: multiraft.v1.ResetQueueRequest.offsets:type_name -> multiraft.v1.ResetQueueRequest.OffsetsEntry
 	2,  // 8: multiraft.v1.ListQueuesResponse.queues:type_name -> multiraft.v1.Queue
 	2,  // 9: multiraft.v1.DescribeQueueResponse.queue:type_name -> multiraft.v1.Queue
 	18, // 10: multiraft.v1.DescribeQueueResponse.partitions:type_name -> multiraft.v1.QueuePartition
@@ -2407,8 +2589,8 @@ var file_multiraft_v1_queue_proto_depIdxs = []int32{
 	18, // 12: multiraft.v1.DescribeQueuePartitionResponse.partition:type_name -> multiraft.v1.QueuePartition
 	19, // 13: multiraft.v1.DescribeQueuePartitionResponse.ranges:type_name -> multiraft.v1.QueueRange
 	19, // 14: multiraft.v1.RestoreQueuePartitionRequest.ranges:type_name -> multiraft.v1.QueueRange
-	28, // 15: multiraft.v1.ReceiveResponse.records:type_name -> multiraft.v1.QueueRecord
-	36, // 16: multiraft.v1.QueueRecord.record:type_name -> multiraft.v1.Record
+	30, // 15: multiraft.v1.ReceiveResponse.records:type_name -> multiraft.v1.QueueRecord
+	38, // 16: multiraft.v1.QueueRecord.record:type_name -> multiraft.v1.Record
 	1,  // 17: multiraft.v1.AcknowledgeRequest.action:type_name -> multiraft.v1.AcknowledgeAction
 	4,  // 18: multiraft.v1.QueueService.CreateQueue:input_type -> multiraft.v1.CreateQueueRequest
 	6,  // 19: multiraft.v1.QueueService.AlterQueue:input_type -> multiraft.v1.AlterQueueRequest
@@ -2420,22 +2602,24 @@ var file_multiraft_v1_queue_proto_depIdxs = []int32{
 	20, // 25: multiraft.v1.QueueService.DescribeQueuePartition:input_type -> multiraft.v1.DescribeQueuePartitionRequest
 	22, // 26: multiraft.v1.QueueService.RestoreQueuePartition:input_type -> multiraft.v1.RestoreQueuePartitionRequest
 	24, // 27: multiraft.v1.QueueService.RetryDeadRecords:input_type -> multiraft.v1.RetryDeadRecordsRequest
-	26, // 28: multiraft.v1.QueueService.Receive:input_type -> multiraft.v1.ReceiveRequest
-	29, // 29: multiraft.v1.QueueService.Acknowledge:input_type -> multiraft.v1.AcknowledgeRequest
-	5,  // 30: multiraft.v1.QueueService.CreateQueue:output_type -> multiraft.v1.CreateQueueResponse
-	7,  // 31: multiraft.v1.QueueService.AlterQueue:output_type -> multiraft.v1.AlterQueueResponse
-	9,  // 32: multiraft.v1.QueueService.SubscribeQueue:output_type -> multiraft.v1.SubscribeQueueResponse
-	11, // 33: multiraft.v1.QueueService.ResetQueue:output_type -> multiraft.v1.ResetQueueResponse
-	13, // 34: multiraft.v1.QueueService.DeleteQueue:output_type -> multiraft.v1.DeleteQueueResponse
-	15, // 35: multiraft.v1.QueueService.ListQueues:output_type -> multiraft.v1.ListQueuesResponse
-	17, // 36: multiraft.v1.QueueService.DescribeQueue:output_type -> multiraft.v1.DescribeQueueResponse
-	21, // 37: multiraft.v1.QueueService.DescribeQueuePartition:output_type -> multiraft.v1.DescribeQueuePartitionResponse
-	23, // 38: multiraft.v1.QueueService.RestoreQueuePartition:output_type -> multiraft.v1.RestoreQueuePartitionResponse
-	25, // 39: multiraft.v1.QueueService.RetryDeadRecords:output_type -> multiraft.v1.RetryDeadRecordsResponse
-	27, // 40: multiraft.v1.QueueService.Receive:output_type -> multiraft.v1.ReceiveResponse
-	30, // 41: multiraft.v1.QueueService.Acknowledge:output_type -> multiraft.v1.AcknowledgeResponse
-	30, // [30:42] is the sub-list for method output_type
-	18, // [18:30] is the sub-list for method input_type
+	26, // 28: multiraft.v1.QueueService.RedriveDeadLetters:input_type -> multiraft.v1.RedriveDeadLettersRequest
+	28, // 29: multiraft.v1.QueueService.Receive:input_type -> multiraft.v1.ReceiveRequest
+	31, // 30: multiraft.v1.QueueService.Acknowledge:input_type -> multiraft.v1.AcknowledgeRequest
+	5,  // 31: multiraft.v1.QueueService.CreateQueue:output_type -> multiraft.v1.CreateQueueResponse
+	7,  // 32: multiraft.v1.QueueService.AlterQueue:output_type -> multiraft.v1.AlterQueueResponse
+	9,  // 33: multiraft.v1.QueueService.SubscribeQueue:output_type -> multiraft.v1.SubscribeQueueResponse
+	11, // 34: multiraft.v1.QueueService.ResetQueue:output_type -> multiraft.v1.ResetQueueResponse
+	13, // 35: multiraft.v1.QueueService.DeleteQueue:output_type -> multiraft.v1.DeleteQueueResponse
+	15, // 36: multiraft.v1.QueueService.ListQueues:output_type -> multiraft.v1.ListQueuesResponse
+	17, // 37: multiraft.v1.QueueService.DescribeQueue:output_type -> multiraft.v1.DescribeQueueResponse
+	21, // 38: multiraft.v1.QueueService.DescribeQueuePartition:output_type -> multiraft.v1.DescribeQueuePartitionResponse
+	23, // 39: multiraft.v1.QueueService.RestoreQueuePartition:output_type -> multiraft.v1.RestoreQueuePartitionResponse
+	25, // 40: multiraft.v1.QueueService.RetryDeadRecords:output_type -> multiraft.v1.RetryDeadRecordsResponse
+	27, // 41: multiraft.v1.QueueService.RedriveDeadLetters:output_type -> multiraft.v1.RedriveDeadLettersResponse
+	29, // 42: multiraft.v1.QueueService.Receive:output_type -> multiraft.v1.ReceiveResponse
+	32, // 43: multiraft.v1.QueueService.Acknowledge:output_type -> multiraft.v1.AcknowledgeResponse
+	31, // [31:44] is the sub-list for method output_type
+	18, // [18:31] is the sub-list for method input_type
 	18, // [18:18] is the sub-list for extension type_name
 	18, // [18:18] is the sub-list for extension extendee
 	0,  // [0:18] is the sub-list for field type_name
@@ -2448,14 +2632,14 @@ func file_multiraft_v1_queue_proto_init() {
 	}
 	file_multiraft_v1_log_proto_init()
 	file_multiraft_v1_queue_proto_msgTypes[22].OneofWrappers = []any{}
-	file_multiraft_v1_queue_proto_msgTypes[27].OneofWrappers = []any{}
+	file_multiraft_v1_queue_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_queue_proto_rawDesc), len(file_multiraft_v1_queue_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -31,6 +31,7 @@ const (
 	QueueService_DescribeQueuePartition_FullMethodName = "/multiraft.v1.QueueService/DescribeQueuePartition"
 	QueueService_RestoreQueuePartition_FullMethodName  = "/multiraft.v1.QueueService/RestoreQueuePartition"
 	QueueService_RetryDeadRecords_FullMethodName       = "/multiraft.v1.QueueService/RetryDeadRecords"
+	QueueService_RedriveDeadLetters_FullMethodName     = "/multiraft.v1.QueueService/RedriveDeadLetters"
 	QueueService_Receive_FullMethodName                = "/multiraft.v1.QueueService/Receive"
 	QueueService_Acknowledge_FullMethodName            = "/multiraft.v1.QueueService/Acknowledge"
 )
@@ -65,6 +66,9 @@ type QueueServiceClient interface {
 	RestoreQueuePartition(ctx context.Context, in *RestoreQueuePartitionRequest, opts ...grpc.CallOption) (*RestoreQueuePartitionResponse, error)
 	// RetryDeadRecords makes the dead records of a partition available again, with all attempts.
 	RetryDeadRecords(ctx context.Context, in *RetryDeadRecordsRequest, opts ...grpc.CallOption) (*RetryDeadRecordsResponse, error)
+	// RedriveDeadLetters appends a queue's dead letters to their original topics, as new records. It
+	// examines at most 1,000 per call. The queue __redrive.QUEUE stores which ones it has examined.
+	RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error)
 	// Receive locks available records for the caller, and returns them.
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
 	// Acknowledge ends or renews the lock of one record. Except for a renewal, it responds once the
@@ -180,6 +184,16 @@ func (c *queueServiceClient) RetryDeadRecords(ctx context.Context, in *RetryDead
 	return out, nil
 }
 
+func (c *queueServiceClient) RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RedriveDeadLettersResponse)
+	err := c.cc.Invoke(ctx, QueueService_RedriveDeadLetters_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *queueServiceClient) Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReceiveResponse)
@@ -230,6 +244,9 @@ type QueueServiceServer interface {
 	RestoreQueuePartition(context.Context, *RestoreQueuePartitionRequest) (*RestoreQueuePartitionResponse, error)
 	// RetryDeadRecords makes the dead records of a partition available again, with all attempts.
 	RetryDeadRecords(context.Context, *RetryDeadRecordsRequest) (*RetryDeadRecordsResponse, error)
+	// RedriveDeadLetters appends a queue's dead letters to their original topics, as new records. It
+	// examines at most 1,000 per call. The queue __redrive.QUEUE stores which ones it has examined.
+	RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error)
 	// Receive locks available records for the caller, and returns them.
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
 	// Acknowledge ends or renews the lock of one record. Except for a renewal, it responds once the
@@ -274,6 +291,9 @@ func (UnimplementedQueueServiceServer) RestoreQueuePartition(context.Context, *R
 }
 func (UnimplementedQueueServiceServer) RetryDeadRecords(context.Context, *RetryDeadRecordsRequest) (*RetryDeadRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RetryDeadRecords not implemented")
+}
+func (UnimplementedQueueServiceServer) RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RedriveDeadLetters not implemented")
 }
 func (UnimplementedQueueServiceServer) Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Receive not implemented")
@@ -482,6 +502,24 @@ func _QueueService_RetryDeadRecords_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QueueService_RedriveDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RedriveDeadLettersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).RedriveDeadLetters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_RedriveDeadLetters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).RedriveDeadLetters(ctx, req.(*RedriveDeadLettersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _QueueService_Receive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReceiveRequest)
 	if err := dec(in); err != nil {
@@ -564,6 +602,10 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RetryDeadRecords",
 			Handler:    _QueueService_RetryDeadRecords_Handler,
+		},
+		{
+			MethodName: "RedriveDeadLetters",
+			Handler:    _QueueService_RedriveDeadLetters_Handler,
 		},
 		{
 			MethodName: "Receive",

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -54,9 +55,7 @@ func validateAlteration(meta *metadata.State, a alteration) (none share.Config, 
 // nodes copy records there with their own permissions, so the caller must be allowed to do the
 // same. The check is not in the RPC table, because Kafka requests need it too.
 func (s *Service) checkDeadLetterChange(ctx context.Context, meta *metadata.State, a alteration, topic string) error {
-	_, setsTopic := a.GetSettings()[share.ConfigDeadLetterTopic]
-	_, setsContents := a.GetSettings()[share.ConfigDeadLetterContents]
-	if topic == "" || !setsTopic && !setsContents {
+	if !a.configuresDeadLetters(topic) {
 		return nil
 	}
 
@@ -68,12 +67,13 @@ func (s *Service) checkDeadLetterChange(ctx context.Context, meta *metadata.Stat
 	if g, ok := meta.ShareGroup(a.GetGroup()); ok {
 		for _, subscription := range g.GetSubscriptions() {
 			t, _ := meta.Known(subscription.GetTopicId())
-			if err := s.authorizeSourceTopic(ctx, t.GetName()); err != nil {
+			if err := s.authorizeSourceTopic(ctx, acl.Read, t.GetName(), "configure dead letters"); err != nil {
 				return err
 			}
 		}
 	}
 
+	_, setsTopic := a.GetSettings()[share.ConfigDeadLetterTopic]
 	if t, ok := meta.TopicByName(topic); ok && setsTopic && !metadata.AcceptsDeadLetters(t) {
 		return reason.InvalidField("settings", "topic %s does not accept dead letters; to allow them, run %s", topic,
 			quote.Command("mrctl topic alter %s --config "+metadata.SettingDeadLetterEnable+"=true", topic))
@@ -81,16 +81,54 @@ func (s *Service) checkDeadLetterChange(ctx context.Context, meta *metadata.Stat
 	return nil
 }
 
-// authorizeSourceTopic checks Read on a topic of the queue. A denial names the topic only if the
+func (a alteration) configuresDeadLetters(topic string) bool {
+	_, setsTopic := a.GetSettings()[share.ConfigDeadLetterTopic]
+	_, setsContents := a.GetSettings()[share.ConfigDeadLetterContents]
+	return topic != "" && (setsTopic || setsContents)
+}
+
+// newApproval lists the topics of a command that has passed checkDeadLetterChange. It omits any that a
+// concurrent request adds.
+func newApproval(meta *metadata.State, c *metav1.AlterShareGroup) *metav1.DeadLetterApproval {
+	subscriptions := c.GetSubscribe()
+	if g, ok := meta.ShareGroup(c.GetName()); ok {
+		subscriptions = slices.Concat(subscriptions, g.GetSubscriptions())
+	}
+
+	approval := new(metav1.DeadLetterApproval)
+	for _, subscription := range subscriptions {
+		approval.TopicIds = append(approval.TopicIds, subscription.GetTopicId())
+	}
+	return approval
+}
+
+// checkDeadLetterPath rejects a change after which dead letters cannot be written. A consumer is not
+// kept from working for that reason.
+func checkDeadLetterPath(meta *metadata.State, a alteration, c *metav1.AlterShareGroup) error {
+	_, setsTopic := a.GetSettings()[share.ConfigDeadLetterTopic]
+	if a.isFromConsumer || !setsTopic && len(a.GetAddTopics()) == 0 {
+		return nil
+	}
+
+	// The proposal reports any other error.
+	if g, err := meta.AlteredShareGroup(c); err == nil {
+		if err := meta.CheckDeadLetterPath(g); err != nil {
+			return reason.InvalidField("settings", "%v", err)
+		}
+	}
+	return nil
+}
+
+// authorizeSourceTopic checks op on a topic of the queue. A denial names the topic only if the
 // caller may describe it.
-func (s *Service) authorizeSourceTopic(ctx context.Context, name string) error {
+func (s *Service) authorizeSourceTopic(ctx context.Context, op acl.Operation, name, purpose string) error {
 	gate := s.deps.Config.AccessGate
 	topic := acl.Resource{Kind: acl.Topic, Name: name}
 
-	err := gate.May(ctx, acl.Read, topic)
+	err := gate.May(ctx, op, topic)
 	if access.IsDeniedByACL(err) && !gate.Sees(ctx, topic) {
 		return reason.Errorf(reason.NotAllowed,
-			"cannot configure dead letters: the queue reads a topic that you are not authorized to read")
+			"cannot %s: the queue reads a topic that you are not authorized to %v", purpose, op)
 	}
 	return err
 }

@@ -3,9 +3,11 @@ package queueadmin
 import (
 	"context"
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -144,6 +146,7 @@ func queueToAPI(meta *metadata.State, g *metadata.ShareGroup) *multiraftv1.Queue
 		q.Topics = append(q.Topics, &multiraftv1.QueueTopic{
 			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())),
 			ConsumersOnly: g.IsConsumersOnly(t.GetTopicId()),
+			IsFromRestore: g.StoredSubscription(t.GetTopicId()).GetIsFromRestore(),
 		})
 	}
 	return q
@@ -168,6 +171,10 @@ func (s *Service) LocalReport() health.QueueReport {
 		t, _ := table.Meta.Topic(state.GetTopicId())
 		if !hasGroup || int(state.GetPartition()) >= len(t.GetPartitions()) {
 			continue // deleted since the state was cached
+		}
+
+		if strings.HasPrefix(state.Group, queuecontrol.RedrivePrefix) {
+			continue // nobody is expected to work on it
 		}
 
 		p := health.QueuePartition{

@@ -7,14 +7,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 const (
@@ -23,6 +22,8 @@ const (
 	// deadLetterRunMax is the time after which a partition lets others write their dead letters.
 	deadLetterRunMax     = 5 * time.Second
 	refusedRetryInterval = time.Minute
+
+	deadLetterHeaderPrefix = "__dlq.errors."
 )
 
 // refusedRecords are dead records that the dead-letter topic has refused, for their size or a
@@ -58,6 +59,9 @@ func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := w.checkReaders(); err != nil {
+		return err
+	}
 	if time.Since(w.refused.since) > refusedRetryInterval {
 		w.refused = refusedRecords{offsets: map[raftcore.Offset]bool{}, since: time.Now()}
 	}
@@ -74,6 +78,21 @@ func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 		from = next
 	}
 	return w.refused.err
+}
+
+// checkReaders keeps records from users who may not read their topic, unless somebody who may has
+// chosen the dead-letter topic for them.
+func (w *deadLetterWriter) checkReaders() error {
+	t, name := w.target, w.topic.GetName()
+	if !t.subscription.Settings.DeadLetterHasContents ||
+		!t.group.StoredSubscription(t.TopicID).GetDeadLettersUnapproved() ||
+		!w.service.deps.Config.AccessGate.ExposesTopic(t.topic.GetName(), name) {
+		return nil
+	}
+
+	return fmt.Errorf("some users may read topic %s but not topic %s, which was added later; change their ACLs, "+
+		"or allow that with %s", name, t.topic.GetName(),
+		quote.Command("mrctl queue alter %s --dead-letter-topic %s", t.group.GetName(), name))
 }
 
 // writeNext writes the first dead records from an offset on, and returns the offset after them.
@@ -102,6 +121,13 @@ func (w *deadLetterWriter) writeNext(ctx context.Context, from raftcore.Offset) 
 	c, err := w.service.collect(ctx, w.replica, w.target, share.Source{AlwaysInflate: true}, wanted, deadLetterBytesMax)
 	if err != nil {
 		return from, err
+	}
+
+	for _, span := range c.Undecodable {
+		w.refused.err = fmt.Errorf("the batch of offset %d cannot be decoded", span.First)
+		for o := span.First; o < span.End; o++ {
+			w.refused.offsets[o] = true
+		}
 	}
 
 	records, err := decodeAll(c.Batches)
@@ -149,7 +175,7 @@ func (w *deadLetterWriter) newDeadLetter(r recordbatch.Record, state share.Range
 	}
 
 	header := func(name string, value any) recordbatch.Header {
-		return recordbatch.Header{Key: "__dlq.errors." + name, Value: fmt.Append(nil, value)}
+		return recordbatch.Header{Key: deadLetterHeaderPrefix + name, Value: fmt.Append(nil, value)}
 	}
 
 	// The delay would start again at the new timestamp.
@@ -171,41 +197,16 @@ func (w *deadLetterWriter) newDeadLetter(r recordbatch.Record, state share.Range
 	return r
 }
 
-// append stores dead letters, and adds their offsets to w.written. It splits a refused batch.
+// append stores dead letters, and adds their offsets to w.written.
 func (w *deadLetterWriter) append(ctx context.Context, letters []recordbatch.Record) error {
-	if len(letters) == 0 {
-		return nil
-	}
-
-	batch, err := recordbatch.Encode(nil, recordbatch.None, letters)
-	if err != nil {
-		return err
-	}
-
-	_, err = w.service.logs.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: &multiraftv1.AppendItem{
-		TopicId:   w.topic.GetTopicId(),
-		Partition: uint32(int(w.target.Number) % len(w.topic.GetPartitions())),
-		Content:   &multiraftv1.AppendItem_Batch{Batch: batch},
-	}})
-
-	switch r := reason.FromError(err); {
-	case err == nil:
-		for i := range letters {
-			w.written = append(w.written, share.SpanOf(raftcore.Offset(letters[i].Offset)))
+	partition := uint32(int(w.target.Number) % len(w.topic.GetPartitions()))
+	return w.service.appendEach(ctx, w.topic, partition, letters, func(offset int64, refusal error) {
+		if refusal == nil {
+			w.written = append(w.written, share.SpanOf(raftcore.Offset(offset)))
+			return
 		}
-		return nil
 
-	case r != reason.BatchTooLarge && r != reason.RecordTooLarge && r != reason.InvalidBatch:
-		return fmt.Errorf("append to topic %s: %w", w.topic.GetName(), err)
-
-	case len(letters) == 1:
-		w.refused.offsets[raftcore.Offset(letters[0].Offset)] = true
-		w.refused.err = fmt.Errorf("append offset %d to topic %s: %w", letters[0].Offset, w.topic.GetName(), err)
-		return nil
-	}
-
-	if err := w.append(ctx, letters[:len(letters)/2]); err != nil {
-		return err
-	}
-	return w.append(ctx, letters[len(letters)/2:])
+		w.refused.offsets[raftcore.Offset(offset)] = true
+		w.refused.err = fmt.Errorf("append offset %d to topic %s: %w", offset, w.topic.GetName(), refusal)
+	})
 }

@@ -35,11 +35,26 @@ type FetchRequest struct {
 	Wait                 time.Duration
 	PollsOneNode         bool
 
+	// If the first records that the fetch finds are among those that Withhold names, it locks none,
+	// calls OnWithheld and returns.
+	Withhold   Withholding
+	OnWithheld func(Partition)
+
 	// ReserveMemory, if set, is called before each read, and ReleaseMemory before each wait. An
 	// error ends the fetch.
 	ReserveMemory func(context.Context) error
 	ReleaseMemory func()
 }
+
+// Withholding selects records that a fetch must not deliver.
+type Withholding uint8
+
+// The values of FetchRequest.Withhold.
+const (
+	WithholdNothing Withholding = iota
+	WithholdLastAttempts
+	WithholdAll
+)
 
 // Fetched holds the locked records of one partition, or its error.
 type Fetched struct {
@@ -60,7 +75,14 @@ func (s *Service) Fetch(ctx context.Context, r FetchRequest) []Fetched {
 	}
 
 	f := fetcher{service: s, FetchRequest: r}
+	if r.Withhold == WithholdAll {
+		f.RecordsMax = 0
+	}
+
 	f.run(ctx)
+	if f.withheld != nil {
+		r.OnWithheld(*f.withheld)
+	}
 	return f.results
 }
 
@@ -82,6 +104,7 @@ type fetchRound struct {
 	records, bytes int
 	isFull         bool
 	hasAvailable   bool
+	withheld       *Partition
 	mustRespond    bool // there are records, or an error that waiting does not cure
 	isAlmostReady  bool
 	now, wakeAt    time.Time
@@ -199,7 +222,7 @@ func (f *fetcher) visit(ctx context.Context, table *dispatch.Table, q *localQueu
 		return &share.Reserve{
 			Owner:           f.Owner,
 			RecordsMax:      int64(f.RecordsMax - f.records),
-			HasOtherRecords: f.records > 0,
+			HasOtherRecords: f.records > 0 || f.Withhold == WithholdLastAttempts,
 			HasReceipts:     f.isForReceive,
 			PrefersNew:      f.prefersNew,
 			Reply:           reply,
@@ -216,12 +239,13 @@ func (f *fetcher) visit(ctx context.Context, table *dispatch.Table, q *localQueu
 		idle.until = time.Now().Add(time.Duration(max(1, res.IdleMillis)) * time.Millisecond)
 		local.setIdle(idle)
 		f.wakeBy(idle.until)
-	case f.RecordsMax == 0:
+	case len(res.Deliveries) > 0:
+		defer local.countRequest()
+		return f.readAndSettle(ctx, h, &t, &res)
+	case f.RecordsMax == 0, f.Withhold == WithholdLastAttempts && f.records == 0:
 		f.mustRespond = true
 		f.isFull = true
-	case len(res.Deliveries) > 0:
-		defer local.updateReport(func(r *report) { r.fetches++ })
-		return f.readAndSettle(ctx, h, &t, &res)
+		f.withheld = new(p)
 	}
 	return nil
 }
@@ -242,12 +266,12 @@ func (f *fetcher) watchFollower(table *dispatch.Table, q *localQueue, t *target,
 func (f *fetcher) readAndSettle(ctx context.Context, h *dispatch.Hosted, t *target, res *share.Reservation) error {
 	c, readErr := f.read(ctx, h, t, res)
 	if f.records > 0 && f.bytes+c.Bytes > f.BytesMax {
-		c = share.Collected{Empty: c.Empty, Delayed: c.Delayed}
+		c.Sent, c.Batches, c.Bytes = nil, nil, 0
 		f.isFull = true
 	}
 
 	err := f.service.run(context.WithoutCancel(ctx), t, func(reply func(error)) share.Request {
-		return &share.Settle{Ticket: res.Ticket, Sent: c.Sent, Empty: c.Empty, Delayed: c.Delayed, Reply: reply}
+		return res.NewSettle(c.Findings, reply)
 	})
 	if readErr != nil {
 		// Settle has made the offsets available again, so waiting would repeat the read without

@@ -1,10 +1,14 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
@@ -12,6 +16,8 @@ import (
 
 const (
 	monitorInterval = time.Second
+	// describeIntervalMax bounds the effect of a request that is applied after its timeout.
+	describeIntervalMax = 2 * time.Minute
 	// Each partition's work runs by itself, so that a slow one delays no other. These limit the
 	// total.
 	concurrentDescribesMax   = 64
@@ -23,21 +29,49 @@ type report struct {
 	counts       *multiraftv1.QueuePartition // immutable; nil before the first description
 	subscription share.Subscription
 	applied      raftcore.Index
-	// fetches counts those that may have locked records. The counts reflect describedFetches of them.
-	fetches, describedFetches uint64
+	describedAt  time.Time
+	// requests counts those that may have changed the state. The counts reflect describedRequests of
+	// them, and wasAttended means that some came since the description before.
+	requests, describedRequests uint64
+	wasAttended                 bool
+
+	// probed is the queue's start at the latest probe.
+	probed position
 
 	isDescribing, isWritingDeadLetters bool
 	deadLetterError                    string
 	refused                            refusedRecords
 }
 
-// isCurrent reports whether the counts still hold. Only locks and delays change without a Raft
-// entry.
-func (r *report) isCurrent(t *target, applied raftcore.Index) bool {
+type position struct {
+	subscription, epoch uint64
+	offset              int64
+}
+
+// isAtRest reports whether only appends and truncations can have outdated the counts. Locks and delays
+// change without a request.
+func (r *report) isAtRest(t *target) bool {
 	c := r.counts
-	return c != nil && r.subscription == t.subscription && r.applied == applied &&
-		r.fetches == r.describedFetches && c.GetLocked()+c.GetDelayed() == 0 && !r.hasDeadLetters() &&
+	return c != nil && r.subscription == t.subscription && r.requests == r.describedRequests && !r.wasAttended &&
+		c.GetLocked()+c.GetDelayed() == 0 && !r.hasDeadLetters() &&
 		(c.GetOldestMs() != 0 || c.GetStartOffset() == c.GetHighWatermark()) // the store can lag
+}
+
+// addAppends brings the counts of a backlog at rest up to date without a request to the replica. It
+// reports whether that was possible.
+func (r *report) addAppends(board *actors.Board) bool {
+	c, log := r.counts, board.StoredBounds()
+	if r.probed.offset != c.GetStartOffset() || c.GetWaiting() == 0 || c.GetTerm() != board.Load().Term ||
+		int64(log.LogStart) != c.GetLogStart() || time.Since(r.describedAt) > describeIntervalMax {
+		return false
+	}
+
+	if added := int64(log.HighWatermark) - c.GetHighWatermark(); added > 0 {
+		r.counts = proto.CloneOf(c)
+		r.counts.HighWatermark += added
+		r.counts.Waiting += added
+	}
+	return true
 }
 
 func (r *report) hasDeadLetters() bool {
@@ -55,6 +89,8 @@ func (p *localPartition) updateReport(update func(*report)) {
 	defer p.queue.mu.Unlock()
 	update(&p.report)
 }
+
+func (p *localPartition) countRequest() { p.updateReport(func(r *report) { r.requests++ }) }
 
 // LocalState holds a queue's counts in one partition.
 type LocalState struct {
@@ -138,7 +174,11 @@ type monitor struct {
 func (m *monitor) startDescribe(ctx context.Context, t *target, p *localPartition) {
 	applied := p.replica.Board.Load().Applied
 	last := p.loadReport()
-	if last.isDescribing || last.isCurrent(t, applied) {
+	if last.isDescribing || last.isAtRest(t) && last.applied == applied {
+		return
+	}
+	if last.isAtRest(t) && last.addAppends(p.replica.Board) {
+		p.updateReport(func(r *report) { r.counts = last.counts })
 		return
 	}
 
@@ -148,6 +188,7 @@ func (m *monitor) startDescribe(ctx context.Context, t *target, p *localPartitio
 		// After an error the partition has no counts until a later round. Health reports the
 		// causes, which are a missing leader or a failed replica.
 		resp, _ := m.service.describe(ctx, p.replica, t, false)
+		probed := m.probeIfUnattended(ctx, t, p, resp.GetPartition(), &last)
 		<-m.describeSlots
 
 		mustWrite := false
@@ -156,7 +197,10 @@ func (m *monitor) startDescribe(ctx context.Context, t *target, p *localPartitio
 			r.counts = resp.GetPartition()
 			r.subscription = t.subscription
 			r.applied = applied
-			r.describedFetches = last.fetches
+			r.describedAt = time.Now()
+			r.describedRequests = last.requests
+			r.wasAttended = last.requests != last.describedRequests
+			r.probed = probed
 
 			mustWrite = r.hasDeadLetters() && !r.isWritingDeadLetters
 			r.isWritingDeadLetters = r.isWritingDeadLetters || mustWrite
@@ -165,6 +209,37 @@ func (m *monitor) startDescribe(ctx context.Context, t *target, p *localPartitio
 			m.writeDeadLetters(ctx, t, p)
 		}
 	})
+}
+
+// probeIfUnattended reads the first waiting offset once, if no worker does. A transaction marker
+// would otherwise count as a backlog, and later as a lost record. It returns the new report.probed.
+func (m *monitor) probeIfUnattended(
+	ctx context.Context, t *target, p *localPartition, counts *multiraftv1.QueuePartition, last *report,
+) position {
+	start := position{t.subscription.ID, t.subscription.Epoch, counts.GetStartOffset()}
+	if counts.GetWaiting() == 0 || counts.GetLocked() > 0 || last.requests != last.describedRequests ||
+		start == last.probed || m.service.checkDiskSpace() != nil {
+		return last.probed
+	}
+
+	res, err := query(ctx, m.service, t, func(reply func(share.Reservation, error)) share.Request {
+		return &share.Reserve{Owner: m.service.NewOwner(), RecordsMax: 1, PrefersNew: true, Reply: reply}
+	})
+	if err != nil || len(res.Deliveries) == 0 {
+		return last.probed
+	}
+
+	c, readErr := m.service.collect(ctx, p.replica, t, share.Source{NowMillis: res.NowMillis}, res.Deliveries, 1)
+	err = m.service.run(ctx, t, func(reply func(error)) share.Request {
+		return res.NewSettle(share.Findings{Empty: c.Empty, Delayed: c.Delayed}, reply)
+	})
+	if len(c.Empty)+len(c.Delayed) > 0 {
+		p.countRequest()
+	}
+	if cmp.Or(readErr, err) != nil {
+		return last.probed // a worker's fetch reports the error
+	}
+	return start
 }
 
 func (m *monitor) writeDeadLetters(ctx context.Context, t *target, p *localPartition) {

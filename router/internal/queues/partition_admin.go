@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"math"
 
@@ -8,6 +9,8 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/clienterr"
@@ -46,7 +49,12 @@ func runAtLeader[T any](
 	}
 
 	return routing.RunAtLeader(ctx, s.deps.Routes, t.raftGroup, onLoss, req,
-		func(ctx context.Context, h *dispatch.Hosted) (*T, error) { return serve(ctx, h, &t) })
+		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
+			if _, isRead := req.(*multiraftv1.DescribeQueuePartitionRequest); !isRead {
+				defer s.localQueue(req.GetGroup()).partition(h).countRequest()
+			}
+			return serve(ctx, h, &t)
+		})
 }
 
 // servePartitionRequest registers an RPC, and runs it at the leader of the partition that it names.
@@ -110,6 +118,12 @@ func (s *Service) describe(
 	if d.Start < d.HighWatermark {
 		p.OldestMs, err = s.logs.AppendTime(h, d.Start)
 	}
+
+	p.DueMs = p.GetOldestMs()
+	if d.FirstDueMillis != 0 && err == nil {
+		p.DueMs, err = s.logs.AppendTime(h, d.FirstUnscheduled)
+		p.DueMs = min(cmp.Or(p.GetDueMs(), d.FirstDueMillis), d.FirstDueMillis)
+	}
 	if d.Dead > 0 && err == nil {
 		p.OldestDeadMs, err = s.logs.AppendTime(h, d.FirstDead)
 	}
@@ -131,13 +145,22 @@ func (s *Service) describe(
 	return resp, err
 }
 
+// AuthorizeReset keeps a worker from skipping the jobs of a managed queue. In a group that Kafka
+// clients have created, Read is enough, as in Kafka.
+func (s *Service) AuthorizeReset(ctx context.Context, g *metadata.ShareGroup) error {
+	if !g.GetIsManaged() {
+		return nil
+	}
+	return s.deps.Config.AccessGate.May(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
+}
+
 // RestoreQueuePartition applies saved delivery state to one partition.
 func (s *Service) RestoreQueuePartition(
 	ctx context.Context, req *multiraftv1.RestoreQueuePartitionRequest,
 ) (*multiraftv1.RestoreQueuePartitionResponse, error) {
 	return servePartitionRequest(ctx, s, req, routing.ConnLostOutcomeUnknown,
 		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RestoreQueuePartitionResponse, error) {
-			if err := s.checkDiskSpace(); err != nil {
+			if err := cmp.Or(s.AuthorizeReset(ctx, t.group), s.checkDiskSpace()); err != nil {
 				return nil, err
 			}
 

@@ -2,7 +2,6 @@ package queues
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -12,14 +11,14 @@ import (
 
 const (
 	// remotePeeksMax limits the peeks that wait at other nodes, because they share a connection
-	// with forwarded appends. Further queues are polled by their waiting calls, once per round.
+	// with forwarded appends. Further queues are polled when a waiting call starts a round.
 	remotePeeksMax  = 256
 	peekIntervalMin = 100 * time.Millisecond
 	// offerWaitMax keeps a call that waits for its quota or for memory from delaying other calls.
 	offerWaitMax = 10 * time.Millisecond
+	// peekerPause is the time that a woken client gets to take a record, before the next one is woken.
+	peekerPause = 2 * time.Millisecond
 )
-
-var errTooManyPeeks = errors.New("cannot wait at another node: this node has reached its limit on peek requests")
 
 // peekers connects a queue's waiting Receive calls with one peek loop per node. Peeks are shared
 // and are not canceled, because a node closes the connections of a host that cancels many calls.
@@ -95,7 +94,7 @@ func (p *peekers) keepRunning(n raftcore.NodeID, canContinue bool) bool {
 }
 
 // runPeeks makes offers for node n while calls wait. It uses the identity of the call that started
-// it. After an error, the next round of a waiting call reports that error or starts a new loop.
+// it. After an error or a poll, the next round of a waiting call starts a new loop.
 func (s *Service) runPeeks(ctx context.Context, p *peekers, name string, n raftcore.NodeID) {
 	calls := s.deps.CallTracker
 	if calls.BeginCall() != nil {
@@ -109,7 +108,7 @@ func (s *Service) runPeeks(ctx context.Context, p *peekers, name string, n raftc
 
 	for isRunning := true; isRunning; {
 		pause := time.After(peekIntervalMin)
-		isAvailable, err := s.peek(ctx, name, n)
+		isAvailable, canContinue := s.peek(ctx, name, n)
 
 		var offers chan<- offer
 		if isAvailable {
@@ -125,27 +124,26 @@ func (s *Service) runPeeks(ctx context.Context, p *peekers, name string, n raftc
 		case <-ctx.Done():
 		}
 
-		isRunning = p.keepRunning(n, err == nil && ctx.Err() == nil && !s.mayBeDown(n))
+		isRunning = p.keepRunning(n, canContinue && ctx.Err() == nil && !s.mayBeDown(n))
 	}
 }
 
-func (s *Service) peek(ctx context.Context, name string, n raftcore.NodeID) (isAvailable bool, err error) {
+// peek drops errors, because the first round of a client's next call meets them too.
+func (s *Service) peek(ctx context.Context, name string, n raftcore.NodeID) (isAvailable, canContinue bool) {
 	group, err := findQueue(s.deps.Backend.Table(), name)
 	if err != nil {
-		return false, err
+		return false, false
 	}
 
 	req := &multiraftv1.ReceiveRequest{Group: name, LocalOnly: true, Peek: true}
 	req.WaitMs = uint32(peekWaitMax.Milliseconds())
 	if n != s.deps.Backend.Node() {
-		inFlight := s.remotePeeks.Add(1)
-		defer s.remotePeeks.Add(-1)
-
-		if inFlight > remotePeeksMax {
-			return false, errTooManyPeeks
+		if s.remotePeeks.Add(1) > remotePeeksMax {
+			req.WaitMs = 0
 		}
+		defer s.remotePeeks.Add(-1)
 	}
 
 	resp, err := s.receiveFrom(ctx, n, group, req)
-	return resp.GetAvailable(), err
+	return resp.GetAvailable(), err == nil && (req.GetWaitMs() > 0 || resp.GetAvailable())
 }

@@ -43,17 +43,21 @@ func (s *Service) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) 
 		return nil, reason.InvalidField("max_records", "must be at most %d", receiveRecordsMax)
 	case wait > receiveWaitMax:
 		return nil, reason.InvalidField("wait_ms", "must be at most %d", receiveWaitMax.Milliseconds())
-	case req.GetPeek() && !req.GetLocalOnly():
-		return nil, reason.InvalidField("peek", "requires local_only")
+	case req.GetPeek() && !req.GetLocalOnly() && wait == 0:
+		return nil, reason.InvalidField("peek", "requires local_only or wait_ms")
 	}
 
+	// A long peek must not keep a worker from learning of a recreated topic.
+	recreated := s.recreatedTopics(ctx, req.GetGroup())
+	hasNews := func() bool { return req.GetPeek() && len(s.recreatedTopics(ctx, req.GetGroup())) > len(recreated) }
+
 	deadline := time.Now().Add(wait)
-	for {
-		resp, err := s.receiveRound(ctx, req, max(0, min(time.Until(deadline), peekWaitMax)))
+	for isFirst := true; ; isFirst = false {
+		resp, err := s.receiveRound(ctx, req, max(0, min(time.Until(deadline), peekWaitMax)), isFirst)
 		switch {
 		case err != nil:
 			return nil, clienterr.From(s.deps.Backend, err)
-		case len(resp.GetRecords()) > 0 || resp.GetAvailable() || time.Until(deadline) < time.Millisecond:
+		case len(resp.GetRecords()) > 0 || resp.GetAvailable() || time.Until(deadline) < time.Millisecond || hasNews():
 			if len(resp.GetRecords()) == 0 && !req.GetLocalOnly() {
 				resp.RecreatedTopics = s.recreatedTopics(ctx, req.GetGroup())
 			}
@@ -80,7 +84,7 @@ func (s *Service) recreatedTopics(ctx context.Context, queue string) []string {
 }
 
 func (s *Service) receiveRound(
-	ctx context.Context, req *multiraftv1.ReceiveRequest, wait time.Duration,
+	ctx context.Context, req *multiraftv1.ReceiveRequest, wait time.Duration, isFirst bool,
 ) (*multiraftv1.ReceiveResponse, error) {
 	group, err := s.awaitQueue(ctx, req.GetGroup())
 	if err != nil {
@@ -93,33 +97,46 @@ func (s *Service) receiveRound(
 		return s.receiveLocally(ctx, group, req, wait)
 	}
 
-	// The first node rotates, so that a backlog on one node does not starve the others.
 	nodes := s.nodesOf(group)
-	next := &s.localQueue(req.GetGroup()).nextNode
-	first := int(next.Add(1) % uint32(len(nodes)))
 	take := &multiraftv1.ReceiveRequest{
 		Group: req.GetGroup(), MaxRecords: req.GetMaxRecords(), PreferNew: req.GetPreferNew(), LocalOnly: true,
 	}
-
-	var failure error
-	for _, n := range slices.Concat(nodes[first:], nodes[:first]) {
-		resp, err := s.receiveFrom(ctx, n, group, take)
-		if len(resp.GetRecords()) > 0 {
-			return resp, nil
+	if isFirst && !req.GetPeek() {
+		resp, err := s.receiveFromAny(ctx, nodes, group, take)
+		if err != nil || len(resp.GetRecords()) > 0 || wait < time.Millisecond {
+			return resp, err
 		}
-		failure = cmp.Or(failure, err)
-	}
-	if failure != nil || wait < time.Millisecond {
-		return new(multiraftv1.ReceiveResponse), failure
 	}
 
 	o, ok := s.awaitOffer(ctx, nodes, req.GetGroup(), wait)
 	if !ok {
 		return new(multiraftv1.ReceiveResponse), nil
 	}
+	if req.GetPeek() {
+		time.AfterFunc(peekerPause, func() { close(o.done) })
+		return &multiraftv1.ReceiveResponse{Available: true}, nil
+	}
 	defer close(o.done)
 
 	return s.receiveFrom(ctx, o.node, group, take)
+}
+
+// receiveFromAny returns the first response with records. The first node rotates, so that a backlog
+// on one node does not starve the others.
+func (s *Service) receiveFromAny(
+	ctx context.Context, nodes []raftcore.NodeID, group *metadata.ShareGroup, req *multiraftv1.ReceiveRequest,
+) (*multiraftv1.ReceiveResponse, error) {
+	first := int(s.localQueue(req.GetGroup()).nextNode.Add(1) % uint32(len(nodes)))
+
+	var failure error
+	for _, n := range slices.Concat(nodes[first:], nodes[:first]) {
+		resp, err := s.receiveFrom(ctx, n, group, req)
+		if len(resp.GetRecords()) > 0 {
+			return resp, nil
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return new(multiraftv1.ReceiveResponse), failure
 }
 
 func (s *Service) authorizeReceive(ctx context.Context, group *metadata.ShareGroup) error {

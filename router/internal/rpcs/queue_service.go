@@ -56,7 +56,7 @@ var queueService = newService("QueueService", []*RPC{
 		Name:      "ResetQueue",
 		Purpose:   "Discards a queue's delivery state in one topic, and starts again at given offsets or a time.",
 		HandledBy: "QueueAdmin",
-		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicName(acl.Read)},
+		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicName(acl.Read), toResetManagedQueue},
 		Reasons:   queuePartitionReasons(reason.QueueExists, reason.InvalidArgument),
 		Audit:     auditAs(audit.ResetQueue, "queue", resetQueueAction),
 	},
@@ -110,7 +110,7 @@ var queueService = newService("QueueService", []*RPC{
 		Name:      "RestoreQueuePartition",
 		Purpose:   "Applies saved delivery state to a partition.",
 		HandledBy: "Queues",
-		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read)},
+		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read), toResetManagedQueue},
 		Reasons:   queuePartitionReasons(reason.DiskFull, reason.InvalidArgument),
 		Audit: auditAs("restore-queue", "queue",
 			func(meta *metadata.State, r *multiraftv1.RestoreQueuePartitionRequest) audit.Action {
@@ -126,6 +126,21 @@ var queueService = newService("QueueService", []*RPC{
 		Requires:  []Permission{onConsumerGroup(acl.Read), onTopicID(acl.Read)},
 		Reasons:   queuePartitionReasons(reason.DiskFull, reason.InvalidArgument),
 		Audit:     auditAs("retry-dead-records", "queue", retryDeadRecordsAction),
+	},
+	{
+		Name:      "RedriveDeadLetters",
+		Purpose:   "Appends a queue's dead letters to their original topics.",
+		HandledBy: "QueueAdmin",
+		Requires: []Permission{
+			onConsumerGroup(acl.AlterConfigs),
+			checkedByBroker(Permission{ACLs: []string{"read topic:dead", "write topic:orders"}}),
+		},
+		Reasons: nodeReasons(reason.NoLeader, reason.UpgradeIncomplete, reason.UnknownQueue, reason.UnknownTopic,
+			reason.DiskFull, reason.InvalidArgument),
+		Audit: auditAs("redrive-dead-letters", "queue",
+			func(_ *metadata.State, r *multiraftv1.RedriveDeadLettersRequest) audit.Action {
+				return actionOnQueue(r)
+			}),
 	},
 	{
 		Name:      "Receive",
@@ -157,6 +172,10 @@ func queuePartitionReasons(more ...reason.Reason) []reason.Reason {
 func toConfigureDeadLetters(others ...string) Permission {
 	return checkedByBroker(Permission{ACLs: append(others, "write topic:dead"), Condition: "to configure dead letters"})
 }
+
+var toResetManagedQueue = checkedByBroker(Permission{
+	ACLs: onConsumerGroup(acl.AlterConfigs).ACLs, Condition: "unless Kafka clients have created the queue",
+})
 
 func altersQueueSettings(r *multiraftv1.AlterQueueRequest) bool {
 	return r.GetCreate() || len(r.GetSettings())+len(r.GetRemoveSettings()) > 0 ||

@@ -35,7 +35,7 @@ records individually. To add a job, append a record to the topic with "mrctl app
 
 	cmd.AddCommand(newCreateCommand(o), newAlterCommand(o), newListCommand(o), newDescribeCommand(o),
 		newWorkCommand(o), newDeadCommand(o), newRetryCommand(o), newResetCommand(o), newDeleteCommand(o),
-		newPauseCommand(o), newResumeCommand(o))
+		newPauseCommand(o), newResumeCommand(o), newRedriveCommand(o))
 	return cmd
 }
 

@@ -78,6 +78,8 @@ type deadPrinter struct {
 	queue  string
 	table  *tabwriter.Writer
 	rows   int
+	// missing counts the dead offsets that have no record.
+	missing int64
 }
 
 func (d *deadPrinter) printAll(ctx context.Context, partitions []*multiraftv1.QueuePartition) error {
@@ -91,6 +93,10 @@ func (d *deadPrinter) printAll(ctx context.Context, partitions []*multiraftv1.Qu
 		if err == nil && p.GetDead() > 0 {
 			err = d.printPartition(ctx, p)
 		}
+	}
+	if err == nil && d.missing > 0 {
+		fmt.Fprintf(d.Stderr, "mrctl: %d dead records are not included, because compaction has removed them\n",
+			d.missing)
 	}
 	return errors.Join(err, d.table.Flush())
 }
@@ -134,6 +140,10 @@ func (d *deadPrinter) printRanges(
 	}
 	defer func() { err = errors.Join(err, reader.Close()) }()
 
+	for _, r := range ranges {
+		d.missing += r.GetEndOffset() - r.GetFirstOffset()
+	}
+
 	for record, err := range reader.All(ctx) {
 		if err != nil {
 			return err
@@ -145,6 +155,8 @@ func (d *deadPrinter) printRanges(
 		if record.Offset < ranges[0].GetFirstOffset() {
 			continue
 		}
+
+		d.missing--
 		if err := d.printRecord(p, ranges[0], &record); err != nil {
 			return err
 		}

@@ -23,6 +23,11 @@ import (
 type queueSummary struct {
 	Queue  string   `json:"queue"`
 	Topics []string `json:"topics"`
+	Paused bool     `json:"paused,omitempty"`
+}
+
+func newQueueSummary(q *multiraftv1.Queue) queueSummary {
+	return queueSummary{q.GetGroup(), topicNames(q), queuecontrol.IsPaused(q.GetSettings())}
 }
 
 func topicNames(q *multiraftv1.Queue) []string {
@@ -51,13 +56,16 @@ func newListCommand(o *cli.Options) *cobra.Command {
 
 				lines := []queueSummary{}
 				for _, q := range queues {
-					lines = append(lines, queueSummary{q.GetGroup(), topicNames(q)})
+					lines = append(lines, newQueueSummary(q))
 				}
 
 				return o.PrintJSONOrText(o.Stdout, lines, func(w io.Writer) {
 					fmt.Fprintln(w, "QUEUE\tTOPICS")
 					for _, l := range lines {
 						topics := strings.Join(l.Topics, ",")
+						if l.Paused {
+							topics += " (paused)"
+						}
 						fmt.Fprintf(w, "%s\t%s\n", quote.Printable(l.Queue), output.DashIfEmpty(topics))
 					}
 				})
@@ -151,7 +159,7 @@ the others and exits with code 1.`,
 func newQueueDescription(resp *multiraftv1.DescribeQueueResponse, now time.Time) *queueDescription {
 	q := resp.GetQueue()
 	d := &queueDescription{
-		queueSummary: queueSummary{q.GetGroup(), topicNames(q)},
+		queueSummary: newQueueSummary(q),
 		Settings:     map[string]string{},
 		Total:        &counts{},
 		Partitions:   []partitionDescription{},

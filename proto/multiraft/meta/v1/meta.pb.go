@@ -724,7 +724,10 @@ type ShareGroup struct {
 	HasSubscribed bool `protobuf:"varint,4,opt,name=has_subscribed,json=hasSubscribed,proto3" json:"has_subscribed,omitempty"`
 	// Names of the latest subscribed topics that were purged, oldest first. Health reports a new
 	// topic that has such a name.
-	PurgedTopics  []string `protobuf:"bytes,5,rep,name=purged_topics,json=purgedTopics,proto3" json:"purged_topics,omitempty"`
+	PurgedTopics []string `protobuf:"bytes,5,rep,name=purged_topics,json=purgedTopics,proto3" json:"purged_topics,omitempty"`
+	// True if the group was created or extended through QueueService, and not by Kafka clients. Only
+	// those who may configure it can then reset it. Since version 10.
+	IsManaged     bool `protobuf:"varint,6,opt,name=is_managed,json=isManaged,proto3" json:"is_managed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -794,6 +797,13 @@ func (x *ShareGroup) GetPurgedTopics() []string {
 	return nil
 }
 
+func (x *ShareGroup) GetIsManaged() bool {
+	if x != nil {
+		return x.IsManaged
+	}
+	return false
+}
+
 // ShareSubscription connects a share group to one topic.
 type ShareSubscription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -813,6 +823,10 @@ type ShareSubscription struct {
 	StartOffsets []*ShareStartOffset `protobuf:"bytes,7,rep,name=start_offsets,json=startOffsets,proto3" json:"start_offsets,omitempty"`
 	// True if only the Kafka consumers that subscribe to the topic receive its records. Since version 10.
 	ConsumersOnly bool `protobuf:"varint,8,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
+	// True if the topic was added after the dead-letter topic was last set. Since version 10.
+	DeadLettersUnapproved bool `protobuf:"varint,9,opt,name=dead_letters_unapproved,json=deadLettersUnapproved,proto3" json:"dead_letters_unapproved,omitempty"`
+	// True if the latest reset was that of a restore. Since version 10.
+	IsFromRestore bool `protobuf:"varint,10,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -903,6 +917,20 @@ func (x *ShareSubscription) GetConsumersOnly() bool {
 	return false
 }
 
+func (x *ShareSubscription) GetDeadLettersUnapproved() bool {
+	if x != nil {
+		return x.DeadLettersUnapproved
+	}
+	return false
+}
+
+func (x *ShareSubscription) GetIsFromRestore() bool {
+	if x != nil {
+		return x.IsFromRestore
+	}
+	return false
+}
+
 // ShareStartOffset overrides the start of a subscription in one partition.
 type ShareStartOffset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -985,7 +1013,11 @@ type AlterShareGroup struct {
 	// subscription to the same topic stays unchanged, except that it can lose consumers_only.
 	Subscribe []*ShareSubscription `protobuf:"bytes,6,rep,name=subscribe,proto3" json:"subscribe,omitempty"`
 	// Names of the topics whose subscriptions end, including deleted and purged topics.
-	Unsubscribe   []string `protobuf:"bytes,7,rep,name=unsubscribe,proto3" json:"unsubscribe,omitempty"`
+	Unsubscribe []string `protobuf:"bytes,7,rep,name=unsubscribe,proto3" json:"unsubscribe,omitempty"`
+	// If true, sets ShareGroup.is_managed. Since version 10.
+	MarksManaged bool `protobuf:"varint,8,opt,name=marks_managed,json=marksManaged,proto3" json:"marks_managed,omitempty"`
+	// If present, sets dead_letters_unapproved of all subscriptions. Since version 10.
+	Approval      *DeadLetterApproval `protobuf:"bytes,9,opt,name=approval,proto3" json:"approval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1069,6 +1101,66 @@ func (x *AlterShareGroup) GetUnsubscribe() []string {
 	return nil
 }
 
+func (x *AlterShareGroup) GetMarksManaged() bool {
+	if x != nil {
+		return x.MarksManaged
+	}
+	return false
+}
+
+func (x *AlterShareGroup) GetApproval() *DeadLetterApproval {
+	if x != nil {
+		return x.Approval
+	}
+	return nil
+}
+
+// DeadLetterApproval lists the topics that the user who configures dead letters may read.
+type DeadLetterApproval struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic IDs.
+	TopicIds      []uint64 `protobuf:"varint,1,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadLetterApproval) Reset() {
+	*x = DeadLetterApproval{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadLetterApproval) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadLetterApproval) ProtoMessage() {}
+
+func (x *DeadLetterApproval) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadLetterApproval.ProtoReflect.Descriptor instead.
+func (*DeadLetterApproval) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DeadLetterApproval) GetTopicIds() []uint64 {
+	if x != nil {
+		return x.TopicIds
+	}
+	return nil
+}
+
 // ResetShareGroup starts a new epoch in partitions of one subscription. Since version 9.
 type ResetShareGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1084,14 +1176,16 @@ type ResetShareGroup struct {
 	// rise after a disaster recovery has rolled back the metadata.
 	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Subscription to add first, if the group does not read the topic yet.
-	Subscribe     *ShareSubscription `protobuf:"bytes,6,opt,name=subscribe,proto3" json:"subscribe,omitempty"`
+	Subscribe *ShareSubscription `protobuf:"bytes,6,opt,name=subscribe,proto3" json:"subscribe,omitempty"`
+	// See ShareSubscription.is_from_restore.
+	IsFromRestore bool `protobuf:"varint,7,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResetShareGroup) Reset() {
 	*x = ResetShareGroup{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1197,7 @@ func (x *ResetShareGroup) String() string {
 func (*ResetShareGroup) ProtoMessage() {}
 
 func (x *ResetShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[5]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1210,7 @@ func (x *ResetShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetShareGroup.ProtoReflect.Descriptor instead.
 func (*ResetShareGroup) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ResetShareGroup) GetName() string {
@@ -1161,6 +1255,13 @@ func (x *ResetShareGroup) GetSubscribe() *ShareSubscription {
 	return nil
 }
 
+func (x *ResetShareGroup) GetIsFromRestore() bool {
+	if x != nil {
+		return x.IsFromRestore
+	}
+	return false
+}
+
 // DeleteShareGroup deletes a share group with its subscriptions. Since version 9.
 type DeleteShareGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1172,7 +1273,7 @@ type DeleteShareGroup struct {
 
 func (x *DeleteShareGroup) Reset() {
 	*x = DeleteShareGroup{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1285,7 @@ func (x *DeleteShareGroup) String() string {
 func (*DeleteShareGroup) ProtoMessage() {}
 
 func (x *DeleteShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[6]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1298,7 @@ func (x *DeleteShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteShareGroup.ProtoReflect.Descriptor instead.
 func (*DeleteShareGroup) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteShareGroup) GetName() string {
@@ -1240,7 +1341,7 @@ type Mirror struct {
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1353,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[7]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1366,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Mirror) GetSourceClusterId() string {
@@ -1358,7 +1459,7 @@ type MirrorSelection struct {
 
 func (x *MirrorSelection) Reset() {
 	*x = MirrorSelection{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1471,7 @@ func (x *MirrorSelection) String() string {
 func (*MirrorSelection) ProtoMessage() {}
 
 func (x *MirrorSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[8]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1484,7 @@ func (x *MirrorSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorSelection.ProtoReflect.Descriptor instead.
 func (*MirrorSelection) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MirrorSelection) GetTopics() *NameFilter {
@@ -1413,7 +1514,7 @@ type NameFilter struct {
 
 func (x *NameFilter) Reset() {
 	*x = NameFilter{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1526,7 @@ func (x *NameFilter) String() string {
 func (*NameFilter) ProtoMessage() {}
 
 func (x *NameFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[9]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1539,7 @@ func (x *NameFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameFilter.ProtoReflect.Descriptor instead.
 func (*NameFilter) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NameFilter) GetInclude() []string {
@@ -1476,7 +1577,7 @@ type MirrorFault struct {
 
 func (x *MirrorFault) Reset() {
 	*x = MirrorFault{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1488,7 +1589,7 @@ func (x *MirrorFault) String() string {
 func (*MirrorFault) ProtoMessage() {}
 
 func (x *MirrorFault) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[10]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1501,7 +1602,7 @@ func (x *MirrorFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorFault.ProtoReflect.Descriptor instead.
 func (*MirrorFault) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MirrorFault) GetPartition() uint32 {
@@ -1563,7 +1664,7 @@ type StartMirror struct {
 
 func (x *StartMirror) Reset() {
 	*x = StartMirror{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1676,7 @@ func (x *StartMirror) String() string {
 func (*StartMirror) ProtoMessage() {}
 
 func (x *StartMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[11]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1689,7 @@ func (x *StartMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMirror.ProtoReflect.Descriptor instead.
 func (*StartMirror) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StartMirror) GetTopicId() uint64 {
@@ -1636,7 +1737,7 @@ type PromoteMirrors struct {
 
 func (x *PromoteMirrors) Reset() {
 	*x = PromoteMirrors{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1749,7 @@ func (x *PromoteMirrors) String() string {
 func (*PromoteMirrors) ProtoMessage() {}
 
 func (x *PromoteMirrors) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[12]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1762,7 @@ func (x *PromoteMirrors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrors.ProtoReflect.Descriptor instead.
 func (*PromoteMirrors) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PromoteMirrors) GetTopics() []*PromoteMirrors_Entry {
@@ -1705,7 +1806,7 @@ type RecordMirrorFault struct {
 
 func (x *RecordMirrorFault) Reset() {
 	*x = RecordMirrorFault{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1818,7 @@ func (x *RecordMirrorFault) String() string {
 func (*RecordMirrorFault) ProtoMessage() {}
 
 func (x *RecordMirrorFault) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[13]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1831,7 @@ func (x *RecordMirrorFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMirrorFault.ProtoReflect.Descriptor instead.
 func (*RecordMirrorFault) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RecordMirrorFault) GetTopicId() uint64 {
@@ -1761,7 +1862,7 @@ type AutoCreateBlock struct {
 
 func (x *AutoCreateBlock) Reset() {
 	*x = AutoCreateBlock{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +1874,7 @@ func (x *AutoCreateBlock) String() string {
 func (*AutoCreateBlock) ProtoMessage() {}
 
 func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[14]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +1887,7 @@ func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCreateBlock.ProtoReflect.Descriptor instead.
 func (*AutoCreateBlock) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AutoCreateBlock) GetName() string {
@@ -1815,7 +1916,7 @@ type BlockAutoCreate struct {
 
 func (x *BlockAutoCreate) Reset() {
 	*x = BlockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1928,7 @@ func (x *BlockAutoCreate) String() string {
 func (*BlockAutoCreate) ProtoMessage() {}
 
 func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[15]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1941,7 @@ func (x *BlockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreate.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BlockAutoCreate) GetBlocks() []*AutoCreateBlock {
@@ -1863,7 +1964,7 @@ type UnblockAutoCreate struct {
 
 func (x *UnblockAutoCreate) Reset() {
 	*x = UnblockAutoCreate{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +1976,7 @@ func (x *UnblockAutoCreate) String() string {
 func (*UnblockAutoCreate) ProtoMessage() {}
 
 func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[16]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +1989,7 @@ func (x *UnblockAutoCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreate.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreate) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UnblockAutoCreate) GetName() string {
@@ -1917,7 +2018,7 @@ type AlterCluster struct {
 
 func (x *AlterCluster) Reset() {
 	*x = AlterCluster{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2030,7 @@ func (x *AlterCluster) String() string {
 func (*AlterCluster) ProtoMessage() {}
 
 func (x *AlterCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[17]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2043,7 @@ func (x *AlterCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterCluster.ProtoReflect.Descriptor instead.
 func (*AlterCluster) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AlterCluster) GetKeepDeletedMs() int64 {
@@ -1965,7 +2066,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2078,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[18]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2091,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClusterSettings) GetKeepDeletedMs() int64 {
@@ -2027,7 +2128,7 @@ type DeletedTopic struct {
 
 func (x *DeletedTopic) Reset() {
 	*x = DeletedTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2140,7 @@ func (x *DeletedTopic) String() string {
 func (*DeletedTopic) ProtoMessage() {}
 
 func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[19]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2153,7 @@ func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopic.ProtoReflect.Descriptor instead.
 func (*DeletedTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeletedTopic) GetTopic() *Topic {
@@ -2101,7 +2202,7 @@ type UndeleteTopic struct {
 
 func (x *UndeleteTopic) Reset() {
 	*x = UndeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2214,7 @@ func (x *UndeleteTopic) String() string {
 func (*UndeleteTopic) ProtoMessage() {}
 
 func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[20]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2227,7 @@ func (x *UndeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopic.ProtoReflect.Descriptor instead.
 func (*UndeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UndeleteTopic) GetTopicId() uint64 {
@@ -2172,7 +2273,7 @@ type DropDeleted struct {
 
 func (x *DropDeleted) Reset() {
 	*x = DropDeleted{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2285,7 @@ func (x *DropDeleted) String() string {
 func (*DropDeleted) ProtoMessage() {}
 
 func (x *DropDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[21]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2298,7 @@ func (x *DropDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropDeleted.ProtoReflect.Descriptor instead.
 func (*DropDeleted) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DropDeleted) GetTopicId() uint64 {
@@ -2227,7 +2328,7 @@ type DateDeletion struct {
 
 func (x *DateDeletion) Reset() {
 	*x = DateDeletion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2340,7 @@ func (x *DateDeletion) String() string {
 func (*DateDeletion) ProtoMessage() {}
 
 func (x *DateDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[22]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2353,7 @@ func (x *DateDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateDeletion.ProtoReflect.Descriptor instead.
 func (*DateDeletion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DateDeletion) GetTopicId() uint64 {
@@ -2289,7 +2390,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2301,7 +2402,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[23]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2314,7 +2415,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Recover) GetRecovery() uint64 {
@@ -2360,7 +2461,7 @@ type Recovered struct {
 
 func (x *Recovered) Reset() {
 	*x = Recovered{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2473,7 @@ func (x *Recovered) String() string {
 func (*Recovered) ProtoMessage() {}
 
 func (x *Recovered) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[24]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2486,7 @@ func (x *Recovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
 func (*Recovered) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Recovered) GetGroupId() uint64 {
@@ -2432,7 +2533,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2545,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[25]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2558,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Cut) GetRecovery() uint64 {
@@ -2522,7 +2623,7 @@ type ChangeAccess struct {
 
 func (x *ChangeAccess) Reset() {
 	*x = ChangeAccess{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2635,7 @@ func (x *ChangeAccess) String() string {
 func (*ChangeAccess) ProtoMessage() {}
 
 func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[26]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2648,7 @@ func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccess.ProtoReflect.Descriptor instead.
 func (*ChangeAccess) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ChangeAccess) GetRevision() uint64 {
@@ -2626,7 +2727,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2739,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[27]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2752,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Access) GetRevision() uint64 {
@@ -2707,7 +2808,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2719,7 +2820,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[28]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2732,7 +2833,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *User) GetUserId() uint64 {
@@ -2783,7 +2884,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2795,7 +2896,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[29]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2808,7 +2909,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Credential) GetMechanism() string {
@@ -2863,7 +2964,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +2976,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[30]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +2989,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Quota) GetAppendBytes() uint64 {
@@ -2948,7 +3049,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3061,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[31]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3074,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Rule) GetRuleId() uint64 {
@@ -3056,7 +3157,7 @@ type ReplaceReplica struct {
 
 func (x *ReplaceReplica) Reset() {
 	*x = ReplaceReplica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3169,7 @@ func (x *ReplaceReplica) String() string {
 func (*ReplaceReplica) ProtoMessage() {}
 
 func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[32]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3182,7 @@ func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceReplica.ProtoReflect.Descriptor instead.
 func (*ReplaceReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReplaceReplica) GetGroupId() uint64 {
@@ -3120,7 +3221,7 @@ type CreateCoordinators struct {
 
 func (x *CreateCoordinators) Reset() {
 	*x = CreateCoordinators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3233,7 @@ func (x *CreateCoordinators) String() string {
 func (*CreateCoordinators) ProtoMessage() {}
 
 func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[33]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3246,7 @@ func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCoordinators.ProtoReflect.Descriptor instead.
 func (*CreateCoordinators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CreateCoordinators) GetGroups() uint32 {
@@ -3179,7 +3280,7 @@ type AddPartitions struct {
 
 func (x *AddPartitions) Reset() {
 	*x = AddPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3292,7 @@ func (x *AddPartitions) String() string {
 func (*AddPartitions) ProtoMessage() {}
 
 func (x *AddPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,7 +3305,7 @@ func (x *AddPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitions.ProtoReflect.Descriptor instead.
 func (*AddPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AddPartitions) GetTopicId() uint64 {
@@ -3251,7 +3352,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3364,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3377,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RaiseVersion) GetVersion() uint32 {
@@ -3304,7 +3405,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3316,7 +3417,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3329,7 +3430,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClusterVersion) GetVersion() uint32 {
@@ -3354,7 +3455,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3467,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3480,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RegisterNode) GetNode() *Node {
@@ -3429,7 +3530,7 @@ type CreateTopic struct {
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3441,7 +3542,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3454,7 +3555,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -3538,7 +3639,7 @@ type ReplicaAssignment struct {
 
 func (x *ReplicaAssignment) Reset() {
 	*x = ReplicaAssignment{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3550,7 +3651,7 @@ func (x *ReplicaAssignment) String() string {
 func (*ReplicaAssignment) ProtoMessage() {}
 
 func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3563,7 +3664,7 @@ func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReplicaAssignment) GetNodes() []uint64 {
@@ -3594,7 +3695,7 @@ type TopicConfig struct {
 
 func (x *TopicConfig) Reset() {
 	*x = TopicConfig{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3606,7 +3707,7 @@ func (x *TopicConfig) String() string {
 func (*TopicConfig) ProtoMessage() {}
 
 func (x *TopicConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3619,7 +3720,7 @@ func (x *TopicConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicConfig.ProtoReflect.Descriptor instead.
 func (*TopicConfig) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TopicConfig) GetRetentionMs() int64 {
@@ -3663,7 +3764,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +3776,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +3789,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -3729,7 +3830,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +3842,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +3855,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AlterTopic) GetTopicId() uint64 {
@@ -3818,7 +3919,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +3931,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +3944,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -3887,7 +3988,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3899,7 +4000,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3912,7 +4013,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinNode) GetNode() *Node {
@@ -3935,7 +4036,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4048,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4061,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SetNodeState) GetNodeId() uint64 {
@@ -3995,7 +4096,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4108,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4121,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveNode) GetNodeId() uint64 {
@@ -4072,7 +4173,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4084,7 +4185,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4097,7 +4198,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetTarget) GetGroupId() uint64 {
@@ -4156,7 +4257,7 @@ type GroupSettled struct {
 
 func (x *GroupSettled) Reset() {
 	*x = GroupSettled{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4269,7 @@ func (x *GroupSettled) String() string {
 func (*GroupSettled) ProtoMessage() {}
 
 func (x *GroupSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4282,7 @@ func (x *GroupSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettled.ProtoReflect.Descriptor instead.
 func (*GroupSettled) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupSettled) GetGroupId() uint64 {
@@ -4213,7 +4314,7 @@ type ReplicaGone struct {
 
 func (x *ReplicaGone) Reset() {
 	*x = ReplicaGone{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4326,7 @@ func (x *ReplicaGone) String() string {
 func (*ReplicaGone) ProtoMessage() {}
 
 func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4339,7 @@ func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaGone.ProtoReflect.Descriptor instead.
 func (*ReplicaGone) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReplicaGone) GetNodeId() uint64 {
@@ -4277,7 +4378,7 @@ type AllocateProducers struct {
 
 func (x *AllocateProducers) Reset() {
 	*x = AllocateProducers{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4390,7 @@ func (x *AllocateProducers) String() string {
 func (*AllocateProducers) ProtoMessage() {}
 
 func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4403,7 @@ func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducers.ProtoReflect.Descriptor instead.
 func (*AllocateProducers) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AllocateProducers) GetCount() uint32 {
@@ -4349,7 +4450,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4462,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4475,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -4464,7 +4565,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4476,7 +4577,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4489,7 +4590,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RemovedNode) GetNodeId() uint64 {
@@ -4529,7 +4630,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +4642,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +4655,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Removal) GetNodeId() uint64 {
@@ -4591,7 +4692,7 @@ type MetadataVoters struct {
 
 func (x *MetadataVoters) Reset() {
 	*x = MetadataVoters{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4704,7 @@ func (x *MetadataVoters) String() string {
 func (*MetadataVoters) ProtoMessage() {}
 
 func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4717,7 @@ func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataVoters.ProtoReflect.Descriptor instead.
 func (*MetadataVoters) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MetadataVoters) GetNodeIds() []uint64 {
@@ -4646,7 +4747,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4658,7 +4759,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4671,7 +4772,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -4706,7 +4807,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4819,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4832,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Target) GetTargetId() uint64 {
@@ -4773,7 +4874,7 @@ type SetRebalancing struct {
 
 func (x *SetRebalancing) Reset() {
 	*x = SetRebalancing{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +4886,7 @@ func (x *SetRebalancing) String() string {
 func (*SetRebalancing) ProtoMessage() {}
 
 func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +4899,7 @@ func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
 func (*SetRebalancing) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SetRebalancing) GetEnabled() bool {
@@ -4821,7 +4922,7 @@ type UnpinPartitions struct {
 
 func (x *UnpinPartitions) Reset() {
 	*x = UnpinPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4833,7 +4934,7 @@ func (x *UnpinPartitions) String() string {
 func (*UnpinPartitions) ProtoMessage() {}
 
 func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4846,7 +4947,7 @@ func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
 func (*UnpinPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *UnpinPartitions) GetTopicId() uint64 {
@@ -4900,7 +5001,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4912,7 +5013,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +5026,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -5030,7 +5131,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5143,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5156,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -5149,7 +5250,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5161,7 +5262,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5174,7 +5275,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -5227,7 +5328,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +5340,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +5353,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -5282,7 +5383,7 @@ type PromoteMirrors_Entry struct {
 
 func (x *PromoteMirrors_Entry) Reset() {
 	*x = PromoteMirrors_Entry{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5395,7 @@ func (x *PromoteMirrors_Entry) String() string {
 func (*PromoteMirrors_Entry) ProtoMessage() {}
 
 func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5408,7 @@ func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMirrors_Entry.ProtoReflect.Descriptor instead.
 func (*PromoteMirrors_Entry) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{12, 0}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *PromoteMirrors_Entry) GetTopicId() uint64 {
@@ -5365,17 +5466,19 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x11alter_share_group\x18& \x01(\v2\".multiraft.meta.v1.AlterShareGroupH\x00R\x0falterShareGroup\x12P\n" +
 	"\x11reset_share_group\x18' \x01(\v2\".multiraft.meta.v1.ResetShareGroupH\x00R\x0fresetShareGroup\x12S\n" +
 	"\x12delete_share_group\x18( \x01(\v2#.multiraft.meta.v1.DeleteShareGroupH\x00R\x10deleteShareGroupB\t\n" +
-	"\acommand\"\xbe\x02\n" +
+	"\acommand\"\xdd\x02\n" +
 	"\n" +
 	"ShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12G\n" +
 	"\bsettings\x18\x02 \x03(\v2+.multiraft.meta.v1.ShareGroup.SettingsEntryR\bsettings\x12J\n" +
 	"\rsubscriptions\x18\x03 \x03(\v2$.multiraft.meta.v1.ShareSubscriptionR\rsubscriptions\x12%\n" +
 	"\x0ehas_subscribed\x18\x04 \x01(\bR\rhasSubscribed\x12#\n" +
-	"\rpurged_topics\x18\x05 \x03(\tR\fpurgedTopics\x1a;\n" +
+	"\rpurged_topics\x18\x05 \x03(\tR\fpurgedTopics\x12\x1d\n" +
+	"\n" +
+	"is_managed\x18\x06 \x01(\bR\tisManaged\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xba\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x03\n" +
 	"\x11ShareSubscription\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12'\n" +
 	"\x0fsubscription_id\x18\x02 \x01(\x06R\x0esubscriptionId\x12\x1f\n" +
@@ -5387,11 +5490,14 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"partitions\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12H\n" +
 	"\rstart_offsets\x18\a \x03(\v2#.multiraft.meta.v1.ShareStartOffsetR\fstartOffsets\x12%\n" +
-	"\x0econsumers_only\x18\b \x01(\bR\rconsumersOnly\"^\n" +
+	"\x0econsumers_only\x18\b \x01(\bR\rconsumersOnly\x126\n" +
+	"\x17dead_letters_unapproved\x18\t \x01(\bR\x15deadLettersUnapproved\x12&\n" +
+	"\x0fis_from_restore\x18\n" +
+	" \x01(\bR\risFromRestore\"^\n" +
 	"\x10ShareStartOffset\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\xf5\x02\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\xdd\x03\n" +
 	"\x0fAlterShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06create\x18\x02 \x01(\bR\x06create\x12\x1c\n" +
@@ -5399,17 +5505,22 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\bsettings\x18\x04 \x03(\v20.multiraft.meta.v1.AlterShareGroup.SettingsEntryR\bsettings\x12'\n" +
 	"\x0fremove_settings\x18\x05 \x03(\tR\x0eremoveSettings\x12B\n" +
 	"\tsubscribe\x18\x06 \x03(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\x12 \n" +
-	"\vunsubscribe\x18\a \x03(\tR\vunsubscribe\x1a;\n" +
+	"\vunsubscribe\x18\a \x03(\tR\vunsubscribe\x12#\n" +
+	"\rmarks_managed\x18\b \x01(\bR\fmarksManaged\x12A\n" +
+	"\bapproval\x18\t \x01(\v2%.multiraft.meta.v1.DeadLetterApprovalR\bapproval\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x82\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"1\n" +
+	"\x12DeadLetterApproval\x12\x1b\n" +
+	"\ttopic_ids\x18\x01 \x03(\x04R\btopicIds\"\xaa\x02\n" +
 	"\x0fResetShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12H\n" +
 	"\rstart_offsets\x18\x03 \x03(\v2#.multiraft.meta.v1.ShareStartOffsetR\fstartOffsets\x12\x19\n" +
 	"\bstart_ms\x18\x04 \x01(\x03R\astartMs\x12\x17\n" +
 	"\atime_ms\x18\x05 \x01(\x03R\x06timeMs\x12B\n" +
-	"\tsubscribe\x18\x06 \x01(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\"&\n" +
+	"\tsubscribe\x18\x06 \x01(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\x12&\n" +
+	"\x0fis_from_restore\x18\a \x01(\bR\risFromRestore\"&\n" +
 	"\x10DeleteShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x91\x03\n" +
 	"\x06Mirror\x12*\n" +
@@ -5762,7 +5873,7 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(NodeState)(0),               // 0: multiraft.meta.v1.NodeState
 	(MoveReason)(0),              // 1: multiraft.meta.v1.MoveReason
@@ -5771,153 +5882,155 @@ var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(*ShareSubscription)(nil),    // 4: multiraft.meta.v1.ShareSubscription
 	(*ShareStartOffset)(nil),     // 5: multiraft.meta.v1.ShareStartOffset
 	(*AlterShareGroup)(nil),      // 6: multiraft.meta.v1.AlterShareGroup
-	(*ResetShareGroup)(nil),      // 7: multiraft.meta.v1.ResetShareGroup
-	(*DeleteShareGroup)(nil),     // 8: multiraft.meta.v1.DeleteShareGroup
-	(*Mirror)(nil),               // 9: multiraft.meta.v1.Mirror
-	(*MirrorSelection)(nil),      // 10: multiraft.meta.v1.MirrorSelection
-	(*NameFilter)(nil),           // 11: multiraft.meta.v1.NameFilter
-	(*MirrorFault)(nil),          // 12: multiraft.meta.v1.MirrorFault
-	(*StartMirror)(nil),          // 13: multiraft.meta.v1.StartMirror
-	(*PromoteMirrors)(nil),       // 14: multiraft.meta.v1.PromoteMirrors
-	(*RecordMirrorFault)(nil),    // 15: multiraft.meta.v1.RecordMirrorFault
-	(*AutoCreateBlock)(nil),      // 16: multiraft.meta.v1.AutoCreateBlock
-	(*BlockAutoCreate)(nil),      // 17: multiraft.meta.v1.BlockAutoCreate
-	(*UnblockAutoCreate)(nil),    // 18: multiraft.meta.v1.UnblockAutoCreate
-	(*AlterCluster)(nil),         // 19: multiraft.meta.v1.AlterCluster
-	(*ClusterSettings)(nil),      // 20: multiraft.meta.v1.ClusterSettings
-	(*DeletedTopic)(nil),         // 21: multiraft.meta.v1.DeletedTopic
-	(*UndeleteTopic)(nil),        // 22: multiraft.meta.v1.UndeleteTopic
-	(*DropDeleted)(nil),          // 23: multiraft.meta.v1.DropDeleted
-	(*DateDeletion)(nil),         // 24: multiraft.meta.v1.DateDeletion
-	(*Recover)(nil),              // 25: multiraft.meta.v1.Recover
-	(*Recovered)(nil),            // 26: multiraft.meta.v1.Recovered
-	(*Cut)(nil),                  // 27: multiraft.meta.v1.Cut
-	(*ChangeAccess)(nil),         // 28: multiraft.meta.v1.ChangeAccess
-	(*Access)(nil),               // 29: multiraft.meta.v1.Access
-	(*User)(nil),                 // 30: multiraft.meta.v1.User
-	(*Credential)(nil),           // 31: multiraft.meta.v1.Credential
-	(*Quota)(nil),                // 32: multiraft.meta.v1.Quota
-	(*Rule)(nil),                 // 33: multiraft.meta.v1.Rule
-	(*ReplaceReplica)(nil),       // 34: multiraft.meta.v1.ReplaceReplica
-	(*CreateCoordinators)(nil),   // 35: multiraft.meta.v1.CreateCoordinators
-	(*AddPartitions)(nil),        // 36: multiraft.meta.v1.AddPartitions
-	(*RaiseVersion)(nil),         // 37: multiraft.meta.v1.RaiseVersion
-	(*ClusterVersion)(nil),       // 38: multiraft.meta.v1.ClusterVersion
-	(*RegisterNode)(nil),         // 39: multiraft.meta.v1.RegisterNode
-	(*CreateTopic)(nil),          // 40: multiraft.meta.v1.CreateTopic
-	(*ReplicaAssignment)(nil),    // 41: multiraft.meta.v1.ReplicaAssignment
-	(*TopicConfig)(nil),          // 42: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),         // 43: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),           // 44: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),          // 45: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),             // 46: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),         // 47: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),           // 48: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),            // 49: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),         // 50: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),          // 51: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),    // 52: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),                 // 53: multiraft.meta.v1.Node
-	(*RemovedNode)(nil),          // 54: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),              // 55: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),       // 56: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),              // 57: multiraft.meta.v1.Replica
-	(*Target)(nil),               // 58: multiraft.meta.v1.Target
-	(*SetRebalancing)(nil),       // 59: multiraft.meta.v1.SetRebalancing
-	(*UnpinPartitions)(nil),      // 60: multiraft.meta.v1.UnpinPartitions
-	(*Partition)(nil),            // 61: multiraft.meta.v1.Partition
-	(*Topic)(nil),                // 62: multiraft.meta.v1.Topic
-	(*Allocators)(nil),           // 63: multiraft.meta.v1.Allocators
-	(*Membership)(nil),           // 64: multiraft.meta.v1.Membership
-	nil,                          // 65: multiraft.meta.v1.ShareGroup.SettingsEntry
-	nil,                          // 66: multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	(*PromoteMirrors_Entry)(nil), // 67: multiraft.meta.v1.PromoteMirrors.Entry
+	(*DeadLetterApproval)(nil),   // 7: multiraft.meta.v1.DeadLetterApproval
+	(*ResetShareGroup)(nil),      // 8: multiraft.meta.v1.ResetShareGroup
+	(*DeleteShareGroup)(nil),     // 9: multiraft.meta.v1.DeleteShareGroup
+	(*Mirror)(nil),               // 10: multiraft.meta.v1.Mirror
+	(*MirrorSelection)(nil),      // 11: multiraft.meta.v1.MirrorSelection
+	(*NameFilter)(nil),           // 12: multiraft.meta.v1.NameFilter
+	(*MirrorFault)(nil),          // 13: multiraft.meta.v1.MirrorFault
+	(*StartMirror)(nil),          // 14: multiraft.meta.v1.StartMirror
+	(*PromoteMirrors)(nil),       // 15: multiraft.meta.v1.PromoteMirrors
+	(*RecordMirrorFault)(nil),    // 16: multiraft.meta.v1.RecordMirrorFault
+	(*AutoCreateBlock)(nil),      // 17: multiraft.meta.v1.AutoCreateBlock
+	(*BlockAutoCreate)(nil),      // 18: multiraft.meta.v1.BlockAutoCreate
+	(*UnblockAutoCreate)(nil),    // 19: multiraft.meta.v1.UnblockAutoCreate
+	(*AlterCluster)(nil),         // 20: multiraft.meta.v1.AlterCluster
+	(*ClusterSettings)(nil),      // 21: multiraft.meta.v1.ClusterSettings
+	(*DeletedTopic)(nil),         // 22: multiraft.meta.v1.DeletedTopic
+	(*UndeleteTopic)(nil),        // 23: multiraft.meta.v1.UndeleteTopic
+	(*DropDeleted)(nil),          // 24: multiraft.meta.v1.DropDeleted
+	(*DateDeletion)(nil),         // 25: multiraft.meta.v1.DateDeletion
+	(*Recover)(nil),              // 26: multiraft.meta.v1.Recover
+	(*Recovered)(nil),            // 27: multiraft.meta.v1.Recovered
+	(*Cut)(nil),                  // 28: multiraft.meta.v1.Cut
+	(*ChangeAccess)(nil),         // 29: multiraft.meta.v1.ChangeAccess
+	(*Access)(nil),               // 30: multiraft.meta.v1.Access
+	(*User)(nil),                 // 31: multiraft.meta.v1.User
+	(*Credential)(nil),           // 32: multiraft.meta.v1.Credential
+	(*Quota)(nil),                // 33: multiraft.meta.v1.Quota
+	(*Rule)(nil),                 // 34: multiraft.meta.v1.Rule
+	(*ReplaceReplica)(nil),       // 35: multiraft.meta.v1.ReplaceReplica
+	(*CreateCoordinators)(nil),   // 36: multiraft.meta.v1.CreateCoordinators
+	(*AddPartitions)(nil),        // 37: multiraft.meta.v1.AddPartitions
+	(*RaiseVersion)(nil),         // 38: multiraft.meta.v1.RaiseVersion
+	(*ClusterVersion)(nil),       // 39: multiraft.meta.v1.ClusterVersion
+	(*RegisterNode)(nil),         // 40: multiraft.meta.v1.RegisterNode
+	(*CreateTopic)(nil),          // 41: multiraft.meta.v1.CreateTopic
+	(*ReplicaAssignment)(nil),    // 42: multiraft.meta.v1.ReplicaAssignment
+	(*TopicConfig)(nil),          // 43: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),         // 44: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),           // 45: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),          // 46: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),             // 47: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),         // 48: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),           // 49: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),            // 50: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),         // 51: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),          // 52: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),    // 53: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),                 // 54: multiraft.meta.v1.Node
+	(*RemovedNode)(nil),          // 55: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),              // 56: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),       // 57: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),              // 58: multiraft.meta.v1.Replica
+	(*Target)(nil),               // 59: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),       // 60: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),      // 61: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),            // 62: multiraft.meta.v1.Partition
+	(*Topic)(nil),                // 63: multiraft.meta.v1.Topic
+	(*Allocators)(nil),           // 64: multiraft.meta.v1.Allocators
+	(*Membership)(nil),           // 65: multiraft.meta.v1.Membership
+	nil,                          // 66: multiraft.meta.v1.ShareGroup.SettingsEntry
+	nil,                          // 67: multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	(*PromoteMirrors_Entry)(nil), // 68: multiraft.meta.v1.PromoteMirrors.Entry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
-	39, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
-	40, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	52, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	46, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	47, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	48, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	49, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	50, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	51, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	44, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	45, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
-	37, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
-	35, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
-	36, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
-	34, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
-	28, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
-	22, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
-	23, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
-	24, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
-	19, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
-	25, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
-	17, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
-	18, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	59, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
-	60, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
-	13, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
-	14, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
-	15, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
+	40, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
+	41, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
+	53, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	47, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	48, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	49, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	50, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	51, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	52, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	45, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	46, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	38, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
+	36, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
+	37, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
+	35, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
+	29, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
+	23, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
+	24, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
+	25, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
+	20, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
+	26, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
+	18, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
+	19, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
+	60, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	61, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	14, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
+	15, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
+	16, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
 	6,  // 28: multiraft.meta.v1.Command.alter_share_group:type_name -> multiraft.meta.v1.AlterShareGroup
-	7,  // 29: multiraft.meta.v1.Command.reset_share_group:type_name -> multiraft.meta.v1.ResetShareGroup
-	8,  // 30: multiraft.meta.v1.Command.delete_share_group:type_name -> multiraft.meta.v1.DeleteShareGroup
-	65, // 31: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
+	8,  // 29: multiraft.meta.v1.Command.reset_share_group:type_name -> multiraft.meta.v1.ResetShareGroup
+	9,  // 30: multiraft.meta.v1.Command.delete_share_group:type_name -> multiraft.meta.v1.DeleteShareGroup
+	66, // 31: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
 	4,  // 32: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
 	5,  // 33: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	66, // 34: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	67, // 34: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
 	4,  // 35: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
-	5,  // 36: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	4,  // 37: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
-	12, // 38: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
-	10, // 39: multiraft.meta.v1.Mirror.selection:type_name -> multiraft.meta.v1.MirrorSelection
-	11, // 40: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
-	11, // 41: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
-	9,  // 42: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
-	67, // 43: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
-	12, // 44: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
-	16, // 45: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	62, // 46: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	26, // 47: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	57, // 48: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	27, // 49: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	30, // 50: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	33, // 51: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	33, // 52: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	32, // 53: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	32, // 54: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	31, // 55: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	32, // 56: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	41, // 57: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	53, // 58: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	42, // 59: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	41, // 60: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	9,  // 61: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	43, // 62: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	43, // 63: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	53, // 64: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 65: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 66: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 67: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	57, // 68: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 69: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	57, // 70: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	58, // 71: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	57, // 72: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	57, // 73: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	27, // 74: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	61, // 75: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	42, // 76: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	9,  // 77: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	57, // 78: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	79, // [79:79] is the sub-list for method output_type
-	79, // [79:79] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	7,  // 36: multiraft.meta.v1.AlterShareGroup.approval:type_name -> multiraft.meta.v1.DeadLetterApproval
+	5,  // 37: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
+	4,  // 38: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
+	13, // 39: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
+	11, // 40: multiraft.meta.v1.Mirror.selection:type_name -> multiraft.meta.v1.MirrorSelection
+	12, // 41: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
+	12, // 42: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
+	10, // 43: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
+	68, // 44: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	13, // 45: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
+	17, // 46: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
+	63, // 47: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	27, // 48: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	58, // 49: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	28, // 50: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	31, // 51: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	34, // 52: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	34, // 53: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	33, // 54: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	33, // 55: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	32, // 56: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	33, // 57: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	42, // 58: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	54, // 59: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	43, // 60: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	42, // 61: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	10, // 62: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	44, // 63: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	44, // 64: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	54, // 65: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 66: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 67: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 68: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	58, // 69: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 70: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	58, // 71: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	59, // 72: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	58, // 73: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	58, // 74: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	28, // 75: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	62, // 76: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	43, // 77: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	10, // 78: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	58, // 79: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	80, // [80:80] is the sub-list for method output_type
+	80, // [80:80] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -5958,21 +6071,21 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_ResetShareGroup)(nil),
 		(*Command_DeleteShareGroup)(nil),
 	}
-	file_multiraft_meta_v1_meta_proto_msgTypes[17].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[18].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[21].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[25].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[19].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[22].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[26].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[41].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[27].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[42].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[58].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[43].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[59].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   66,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,6 +3,7 @@ package shareadmin
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,8 +17,13 @@ func (h *Handler) AlterOffsets(ctx context.Context, req *kmsg.AlterShareGroupOff
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
+	hasOffsets := func(t kmsg.AlterShareGroupOffsetsRequestTopic) bool {
+		topic, _ := h.authorizer.FindTopic(ctx, req, &t.Topic, [16]byte{}) // resetTopic reports the error
+		return len(knownOffsets(topic, t)) > 0
+	}
+
 	err := h.admitChange(ctx, req, req.GroupID)
-	if err == nil && !h.broker.Table().Meta.IsQueueName(req.GroupID) {
+	if err == nil && !h.broker.Table().Meta.IsQueueName(req.GroupID) && slices.ContainsFunc(req.Topics, hasOffsets) {
 		_, err = h.broker.QueueAdmin().SubscribeQueue(ctx, &multiraftv1.SubscribeQueueRequest{Group: req.GroupID})
 	}
 
@@ -44,14 +50,7 @@ func (h *Handler) resetTopic(
 		got.TopicID = h.metadataLookup.TopicUUID(topic.GetTopicId())
 	}
 
-	offsets := map[uint32]int64{}
-	for _, p := range t.Partitions {
-		if checkPartition(topic, p.Partition) == nil {
-			offsets[uint32(p.Partition)] = p.StartOffset
-		}
-	}
-
-	if len(offsets) > 0 { // without offsets, ResetQueue would reset all partitions
+	if offsets := knownOffsets(topic, t); len(offsets) > 0 { // without offsets, ResetQueue resets all partitions
 		reset := &multiraftv1.ResetQueueRequest{Group: req.GroupID, Topic: t.Topic, Offsets: offsets}
 		_, err = h.broker.QueueAdmin().ResetQueue(ctx, reset)
 	}
@@ -63,6 +62,17 @@ func (h *Handler) resetTopic(
 		got.Partitions = append(got.Partitions, result)
 	}
 	return got
+}
+
+// knownOffsets returns the requested offsets of the partitions that exist.
+func knownOffsets(topic *metav1.Topic, t kmsg.AlterShareGroupOffsetsRequestTopic) map[uint32]int64 {
+	offsets := map[uint32]int64{}
+	for _, p := range t.Partitions {
+		if checkPartition(topic, p.Partition) == nil {
+			offsets[uint32(p.Partition)] = p.StartOffset
+		}
+	}
+	return offsets
 }
 
 // checkPartition returns an error if the topic is nil or lacks the partition.

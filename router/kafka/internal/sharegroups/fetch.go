@@ -44,6 +44,9 @@ func (h *Handler) StartFetch(
 		}
 
 		r.fillFetchResponse(ctx, resp)
+		if r.withheld != nil {
+			r.session.guard.invite(time.Now(), *r.withheld)
+		}
 		return resp
 	}
 }
@@ -139,7 +142,7 @@ func (r *sessionRequest) fetch(ctx context.Context, req *kmsg.ShareFetchRequest)
 	defer context.AfterFunc(r.session.ctx, cancel)()
 
 	bytesMax := r.broker.Quotas().AtOnce(ctx, access.Reads, min(max(0, int(req.MaxBytes)), fetchBytesMax))
-	return r.broker.Queues().Fetch(ctx, broker.ShareFetchRequest{
+	request := broker.ShareFetchRequest{
 		Group:      r.session.group,
 		Owner:      r.session.owner,
 		Partitions: partitions,
@@ -155,7 +158,12 @@ func (r *sessionRequest) fetch(ctx context.Context, req *kmsg.ShareFetchRequest)
 			return r.conn.ReserveResponse(ctx, responseCopies*fetchBytesMax)
 		},
 		ReleaseMemory: func() { r.conn.ShrinkResponse(0) },
-	})
+	}
+
+	if r.conn.FetchesFromAllNodes() && !request.PollsOneNode && r.hasPartitionsElsewhere(partitions) {
+		return r.fetchInTurn(ctx, request)
+	}
+	return r.broker.Queues().Fetch(ctx, request)
 }
 
 func (r *sessionRequest) fillFetchResponse(ctx context.Context, resp *kmsg.ShareFetchResponse) {

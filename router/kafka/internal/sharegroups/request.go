@@ -33,6 +33,8 @@ type Conn interface {
 	// ReleasesOnClose reports whether the client library adds a release for each unprocessed record
 	// to the request that closes its session.
 	ReleasesOnClose() bool
+	// FetchesFromAllNodes reports whether the client library does so at once. See prefetchGuard.
+	FetchesFromAllNodes() bool
 }
 
 // sessionRequest is a ShareFetch or ShareAcknowledge request in progress.
@@ -51,6 +53,7 @@ type sessionRequest struct {
 	topics   map[[16]byte]topicLookup
 	leaders  []kmsg.ShareFetchResponseNodeEndpoint // the nodes that the response's leader hints name
 	messages errcode.MessageLimiter
+	withheld *broker.SharePartition // see prefetchGuard
 }
 
 type partitionResult struct {

@@ -58,6 +58,7 @@ type session struct {
 	owner  share.Owner
 	ctx    context.Context // canceled when the session ends
 	cancel context.CancelFunc
+	guard  prefetchGuard
 
 	// Sessions.mu guards the fields below.
 	expectedEpoch int32

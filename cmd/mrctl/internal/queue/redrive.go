@@ -1,0 +1,66 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+	"github.com/multiraftd/multiraftd/internal/quote"
+)
+
+func newRedriveCommand(o *cli.Options) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "redrive QUEUE",
+		Short: "Append the dead letters to their original topics, as new jobs",
+		Long: `Append a queue's dead letters to their original topics, as new jobs. They also stay
+in the dead-letter topic, but a later redrive skips them. Every reader of the original
+topics gets the new records.
+
+For dead records that are still in place, use "mrctl queue retry".`,
+		Example: cli.FormatExamples("mrctl queue redrive mailer"),
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
+				// --timeout limits only this first call, because there can be many dead letters.
+				if _, err := c.Queues().Describe(ctx, args[0]); err != nil {
+					return err
+				}
+				return redrive(cmd.Context(), o, c, args[0], force)
+			})
+		},
+	}
+
+	cmd.Flags().BoolVar(&force, "force", false, "redrive even if other queues then run the jobs again")
+	return cmd
+}
+
+func redrive(ctx context.Context, o *cli.Options, c *client.Client, queue string, force bool) error {
+	total, err := c.Queues().Redrive(ctx, queue, force)
+	if err != nil && queuecontrol.CountExamined(total) == 0 {
+		return err
+	}
+
+	if total.GetFailed() > 0 {
+		name := queuecontrol.RedrivePrefix + queue
+		err = errors.Join(err, fmt.Errorf("%d dead letters were not appended; for the reasons, run %s. "+
+			"After a fix, run %s, and redrive again", total.GetFailed(),
+			quote.Command("mrctl queue dead %s", name), quote.Command("mrctl queue retry %s", name)))
+	}
+
+	result := struct {
+		Queue string `json:"queue"`
+		queuecontrol.RedriveCounts
+	}{queue, queuecontrol.NewRedriveCounts(total)}
+
+	return errors.Join(err, o.PrintJSONOrText(o.Stdout, result, func(w io.Writer) {
+		fmt.Fprintf(w, "QUEUE\tREDRIVEN\tSKIPPED\tFAILED\tREMAINING\n%s\t%d\t%d\t%d\t%d\n", quote.Printable(queue),
+			result.Redriven, result.Skipped, result.Failed, result.Remaining)
+	}))
+}

@@ -1,0 +1,73 @@
+package queuecontrol
+
+import (
+	"fmt"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const (
+	// RedriveRecordsMax is the number of dead letters that one call can examine.
+	RedriveRecordsMax = 1000
+	// redriveStallMax exceeds the duration of the locks that a failed node leaves.
+	redriveStallMax = 45 * time.Second
+)
+
+// RedriveCounts is the JSON form of a redrive's result.
+type RedriveCounts struct {
+	Redriven  int64 `json:"redriven"`
+	Skipped   int64 `json:"skipped"`
+	Failed    int64 `json:"failed"`
+	Remaining int64 `json:"remaining"`
+}
+
+// NewRedriveCounts converts a response.
+func NewRedriveCounts(r *multiraftv1.RedriveDeadLettersResponse) RedriveCounts {
+	return RedriveCounts{r.GetRedriven(), r.GetSkipped(), r.GetFailed(), r.GetRemaining()}
+}
+
+// CountExamined returns the number of dead letters that a redrive has dealt with.
+func CountExamined(r *multiraftv1.RedriveDeadLettersResponse) int64 {
+	return r.GetRedriven() + r.GetSkipped() + r.GetFailed()
+}
+
+// RedriveAll repeats a call, and returns the totals, also after an error. It examines only as many dead
+// letters as existed at first, so it ends even if the jobs keep failing.
+func RedriveAll(
+	queue string, force bool,
+	call func(*multiraftv1.RedriveDeadLettersRequest) (*multiraftv1.RedriveDeadLettersResponse, error),
+) (*multiraftv1.RedriveDeadLettersResponse, error) {
+	total := new(multiraftv1.RedriveDeadLettersResponse)
+	req := &multiraftv1.RedriveDeadLettersRequest{Group: queue, Force: force}
+	left := int64(-1)
+
+	for progressAt := time.Now(); time.Since(progressAt) < redriveStallMax; {
+		resp, err := call(req)
+		if err != nil {
+			return total, err
+		}
+
+		total.Redriven += resp.GetRedriven()
+		total.Skipped += resp.GetSkipped()
+		total.Failed += resp.GetFailed()
+		total.Remaining = resp.GetRemaining()
+
+		if left < 0 {
+			left = resp.GetRemaining()
+		} else {
+			left = min(left-CountExamined(resp), resp.GetRemaining())
+		}
+		if left <= 0 {
+			return total, nil
+		}
+
+		req.MaxRecords = uint32(min(left, RedriveRecordsMax))
+		if CountExamined(resp) > 0 {
+			progressAt = time.Now()
+		}
+	}
+
+	return total, fmt.Errorf("%d dead letters were not available for %v; see mrctl cluster health", left,
+		redriveStallMax)
+}
