@@ -165,6 +165,8 @@ var faultNames = [numFaultKinds]string{
 	"dead letters written", "retries of dead jobs", "checks that found deleted jobs counted", "queues reset",
 	"queues deleted", "share fetches rejected before the upgrade", "queues drained on full disks",
 	"idle periods of share fetches checked", "workers closed by a poison record", "locks used at the next leader",
+	"fetches of a broken worker", "fetches in an outage", "fetches of a prefetching worker", "stray subscriptions",
+	"fetches at the limit of ranges", "retries before a new record", "locks renewed after a planned transfer",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

@@ -27,7 +27,7 @@ func seedRunsQueueScenario(seed uint64) bool { return seed%3 == 0 }
 func runQueueScenario(seed uint64, logLine func(string)) sweep.Result {
 	sc := &queueScenario{mirrorScenario: configureMirrorScenario(seed, logLine)}
 	r := sc.runPhases("queues", seed, sc.startNodes, sc.createTopics, sc.injectFaults, sc.healOrRecover,
-		sc.drain, sc.checkIdleCluster)
+		sc.transferLeaders, sc.drain, sc.checkIdleCluster)
 	if r.Violation == "" {
 		r.AckedRecords = sc.queues.AcceptedRecords
 	}
@@ -78,12 +78,14 @@ func (sc *queueScenario) createTopics() {
 	}
 
 	deadLetters := sim.topicAdmin.createTopicWithConfig("dead-letters", 1, 3, nil, nil)
+	other := sim.topicAdmin.createTopicWithConfig("other", 1, 3, nil, nil)
 	sc.createAndAwait(sim.topicAdmin.trackNewTopic("jobs", sim.config.partitions, 3, config, nil))
 	if sim.violation != nil {
 		return
 	}
 
 	sc.resources.Topic = sc.topic
+	sc.resources.OtherTopicID = other.topicID
 	sc.resources.Coordinator = sc.coordinatorGroups[0]
 	sc.resources.DeadLetters = deadLetters.partitions[0].group
 }
@@ -120,6 +122,28 @@ func (sc *queueScenario) healOrRecover() {
 
 	// After a recovery, the producers now reuse offsets for which workers still have receipts.
 	sim.eventLoop.runUntil(sim.eventLoop.now + electionTimeout)
+}
+
+// transferLeaders moves the leaders of a healthy cluster back and forth, as a rolling restart does.
+func (sc *queueScenario) transferLeaders() {
+	sim := sc.sim
+	if sc.recovered != nil || sc.rnd.IntN(2) == 0 {
+		return
+	}
+
+	sim.eventLoop.runUntil(sim.eventLoop.now + 4*electionTimeout)
+	sc.queues.SetCalm(true)
+	defer sc.queues.SetCalm(false)
+
+	for range 6 {
+		sim.eventLoop.runUntil(sim.eventLoop.now + sim.randomDuration(0, 600*time.Millisecond))
+		for _, p := range sc.topic.GetPartitions() {
+			g := raftcore.GroupID(p.GetGroupId())
+			if n := sim.leaderOf(g); n != nil {
+				sim.leaderFaultInjector.transferLeadership(&leaderTransferCall{node: n, incarnation: n.incarnation}, g)
+			}
+		}
+	}
 }
 
 // drain checks that every record becomes finished or dead, in some simulations on full disks. A

@@ -121,6 +121,7 @@ func (a *acknowledgement) recordConfirmation(d *delivery) {
 	switch a.action {
 	case share.Renew:
 		a.CountEvent(Renewed)
+		a.countIf(a.mayBeInherited && d.mustBeLocked(), LeadershipHandedOver)
 		d.lockTerm = a.currentTerm()
 		d.deadlineMillis = a.node.SteadyMillis() + lockMillis
 		return

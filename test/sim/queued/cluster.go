@@ -77,5 +77,12 @@ const (
 	IdlePeriodChecked
 	WorkerClosed
 	LockInherited
+	FailedAtOnce
+	FailedInOutage
+	Prefetched
+	StraySubscribed
+	FetchedAtRangeLimit
+	NewRecordPassedOver
+	LeadershipHandedOver
 	EventKindCount
 )

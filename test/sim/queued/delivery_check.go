@@ -3,6 +3,7 @@ package queued
 import (
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
@@ -34,6 +35,7 @@ func (f *fetch) recordDelivery(j *job, attempt int) {
 		fetch:           f,
 		job:             j,
 		attempt:         attempt,
+		deliveredMillis: f.NowMillis(),
 		lockTerm:        f.ticket.Term,
 		deadlineMillis:  f.node.SteadyMillis() + lockMillis,
 		failedMillisMin: f.NowMillis() + lockTrueMillisMin,
@@ -66,9 +68,19 @@ func (d *delivery) checkAfter(earlier *delivery) {
 	if term == earlier.lockTerm && !earlier.mayBeUnlocked && f.node.SteadyMillis() < earlier.deadlineMillis {
 		f.failf("a record has two locks in one term", "%v and %v", earlier, d)
 	}
+	if earlier.mustBeLocked() {
+		f.failf("a planned transfer loses a lock", "%v and %v", earlier, d)
+	}
 	if earlier.confirmed != 0 && term >= earlier.confirmedTerm {
 		d.checkAfterConfirmed(earlier)
 	}
+}
+
+// mustBeLocked reports whether the lock of a receipt has met nothing but planned transfers.
+func (d *delivery) mustBeLocked() bool {
+	f := d.fetch
+	return f.calmSinceMillis != 0 && d.deliveredMillis >= f.calmSinceMillis && f.usesReceipts &&
+		!d.mayBeUnlocked && f.NowMillis() < d.failedMillisMin && f.node.Version().Has(raftcore.FeatureQueueControl)
 }
 
 // checkAfterConfirmed checks a delivery by a leader that has applied an earlier acknowledgement.

@@ -2,7 +2,9 @@
 //
 // Producers write plain and transactional records. Workers fetch them with the product's package
 // share, and accept, release, reject or renew them, or stall or crash. Half of the fetches use a
-// session, and the others use receipts. An operator resets, retries, deletes and creates queues.
+// session, and the others use receipts. Some workers are broken, prefetch or close, and all can have
+// an outage. A stray consumer subscribes to another topic. An operator resets, retries, deletes and
+// creates queues.
 //
 // The checks use only responses and the nodes' stores, so they continue after a disaster recovery.
 // They see each response on its node, even if the network then loses it. The control flow of

@@ -12,35 +12,44 @@ import (
 )
 
 // workLoop never stops, so that the Raft groups must quiesce despite empty fetches.
-func (w *Workload) workLoop(t target) {
-	w.runOnReplica(w.Leader(t.group), t, replica.reserve)
-	w.afterUpTo(400*time.Millisecond, func() { w.workLoop(t) })
+func (w *Workload) workLoop(t target, kind workerKind) {
+	w.runOnReplica(w.Leader(t.group), t, func(r replica) { r.reserve(kind) })
+	w.afterUpTo(400*time.Millisecond, func() { w.workLoop(t, kind) })
 }
 
-func (r replica) reserve() {
+func (r replica) reserve(kind workerKind) {
+	if r.isDraining {
+		kind = ordinary
+	}
+
 	request := &share.Reserve{
 		Owner:           share.Owner(r.newID()),
 		RecordsMax:      r.rnd.Int64N(9),
 		HasOtherRecords: r.rnd.IntN(8) == 0,
-		HasReceipts:     !r.closesOnPoison && r.rnd.IntN(2) == 0,
-		PrefersNew:      r.rnd.IntN(8) == 0,
+		HasReceipts:     !r.closesOnPoison && kind != prefetching && r.rnd.IntN(2) == 0,
+		PrefersNew:      kind == broken || r.rnd.IntN(8) == 0,
 	}
 
+	check := r.startPickCheck()
 	request.Reply = func(res share.Reservation, err error) {
 		isServed := r.receive(request, err)
 		if isServed && len(res.Deliveries) > 0 {
-			r.runOn(r.node, func(Node) { r.readAndSettle(request, res) })
+			check.run(request, &res)
+			r.runOn(r.node, func(Node) { r.readAndSettle(request, res, kind) })
 		}
 	}
 	r.send(request)
 }
 
-func (r replica) readAndSettle(reserve *share.Reserve, res share.Reservation) {
+func (r replica) readAndSettle(reserve *share.Reserve, res share.Reservation, kind workerKind) {
 	c := r.collect(res.Deliveries)
+	for _, empty := range c.Empty {
+		r.inEpochOf(res.Ticket).recordHold(empty)
+	}
 	r.countIf(len(c.Empty) > 0, EmptyOffsetsFound)
 	r.countIf(len(c.Empty) == 0 && len(c.Sent) > 0 && c.Sent[0].End < res.Deliveries[0].End, FetchCutShort)
 
-	request := &share.Settle{Ticket: res.Ticket, Sent: c.Sent, Empty: c.Empty}
+	request := res.NewSettle(c.Findings, nil)
 	request.Reply = func(err error) {
 		isLocked := r.receive(request, err)
 		if !isLocked {
@@ -57,7 +66,8 @@ func (r replica) readAndSettle(reserve *share.Reserve, res share.Reservation) {
 
 		f.recordDeliveries(c)
 		f.checkSize(reserve)
-		f.work()
+		f.checkFailingWorker(reserve)
+		f.work(kind)
 	}
 	r.runOn(r.node, func(Node) { r.send(request) })
 }

@@ -20,6 +20,9 @@ type ledger struct {
 	receiptKey   []byte
 	// jobs is not indexed by offset, because a disaster recovery reuses offsets.
 	jobs map[*record]*job
+
+	heldEnd    raftcore.Offset // no offset from here on has ever had a hold
+	passedOver map[uint64]int  // by term: consecutive reservations of retries while a new record waited
 }
 
 // job is the history of one record in a ledger.
@@ -44,6 +47,8 @@ type delivery struct {
 	fetch   *fetch
 	job     *job
 	attempt int
+	// deliveredMillis is in true time.
+	deliveredMillis int64
 
 	lockTerm       uint64 // of the leader that delivered the record or last renewed the lock
 	deadlineMillis int64  // on the monotonic clock of that leader
@@ -71,9 +76,13 @@ func (w *Workload) ledgerOn(n Node, t target) *ledger {
 		return nil
 	}
 
+	w.checkTopics(g)
 	key := ledgerKey{t.group, s.ID, s.Epoch}
 	if w.ledgers[key] == nil {
-		w.ledgers[key] = &ledger{w, t, s, g.ReceiptKey(w.Topic.GetTopicId()), map[*record]*job{}}
+		w.ledgers[key] = &ledger{
+			Workload: w, target: t, subscription: s, receiptKey: g.ReceiptKey(w.Topic.GetTopicId()),
+			jobs: map[*record]*job{}, passedOver: map[uint64]int{},
+		}
 	}
 	return w.ledgers[key]
 }

@@ -98,6 +98,10 @@ func (w *Workload) operateLoop() {
 		w.runOn(w.Leader(raftcore.MetadataGroup), func(n Node) { w.resetQueue(n, t) })
 	case percent < 50:
 		w.runOnReplica(w.Leader(t.group), t, replica.retryDead)
+	case percent < 65:
+		w.runOn(w.Leader(raftcore.MetadataGroup), func(n Node) { w.subscribeStray(n, t.queue) })
+	case percent < 75:
+		w.runOn(w.Leader(raftcore.MetadataGroup), func(n Node) { w.approveDeadLetters(n, t.queue) })
 	}
 
 	w.afterUpTo(time.Second, w.operateLoop)

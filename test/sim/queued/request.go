@@ -94,7 +94,16 @@ type pendingRequest struct {
 }
 
 func (r replica) dispatch(request share.Request) {
-	r.node.Dispatch(r.group, &actors.ShareRequest{Subscription: r.subscription, Request: request})
+	subscription := r.subscription
+	subscription.Settings.RangesMax = r.currentRangesMax()
+	r.node.Dispatch(r.group, &actors.ShareRequest{Subscription: subscription, Request: request})
+}
+
+func (w *Workload) currentRangesMax() int {
+	if w.isDraining {
+		return 0
+	}
+	return w.rangesMax
 }
 
 // send dispatches a request whose reply must call receive.

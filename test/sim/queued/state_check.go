@@ -23,9 +23,10 @@ type describeHost struct {
 	log share.Span
 }
 
-func (h describeHost) Log() share.Span   { return h.log }
-func (describeHost) WallMillis() int64   { return 0 }
-func (describeHost) SteadyMillis() int64 { return 0 }
+func (h describeHost) Log() share.Span            { return h.log }
+func (describeHost) AppliedIndex() raftcore.Index { return 0 }
+func (describeHost) WallMillis() int64            { return 0 }
+func (describeHost) SteadyMillis() int64          { return 0 }
 
 func (w *Workload) checkStoresLoop() {
 	w.checkStore(w.randomTarget().group)

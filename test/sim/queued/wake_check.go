@@ -13,6 +13,7 @@ type waiter struct {
 	replica
 	records, locks  actors.Watch
 	isNotified      bool
+	firstRangesMax  int
 	idleUntilMillis int64 // 0 until the first response
 }
 
@@ -33,7 +34,7 @@ func (r replica) startWaiter() {
 		return
 	}
 
-	w := &waiter{replica: r}
+	w := &waiter{replica: r, firstRangesMax: r.currentRangesMax()}
 	w.records.Watcher = w
 	w.locks.Watcher = w
 	board.Watch(&w.records)
@@ -42,7 +43,7 @@ func (r replica) startWaiter() {
 }
 
 func (w *waiter) probe() {
-	if !w.node.IsRunning() {
+	if !w.node.IsRunning() || w.currentRangesMax() != w.firstRangesMax {
 		return
 	}
 

@@ -14,6 +14,14 @@ const (
 	stallDurationMax = 4 * lockDuration
 )
 
+type workerKind int
+
+const (
+	ordinary    workerKind = iota
+	broken                 // fails every job immediately
+	prefetching            // has a session, and runs its jobs one after another
+)
+
 // acknowledgement is a request that applies one action to deliveries of one fetch.
 type acknowledgement struct {
 	replica       // the receiver, whose ledger can be newer than that of the fetch
@@ -26,7 +34,40 @@ type acknowledgement struct {
 }
 
 // work decides what the worker does with the records.
-func (f *fetch) work() {
+func (f *fetch) work(kind workerKind) {
+	isInOutage := f.outageStartMillis <= f.NowMillis() && f.NowMillis() < f.outageEndMillis && !f.isDraining
+	switch {
+	case kind == broken || isInOutage:
+		f.countIf(kind == broken, FailedAtOnce)
+		f.countIf(isInOutage, FailedInOutage)
+		for part := range slices.Chunk(f.deliveries, 1) {
+			f.acknowledge(&acknowledgement{deliveries: part, action: share.Release})
+		}
+
+	case kind == prefetching:
+		f.CountEvent(Prefetched)
+		f.workInOrder(f.deliveries)
+
+	default:
+		f.workConcurrently()
+	}
+}
+
+// workInOrder is so slow that the later locks expire. A poison record closes the session.
+func (f *fetch) workInOrder(left []*delivery) {
+	switch {
+	case len(left) == 0:
+	case left[0].job.isPoison:
+		f.releaseAll(share.Closed)
+	default:
+		f.afterUpTo(lockDuration/2, func() {
+			f.acknowledge(&acknowledgement{deliveries: left[:1], action: share.Accept})
+			f.workInOrder(left[1:])
+		})
+	}
+}
+
+func (f *fetch) workConcurrently() {
 	if !f.isDraining && f.rnd.IntN(12) == 0 {
 		f.afterUpTo(workDurationMax, f.crash)
 		return
@@ -100,8 +141,12 @@ func (f *fetch) crash() {
 
 func (f *fetch) releaseAll(ending share.Ending) {
 	f.runOnReplica(f.node, f.target, func(r replica) {
+		// A close fails only the first record that is still locked, unless that one has failed before.
+		isFailure, failsAll := ending != share.Withdrawn, ending == share.Broken
 		for _, d := range f.deliveries {
-			d.recordUnlock(ending != share.Withdrawn)
+			d.recordUnlock(isFailure)
+			failsAll = failsAll || d.attempt > 1
+			isFailure = isFailure && (failsAll || d.job.mayBeDone())
 			d.mayBeClosed = d.mayBeClosed || ending == share.Closed
 		}
 		r.dispatch(&share.ReleaseAll{Owner: f.owner, Ending: ending})

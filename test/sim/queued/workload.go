@@ -11,10 +11,11 @@ import (
 
 // Resources lists the parts of the cluster that the workload uses.
 type Resources struct {
-	Topic       *metav1.Topic
-	IsCompacted bool
-	Coordinator raftcore.GroupID
-	DeadLetters raftcore.GroupID // the partition of the dead-letter topic
+	Topic        *metav1.Topic
+	IsCompacted  bool
+	Coordinator  raftcore.GroupID
+	OtherTopicID uint64           // of a topic that no queue is meant to read
+	DeadLetters  raftcore.GroupID // the partition of the dead-letter topic
 }
 
 // Workload holds the clients and the state of the checks.
@@ -28,9 +29,15 @@ type Workload struct {
 	faultsPerMille int // the chance of each fault, per request
 	// closesOnPoison means that all workers have sessions, which a poison record closes.
 	closesOnPoison bool
-	lastID         uint64
-	isDraining     bool   // the producers and the operator have stopped
-	recovery       uint64 // the number of disaster recoveries
+	// All jobs fail between these times.
+	outageStartMillis, outageEndMillis int64
+	rangesMax                          int // replaces share.RangesMax until the drain, unless it is 0
+	// calmSinceMillis is 0, or the time since which only planned transfers change leaders.
+	calmSinceMillis int64
+
+	lastID     uint64
+	isDraining bool   // the producers and the operator have stopped
+	recovery   uint64 // the number of disaster recoveries
 
 	queueNames []string
 	targets    []target
@@ -64,6 +71,14 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 		ledgers:        map[ledgerKey]*ledger{},
 	}
 
+	if rnd.IntN(4) == 0 {
+		w.rangesMax = 3 + rnd.IntN(10)
+	}
+	if rnd.IntN(4) == 0 {
+		w.outageStartMillis = c.NowMillis() + rnd.Int64N(2*lockMillis)
+		w.outageEndMillis = w.outageStartMillis + 5*lockMillis
+	}
+
 	for _, name := range w.queueNames {
 		for i, p := range r.Topic.GetPartitions() {
 			w.targets = append(w.targets, target{name, uint32(i), raftcore.GroupID(p.GetGroupId())})
@@ -73,7 +88,10 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 
 	for _, t := range w.targets {
 		for range 2 + rnd.IntN(2) {
-			w.workLoop(t)
+			w.workLoop(t, ordinary)
+		}
+		if kind := workerKind(rnd.IntN(4)); (kind == broken || kind == prefetching) && !w.closesOnPoison {
+			w.workLoop(t, kind)
 		}
 		w.writeDeadLettersLoop(t)
 	}
@@ -92,6 +110,14 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 
 // Drain stops the producers and the operator. The workers continue.
 func (w *Workload) Drain() { w.isDraining = true }
+
+// SetCalm says whether only planned transfers change leaders from now on, which must keep the locks.
+func (w *Workload) SetCalm(isCalm bool) {
+	w.calmSinceMillis = 0
+	if isCalm {
+		w.calmSinceMillis = w.NowMillis()
+	}
+}
 
 // OnDisasterRecovery must be called before the recovered nodes start.
 func (w *Workload) OnDisasterRecovery() { w.recovery++ }
