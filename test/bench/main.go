@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/idle"
 	"github.com/multiraftd/multiraftd/test/bench/internal/kafka"
 	"github.com/multiraftd/multiraftd/test/bench/internal/mirror"
+	"github.com/multiraftd/multiraftd/test/bench/internal/queueload"
 	"github.com/multiraftd/multiraftd/test/bench/internal/queues"
 	"github.com/multiraftd/multiraftd/test/bench/internal/registry"
 	"github.com/multiraftd/multiraftd/test/bench/internal/restarts"
@@ -40,6 +41,7 @@ var cases = []struct {
 	{"transactions", transactions.Run, "transactions, compared with Kafka or an earlier build (5 minutes)"},
 	{"mirror", mirror.Run, "mrctl mirror from a Kafka broker, compared with MirrorMaker 2 (6 minutes; -short for 2)"},
 	{"queues", queues.Run, "Java share consumers with slow and failing jobs, compared with Kafka (4 minutes)"},
+	{"queue-load", queueload.Run, "queues with many idle workers, backlogs, delayed jobs and an outage (9 minutes)"},
 	{"registry", registry.Run, "latency, load time and memory of the schema registry (-short for 500 schemas)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
 	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
