@@ -47,7 +47,7 @@ run: build ## run three nodes in one process (BASE_PORT=7170 for other ports; AR
 # source of the binaries that some tests build. The slowest packages start first.
 TEST := go test -vet=off -count=1
 SLOWEST := ./node ./cmd/multiraftd ./router/kafka ./router/api
-PRODUCT := $(addsuffix /...,./actors ./client ./cmd ./internal ./node ./proto ./raftcore ./router ./transport)
+PRODUCT := $(addsuffix /...,./actors ./client ./cmd ./internal ./mirror ./node ./proto ./raftcore ./registry ./router ./transport)
 # These examples start a node, and an example cannot call testkit.Integration.
 NODE_EXAMPLES := ^Example(Start|Consumer|Transactor|Client_CreateUser|Client_AppendAt)$$
 
@@ -165,7 +165,7 @@ test-long: deps cc ## run all tests on the real clock with the race detector and
 # With the race detector, even an idle test cluster uses a sixth of a CPU. With more than four tests
 # at a time, a brief slowdown of a two-CPU machine makes tests time out.
 test-race: cc ## run the unit and cluster tests of the concurrent packages with the race detector; needs a C compiler
-	$(RACE) -parallel 2 $(ARGS) ./node/... ./router/... ./actors ./internal/... ./transport/... ./client/... ./raftcore/store/...
+	$(RACE) -parallel 2 $(ARGS) ./node/... ./router/... ./actors/... ./internal/... ./mirror/... ./registry/... ./transport/... ./client/... ./raftcore/store/...
 
 # Pebble cannot run on the fake clock, so the snapshot and compaction tests use it only on the real one.
 test-real-time: ## run the cluster tests of package node on the real clock, with TCP and Pebble
@@ -327,7 +327,7 @@ bin/kafka/mirror%: test/tools/kafka/mirror%/pom.xml
 REGISTRY_DRIVERS := $(addprefix bin/registry/,go java/Driver.class python/checked node/checked schemas/descriptors.binpb)
 
 test-registry: build $(REGISTRY_DRIVERS) bin/kafka/server ## run five schema registry clients, leader kills, large bodies, a restore and a migration from Kafka (4 minutes)
-	REGISTRY_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/registry/clients ./internal/registry/formats/protobuf $(ARGS)
+	REGISTRY_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/registry/clients ./registry/formats/internal/protobuf $(ARGS)
 
 bin/registry/go: $(wildcard test/tools/registry/go/*) | cc
 	CGO_ENABLED=1 go -C $(<D) vet .

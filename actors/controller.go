@@ -10,7 +10,7 @@ import (
 )
 
 // This file defines the configuration of the cluster controller, and the problems that it reports
-// (findings). The controller itself is in internal/controller. The types are defined here because
+// (findings). The controller itself is in actors/controller. The types are defined here because
 // the public APIs of the node and router packages expose them.
 
 // PlanLimits limits the actions that the cluster controller takes in one planning round. Remaining

@@ -12,9 +12,9 @@ import (
 // because it still knows its term, its vote and its last log index. Reading a corrupt value returns
 // an error. The replica never removes itself, because its peers may be corrupt too.
 //
-//   - The Repairer fetches a corrupt log entry from a peer (internal/repairer).
+//   - The Repairer fetches a corrupt log entry from a peer (actors/repairer).
 //   - For any other corruption, the Controller replaces the replica when that is safe
-//     (internal/controller).
+//     (actors/controller).
 //
 // If a replica cannot continue without a corrupt value, it panics with the *store.CorruptionError.
 // The Router then either restarts it after a repair, or disables it permanently.

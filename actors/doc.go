@@ -1,6 +1,6 @@
 // Package actors implements the actors that run a node's Raft groups: Replica (one per group),
-// LogWriter (one per disk) and the clock actor. The Controller is in internal/controller, the
-// Repairer in internal/repairer, and the cleaner in internal/cleaner.
+// LogWriter (one per disk) and the clock actor. The Controller is in actors/controller, the
+// Repairer in actors/repairer, and the cleaner in actors/cleaner.
 //
 // A Replica owns one raftcore.Core and is its event loop. It steps Raft messages as they arrive and
 // queues proposals and reads. When its mailbox is empty, it runs one loop iteration (loop.go),

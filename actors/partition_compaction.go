@@ -25,7 +25,7 @@ type CompactedStateMachine interface {
 	RangesWithoutUncompactedRecords(store.View, store.IndexRange) ([]store.IndexRange, error)
 }
 
-// CompactionJob asks the cleaner (the node's compaction actor, in internal/cleaner) to compact a
+// CompactionJob asks the cleaner (the node's compaction actor, in actors/cleaner) to compact a
 // partition once, if compaction is due.
 //
 // The cleaner reports the end of the job through atomic flags. A message would wake a quiesced

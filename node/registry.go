@@ -3,9 +3,9 @@ package node
 import (
 	"net/http"
 
-	"github.com/multiraftd/multiraftd/internal/registry/formats"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/registry/formats"
 )
 
 func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {

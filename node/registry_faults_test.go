@@ -14,12 +14,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 )
 
 const plainTextHint = `To store the text unchanged, choose the format "plain text"`

@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/formats/bounded"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 )
 
 const (

@@ -21,6 +21,6 @@
 // the same key, or if it is an expired tombstone. Records without a key are kept, and so is the
 // partition's last record.
 //
-// The package reads no clock, proposes nothing and starts no goroutine. Package internal/cleaner
+// The package reads no clock, proposes nothing and starts no goroutine. Package actors/cleaner
 // runs it.
 package compaction

@@ -8,7 +8,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
-	"github.com/multiraftd/multiraftd/internal/cleaner"
+	"github.com/multiraftd/multiraftd/actors/cleaner"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 

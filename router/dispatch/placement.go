@@ -3,7 +3,7 @@ package dispatch
 import (
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/multiraftd/multiraftd/internal/controller"
+	"github.com/multiraftd/multiraftd/actors/controller"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 

@@ -25,15 +25,15 @@ const kafkaFeatureImports = "proto/... raftcore/... router/access router/broker 
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
 	{packagePattern: "internal/aclspec", allowedImports: "proto/..."},
-	{packagePattern: "internal/insync", allowedImports: "proto/... raftcore"},
+	{packagePattern: "raftcore/insync", allowedImports: "proto/... raftcore"},
 	{packagePattern: "internal/namecheck", allowedImports: ""},
 	{packagePattern: "internal/quote", allowedImports: ""},
-	{packagePattern: "internal/registry", allowedImports: "internal/registry/schema proto/recordbatch"},
+	{packagePattern: "registry", allowedImports: "registry/schema proto/recordbatch"},
 	{
-		packagePattern: "internal/registry/decoding",
-		allowedImports: "internal/registry internal/registry/schema internal/registry/formats/... proto/recordbatch",
+		packagePattern: "registry/decoding",
+		allowedImports: "registry registry/schema registry/formats/... proto/recordbatch",
 	},
-	{packagePattern: "internal/registry/...", allowedImports: "internal/registry/schema internal/registry/formats/..."},
+	{packagePattern: "registry/...", allowedImports: "registry/schema registry/formats/..."},
 	{packagePattern: "internal/jobjson", allowedImports: "proto/..."},
 	{packagePattern: "internal/remedy", allowedImports: ""},
 	{packagePattern: "internal/recordshift", allowedImports: ""},
@@ -70,26 +70,26 @@ var importRules = []importRule{
 	},
 	{packagePattern: "actors", allowedImports: "raftcore/... proto/...", allowedTestImports: "test/testkit/rot"},
 	{
-		packagePattern:     "internal/controller",
+		packagePattern:     "actors/controller",
 		allowedImports:     "actors internal/remedy raftcore raftcore/metadata raftcore/rebalance proto/...",
 		allowedTestImports: "raftcore/store",
 	},
 	{
-		packagePattern:     "internal/cleaner",
+		packagePattern:     "actors/cleaner",
 		allowedImports:     "actors raftcore raftcore/compaction raftcore/store",
 		allowedTestImports: "raftcore/partition proto/...",
 	},
 	{
-		packagePattern: "internal/mirror",
-		allowedImports: "internal/mirror/... client router/settings raftcore raftcore/compaction raftcore/metadata " +
+		packagePattern: "mirror",
+		allowedImports: "mirror/... client router/settings raftcore raftcore/compaction raftcore/metadata " +
 			"raftcore/diskspace internal/topicdefaults " +
 			"raftcore/acl raftcore/coordinator proto/...",
 		allowedTestImports: "node client/backup raftcore/partition raftcore/recovery raftcore/store test/testkit/nodes",
 	},
-	{packagePattern: "internal/mirror/safety", allowedImports: "proto/..."},
-	{packagePattern: "internal/mirror/convert", allowedImports: "proto/..."},
-	{packagePattern: "internal/mirror/source", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
-	{packagePattern: "internal/repairer",
+	{packagePattern: "internal/safety", allowedImports: "proto/..."},
+	{packagePattern: "mirror/convert", allowedImports: "proto/..."},
+	{packagePattern: "mirror/source", allowedImports: "", allowedTestImports: "transport/tlsfiles/issue"},
+	{packagePattern: "actors/repairer",
 		allowedImports: "actors raftcore raftcore/store raftcore/store/diskbudget proto/..."},
 	// The transport uses raftcore/measure only for metrics, and does not depend on Raft.
 	{
@@ -130,7 +130,7 @@ var importRules = []importRule{
 	// Package dispatch imports transport/guard only to read that package's metric counters.
 	{
 		packagePattern: "router/dispatch",
-		allowedImports: "internal/cleaner internal/controller internal/repairer router/reason actors raftcore/... " +
+		allowedImports: "actors/cleaner actors/controller actors/repairer router/reason actors raftcore/... " +
 			"proto/... transport/guard",
 	},
 	{
@@ -155,7 +155,7 @@ var importRules = []importRule{
 	{
 		packagePattern: "router/internal/health",
 		allowedImports: "raftcore/partition raftcore/share " +
-			"internal/insync internal/mirror/safety internal/remedy raftcore raftcore/acl raftcore/metadata proto/...",
+			"raftcore/insync internal/safety internal/remedy raftcore raftcore/acl raftcore/metadata proto/...",
 	},
 	{
 		packagePattern: "router/internal/lag",
@@ -200,7 +200,7 @@ var importRules = []importRule{
 	},
 	{
 		packagePattern: "router/internal/inspect",
-		allowedImports: "actors internal/insync router/access router/dispatch router/internal/clienterr " +
+		allowedImports: "actors raftcore/insync router/access router/dispatch router/internal/clienterr " +
 			"router/internal/health router/internal/lag router/internal/operation " +
 			"router/internal/routing router/reason raftcore/... proto/...",
 	},
@@ -289,13 +289,13 @@ var importRules = []importRule{
 	{
 		packagePattern: "node/console",
 		allowedImports: "internal/recordshift internal/topicdefaults proto/... " +
-			"internal/registry/... node/internal/bodybudget node/internal/registryapi " +
+			"registry/... node/internal/bodybudget node/internal/registryapi " +
 			"raftcore raftcore/compaction raftcore/metadata raftcore/acl router/access router/api router/settings",
 		allowedTestImports: "node client transport/tlsfiles/issue test/testkit/nodes",
 	},
 	{
 		packagePattern: "node",
-		allowedImports: "proto/... raftcore/... actors router/... internal/registry/... node/internal/registryapi " +
+		allowedImports: "proto/... raftcore/... actors router/... registry/... node/internal/registryapi " +
 			"transport transport/dial transport/guard transport/tlsfiles node/tracing node/httpapi node/console " +
 			"node/internal/workers node/internal/rollout node/internal/hostcheck node/internal/discovery " +
 			"node/internal/bodybudget",
@@ -303,16 +303,16 @@ var importRules = []importRule{
 	},
 	{
 		packagePattern: "node/internal/registryapi",
-		allowedImports: "internal/registry internal/registry/decoding internal/registry/schema " +
+		allowedImports: "registry registry/decoding registry/schema " +
 			"internal/topicdefaults node/internal/bodybudget proto/... raftcore " +
 			"raftcore/acl raftcore/metadata raftcore/recovery router/access router/reason",
-		allowedTestImports: "internal/registry/formats",
+		allowedTestImports: "registry/formats",
 	},
 	{packagePattern: "node/internal/bodybudget", allowedImports: ""},
 	{packagePattern: "node/internal/workers", allowedImports: ""},
 	{
 		packagePattern:     "node/internal/rollout",
-		allowedImports:     "internal/insync proto/... raftcore raftcore/metadata",
+		allowedImports:     "raftcore/insync proto/... raftcore raftcore/metadata",
 		allowedTestImports: "raftcore/store",
 	},
 	{packagePattern: "node/internal/hostcheck", allowedImports: ""},
@@ -374,12 +374,12 @@ var importRules = []importRule{
 	{
 		packagePattern: "cmd/mrctl/internal/mirror",
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
-			"cmd/internal/cliutil internal/mirror/... client proto/...",
+			"cmd/internal/cliutil mirror/... client proto/...",
 	},
 	{
 		packagePattern: "cmd/mrctl/internal/...",
 		allowedImports: "cmd/mrctl/internal/cli cmd/mrctl/internal/flagvalue cmd/mrctl/internal/output " +
-			"cmd/mrctl/internal/registryclient internal/jobjson internal/registry/... " +
+			"cmd/mrctl/internal/registryclient internal/jobjson registry/... " +
 			"internal/recordshift internal/topicdefaults cmd/internal/cliutil proto/... " +
 			"client client/backup client/backup/bucket node/tracing transport/tlsfiles transport/tlsfiles/issue",
 		allowedTestImports: "client/clienttest",
@@ -395,11 +395,11 @@ var importRules = []importRule{
 	{
 		packagePattern: "test/sim",
 		allowedImports: "proto/... raftcore/... actors router/... transport node client test/sim/... " +
-			"internal/registry test/compat/v2/...",
+			"registry test/compat/v2/...",
 	},
 	{
 		packagePattern: "test/sim/mirrored",
-		allowedImports: "actors internal/mirror/convert proto/... raftcore raftcore/coordinator raftcore/metadata " +
+		allowedImports: "actors mirror/convert proto/... raftcore raftcore/coordinator raftcore/metadata " +
 			"raftcore/partition raftcore/transaction",
 	},
 	{
@@ -409,13 +409,13 @@ var importRules = []importRule{
 	},
 	{
 		packagePattern: "test/sim/schemas",
-		allowedImports: "actors internal/registry internal/registry/schema raftcore raftcore/partition",
+		allowedImports: "actors registry registry/schema raftcore raftcore/partition",
 	},
 	{
 		packagePattern:     "test/registry/clients",
 		allowedTestImports: "test/testkit/apachekafka test/kafka/apps/harness test/testkit/localcluster",
 	},
-	{packagePattern: "test/registry/avrodiff", allowedImports: "internal/registry/formats internal/registry/schema"},
+	{packagePattern: "test/registry/avrodiff", allowedImports: "registry/formats registry/schema"},
 	{packagePattern: "test/sim/sweep", allowedImports: "test/sim/planted"},
 	{packagePattern: "test/testkit/ports", allowedImports: ""},
 	// Testkit imports no product code, so that every package's tests can import it.

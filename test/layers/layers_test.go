@@ -11,7 +11,7 @@ const modulePath = "github.com/multiraftd/multiraftd"
 // docs/internals/design.md describes them.
 var allowedRootEntries = splitWords(
 	`go.mod go.sum Makefile README.md LICENSE CONTRIBUTING.md .ci .git .gitignore .git-blame-ignore-revs bin dist
-	proto actors router raftcore transport node client cmd internal deploy docs test`)
+	proto actors router raftcore transport node client mirror registry cmd internal deploy docs test tools`)
 
 // bannedPackageNames lists package names that are forbidden because they do not describe a purpose.
 var bannedPackageNames = splitWords("util utils common base types helper helpers misc shared lib")
@@ -28,14 +28,14 @@ type dependencyRule struct {
 var dependencyRules = []dependencyRule{
 	{
 		restrictedImports: "github.com/asynkron/protoactor-go/...",
-		allowedImporters: "actors internal/cleaner internal/controller internal/repairer " +
+		allowedImporters: "actors actors/cleaner actors/controller actors/repairer " +
 			"router/dispatch node test/sim",
 		appliesToTests: true,
 		reason:         "other packages must not depend on the actor library",
 	},
 	{
 		restrictedImports: "go.etcd.io/raft/v3/...",
-		allowedImporters:  "raftcore/... actors internal/cleaner internal/repairer",
+		allowedImporters:  "raftcore/... actors actors/cleaner actors/repairer",
 		appliesToTests:    true,
 		reason:            "only raftcore runs Raft; actors only forward raftpb messages",
 	},
@@ -51,7 +51,7 @@ var dependencyRules = []dependencyRule{
 	{
 		restrictedImports: "github.com/twmb/franz-go/...",
 		allowedImporters: "router/kafka/... proto/consumerprotocol test/kafka/apps/harness test/chaos " +
-			"test/bench/... test/kafka/survival test/kafka/diff internal/mirror internal/mirror/source",
+			"test/bench/... test/kafka/survival test/kafka/diff mirror mirror/source",
 		reason: "the rest must not know Kafka's requests and codes",
 	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",
@@ -82,7 +82,7 @@ var determinismRules = []determinismRule{
 	{
 		appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction " +
 			"raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery " +
-			"internal/mirror/convert internal/mirror/safety internal/registry",
+			"mirror/convert internal/safety registry",
 		exemptFiles:   "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else",
@@ -94,7 +94,7 @@ var determinismRules = []determinismRule{
 		reason:        "key layout, log and in-memory store run in the simulator"},
 	// actors/clock.go is exempt from the ban on clocks, because it reads the process's monotonic
 	// clock. The simulator never runs that code, because it supplies its own monotonic time.
-	{appliesToPaths: "actors internal/cleaner internal/controller internal/repairer", exemptFiles: "actors/clock.go",
+	{appliesToPaths: "actors actors/cleaner actors/controller actors/repairer", exemptFiles: "actors/clock.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "actors run in the simulator; the node injects clock, randomness and disk"},

@@ -33,8 +33,8 @@ func healthFindingPatterns(t *testing.T, tree *sourceTree) []string {
 
 	for _, f := range tree.files {
 		lists := f.dir == "router/internal/health" || f.dir == "router/internal/lag"
-		isMirror := f.dir == "internal/mirror/safety"
-		hasLiterals := isMirror || f.dir == "router/internal/inspect" || f.dir == "internal/controller" ||
+		isMirror := f.dir == "internal/safety"
+		hasLiterals := isMirror || f.dir == "router/internal/inspect" || f.dir == "actors/controller" ||
 			f.dir == "node/internal/registryapi"
 		if f.isTest || !lists && !hasLiterals {
 			continue

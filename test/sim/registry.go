@@ -3,8 +3,8 @@ package main
 import (
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/test/sim/compacted"
 	"github.com/multiraftd/multiraftd/test/sim/schemas"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"

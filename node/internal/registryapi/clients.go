@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 // client identifies Confluent's clients by the header that their recent releases send.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 // healthTimeout is short, because health must respond while partitions have no leader.

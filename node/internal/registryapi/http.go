@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
 	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 // PathPrefix starts the path of every request.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/schema"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 

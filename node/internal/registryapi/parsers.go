@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 )
 
 // readSubject runs a query that needs the permission to read the request's subject.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 // These are the formats other than source text.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 type handler func(*request) (response any, err error)

@@ -11,11 +11,11 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/schema"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 

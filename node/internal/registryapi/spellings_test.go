@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/formats"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/formats"
+	"github.com/multiraftd/multiraftd/registry/schema"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 

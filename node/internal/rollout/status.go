@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/insync"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/insync"
 )
 
 // raftGroupsPerQueryMax bounds the number of Raft groups in one status request.

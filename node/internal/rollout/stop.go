@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/insync"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/insync"
 )
 
 var errLocalStatusUnknown = errors.New("cannot read the status of this node's replicas")

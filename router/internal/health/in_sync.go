@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/internal/insync"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/insync"
 )
 
 // findOutOfSyncReplicas completes g.laggingNodes, which holds the leader's report, from the

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/internal/insync"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/insync"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/registry/formats"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry/formats"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 var seed = flag.Uint64("pair-seed", 1, "seed of the generated schema pairs")

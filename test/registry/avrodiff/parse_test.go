@@ -3,8 +3,8 @@ package avrodiff
 import (
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/registry/formats"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry/formats"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 // A file must be valid if Java accepts it, and must be the same schema as the text that Java's

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/convert"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"

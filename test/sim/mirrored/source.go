@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/multiraftd/multiraftd/internal/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 const (

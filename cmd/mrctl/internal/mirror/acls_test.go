@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/internal/mirror"
+	"github.com/multiraftd/multiraftd/mirror"
 )
 
 func TestPrintACLsQuotesUsers(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/mirror"
-	"github.com/multiraftd/multiraftd/internal/mirror/source"
+	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/source"
 )
 
 // NewCommand returns the "mrctl mirror" command.

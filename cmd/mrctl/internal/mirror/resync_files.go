@@ -13,7 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
-	"github.com/multiraftd/multiraftd/internal/mirror"
+	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/proto/recordjson"
 )
 

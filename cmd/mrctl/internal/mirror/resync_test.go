@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/mirror"
+	"github.com/multiraftd/multiraftd/mirror"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 

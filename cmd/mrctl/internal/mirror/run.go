@@ -10,7 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/mirror"
+	"github.com/multiraftd/multiraftd/mirror"
 )
 
 // bytesPerSecondMin catches a rate without a unit, such as "20".

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
 	"github.com/multiraftd/multiraftd/proto/recordjson"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 )
 
 const (

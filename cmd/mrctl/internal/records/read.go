@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 )
 
 const (

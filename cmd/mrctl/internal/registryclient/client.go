@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 const responseBytesMax = 16 << 20

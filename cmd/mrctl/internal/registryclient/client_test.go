@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 // NewEncoder returns an encoder for one version of a subject. number may be registry.Latest, and

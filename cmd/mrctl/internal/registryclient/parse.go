@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/multiraftd/multiraftd/internal/registry"
-	"github.com/multiraftd/multiraftd/internal/registry/decoding"
-	"github.com/multiraftd/multiraftd/internal/registry/formats"
-	"github.com/multiraftd/multiraftd/internal/registry/schema"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/formats"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 // Parsed fetches and parses the schema that a record names.

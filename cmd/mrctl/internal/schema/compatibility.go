@@ -11,7 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 var levelPattern = regexp.MustCompile(`(?i)^(NONE|(BACKWARD|FORWARD|FULL)(_TRANSITIVE)?)$`)

@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
-	"github.com/multiraftd/multiraftd/internal/registry"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 func newModeCommand(o *options) *cobra.Command {

@@ -1,0 +1,214 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/multiraftd/multiraftd/internal/safety"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// CheckResult counts the selected parts of the source, and lists what would not carry over.
+type CheckResult struct {
+	Topics         int      `json:"topics"`
+	Partitions     int      `json:"partitions"`
+	Groups         int      `json:"groups"`
+	ExcludedTopics []string `json:"excluded_topics"`
+	Findings
+}
+
+type checker struct {
+	*Clusters
+	meta         *sourceMetadata
+	mirrors      *multiraftv1.ListMirrorsResponse
+	result       CheckResult
+	scanDeadline time.Time
+}
+
+// CheckConfig configures Check.
+type CheckConfig struct {
+	Topics, Groups Filter
+	// ScanTime limits the search for records above the size limits. 0 skips the search.
+	ScanTime time.Duration
+}
+
+// Check inspects the selected topics and consumer groups, and the ACLs. It changes neither cluster.
+func Check(ctx context.Context, clusters *Clusters, cfg CheckConfig) (*CheckResult, error) {
+	meta, mirrors, err := clusters.describeBoth(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	c := &checker{Clusters: clusters, meta: meta, mirrors: mirrors}
+	c.result = CheckResult{ExcludedTopics: []string{}, Findings: newFindings()}
+	if cfg.ScanTime > 0 {
+		c.scanDeadline = time.Now().Add(cfg.ScanTime)
+	}
+
+	topics, mirrored := c.selectTopics(cfg.Topics)
+	if err := c.checkTopics(ctx, topics); err != nil {
+		return nil, err
+	}
+
+	c.result.addRisks(newInspector(clusters, cfg.Groups, 0).inspect(ctx, meta, mirrors, mirrored).risks())
+	if err := c.checkGroups(ctx, cfg.Topics, cfg.Groups); err != nil {
+		c.result.addError("consumer groups", err)
+	}
+
+	c.checkCluster(ctx, topics)
+	c.checkACLs(ctx)
+	return &c.result, ctx.Err()
+}
+
+func (c *Clusters) listLocalTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	return c.local.ListTopicsFromLeader(ctx)
+}
+
+// selectTopics returns the source topics that a copier with the same filter would copy, and the
+// selected mirrors.
+func (c *checker) selectTopics(filter Filter) (topics []*sourceTopic, mirrored []*multiraftv1.MirroredTopic) {
+	isMirrored := map[string]bool{}
+	for _, t := range c.mirrors.GetTopics() {
+		isMirrored[t.GetName()] = true
+		isRelated := t.GetSource().GetClusterId() == c.meta.clusterID || c.meta.topics[t.GetName()] != nil
+		if isRelated && filter.Matches(t.GetName()) {
+			mirrored = append(mirrored, t)
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(c.meta.topics)) {
+		switch {
+		case filter.selectsNewTopic(c.meta, name), filter.Matches(name) && isMirrored[name]:
+			topics = append(topics, c.meta.topics[name])
+		case filter.includes(name):
+			c.result.ExcludedTopics = append(c.result.ExcludedTopics, name)
+		}
+	}
+
+	if len(c.result.ExcludedTopics) > 0 {
+		c.result.addNote("topics", "excluded: "+summarizeNames(c.result.ExcludedTopics),
+			"to copy a topic that is excluded by default, give its exact name with --topic. "+
+				"Add --topic '.*' to keep the other topics selected")
+	}
+	return topics, mirrored
+}
+
+func (c *checker) checkTopics(ctx context.Context, topics []*sourceTopic) error {
+	local, err := c.listLocalTopics(ctx)
+	if err != nil {
+		return err
+	}
+
+	total := 0
+	partitionsHere := map[string]int{}
+	conflicts := map[string]error{}
+	for _, t := range local {
+		total += int(t.GetPartitions())
+		partitionsHere[t.GetName()] = int(t.GetPartitions())
+		conflicts[t.GetName()] = errTopicExists
+	}
+	for _, t := range c.mirrors.GetTopics() {
+		delete(conflicts, t.GetName()) // the inspection covers mirrored topics
+	}
+
+	for _, t := range topics {
+		name := t.name
+		c.result.Topics++
+		c.result.Partitions += len(t.leaders)
+		total += max(0, len(t.leaders)-partitionsHere[name])
+		if err := cmp.Or(t.err, conflicts[name], metadata.ValidateTopicName(name)); err != nil {
+			c.result.addError("topic "+name, withoutInternalPrefix(err))
+		}
+		if len(t.leaders) > metadata.PartitionsMax {
+			c.result.addProblem("topic "+name,
+				fmt.Sprintf("%d partitions exceed the limit of %d", len(t.leaders), metadata.PartitionsMax),
+				"leave the topic out with --exclude-topic, and copy its records to a topic with fewer partitions")
+			continue
+		}
+
+		c.checkSettings(ctx, name)
+		c.checkRecords(ctx, t)
+	}
+
+	if total > metadata.ClusterPartitionsMax {
+		c.result.addProblem("cluster",
+			fmt.Sprintf("%d partitions would exceed the limit of %d", total, metadata.ClusterPartitionsMax),
+			"select fewer topics with --topic")
+	}
+	if c.result.Topics == 0 {
+		c.result.addNote("topics", "no topic is selected",
+			"check --topic, and that the user may Describe the source's topics")
+	}
+	return nil
+}
+
+func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filter) error {
+	listed, err := c.source.listGroups(ctx, groupFilter.Matches)
+	if err != nil {
+		return err
+	}
+
+	groups, err := c.source.readConsumerGroups(ctx, listed)
+	if err != nil {
+		return err
+	}
+
+	if err := c.meta.coordinatorErr; err != nil {
+		c.result.addError("consumer groups", err)
+	}
+
+	c.result.Groups = len(groups)
+	for _, g := range groups {
+		switch {
+		case errors.Is(g.err, kerr.GroupAuthorizationFailed):
+			c.result.addProblem("group "+g.name, g.err.Error(),
+				"at the source, allow the user to Describe the group, or leave it out with --exclude-group")
+		case g.err != nil:
+			c.result.addProblem("group "+g.name, c.meta.explainCoordinatorError(g.err).Error(),
+				safety.FixOrExcludeGroup.For(g.name))
+		}
+	}
+
+	for _, g := range listed {
+		if g.Group == "" {
+			c.result.addNote("consumer groups", "the offsets of the group with an empty name are not copied",
+				"give its consumers a group.id")
+		}
+		if strings.EqualFold(g.GroupType, "streams") {
+			c.result.addNote("group "+g.Group, "the offsets are copied, but the streams protocol is not supported",
+				"set group.protocol=classic when you move the application")
+		}
+	}
+
+	c.result.merge(c.source.reviewShareGroups(ctx, listed, topicFilter.Matches))
+	return nil
+}
+
+func (c *checker) checkACLs(ctx context.Context) {
+	plan, err := c.planACLs(ctx)
+	switch {
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		c.result.addNote("ACLs", "not checked; the source may also hide topics and groups from this user",
+			"at the source, allow the user to Describe the cluster, all topics and all groups")
+	case err != nil:
+		c.result.addNote("ACLs", "not checked: "+err.Error(), "compare the ACLs and users by hand")
+	default:
+		c.result.merge(plan.Findings)
+		if len(plan.MissingUsers) > 0 {
+			c.result.addNote("users", "Kafka does not export the passwords of "+summarizeNames(plan.MissingUsers),
+				"run the commands that mrctl mirror acls prints")
+		}
+	}
+}

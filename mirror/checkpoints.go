@@ -1,0 +1,225 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const (
+	// checkpointWait is how long a round waits for its own checkpoint, before it falls back to an
+	// older one.
+	checkpointWait         = time.Second
+	checkpointPollInterval = 50 * time.Millisecond
+	// logStartDelayMax limits how long records that the source has deleted wait for a checkpoint,
+	// so that one blocked partition cannot fill the disks.
+	logStartDelayMax = 5 * time.Minute
+)
+
+// checkpoint adds the source's log start offsets to a convert.Checkpoint. They wait like committed
+// offsets, because Kafka Streams deletes the records of a repartition topic once it has processed
+// them.
+type checkpoint struct {
+	convert.Checkpoint
+	logStarts  map[convert.Partition]int64
+	readAt     time.Time
+	hasOffsets bool // the consumer groups could be read
+	// lacks names the offsets, or the high watermark of a running partition, that could not be read.
+	// It is empty if the checkpoint is complete.
+	lacks          string
+	promotedTopics int
+}
+
+// newCheckpoint combines what one round has read.
+func newCheckpoint(r *sourceReading, round *roundResult) *checkpoint {
+	topics := round.topics
+	c := &checkpoint{logStarts: r.logStarts, readAt: r.startedAt, hasOffsets: r.groupsErr == nil}
+	if r.groupsErr != nil {
+		c.lacks = r.groupsErr.Error()
+	}
+	c.HighWatermarks = map[convert.Partition]int64{}
+
+	// No topic has the ID 0, so an offset in a skipped topic is never stored, and its consumer
+	// group does not become ready.
+	topicIDs := map[string]uint64{}
+	for name, f := range round.skipped {
+		topicIDs[name] = 0
+		if !f.needsOperator() && !f.isStalled() {
+			c.lacks = fmt.Sprintf("source topic %s is not mirrored yet", name)
+		}
+	}
+
+	for id, t := range topics {
+		if f := round.topicFailures[t.GetName()]; t.GetPromoted() {
+			c.promotedTopics++
+		} else if t.lacksPartitions() && !f.needsOperator() && !f.isStalled() {
+			c.lacks = fmt.Sprintf("topic %s lacks partitions of its source", t.GetName())
+		}
+		if t.GetForced() || t.GetPromoted() && t.source == nil {
+			continue
+		}
+
+		topicIDs[t.GetName()] = id
+		for i := range t.GetPartitions() {
+			p := convert.Partition{TopicID: id, Index: i}
+			if end, ok := r.highWatermarks[topicPartition{t.GetName(), int32(i)}]; ok {
+				c.HighWatermarks[p] = end
+			} else if !t.GetPromoted() && !topics.progressOf(p).IsStopped {
+				c.lacks = fmt.Sprintf("the source's end offset of %v is unknown", topicPartition{t.GetName(), int32(i)})
+			}
+		}
+	}
+
+	c.Offsets = offsetsByGroup(r.groups, topicIDs)
+	return c
+}
+
+// isValidAt reports whether c may still be applied. It may not if the source has lost records
+// since, or if a promotion has stored newer offsets.
+func (c *checkpoint) isValidAt(later *checkpoint) bool {
+	if c.promotedTopics != later.promotedTopics {
+		return false
+	}
+
+	for p, end := range later.HighWatermarks {
+		if c.HighWatermarks[p] > end {
+			return false
+		}
+	}
+	return true
+}
+
+// dropDeletedOffsets removes the offsets that the source no longer has in a later checkpoint.
+func (c *checkpoint) dropDeletedOffsets(later *checkpoint) {
+	for name, offsets := range c.Offsets {
+		exists := map[convert.Partition]bool{}
+		for _, o := range later.Offsets[name] {
+			exists[convert.Partition{TopicID: o.GetTopicId(), Index: o.GetPartition()}] = true
+		}
+
+		c.Offsets[name] = slices.DeleteFunc(slices.Clone(offsets), func(o *multiraftv1.OffsetToCommit) bool {
+			return !exists[convert.Partition{TopicID: o.GetTopicId(), Index: o.GetPartition()}]
+		})
+	}
+}
+
+// waitExplainer returns a function that names what a consumer group's offsets are waiting for.
+func (c *checkpoint) waitExplainer(round *roundResult) func(*sourceGroup) string {
+	general := cmp.Or(c.lacks, "the next round of the copier stores its last offsets")
+	stopped := map[topicPartition]bool{}
+	var longestLag int64
+	for id, t := range round.topics {
+		for i := range t.copiers {
+			p, at := convert.Partition{TopicID: id, Index: uint32(i)}, topicPartition{t.GetName(), int32(i)}
+			progress := round.topics.progressOf(p)
+			if progress.IsStopped || progress.IsBlocked {
+				stopped[at] = true
+			}
+
+			if lag := c.HighWatermarks[p] - progress.End; c.WaitsFor(p, progress) && lag > longestLag {
+				longestLag = lag
+				general = fmt.Sprintf("%v is not yet copied up to offset %d", at, c.HighWatermarks[p])
+				if t.copiers[i].tracker.status().observe().AwaitsTransaction {
+					general += ", because of an open transaction at the source"
+				}
+			}
+		}
+	}
+
+	return func(g *sourceGroup) string {
+		for _, o := range g.offsets {
+			if _, isSkipped := round.skipped[o.topic]; isSkipped || stopped[o.topicPartition] {
+				return fmt.Sprintf("%v is not being copied", o.topicPartition)
+			}
+		}
+		return general
+	}
+}
+
+// checkpointer applies each checkpoint once the copy has reached it.
+type checkpointer struct {
+	local     *client.Client
+	groups    groupTracker
+	pending   *checkpoint // the oldest checkpoint that has not been reached, or nil
+	appliedAt time.Time
+	readAt    time.Time // of the last checkpoint that was applied
+}
+
+// advance applies the newest checkpoint that has been reached, if any.
+func (c *checkpointer) advance(ctx context.Context, latest *checkpoint, topics topicSet) error {
+	reached := c.takeReached(ctx, latest, topics)
+	switch {
+	case reached != nil:
+		c.appliedAt, c.readAt = time.Now(), reached.readAt
+		c.groups.stored = storeOffsets(ctx, c.local, &reached.Checkpoint, topics.progressOf)
+		return c.advanceLogStarts(ctx, reached.logStarts, topics)
+	case time.Since(c.appliedAt) > logStartDelayMax:
+		return c.advanceLogStarts(ctx, latest.logStarts, topics)
+	}
+	return nil
+}
+
+func (c *checkpointer) takeReached(ctx context.Context, latest *checkpoint, topics topicSet) (reached *checkpoint) {
+	for start := time.Now(); latest.lacks == "" && time.Since(start) < checkpointWait; {
+		if latest.IsReached(topics.progressOf) {
+			c.pending = nil
+			return latest
+		}
+		if !sleep(ctx, checkpointPollInterval) {
+			return nil
+		}
+	}
+
+	switch {
+	case c.pending == nil:
+	case !c.pending.isValidAt(latest):
+		c.pending = nil
+	case c.pending.IsReached(topics.progressOf):
+		reached = c.pending
+		if latest.hasOffsets {
+			reached.dropDeletedOffsets(latest)
+		}
+		c.pending = nil
+	}
+
+	if c.pending == nil && latest.lacks == "" {
+		c.pending = latest
+	}
+	return reached
+}
+
+// advanceLogStarts deletes the records that the source has deleted. It never deletes records of a
+// partition that does not currently match its source.
+func (c *checkpointer) advanceLogStarts(
+	ctx context.Context, starts map[convert.Partition]int64, topics topicSet,
+) error {
+	type deletion struct {
+		copier *partitionCopier
+		before int64
+	}
+
+	var deletions []deletion
+	for id, t := range topics {
+		for i, copier := range t.copiers {
+			status := copier.tracker.status()
+			before := min(starts[convert.Partition{TopicID: id, Index: uint32(i)}], status.end)
+			if t.source != nil && status.mayDeleteRecords() && before > status.logStart {
+				deletions = append(deletions, deletion{copier, before})
+			}
+		}
+	}
+
+	return cmp.Or(forEach(ctx, deletions, func(ctx context.Context, _ int, d deletion) error {
+		err := c.local.Mirrors().AdvanceLogStart(ctx, d.copier.topic.GetTopicId(), uint32(d.copier.index), d.before)
+		if err == nil {
+			d.copier.tracker.setLogStart(d.before)
+		}
+		return err
+	})...)
+}

@@ -1,0 +1,259 @@
+package mirror
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+// deleteRecords deletes the oldest records of partition 0 of "orders".
+func (c *testCluster) deleteRecords(before int64) {
+	c.t.Helper()
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, before, -1)
+	resp, err := kadm.NewClient(c.withSource(c).source.client).DeleteRecords(c.t.Context(), offsets)
+	testkit.Must(c.t, errors.Join(err, resp.Error()))
+}
+
+// addLostRecord stores a record in a following topic, as if the source had lost it since.
+func (c *testCluster) addLostRecord(offset int64) {
+	c.t.Helper()
+	batch, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, []client.Record{{Offset: offset}})
+	testkit.Must(c.t, err)
+	testkit.Must(c.t, c.Mirrors().Append(c.t.Context(), 0, []*multiraftv1.AppendItem{{
+		TopicId:        c.describe("orders").GetTopicId(),
+		Content:        &multiraftv1.AppendItem_Batch{Batch: batch},
+		ExpectedOffset: &offset,
+		KeepOffsets:    true,
+	}}))
+}
+
+// withRunningMirror runs a test once one record of "orders" has been copied.
+func withRunningMirror(t *testing.T, test func(t *testing.T, old, here *testCluster, stop func())) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.produce("orders", "first")
+		stop := here.follow(old, RunConfig{})
+		here.awaitCopyOf(old, "orders")
+		test(t, old, here, stop)
+	})
+}
+
+func TestReportsMissedRecords(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
+		stop()
+		here.awaitProblem("orders", "no copier has sent a report")
+		old.produce("orders", "missed", "missed too", "kept")
+		old.deleteRecords(3)
+
+		stop = here.follow(old, RunConfig{})
+		here.awaitCopyOf(old, "orders")
+
+		// The finding outlives the copier and the node.
+		stop()
+		here.nodes.Stop(1)
+		here.nodes.Start(1)
+		here.awaitProblem("partition 0 of mirrored topic orders", "offsets 1 to 2")
+	})
+}
+
+func TestReportsDivergence(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
+		stop()
+		here.addLostRecord(1)
+		stop = here.follow(old, RunConfig{})
+		here.awaitProblem("orders", "the source ends at offset 1, and the copy at offset 2")
+
+		// Promote compares the logs itself.
+		stop()
+		old.produce("orders", "other")
+		_, err := here.promote(old)
+		wantErrorWith(t, err, "differ at offset 1")
+
+		old.produce("orders", "later")
+		stop = here.follow(old, RunConfig{})
+		here.awaitProblem("orders has diverged", "offset 1")
+
+		// The partition stays as it is, even when the evidence has expired.
+		stop()
+		old.deleteRecords(2)
+		here.follow(old, RunConfig{})
+		testkit.AdvanceClock(t, 3*roundInterval)
+		if p := here.describe("orders").GetPartitions()[0]; p.GetLogStart() != 0 || p.GetHighWatermark() != 2 {
+			t.Fatalf("diverged partition = %v, want the offsets 0 to 2", p)
+		}
+
+		_, err = here.DeleteTopic(t.Context(), "orders")
+		testkit.Must(t, err)
+		here.awaitCopyOf(old, "orders")
+		here.awaitNoProblem()
+	})
+}
+
+func TestReportsRecreatedSourceTopic(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
+		want, err := here.dump("orders")
+		testkit.Must(t, err)
+
+		_, err = old.DeleteTopic(t.Context(), "orders")
+		testkit.Must(t, err)
+		here.awaitProblem("orders", "source topic was deleted")
+
+		old.createTopic("orders", 2)
+		old.produce("orders", "x", "y", "z")
+		old.deleteRecords(2)
+		here.awaitProblem("orders", "created again")
+		testkit.AdvanceClock(t, 2*roundInterval)
+
+		if got, err := here.dump("orders"); got != want {
+			t.Errorf("copy = %s, %v, want it unchanged: %s", got, err, want)
+		}
+		_, err = here.promote(old)
+		wantErrorWith(t, err, "created again")
+	})
+}
+
+func TestReportsWriteAfterPromotion(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
+		_, err := here.promote(old)
+		testkit.Must(t, err)
+
+		old.produce("orders", "late", "later")
+		old.commit("billing", 3)
+		here.awaitProblem("orders was written at the source", "2 offsets")
+		here.awaitGroupState(groupReady)
+		here.wantCommitted("billing", 1)
+
+		_, err = here.AppendAt(t.Context(), "orders", 0, 1, client.Record{})
+		testkit.Must(t, err)
+	})
+}
+
+func TestForcePromoteWithoutSource(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
+		old.commit("billing", 0)
+		here.awaitGroupState(groupReady)
+		old.nodes.Stop(1)
+		here.awaitProblem("list the source's topics")
+
+		_, err := ForcePromote(t.Context(), here.Client, PromoteConfig{Topics: []string{"orders", "typo"}})
+		wantErrorWith(t, err, `"typo" is not mirrored`)
+
+		result, err := ForcePromote(t.Context(), here.Client, PromoteConfig{})
+		testkit.Must(t, err)
+		if got := result.Topics[0]; got.GetCut()[0] != 1 || got.GetReport() == nil {
+			t.Fatalf("promoted topic = %v, want the cut 1 and the last report", got)
+		}
+		here.produce("orders", "new")
+		here.awaitNoProblem()
+
+		old.nodes.Start(1)
+		old.produce("orders", "output")
+		old.commit("billing", 1)
+		here.awaitProblem("orders was written at the source")
+		testkit.AdvanceClock(t, 2*roundInterval)
+		here.wantCommitted("billing", 0)
+	})
+}
+
+func TestReportsExistingTopic(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.produce("orders", "a", "b")
+		here.createTopic("orders", 2)
+		end := here.beginTransaction("orders", "other")
+
+		stop := here.follow(old, RunConfig{})
+		here.awaitProblem("orders is not mirrored", "already has a topic")
+		stop()
+
+		here.follow(old, RunConfig{Existing: true})
+		here.awaitProblem("orders is not mirrored", "open transaction")
+		end(kgo.TryCommit)
+		here.awaitProblem("orders is not mirrored", "differ at offset 0")
+		here.produce("orders", "still writable")
+	})
+}
+
+func TestReportsExpiringTombstones(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
+		end := old.beginTransaction("orders", "blocks the mirror")
+		settings := map[string]string{"cleanup.policy": "compact", "delete.retention.ms": "20000"}
+		_, err := old.AlterTopicWith(t.Context(), "orders", client.TopicChange{Settings: settings})
+		testkit.Must(t, err)
+
+		here.awaitProblem("orders", "delete.retention.ms")
+		end(kgo.TryCommit)
+		here.awaitNoProblem()
+	})
+}
+
+// Following the source would delete records that nothing has shown to be copies.
+func TestExistingNeedsCommonRecord(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		old.produce("orders", "a", "b", "c")
+		old.deleteRecords(2)
+		here.createTopic("orders", 2)
+		here.produce("orders", "unrelated")
+
+		here.follow(old, RunConfig{Existing: true})
+		here.awaitProblem("orders is not mirrored", "no longer has any of the last records")
+	})
+}
+
+// A checkpoint that waits for another topic must not replace the offsets that Promote has stored.
+func TestPromoteOutdatesCheckpoint(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
+		old.createTopic("slow", 1)
+		endFirst := old.beginTransaction("slow", "first")
+		old.commit("billing", 0)
+		here.awaitGroupState(groupWaiting)
+
+		old.beginTransaction("orders", "more")(kgo.TryCommit)
+		old.commit("billing", 1)
+		old.createTopic("slower", 1)
+		old.beginTransaction("slower", "second")
+		_, err := here.promote(old, "orders")
+		testkit.Must(t, err)
+
+		testkit.AdvanceClock(t, roundInterval)
+		endFirst(kgo.TryCommit)
+		testkit.AdvanceClock(t, 2*roundInterval)
+		here.wantCommitted("billing", 1)
+	})
+}
+
+// A late append takes the offset of the first item. The items after it must not bury that record.
+func TestItemsDependOnEachOther(t *testing.T) {
+	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
+		stop()
+		here.addLostRecord(1)
+
+		var items []convert.Item
+		for _, offset := range []int64{1, 2} {
+			batch, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, []client.Record{{Offset: offset}})
+			testkit.Must(t, err)
+			items = append(items, convert.Item{Expected: offset, End: offset + 1, Batch: batch})
+		}
+
+		p := &partitionCopier{
+			pipeline: &pipeline{Clusters: here.withSource(old)},
+			topic:    &multiraftv1.MirroredTopic{TopicId: here.describe("orders").GetTopicId()},
+		}
+		for _, second := range []convert.Item{items[1], {Expected: 2, End: 3}} {
+			err := p.store(t.Context(), &copyAttempt{
+				sequencer: convert.NewSequencer(1),
+			}, []convert.Item{items[0], second})
+			end := here.describe("orders").GetPartitions()[0].GetHighWatermark()
+			if !errors.Is(err, client.OffsetInUse) || end != 2 {
+				t.Fatalf("store = %v and the log ends at %d, want OffsetInUse and 2", err, end)
+			}
+		}
+	})
+}

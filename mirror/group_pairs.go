@@ -1,0 +1,202 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/safety"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+)
+
+// localGroups holds consumer groups of this cluster, sorted by name.
+type localGroups []*multiraftv1.DescribeConsumerGroupResponse
+
+func (c *Clusters) describeLocalGroups(ctx context.Context, selects func(string) bool) (localGroups, error) {
+	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	listed, err := c.local.ListConsumerGroups(listCtx)
+	if err != nil {
+		return nil, err
+	}
+
+	listed = slices.DeleteFunc(listed, func(g *multiraftv1.ConsumerGroupSummary) bool { return !selects(g.GetGroup()) })
+	groups := make(localGroups, len(listed))
+	errs := forEach(ctx, listed, func(ctx context.Context, i int, g *multiraftv1.ConsumerGroupSummary) (err error) {
+		groups[i], err = c.local.Mirrors().DescribeOffsets(ctx, g.GetGroup())
+		if errors.Is(err, client.UnknownConsumerGroup) {
+			return nil // deleted since the listing
+		}
+		return err
+	})
+	return groups, cmp.Or(errs...)
+}
+
+// withCopiedOffsets returns the idle consumer groups that have a copied offset in a following topic.
+func (all localGroups) withCopiedOffsets(topics []*multiraftv1.MirroredTopic) (names []string) {
+	isFollowing := map[uint64]bool{}
+	for _, t := range following(topics) {
+		isFollowing[t.GetTopicId()] = true
+	}
+
+	isCopied := func(p *multiraftv1.ConsumerPosition) bool { return p.GetCopied() && isFollowing[p.GetTopicId()] }
+	for _, g := range all {
+		if len(g.GetMembers()) == 0 && slices.ContainsFunc(g.GetPositions(), isCopied) {
+			names = append(names, g.GetGroup())
+		}
+	}
+	return names
+}
+
+// groupPair holds the committed offsets of one consumer group in one topic, in both clusters.
+type groupPair struct {
+	safety.Group
+	metadata []offsetMetadata // of each element of Offsets
+}
+
+type offsetMetadata struct{ source, local string }
+
+// groupPairs holds the consumer groups of topics by topic ID, sorted by name.
+type groupPairs map[uint64][]*groupPair
+
+// pairGroups omits the consumer groups whose offsets could not be read at the source.
+func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []sourceGroup, here localGroups) groupPairs {
+	byName := map[string]*multiraftv1.MirroredTopic{}
+	for _, t := range topics {
+		byName[t.GetName()] = t
+	}
+
+	type sides struct {
+		source sourceGroup
+		local  *multiraftv1.DescribeConsumerGroupResponse
+	}
+	groups := map[string]sides{}
+	for _, g := range atSource {
+		groups[g.name] = sides{source: g}
+	}
+	for _, g := range here {
+		groups[g.GetGroup()] = sides{groups[g.GetGroup()].source, g}
+	}
+
+	all := groupPairs{}
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		if g := groups[name]; g.source.err == nil {
+			all.add(name, byName, &g.source, g.local)
+		}
+	}
+	return all
+}
+
+func (all groupPairs) add(
+	name string, topics map[string]*multiraftv1.MirroredTopic, source *sourceGroup,
+	local *multiraftv1.DescribeConsumerGroupResponse,
+) {
+	group := safety.Group{Name: name, HasMembers: len(local.GetMembers()) > 0, HasSourceMembers: source.hasMembers}
+	indexes := map[topicPartition]int{}
+	find := func(t *multiraftv1.MirroredTopic, partition int32) (*safety.Offset, *offsetMetadata) {
+		id := t.GetTopicId()
+		if len(all[id]) == 0 || all[id][len(all[id])-1].Name != name {
+			all[id] = append(all[id], &groupPair{Group: group})
+		}
+
+		g, at := all[id][len(all[id])-1], topicPartition{t.GetName(), partition}
+		if _, ok := indexes[at]; !ok {
+			indexes[at] = len(g.Offsets)
+			g.Offsets = append(g.Offsets,
+				safety.Offset{Partition: int(partition), Source: safety.NoOffset, Local: safety.NoOffset})
+			g.metadata = append(g.metadata, offsetMetadata{})
+		}
+		return &g.Offsets[indexes[at]], &g.metadata[indexes[at]]
+	}
+
+	for _, committed := range source.offsets {
+		if t := topics[committed.topic]; t != nil && committed.partition >= 0 {
+			o, metadata := find(t, committed.partition)
+			o.Source, metadata.source = committed.offset, committed.metadata
+		}
+	}
+
+	for _, p := range local.GetPositions() {
+		if t := topics[p.GetTopic()]; t.GetTopicId() == p.GetTopicId() && p.Committed != nil {
+			o, metadata := find(t, int32(p.GetPartition()))
+			o.Local, o.Origin, metadata.local = p.GetCommitted(), originOf(p, t), p.GetMetadata()
+			o.HasOtherMetadata = metadata.local != metadata.source
+		}
+	}
+}
+
+func originOf(p *multiraftv1.ConsumerPosition, t *multiraftv1.MirroredTopic) safety.Origin {
+	switch {
+	case p.Copied == nil:
+		return safety.UnknownOrigin
+	case p.GetCopied():
+		return safety.Copied
+	case p.GetCommittedTimeMs() < t.GetStartMs():
+		return safety.Earlier
+	}
+	return safety.Moved
+}
+
+// groupsOf returns the input of safety.Assess for a topic.
+func (all groupPairs) groupsOf(topicID uint64) (groups []safety.Group) {
+	for _, g := range all[topicID] {
+		groups = append(groups, g.Group)
+	}
+	return groups
+}
+
+// offsetsByName collects offsets to commit, by consumer group.
+type offsetsByName map[string][]*multiraftv1.OffsetToCommit
+
+func (all offsetsByName) add(group string, topicID uint64, partition int, offset int64, metadata string) {
+	all[group] = append(all[group],
+		&multiraftv1.OffsetToCommit{TopicId: topicID, Partition: uint32(partition), Offset: offset, Metadata: metadata})
+}
+
+// deletedAtSource returns the requests that delete the copied offsets that the source no longer has.
+// Deleting a consumer group is a usual way to read a topic again.
+func (all groupPairs) deletedAtSource() offsetsByName {
+	deleted := offsetsByName{}
+	for id, groups := range all {
+		for _, g := range groups {
+			for _, o := range g.Offsets {
+				if o.Source == safety.NoOffset && o.Origin == safety.Copied && !g.HasMembers {
+					deleted.add(g.Name, id, o.Partition, coordinator.NoSourceOffset, "")
+				}
+			}
+		}
+	}
+	return deleted
+}
+
+// copyOffsets stores offsets as copied ones, and returns the errors by consumer group.
+func (c *Clusters) copyOffsets(ctx context.Context, offsets offsetsByName) map[string]error {
+	return offsets.forEachGroup(ctx, func(ctx context.Context, name string) error {
+		_, err := copyGroupOffsets(ctx, c.local, name, offsets[name])
+		return err
+	})
+}
+
+// commitOffsets is like copyOffsets, but stores them as the consumer groups' own.
+func (c *Clusters) commitOffsets(ctx context.Context, offsets offsetsByName) map[string]error {
+	return offsets.forEachGroup(ctx, func(ctx context.Context, name string) error {
+		return c.local.CommitOffsets(ctx, name, offsets[name]...)
+	})
+}
+
+func (all offsetsByName) forEachGroup(ctx context.Context, f func(context.Context, string) error) map[string]error {
+	names := slices.Collect(maps.Keys(all))
+	failed := map[string]error{}
+	errs := forEach(ctx, names, func(ctx context.Context, _ int, name string) error { return f(ctx, name) })
+	for i, err := range errs {
+		if err != nil {
+			failed[names[i]] = err
+		}
+	}
+	return failed
+}

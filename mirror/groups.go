@@ -1,0 +1,138 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const offsetsPerRequest = 1000
+
+// offsetsByGroup converts the source's offsets in the topics that topicIDs lists. It omits the
+// consumer groups that have none there.
+func offsetsByGroup(groups []sourceGroup, topicIDs map[string]uint64) map[string][]*multiraftv1.OffsetToCommit {
+	byGroup := map[string][]*multiraftv1.OffsetToCommit{}
+	for _, g := range groups {
+		for _, o := range g.offsets {
+			if id, ok := topicIDs[o.topic]; ok {
+				byGroup[g.name] = append(byGroup[g.name], &multiraftv1.OffsetToCommit{
+					TopicId:   id,
+					Partition: uint32(o.partition),
+					Offset:    o.offset,
+					Metadata:  o.metadata,
+				})
+			}
+		}
+	}
+	return byGroup
+}
+
+// storedGroup is the result of storing a consumer group's offsets.
+type storedGroup struct {
+	offsets  []*multiraftv1.OffsetToCommit // as read from the source; nil unless all were stored
+	hasMoved bool
+	err      error
+}
+
+// storeOffsets stores the offsets of a checkpoint that has been reached.
+func storeOffsets(
+	ctx context.Context, local *client.Client, c *convert.Checkpoint,
+	progressOf func(convert.Partition) convert.Progress,
+) map[string]storedGroup {
+	names := slices.Collect(maps.Keys(c.Offsets))
+	results := make([]storedGroup, len(names))
+	errs := forEach(ctx, names, func(ctx context.Context, i int, name string) (err error) {
+		offsets := c.OffsetsToStore(name, progressOf)
+		results[i].hasMoved, err = copyGroupOffsets(ctx, local, name, offsets)
+		if err == nil && len(offsets) == len(c.Offsets[name]) {
+			results[i].offsets = c.Offsets[name]
+		}
+		return err
+	})
+
+	stored := map[string]storedGroup{}
+	for i, name := range names {
+		results[i].err = errs[i]
+		stored[name] = results[i]
+	}
+	return stored
+}
+
+func copyGroupOffsets(
+	ctx context.Context, local *client.Client, group string, offsets []*multiraftv1.OffsetToCommit,
+) (hasMoved bool, err error) {
+	for chunk := range slices.Chunk(offsets, offsetsPerRequest) {
+		moved, err := local.Mirrors().CopyOffsets(ctx, group, chunk)
+		if err != nil {
+			return hasMoved, err
+		}
+		hasMoved = hasMoved || moved
+	}
+	return hasMoved, nil
+}
+
+// groupTracker derives the state of each consumer group.
+type groupTracker struct {
+	stored       map[string]storedGroup // as of the last checkpoint that was reached
+	failures     map[string]failure
+	waitingSince map[string]time.Time
+}
+
+// buildReports compares the source's current offsets with the stored ones.
+func (t *groupTracker) buildReports(
+	groups []sourceGroup, current map[string][]*multiraftv1.OffsetToCommit, explainWait func(*sourceGroup) string,
+) (reports []*multiraftv1.MirrorGroupReport) {
+	failures := map[string]failure{}
+	waitingSince := map[string]time.Time{}
+	for _, g := range groups {
+		if g.err == nil && len(current[g.name]) == 0 {
+			continue
+		}
+
+		stored := t.stored[g.name]
+		r := &multiraftv1.MirrorGroupReport{Group: reportText(g.name), State: stored.state(&g, current[g.name])}
+		f := t.failures[g.name].after(cmp.Or(g.err, stored.err))
+		if f.isDue() {
+			r.Error = reportText(f.err.Error())
+		}
+
+		if r.State == multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING {
+			waitingSince[g.name] = cmp.Or(t.waitingSince[g.name], time.Now())
+			r.WaitingMs = time.Since(waitingSince[g.name]).Milliseconds()
+			r.WaitingReason = reportText(explainWait(&g))
+			if f.err != nil {
+				r.WaitingReason = reportText(f.err.Error())
+			}
+		}
+
+		failures[g.name] = f
+		reports = append(reports, r)
+	}
+
+	t.failures = failures
+	t.waitingSince = waitingSince
+	return reports
+}
+
+func (s *storedGroup) state(source *sourceGroup, current []*multiraftv1.OffsetToCommit) multiraftv1.MirrorGroupState {
+	isEqual := func(a, b *multiraftv1.OffsetToCommit) bool { return proto.Equal(a, b) }
+	switch {
+	case s.hasMoved && source.hasMembers:
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_ON_BOTH_SIDES
+	case s.hasMoved:
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_MOVED
+	case source.hasMembers:
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_AT_SOURCE
+	case source.err == nil && slices.EqualFunc(s.offsets, current, isEqual):
+		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY
+	}
+	return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING
+}

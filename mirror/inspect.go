@@ -1,0 +1,330 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// retentionMargin is how long consumers must have before retention deletes a copied record, in a
+// cluster that cannot hold retention.
+const retentionMargin = 24 * time.Hour
+
+// inspector reads fresh facts for safety.Assess from both clusters. It changes neither. Between its
+// inspections, it remembers which partitions were written and which have been compared.
+type inspector struct {
+	*Clusters
+	groups      Filter // applies in addition to the copier's filter, or replaces it if it has Include
+	filters     storedFilters
+	resetGroups []string
+	// writtenFor is how long a topic counts as being written after an end offset has moved.
+	writtenFor time.Duration
+
+	history   map[convert.Partition]*partitionHistory
+	writtenAt time.Time // when an end offset last moved in any topic
+}
+
+type partitionHistory struct {
+	end, sourceEnd int64 // as of the previous inspection
+	writtenAt      time.Time
+
+	// The latest successful comparison is valid for one leader epoch at the source.
+	compared       *comparisonResult
+	comparedLeader leader
+}
+
+// inspection holds the facts of one moment.
+type inspection struct {
+	meta    *sourceMetadata
+	mirrors *multiraftv1.ListMirrorsResponse
+	topics  []*inspectedTopic
+	groups  groupPairs
+	notes   safety.Risks // about consumer groups that are not copied
+}
+
+type inspectedTopic struct {
+	*multiraftv1.MirroredTopic
+	safety.Observation
+	source         *sourceTopic // nil if the topic has no source
+	local          *multiraftv1.DescribeResponse
+	settingsChange settingsChange
+}
+
+func newInspector(c *Clusters, groups Filter, writtenFor time.Duration) *inspector {
+	return &inspector{
+		Clusters:   c,
+		groups:     groups,
+		filters:    storedFilters{},
+		writtenFor: writtenFor,
+		history:    map[convert.Partition]*partitionHistory{},
+	}
+}
+
+// inspect observes the given mirrors. It reads this cluster before the source, so that progress of
+// the copier in between cannot look like records or deletions that the source lacks.
+func (in *inspector) inspect(
+	ctx context.Context, meta *sourceMetadata, mirrors *multiraftv1.ListMirrorsResponse,
+	selected []*multiraftv1.MirroredTopic,
+) *inspection {
+	result := &inspection{meta: meta, mirrors: mirrors}
+	for _, m := range selected {
+		result.topics = append(result.topics, newInspectedTopic(meta, m))
+	}
+
+	in.inspectGroups(ctx, result)
+	forEach(ctx, result.withOffsets(), func(ctx context.Context, _ int, t *inspectedTopic) error {
+		t.addError("cannot be described", in.readLocalTopic(ctx, t, mirrors))
+		t.addError("has settings that cannot be copied", in.readSettings(ctx, t, mirrors))
+		return nil
+	})
+
+	in.readSourceBounds(ctx, result, logStart)
+	in.readSourceBounds(ctx, result, highWatermark)
+	in.compareLogs(ctx, result)
+	return result
+}
+
+func newInspectedTopic(meta *sourceMetadata, m *multiraftv1.MirroredTopic) *inspectedTopic {
+	t := &inspectedTopic{MirroredTopic: m}
+	t.ChecksPromoted = true
+	source, err := meta.sourceOf(m)
+	switch {
+	case m.GetPromoted():
+		t.Errors = risksOfPromotedSource(m, err)
+	case err == nil && int(m.GetPartitions()) > len(source.leaders):
+		t.addError("cannot match its source", errExtraPartitions)
+	default:
+		t.addError("cannot match its source", err)
+	}
+
+	if source != nil {
+		t.source = source
+		t.Observation.Partitions = make([]safety.Partition, len(source.leaders))
+	}
+	return t
+}
+
+func (t *inspectedTopic) addError(predicate string, err error) {
+	if err != nil {
+		t.Errors = append(t.Errors, riskOfError("mirrored topic "+t.GetName()+" "+predicate, t.GetName(), err))
+	}
+}
+
+// partitions returns the observations of the partitions that exist in both clusters.
+func (t *inspectedTopic) partitions() []safety.Partition {
+	return t.Observation.Partitions[:min(len(t.Observation.Partitions), int(t.GetPartitions()))]
+}
+
+func (t *inspectedTopic) partitionID(index int) convert.Partition {
+	return convert.Partition{TopicID: t.GetTopicId(), Index: uint32(index)}
+}
+
+// following returns the topics that are not promoted, and still have their source.
+func (r *inspection) following() []*inspectedTopic {
+	return slices.DeleteFunc(slices.Clone(r.topics), func(t *inspectedTopic) bool {
+		return t.GetPromoted() || t.source == nil
+	})
+}
+
+// withOffsets returns the topics whose committed offsets can still be copied from the source.
+func (r *inspection) withOffsets() []*inspectedTopic {
+	return slices.DeleteFunc(slices.Clone(r.topics), func(t *inspectedTopic) bool {
+		return t.GetForced() || t.GetReturned() || t.source == nil
+	})
+}
+
+func (in *inspector) readLocalTopic(
+	ctx context.Context, t *inspectedTopic, cluster *multiraftv1.ListMirrorsResponse,
+) error {
+	desc, err := in.local.Describe(ctx, t.GetName(), true)
+	if err != nil {
+		return err
+	}
+	if desc.GetTopicId() != t.GetTopicId() || len(desc.GetPartitions()) != int(t.GetPartitions()) {
+		return errLocalTopicReplaced
+	}
+
+	t.local = desc
+	for i := range t.partitions() {
+		p, info := &t.partitions()[i], desc.GetPartitions()[i]
+		p.HasLog, p.Start, p.End = true, info.GetLogStart(), info.GetHighWatermark()
+	}
+
+	oldestAge := time.Since(time.UnixMilli(t.GetStartMs())) + retentionMargin
+	t.MayExpire = !supportsRepair(cluster) &&
+		(desc.GetRetentionBytes() > 0 || desc.GetRetentionMs() > 0 && desc.GetRetentionMs() < oldestAge.Milliseconds())
+	return nil
+}
+
+func supportsRepair(cluster *multiraftv1.ListMirrorsResponse) bool {
+	return raftcore.Version(cluster.GetClusterVersion()).Has(raftcore.FeatureMirrorRepair)
+}
+
+func (in *inspector) readSettings(
+	ctx context.Context, t *inspectedTopic, cluster *multiraftv1.ListMirrorsResponse,
+) error {
+	wanted, err := in.source.wantedSettings(ctx, t.GetName(), cluster)
+	if err != nil || t.local == nil {
+		return err
+	}
+
+	t.settingsChange = wanted.changeFrom(t.local.GetSettings(), t.local.GetCompacting())
+	t.HasSettings, t.ChangedSettings = true, t.settingsChange.names
+	return nil
+}
+
+// readSourceBounds reads one bound of all source partitions.
+func (in *inspector) readSourceBounds(ctx context.Context, r *inspection, bound logBound) {
+	var all []sourcePartition
+	for _, t := range r.topics {
+		if t.source != nil {
+			all = append(all, partitionsOf(t.source)...)
+		}
+	}
+
+	offsets, err := in.source.listOffsets(ctx, bound, all...)
+	for _, t := range r.topics {
+		isComplete := true
+		for i := range t.Observation.Partitions {
+			p := &t.Observation.Partitions[i]
+			offset, ok := offsets[topicPartition{t.GetName(), int32(i)}]
+			isComplete = isComplete && ok
+
+			if bound == logStart {
+				p.SourceStart, p.HasSourceStart = offset, ok
+			} else if p.SourceEnd, p.HasSourceEnd = offset, ok; ok {
+				in.trackWrites(t, i)
+			}
+		}
+
+		if !isComplete && bound == highWatermark {
+			t.addError("has an unknown lag", cmp.Or(t.source.leaderlessError(), err))
+		}
+	}
+}
+
+func (in *inspector) trackWrites(t *inspectedTopic, index int) {
+	end := t.Observation.Partitions[index].SourceEnd
+	h := in.history[t.partitionID(index)]
+	if h == nil {
+		h = &partitionHistory{end: -1, sourceEnd: end}
+		in.history[t.partitionID(index)] = h
+		in.writtenAt = time.Now() // the partition has not been observed yet
+	}
+
+	if end != h.sourceEnd {
+		h.sourceEnd, h.writtenAt = end, time.Now()
+		in.writtenAt = h.writtenAt
+	}
+	t.IsSourceWritten = t.IsSourceWritten || !h.writtenAt.IsZero() && time.Since(h.writtenAt) <= in.writtenFor
+}
+
+// compareLogs compares the last records of each partition. While a copy is advancing, that happens
+// only once, because the result would be outdated by the next inspection.
+func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
+	type task struct {
+		topic *inspectedTopic
+		index int
+	}
+
+	var tasks []task
+	for _, t := range r.following() {
+		for i, p := range t.partitions() {
+			h := in.history[t.partitionID(i)]
+			if !p.HasLog || !p.HasSourceEnd || hasDiverged(t.MirroredTopic, uint32(i)) {
+				continue
+			}
+
+			isCurrent := h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.leaders[i]
+			if h.compared == nil || p.End >= p.SourceEnd && !isCurrent || p.End < p.SourceEnd && p.End == h.end {
+				tasks = append(tasks, task{t, i})
+			}
+			h.end = p.End
+		}
+	}
+
+	errs := forEachWithin(ctx, comparisonTimeout, tasks, func(ctx context.Context, _ int, task task) error {
+		from, h := task.topic.source.partition(task.index), in.history[task.topic.partitionID(task.index)]
+		result, err := in.compare(ctx, newComparison(task.topic.MirroredTopic, from, limitsOf(r.mirrors)))
+		h.compared, h.comparedLeader = nil, from.leader
+		if err == nil {
+			h.compared = &result
+		}
+		return err
+	})
+
+	// Each topic gets one error per remedy.
+	type topicAndRemedy struct {
+		topic  *inspectedTopic
+		remedy safety.Remedy
+	}
+	isListed := map[topicAndRemedy]bool{}
+	for i, err := range errs {
+		key := topicAndRemedy{tasks[i].topic, diagnose(err).advice}
+		if err != nil && !isListed[key] {
+			isListed[key] = true
+			key.topic.addError(comparisonPredicate(err), fmt.Errorf("partition %d: %w", tasks[i].index, err))
+		}
+	}
+
+	for _, t := range r.following() {
+		for i := range t.partitions() {
+			p, h := &t.partitions()[i], in.history[t.partitionID(i)]
+			if h != nil && h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.leaders[i] {
+				p.IsCompared, p.AwaitsTransaction = true, h.compared.awaitsTransaction
+			}
+		}
+	}
+}
+
+func comparisonPredicate(err error) string {
+	switch {
+	case needsSkip(err):
+		return "has stopped at records that cannot be copied"
+	case isDiverged(err), errors.Is(err, convert.ErrSourceBehind):
+		return "differs from its source"
+	}
+	return "cannot be compared with its source"
+}
+
+// risks returns the result of safety.Assess for all topics.
+func (r *inspection) risks() safety.Risks {
+	all := slices.Clone(r.notes)
+	for _, t := range r.topics {
+		all = append(all, safety.Assess(t.MirroredTopic, &t.Observation)...)
+
+		// Only the copier knows why it is behind. Before cluster version 10, it also cannot record a
+		// compacted gap.
+		mayHideGap := !supportsRepair(r.mirrors) && t.DeleteRetentionMs != nil
+		if t.lag() == 0 && !mayHideGap || t.GetPromoted() || t.Errors.Worst() >= safety.Blocker {
+			continue
+		}
+
+		// The report may be from before a repair, so it does not end the wait.
+		for _, reported := range safety.Assess(t.MirroredTopic, nil) {
+			isCause := reported.Severity == safety.Failure || !safety.HasCurrentReport(t.MirroredTopic)
+			if reported.Fault == nil && isCause {
+				reported.Severity = safety.Pending
+				all = append(all, reported)
+			}
+		}
+	}
+	return all
+}
+
+func (t *inspectedTopic) lag() (lag int64) {
+	for _, p := range t.partitions() {
+		if p.HasLog {
+			lag += max(0, p.SourceEnd-p.End)
+		}
+	}
+	return lag
+}

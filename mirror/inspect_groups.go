@@ -1,0 +1,171 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/safety"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// groupSelector decides which consumer groups get offsets in which topic.
+type groupSelector struct {
+	flags Filter
+	// byTopic holds the copier's filter. It is nil for a topic whose copier has not stored one.
+	byTopic    map[uint64]*Filter
+	distinct   []*Filter
+	isReported map[string]bool
+}
+
+func (in *inspector) newGroupSelector(r *inspection) *groupSelector {
+	s := &groupSelector{flags: in.groups, byTopic: map[uint64]*Filter{}, isReported: map[string]bool{}}
+	for _, g := range r.mirrors.GetGroups() {
+		s.isReported[g.GetGroup()] = true
+	}
+
+	for _, t := range r.withOffsets() {
+		f := in.filters.compile(t.GetSource().GetSelection().GetGroups())
+		if len(in.groups.Include) > 0 {
+			f = &s.flags
+		}
+
+		s.byTopic[t.GetTopicId()] = f
+		if !slices.Contains(s.distinct, f) {
+			s.distinct = append(s.distinct, f)
+		}
+	}
+	return s
+}
+
+// mayMatter reports whether any topic can select a consumer group.
+func (s *groupSelector) mayMatter(group string) bool {
+	return s.flags.Matches(group) &&
+		slices.ContainsFunc(s.distinct, func(f *Filter) bool { return f == nil || f.Matches(group) })
+}
+
+// selects falls back to the copier's reports if the topic has no stored filter. Without a current
+// report, the selection is unknown.
+func (s *groupSelector) selects(t *inspectedTopic, group string) (isSelected, isKnown bool) {
+	if f := s.byTopic[t.GetTopicId()]; f != nil {
+		return f.Matches(group), true
+	}
+	return s.isReported[group], safety.HasCurrentReport(t.MirroredTopic)
+}
+
+func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
+	var topics []*multiraftv1.MirroredTopic
+	for _, t := range r.withOffsets() {
+		topics = append(topics, t.MirroredTopic)
+	}
+	if len(topics) == 0 {
+		return
+	}
+
+	selector := in.newGroupSelector(r)
+	atSource, here, err := in.readGroups(ctx, r, selector, topics)
+	if err != nil {
+		for _, t := range r.withOffsets() {
+			t.Errors = append(t.Errors, riskOfError("the consumer groups cannot be read", t.GetName(), err))
+		}
+		return
+	}
+
+	if err := r.meta.coordinatorErr; err != nil {
+		for _, t := range r.following() {
+			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
+		}
+	} else if len(r.following()) > 0 {
+		risks := in.source.risksOfHiddenCoordinators(ctx, r.meta)
+		for _, t := range r.following() {
+			t.Errors = append(t.Errors, risks...)
+		}
+	}
+
+	r.groups = pairGroups(topics, atSource, here)
+	unread := slices.DeleteFunc(slices.Clone(atSource), func(g sourceGroup) bool {
+		return g.err == nil && len(g.unstableTopics) == 0
+	})
+	for _, t := range r.withOffsets() {
+		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
+			g.IsReset = slices.Contains(in.resetGroups, g.Name)
+			g.IsPromoted = t.GetPromoted()
+			isSelected, isKnown := selector.selects(t, g.Name)
+			if !isKnown && !t.GetPromoted() {
+				t.Errors = append(t.Errors, safety.Risk{
+					Severity: safety.Pending,
+					What:     "the copier's --group is unknown",
+					Why:      "no filter is stored with the topics, and the copier has not reported recently",
+					Try:      safety.NameGroups.For(""),
+				})
+			}
+			return !isSelected
+		})
+
+		// A consumer group that cannot be read may have offsets in any topic.
+		for _, g := range unread {
+			err := g.err
+			if g.unstableTopics[t.GetName()] {
+				err = cmp.Or(err, unstableOffsetError(t.GetName()))
+			}
+			if isSelected, isKnown := selector.selects(t, g.name); err != nil && (isSelected || !isKnown) {
+				t.Errors = append(t.Errors, riskOfGroupError(g.name, err))
+			}
+		}
+		t.HasGroups, t.Groups = true, r.groups.groupsOf(t.GetTopicId())
+	}
+}
+
+func (in *inspector) readGroups(
+	ctx context.Context, r *inspection, selector *groupSelector, topics []*multiraftv1.MirroredTopic,
+) (atSource []sourceGroup, here localGroups, err error) {
+	here, err = in.describeLocalGroups(ctx, selector.mayMatter)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	listed, err := in.source.listGroups(ctx, func(string) bool { return true })
+	if err != nil {
+		return nil, nil, err
+	}
+
+	var omitted []string
+	listed = slices.DeleteFunc(listed, func(g kadm.ListedGroup) bool {
+		if !isShareGroup(g) && (g.Group == "" || !selector.mayMatter(g.Group)) {
+			omitted = append(omitted, reportText(g.Group))
+			return true
+		}
+		return false
+	})
+	if len(omitted) > 0 {
+		r.notes = append(r.notes, safety.Risk{
+			Severity: safety.Note,
+			What:     "the offsets of some consumer groups are not copied",
+			Why:      summarizeNames(omitted) + " are excluded, or have an empty name",
+		})
+	}
+
+	var sources []*sourceTopic
+	for _, t := range r.withOffsets() {
+		sources = append(sources, t.source)
+	}
+	sources, err = in.source.topicsToLookUp(ctx, r.meta, len(listed), sources)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	atSource, err = in.source.readGroupsIn(ctx, sources, listed, here.withCopiedOffsets(topics))
+	return atSource, here, err
+}
+
+func riskOfGroupError(group string, err error) safety.Risk {
+	r := riskOfError(fmt.Sprintf("the offsets of consumer group %s cannot be copied", quote.Word(group)), group, err)
+	if diagnose(err).advice != safety.Finalize {
+		r.Try = safety.FixOrExcludeGroup.For(group)
+	}
+	return r
+}

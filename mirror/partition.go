@@ -1,0 +1,286 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+const (
+	retryPauseMin = 250 * time.Millisecond
+	// retryPauseMax is also the pause after a conflict, which leaves the partition to another
+	// copier.
+	retryPauseMax = 5 * time.Second
+)
+
+// partitionCopier copies the records of one partition.
+type partitionCopier struct {
+	*pipeline
+	topic  *multiraftv1.MirroredTopic
+	index  int
+	limits sizeLimits
+	// canRecordCause is true if the cluster version stores the cause of a fault.
+	canRecordCause bool
+	tracker        partitionTracker
+}
+
+func (p *partitionCopier) currentSlots() slots {
+	if errors.Is(p.tracker.status().failure.err, context.DeadlineExceeded) {
+		return p.slotsAfterTimeout
+	}
+	return p.slots
+}
+
+// run copies records until ctx ends or the partition has diverged.
+func (p *partitionCopier) run(ctx context.Context) {
+	for {
+		err := p.copyUntilError(ctx)
+		if isDiverged(err) {
+			err = p.recordDivergence(ctx, err)
+			if err == nil {
+				p.tracker.setDiverged()
+				return
+			}
+		}
+
+		pause := retryPauseMax
+		if errors.Is(err, client.OffsetInUse) {
+			p.tracker.setResult(nil)
+		} else {
+			pause = min(pause, retryPauseMin+p.tracker.setResult(err)/2)
+		}
+
+		if !sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+// recordDivergence stores the first offset at which the logs differ. It returns client.OffsetInUse if
+// an operator has skipped records since this copier started, which explains the difference.
+func (p *partitionCopier) recordDivergence(ctx context.Context, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, comparisonTimeout)
+	defer cancel()
+
+	mirrors, listErr := p.listMirrors(ctx)
+	from, findErr := p.findSource(ctx)
+	if err := cmp.Or(listErr, findErr); err != nil {
+		return fmt.Errorf("%w; %w", cause, err)
+	}
+
+	c := newComparison(p.topic, from, p.limits)
+	for _, t := range mirrors.GetTopics() {
+		if t.GetTopicId() == c.topicID && skippedRange(t, uint32(p.index)).GetToOffset() != c.skipped.GetToOffset() {
+			return client.OffsetInUse
+		}
+	}
+
+	cause = p.findFirstDifference(ctx, c, cause)
+	first, _ := errors.AsType[*convert.DivergedError](cause)
+	fault := &multiraftv1.MirrorFault{Diverged: true, FromOffset: first.Offset, ToOffset: first.Offset + 1}
+	if err := p.recordFault(ctx, fault); err != nil {
+		return fmt.Errorf("%w; %w", cause, err)
+	}
+	return nil
+}
+
+// copyAttempt is the state between two errors, during which the source has one leader epoch.
+type copyAttempt struct {
+	from         sourcePartition
+	localLeader  uint64
+	cursor       *convert.Cursor
+	sequencer    *convert.Sequencer
+	subscription *subscription
+	// backlogEnd is the source's first high watermark, if the partition had records. No copier may have
+	// watched the source's settings while the records below it arrived.
+	backlogEnd int64
+}
+
+// unknownBacklogEnd stands for copyAttempt.backlogEnd until the first response.
+const unknownBacklogEnd = -1
+
+func (p *partitionCopier) copyUntilError(ctx context.Context) error {
+	a, err := p.startAttempt(ctx)
+	if err != nil {
+		return err
+	}
+	defer a.subscription.close()
+
+	for err == nil {
+		select {
+		case r := <-a.subscription.results:
+			err = p.handleResult(ctx, a, &r)
+			p.fetcher.release(&r)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return err
+}
+
+func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error) {
+	from, err := p.findSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	starts := p.currentSlots().starts
+	if err := starts.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer starts.Release(1)
+
+	local, err := p.readLocalPartition(ctx, newComparison(p.topic, from, p.limits))
+	if err != nil {
+		return nil, err
+	}
+	p.tracker.restart(local)
+
+	a := &copyAttempt{
+		from:        from,
+		localLeader: local.info.GetLeader(),
+		cursor:      p.limits.newCursor(local.tail),
+		sequencer:   convert.NewSequencer(rand.Uint64()),
+	}
+	if local.tail.End > local.info.GetLogStart() {
+		a.backlogEnd = unknownBacklogEnd
+	}
+
+	a.subscription = p.fetcher.subscribe(fetchPosition{from, a.cursor.FetchOffset()})
+	return a, nil
+}
+
+func (p *partitionCopier) findSource(ctx context.Context) (none sourcePartition, err error) {
+	meta, err := p.source.metadata(ctx, time.Second)
+	if err != nil {
+		return none, err
+	}
+
+	t, err := meta.sourceOf(p.topic)
+	switch {
+	case err != nil:
+		return none, err
+	case p.index >= len(t.leaders):
+		return none, errExtraPartitions
+	case t.leaders[p.index].broker < 0:
+		return none, errNoSourceLeader
+	}
+	return t.partition(p.index), nil
+}
+
+func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *fetchResult) error {
+	slot, err := p.currentSlots().acquireAppend(ctx)
+	if err != nil {
+		return err
+	}
+	defer slot.release()
+
+	if errors.Is(r.err, kerr.OffsetOutOfRange) {
+		return p.skipDeletedRecords(ctx, a)
+	}
+	if r.err != nil {
+		return r.err
+	}
+
+	p.tracker.setSourceEnd(r.HighWatermark)
+	if a.backlogEnd == unknownBacklogEnd {
+		a.backlogEnd = r.HighWatermark
+	}
+
+	items, convertErr := p.convert(ctx, a.cursor, r.Fetched)
+	slot.shrinkTo(items)
+	if convertErr == nil {
+		a.subscription.request(a.cursor.FetchOffset()) // the next fetch overlaps with the append
+	}
+	if len(items) > 0 {
+		p.tracker.setVerifiedEnd(items[0].Expected) // holds even if another copier stores the items first
+	}
+	if a.cursor.SawCompaction() && len(items) > 0 {
+		if err := p.recordCompactedGap(ctx, items, items[0].Expected < a.backlogEnd); err != nil {
+			return err
+		}
+	}
+
+	if err := cmp.Or(p.store(ctx, a, items), convertErr); err != nil {
+		return err
+	}
+
+	if a.cursor.IsVerified() {
+		p.tracker.setVerifiedEnd(a.cursor.End())
+		p.tracker.setAwaitsTransaction(r.awaitsTransactionAt(a.cursor.End()))
+		if len(items) > 0 || a.cursor.End() >= r.lastStableOffset {
+			p.tracker.setResult(nil)
+		}
+	}
+	return nil
+}
+
+// recordCompactedGap is called before the copy passes records that the source has compacted. The fault
+// outlives the copier, which could not find the gap again.
+func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []convert.Item, isInBacklog bool) error {
+	status := p.tracker.status()
+	isRecorded := time.Since(status.compactedGapAt) < roundInterval
+	if isRecorded || !status.exceededTombstoneRetention() && !(isInBacklog && p.canRecordCause) {
+		return nil
+	}
+
+	// An earlier cluster version would store the fault as missed records.
+	if !p.canRecordCause {
+		p.tracker.setCompactedGap(false)
+		return nil
+	}
+
+	err := p.recordFault(ctx, &multiraftv1.MirrorFault{
+		Cause:      multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_UNVERIFIED,
+		FromOffset: items[0].Expected,
+		ToOffset:   items[len(items)-1].End,
+	})
+	if err == nil {
+		p.tracker.setCompactedGap(true)
+	}
+	return err
+}
+
+// skipDeletedRecords continues at the source's log start offset.
+func (p *partitionCopier) skipDeletedRecords(ctx context.Context, a *copyAttempt) error {
+	items, err := p.source.handleOutOfRange(ctx, a.from, a.cursor)
+	if err != nil {
+		return err
+	}
+
+	for _, skip := range items {
+		// Another copier may have stored the records in time.
+		local, err := p.readLocalPartition(ctx, newComparison(p.topic, a.from, p.limits))
+		if err != nil {
+			return err
+		}
+		if local.tail.End != skip.Expected {
+			return client.OffsetInUse
+		}
+
+		missed := &multiraftv1.MirrorFault{FromOffset: skip.Expected, ToOffset: skip.End}
+		if err := p.recordFault(ctx, missed); err != nil {
+			return err
+		}
+	}
+
+	a.subscription.request(a.cursor.FetchOffset())
+	return p.store(ctx, a, items)
+}
+
+func (p *partitionCopier) recordFault(ctx context.Context, fault *multiraftv1.MirrorFault) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	fault.Partition = uint32(p.index)
+	return p.local.Mirrors().RecordFault(ctx, p.topic.GetTopicId(), fault)
+}

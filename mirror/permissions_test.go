@@ -1,0 +1,134 @@
+package mirror
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/source"
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
+)
+
+const copierUser, testPassword = "mirror", "a test password"
+
+// startWithAuthorization starts a node on which copierUser has only the given ACLs. The fixture's
+// own Kafka clients are anonymous.
+func startWithAuthorization(t *testing.T, acls ...*multiraftv1.AccessRule) *testCluster {
+	cluster := nodes.Start(t, 1, func(cfg *node.Config) {
+		cfg.Authorization = true
+		cfg.Admins = []string{"User:root"}
+		cfg.User, cfg.Password = "root", testPassword
+		cfg.AuditLog = filepath.Join(t.TempDir(), "audit.log")
+	})
+
+	c := &testCluster{cluster.Client(client.Config{User: "root", Password: testPassword}), t, cluster, nil}
+	c.addACLs(client.Allow("ANONYMOUS", "all", "topic:*"), client.Allow("ANONYMOUS", "all", "transactional-id:*"))
+	testkit.Must(t, c.CreateUser(t.Context(), copierUser, testPassword, acls...))
+	return c
+}
+
+// copierAuditLines returns the audit log's lines for requests of copierUser.
+func (c *testCluster) copierAuditLines() (lines string) {
+	c.t.Helper()
+	log, err := os.ReadFile(c.nodes.Configs[1].AuditLog)
+	testkit.Must(c.t, err)
+
+	for line := range strings.Lines(string(log)) {
+		if strings.Contains(line, fmt.Sprintf(`"who":"User:%s"`, copierUser)) {
+			lines += line
+		}
+	}
+	return lines
+}
+
+// followAsCopierUser runs a copier until the test ends, and returns its clients.
+func (c *testCluster) followAsCopierUser(old *testCluster) *Clusters {
+	cfg := source.Config{Dial: testkit.NetworkOf(c.t).Dial, Brokers: old.nodes.Configs[1].KafkaAddrs}
+	kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
+	testkit.Must(c.t, err)
+	c.t.Cleanup(kafka.Close)
+	clusters := NewClusters(kafka, c.nodes.Client(client.Config{User: copierUser, Password: testPassword}))
+
+	result := make(chan error)
+	go func() {
+		result <- Run(c.t.Context(), clusters, RunConfig{Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil))})
+	}()
+	c.t.Cleanup(func() { testkit.Must(c.t, <-result) })
+	return clusters
+}
+
+// The ACLs are those of the table "Permissions" in docs/mirror.md.
+func TestRunWithDocumentedPermissions(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
+		old := startWithAuthorization(t,
+			client.Allow(copierUser, "read", "topic:orders"),
+			client.Allow(copierUser, "describe-configs", "topic:orders"),
+			client.Allow(copierUser, "describe", "topic:"+offsetsTopic),
+			client.Allow(copierUser, "describe", "group:billing"))
+		here := startWithAuthorization(t,
+			client.Allow(copierUser, "alter", "cluster"),
+			client.Allow(copierUser, "all", "topic:orders"),
+			client.Allow(copierUser, "read", "group:billing"),
+			client.Allow(copierUser, "describe", "topic:*"),
+			client.Allow(copierUser, "describe", "group:*"))
+		auditLines := func() string { return old.copierAuditLines() + here.copierAuditLines() }
+
+		old.createTopic("orders", 1)
+		clusters := here.followAsCopierUser(old)
+		here.awaitCopyOf(old, "orders")
+
+		_, _, err := old.AddPartitions(t.Context(), "orders", 2)
+		testkit.Must(t, err)
+		old.produceWithGaps()
+		here.awaitCopyOf(old, "orders")
+		old.deleteRecords(2)
+		old.configureOrders(map[string]string{"retention.ms": "7200000"})
+		testkit.AdvanceClock(t, settingsInterval+roundInterval)
+
+		before := auditLines()
+		for i := range int64(12) {
+			old.produceWithGaps()
+			old.commit("billing", 6*i)
+			testkit.AdvanceClock(t, roundInterval)
+		}
+
+		here.awaitCopyOf(old, "orders")
+		testkit.AdvanceClock(t, roundInterval)
+		here.awaitNoProblem()
+		here.wantCommitted("billing", 66)
+		if after := auditLines(); after != before {
+			t.Errorf("a minute of copying has extended the audit logs from\n%sto\n%s", before, after)
+		}
+
+		_, err = Promote(t.Context(), clusters, testPromoteConfig())
+		testkit.Must(t, err)
+		testkit.AdvanceClock(t, roundInterval)
+
+		lines := auditLines()
+		for text, want := range map[string]int{
+			`"operation":"create-topic"`:   1,
+			`"operation":"add-partitions"`: 1,
+			`"operation":"alter-topic"`:    1,
+			`"operation":"delete-records"`: 1,
+			`"operation":"promote-mirror"`: 1,
+			`"decision":"refused"`:         0,
+		} {
+			if got := strings.Count(lines, text); got != want {
+				t.Errorf("the audit logs have %d lines with %s, want %d:\n%s", got, text, want, lines)
+			}
+		}
+	})
+}

@@ -1,0 +1,294 @@
+package mirror
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/node"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestCheckFixesWork(t *testing.T) {
+	runFixCases(t, startOpenCluster, map[string]func(*scene){
+		"excluded by default": func(s *scene) {
+			s.old.createTopic("heartbeats", 1)
+			s.wantFix(s.runCheck(CheckConfig{}).Notes, "give its exact name with --topic. Add --topic '.*'")
+
+			topics := Filter{Include: patterns(s.t, "heartbeats", ".*")}
+			s.wantSolved(s.runCheck(CheckConfig{Topics: topics}).Findings, "excluded")
+			s.run(RunConfig{Topics: topics})
+			s.here.awaitCopyOf(s.old, "heartbeats")
+			s.here.awaitCopyOf(s.old, "orders")
+		},
+		"no topic": func(s *scene) {
+			s.wantFix(s.runCheck(s.selecting("order")).Notes, "check --topic")
+			s.wantSolved(s.runCheck(s.selecting("orders")).Findings, "no topic")
+		},
+		"topic partition limit": func(s *scene) {
+			s.old.editKafkaResponses(func(resp kmsg.Response) {
+				if resp, ok := resp.(*kmsg.MetadataResponse); ok && len(resp.Topics) > 0 {
+					resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{
+						Topic:      new("wide"),
+						Partitions: make([]kmsg.MetadataResponseTopicPartition, metadata.PartitionsMax+1),
+					})
+				}
+			})
+			s.wantFix(s.runCheck(CheckConfig{}).Problems, "leave the topic out with --exclude-topic")
+
+			topics := Filter{Exclude: patterns(s.t, "wide")}
+			s.wantSolved(s.runCheck(CheckConfig{Topics: topics}).Findings, "exceed")
+			s.run(RunConfig{Topics: topics})
+			s.cfg.ExcludeTopics = topics.Exclude
+			s.finish()
+		},
+		"cluster partition limit": func(s *scene) {
+			s.old.createTopic("events", 1)
+			s.changeResponses(func(resp any) {
+				if resp, ok := resp.(*multiraftv1.ListTopicsResponse); ok {
+					resp.Topics = append(resp.Topics,
+						&multiraftv1.TopicSummary{Name: "others", Partitions: metadata.ClusterPartitionsMax - 2})
+				}
+			})
+			s.wantFix(s.runCheck(CheckConfig{}).Problems, "select fewer topics with --topic")
+			s.wantSolved(s.runCheck(s.selecting("orders")).Findings, "exceed")
+		},
+		"name taken": func(s *scene) {
+			s.here.createTopic("orders", 2)
+			s.wantFix(s.runCheck(CheckConfig{}).Problems, safety.FollowAgain.For("orders"))
+			s.resync()
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "already has")
+		},
+		"coordinator down": func(s *scene) {
+			startBroker := s.old.editKafkaResponses(withLeaderlessOffsetsTopic)
+			wantText(s.t, s.wantFix(s.runCheck(CheckConfig{}).Problems, "run the command again"), "start its broker")
+			startBroker()
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "coordinator")
+		},
+		"unreadable group": func(s *scene) {
+			s.old.commit("billing", 1)
+			repair := s.old.editKafkaResponses(func(resp kmsg.Response) {
+				if resp, ok := resp.(*kmsg.OffsetFetchResponse); ok {
+					resp.Groups[0].ErrorCode = kerr.CoordinatorNotAvailable.Code
+				}
+			})
+			problem := s.wantFix(s.runCheck(CheckConfig{}).Problems, safety.FixOrExcludeGroup.For("billing"))
+			wantText(s.t, problem, "make sure that all its brokers are running")
+
+			s.wantSolved(s.runCheck(CheckConfig{Groups: Filter{Exclude: patterns(s.t, "billing")}}).Findings, "billing")
+			repair()
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "billing")
+		},
+		"automatic creation": func(s *scene) {
+			disable := func(cfg *node.Config) { cfg.KafkaNoAutoCreate = true }
+			s.old.restartWith(disable)
+			s.wantFix(s.runCheck(CheckConfig{}).Notes, "start all nodes with --kafka-auto-create=false")
+			s.wantAutoCreation("before", true)
+			s.here.restartWith(disable)
+			s.wantAutoCreation("after", false)
+		},
+		"large records": func(s *scene) {
+			s.limitRecordBytes(1 << 20)
+			s.old.produceSized(0, 2<<20)
+			s.wantFix(s.runCheck(CheckConfig{ScanTime: time.Nanosecond}).Notes, "raise --record-bytes-max")
+			s.wantFix(runCheckStep(s.t, s.here.withSource(s.old), time.Now(), checkAllRecords).Notes,
+				"run the command again with a higher --timeout")
+
+			longer := CheckConfig{ScanTime: time.Minute}
+			s.wantFix(s.runCheck(longer).Problems, safety.RaiseLimitOrSkip.For("orders"))
+			s.limitRecordBytes(7 << 20)
+			s.wantSolved(s.runCheck(longer).Findings, "record")
+		},
+		"open transaction": func(s *scene) {
+			end := s.old.beginTransaction("orders", "open")
+			s.wantFix(s.runCheck(CheckConfig{}).Notes, "if the transaction does not end")
+			end(kgo.TryAbort)
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "transaction")
+		},
+		"disk/add space": func(s *scene) {
+			s.exceedDisk()
+			s.here.restartWith(withUsableBytes(8 << 20))
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "too little")
+		},
+		"disk/add nodes": func(s *scene) {
+			s.exceedDisk()
+			s.wantFix(s.runCheck(CheckConfig{}).Problems, "Up to 3 nodes, each new node also adds a replica")
+			for range 3 {
+				s.wantFix(s.runCheck(CheckConfig{}).Problems, "add disk space or nodes")
+				s.here.nodes.AddNode(withUsableBytes(8 << 20))
+				s.wait(2 * roundInterval)
+			}
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "too little")
+		},
+		"disk/lower retention": func(s *scene) {
+			s.exceedDisk()
+			s.old.configureOrders(map[string]string{"retention.ms": "1000"})
+			s.old.awaitRecordCount(0)
+			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "too little")
+		},
+		"disk/fewer topics": func(s *scene) {
+			s.old.createTopic("events", 1)
+			s.exceedDisk()
+			s.wantSolved(s.runCheck(s.selecting("events")).Findings, "too little")
+		},
+		"share group with members": func(s *scene) {
+			s.old.createQueue("jobs")
+			worker, err := kgo.NewClient(kgo.SeedBrokers(s.old.nodes.Configs[1].KafkaAddrs...),
+				kgo.Dialer(testkit.NetworkOf(s.t).DialContext), kgo.ShareGroup("jobs"), kgo.ConsumeTopics("orders"))
+			testkit.Must(s.t, err)
+			s.t.Cleanup(worker.Close)
+			testkit.Must(s.t, worker.PollFetches(testkit.Context(s.t)).Err())
+			wantFinding(s.t, s.runCheck(CheckConfig{}).Notes, "stop them and run mrctl mirror check")
+
+			worker.MarkAcks(kgo.AckAccept)
+			testkit.Must(s.t, worker.FlushAcks(s.t.Context()))
+			worker.Close()
+			result := s.runCheck(CheckConfig{})
+			s.wantSolved(result.Findings, "still has members")
+			s.wantFix(result.Notes, "--partition 0 --to 2 jobs")
+		},
+	})
+}
+
+func TestCheckPermissionFixesWork(t *testing.T) {
+	runFixCases(t, startRestrictedCluster, map[string]func(*scene){
+		"copy ACLs": func(s *scene) {
+			_, err := CopyACLs(s.t.Context(), s.asCopierUser(), false)
+			wantErrorWith(s.t, err, "at the source, allow the user to Describe the cluster")
+			s.grant("describe", "cluster")
+			result, err := CopyACLs(s.t.Context(), s.asCopierUser(), false)
+			testkit.Must(s.t, err)
+			s.wantSolved(result.Findings, "SCRAM")
+			if result.Added != len(result.ACLs) || result.Added == 0 {
+				s.t.Errorf("CopyACLs() = %+v, want all ACLs to be added", result)
+			}
+		},
+		"check ACLs": func(s *scene) {
+			s.grantOrders()
+			s.wantFix(s.checkAsCopier().Notes, "allow the user to Describe the cluster, all topics and all groups")
+			s.grant("describe", "cluster", "topic:*", "group:*")
+			s.wantSolved(s.checkAsCopier().Findings, "ACLs not checked")
+		},
+		"no topic": func(s *scene) {
+			s.wantFix(s.checkAsCopier().Notes, "that the user may Describe the source's topics")
+			s.grant("describe", "topic:*")
+			s.wantFix(s.checkAsCopier().Problems, safety.GrantAtSource.For("orders"))
+			s.grantOrders()
+			s.wantSolved(s.checkAsCopier().Findings, "no topic")
+		},
+		"broker settings": func(s *scene) {
+			s.wantFix(s.checkAsCopier().Notes, "allow the user to DescribeConfigs on the cluster")
+			s.grant("describe-configs", "cluster")
+			s.wantSolved(s.checkAsCopier().Findings, "broker settings")
+		},
+		"disk space": func(s *scene) {
+			s.grantOrders()
+			s.wantFix(s.checkAsCopier().Notes, "allow the user to Describe the cluster, or compare the sizes")
+			s.grant("describe", "cluster")
+			s.wantSolved(s.checkAsCopier().Findings, "disk space")
+		},
+		"hidden topics": func(s *scene) {
+			s.old.addACLs(client.Allow("shop", "read", "topic:orders"))
+			s.grant("describe", "cluster")
+			s.wantFix(s.checkAsCopier().Notes, "allow the user to Read and DescribeConfigs on them")
+			s.grantOrders()
+			s.wantSolved(s.checkAsCopier().Findings, "ACLs name topics")
+
+			s.wantFix(s.checkAsCopier().Notes, "allow the user to Read and DescribeConfigs on them")
+			s.grant("read", "topic:*")
+			s.grant("describe-configs", "topic:*")
+			s.wantSolved(s.checkAsCopier().Findings, "hidden topics")
+		},
+		"consumer group": func(s *scene) {
+			s.old.commit("billing", 1)
+			s.grantOrders()
+			s.grant("describe", "cluster")
+			s.wantFix(s.checkAsCopier().Problems, "Describe the group, or leave it out with --exclude-group")
+
+			without := CheckConfig{Groups: Filter{Exclude: patterns(s.t, "billing")}}
+			s.wantSolved(s.checkWith(s.asCopierUser(), without).Findings, "billing")
+			s.grant("describe", "group:billing")
+			s.wantSolved(s.checkAsCopier().Findings, "billing")
+		},
+		"share group": func(s *scene) {
+			s.old.commit("billing", 1) // starts the coordinators, which list the share groups
+			s.old.deleteGroup("billing")
+			s.old.createQueue("jobs")
+			s.grantOrders()
+			s.grant("describe", "cluster")
+			s.wantFix(s.checkAsCopier().Problems, "with --group for this group, as a user who may Describe it")
+
+			s.grant("describe", "group:jobs")
+			result := s.checkWith(s.asCopierUser(), CheckConfig{Groups: Filter{Include: patterns(s.t, "jobs")}})
+			s.wantSolved(result.Findings, "unknown")
+			s.wantFix(result.Notes, "mrctl queue create --topic orders jobs")
+		},
+	})
+}
+
+func (s *scene) selecting(topic string) CheckConfig {
+	return CheckConfig{Topics: Filter{Include: patterns(s.t, topic)}}
+}
+
+func (s *scene) checkAsCopier() *CheckResult {
+	s.t.Helper()
+	return s.checkWith(s.asCopierUser(), CheckConfig{})
+}
+
+// grant gives copierUser a permission at the source.
+func (s *scene) grant(operation string, resources ...string) {
+	for _, resource := range resources {
+		s.old.addACLs(client.Allow(copierUser, operation, resource))
+	}
+}
+
+func (s *scene) grantOrders() {
+	s.grant("read", "topic:orders")
+	s.grant("describe-configs", "topic:orders")
+}
+
+func (c *testCluster) createQueue(name string) {
+	_, err := c.Queues().Create(c.t.Context(), name, []string{"orders"}, nil)
+	testkit.Must(c.t, err)
+}
+
+// withUsableBytes gives a node a disk on which records can use that much more space.
+func withUsableBytes(bytes uint64) func(*node.Config) {
+	const diskBytes = 100 << 30
+	free := diskspace.ThresholdsFor(diskBytes).Low + bytes
+	return func(cfg *node.Config) {
+		cfg.FreeSpace = func(string) (uint64, uint64, error) { return free, diskBytes, nil }
+	}
+}
+
+func (s *scene) exceedDisk() {
+	s.old.produceSized(0, 3<<20)
+	s.here.restartWith(withUsableBytes(2 << 20))
+	s.wantFix(s.runCheck(CheckConfig{}).Problems,
+		"add disk space or nodes, lower the retention at the source, or select fewer topics")
+}
+
+// wantAutoCreation checks whether the first use by a Kafka client creates a topic here.
+func (s *scene) wantAutoCreation(topic string, want bool) {
+	s.t.Helper()
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = true
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	_, err := req.RequestWith(s.t.Context(), s.here.withSource(s.here).source.client)
+	testkit.Must(s.t, err)
+
+	s.wait(roundInterval)
+	_, err = s.here.Describe(s.t.Context(), topic, false)
+	if want && err != nil || !want && !errors.Is(err, client.UnknownTopic) {
+		s.t.Fatalf("Describe(%s) = %v, want exists = %t", topic, err, want)
+	}
+}

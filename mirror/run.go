@@ -1,0 +1,304 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// roundInterval is how often the copier looks for new topics, copies offsets and reports.
+const roundInterval = 5 * time.Second
+
+// RunConfig configures the copier.
+type RunConfig struct {
+	Topics, Groups Filter
+	// Existing makes a topic that already exists here follow the source, if the source continues
+	// its log.
+	Existing       bool
+	BytesPerSecond int // 0 means no limit
+	Logger         *slog.Logger
+}
+
+// Run copies topics and committed offsets until ctx ends, and then returns nil. It returns an error
+// if a cluster cannot be used at the start, or if this cluster is replaced by another. It reports
+// and retries all other errors.
+func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
+	meta, _, err := clusters.describeBoth(ctx)
+	if ctx.Err() != nil {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	cfg.Logger.Info("connected to the source", "cluster_id", meta.clusterID)
+
+	ctx, cancel := context.WithCancel(ctx)
+	c := newCopier(ctx, clusters, cfg)
+	c.sourceClusterID = meta.clusterID
+	var reporting sync.WaitGroup
+	reporting.Go(func() { c.reporter.run(ctx) })
+
+	err = c.runRounds(ctx)
+
+	cancel()
+	reporting.Wait()
+	c.verifier.running.Wait()
+	c.pool.goroutines.Wait()
+	c.pool.pipeline.wait()
+	return err
+}
+
+// copier holds the state of the goroutine that runs the rounds.
+type copier struct {
+	*Clusters
+	cfg             RunConfig
+	sourceClusterID string // as of the start
+	canRepair       bool   // the cluster version has raftcore.FeatureMirrorRepair
+	discovery       discovery
+	pool            copierPool
+	verifier        keyVerifier
+	checkpointer    checkpointer
+	reporter        *reporter
+	last            roundResult
+
+	// localGroups is read only once per settingsInterval, because it takes a request per group.
+	localGroups       localGroups
+	localGroupsReadAt time.Time
+
+	loggedShareGroups string
+}
+
+// roundResult is the immutable input of the reporter.
+type roundResult struct {
+	topics topicSet
+	// topicFailures holds the errors in altering mirrored topics, and skipped those of the other
+	// selected topics. Both are keyed by name.
+	topicFailures, skipped map[string]failure
+	excluded               []string
+	groups                 []*multiraftv1.MirrorGroupReport
+	groupPairs             groupPairs // nil if the consumer groups could not be read
+	offsetsReadAt          time.Time  // when the offsets that were last copied were read at the source
+	failure                failure
+	finishedAt             time.Time
+}
+
+func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig) *copier {
+	return &copier{
+		Clusters: clusters,
+		cfg:      cfg,
+		discovery: discovery{
+			Clusters:     clusters,
+			topics:       cfg.Topics,
+			selection:    &multiraftv1.MirrorSelection{Topics: cfg.Topics.toStored(), Groups: cfg.Groups.toStored()},
+			existing:     cfg.Existing,
+			logger:       cfg.Logger,
+			failures:     map[string]failure{},
+			hasFollowed:  map[uint64]bool{},
+			hasSelection: map[uint64]bool{},
+		},
+		pool:         copierPool{pipeline: newPipeline(ctx, clusters, cfg.BytesPerSecond)},
+		verifier:     keyVerifier{Clusters: clusters, logger: cfg.Logger},
+		checkpointer: checkpointer{local: clusters.local, appliedAt: time.Now()},
+		reporter:     newReporter(clusters.local, cfg.Logger),
+	}
+}
+
+func (c *copier) runRounds(ctx context.Context) error {
+	for {
+		start := time.Now()
+		c.last.groups, c.last.groupPairs = nil, nil
+		err := c.runRound(ctx)
+		if errors.Is(err, client.WrongCluster) {
+			return err
+		}
+
+		c.last.failure = c.last.failure.after(err)
+		c.last.finishedAt = time.Now()
+		c.reporter.publish(c.last)
+		if !sleep(ctx, roundInterval-time.Since(start)) {
+			return nil
+		}
+	}
+}
+
+// sourceReading holds what a round reads from the source, in the order of reading. The topics are
+// discovered before the high watermarks, which must cover the output for the offsets in any topic.
+type sourceReading struct {
+	startedAt      time.Time
+	logStarts      map[convert.Partition]int64
+	groups         []sourceGroup
+	groupsErr      error
+	highWatermarks map[topicPartition]int64
+}
+
+func (c *copier) runRound(ctx context.Context) error {
+	// If the source is down, fail before the other requests time out one after another.
+	meta, err := c.source.metadata(ctx, 0)
+	if err != nil {
+		return errors.Join(err, c.dropFinishedTopics(ctx))
+	}
+
+	r := sourceReading{startedAt: time.Now()}
+	localErr := c.refreshLocalGroups(ctx)
+	starts, startsErr := c.source.listOffsets(ctx, logStart, c.last.topics.sourcePartitions()...)
+	r.logStarts = c.last.topics.byTopicID(starts)
+	r.groups, r.groupsErr = c.readGroups(ctx)
+
+	if err := c.updateTopics(ctx); err != nil {
+		return err
+	}
+
+	topics := c.last.topics
+	if all := topics.sourcePartitions(); len(all) > len(starts) && startsErr == nil {
+		starts, startsErr = c.source.listOffsets(ctx, logStart, all...) // for the status of new topics
+	}
+
+	ends, endsErr := c.source.listOffsets(ctx, highWatermark, topics.sourcePartitions()...)
+	r.highWatermarks = ends
+	for _, t := range topics {
+		t.observeSourceBounds(starts, ends)
+	}
+
+	latest := newCheckpoint(&r, &c.last)
+	err = c.checkpointer.advance(ctx, latest, topics)
+	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets, latest.waitExplainer(&c.last))
+	c.last.offsetsReadAt = c.checkpointer.readAt
+	if r.groupsErr == nil && localErr == nil {
+		c.last.groupPairs = pairGroups(topics.following(), r.groups, c.localGroups)
+		localErr = c.deleteOffsets(ctx, r.groups)
+	}
+	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr, meta.coordinatorErr)
+}
+
+func (c *copier) refreshLocalGroups(ctx context.Context) error {
+	if time.Since(c.localGroupsReadAt) < settingsInterval {
+		return nil
+	}
+
+	groups, err := c.describeLocalGroups(ctx, c.cfg.Groups.Matches)
+	if err == nil {
+		c.localGroups, c.localGroupsReadAt = groups, time.Now()
+	}
+	return err
+}
+
+// deleteOffsets deletes the copied offsets that the source no longer has. Before cluster version 10,
+// they stay, and a promotion reports them.
+func (c *copier) deleteOffsets(ctx context.Context, read []sourceGroup) error {
+	isRead := map[string]bool{}
+	for _, g := range read {
+		isRead[g.name] = true
+	}
+
+	deleted := c.last.groupPairs.deletedAtSource()
+	maps.DeleteFunc(deleted, func(name string, _ []*multiraftv1.OffsetToCommit) bool { return !isRead[name] })
+	if len(deleted) == 0 || !c.canRepair {
+		return nil
+	}
+
+	c.localGroupsReadAt = time.Time{}
+	c.cfg.Logger.Info("deleting offsets that the source no longer has",
+		"groups", summarizeNames(slices.Collect(maps.Keys(deleted))))
+	return cmp.Or(slices.Collect(maps.Values(c.copyOffsets(ctx, deleted)))...)
+}
+
+func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
+	listed, err := c.source.listGroups(ctx, c.cfg.Groups.Matches)
+	if err != nil {
+		return nil, err
+	}
+
+	c.logShareGroups(listed)
+	expected := c.localGroups.withCopiedOffsets(c.last.topics.following())
+
+	var topics []*sourceTopic
+	for _, t := range c.last.topics {
+		if t.source != nil && !t.GetPromoted() {
+			topics = append(topics, t.source)
+		}
+	}
+	if !isCheapToLookUp(len(listed), topics) {
+		topics = nil // a promotion still looks
+	}
+
+	groups, err := c.source.readGroupsIn(ctx, topics, listed, expected)
+	for i, g := range groups {
+		// A consumer group is not ready to move until all its offsets are final.
+		if topics := slices.Sorted(maps.Keys(g.unstableTopics)); len(topics) > 0 {
+			groups[i].offsets, groups[i].err = nil, unstableOffsetError(topics[0])
+		}
+	}
+	return groups, err
+}
+
+// updateTopics makes this cluster's topics and the running partition copiers match the source.
+func (c *copier) updateTopics(ctx context.Context) error {
+	meta, mirrors, err := c.describeBoth(ctx)
+	if err != nil {
+		return err
+	}
+	if meta.clusterID != c.sourceClusterID {
+		return errors.Join(errOtherCluster, c.dropFinishedTopics(ctx))
+	}
+
+	c.pool.retentions = c.pool.retentions.changedTo(mirrors) // the update may replace them
+	mirrors, err = c.discovery.update(ctx, meta, mirrors)
+	if err != nil {
+		return err
+	}
+
+	c.setTopics(ctx, meta, mirrors)
+	return nil
+}
+
+// dropFinishedTopics stops copying the topics that were promoted or deleted while the source is
+// lost.
+func (c *copier) dropFinishedTopics(ctx context.Context) error {
+	mirrors, err := c.listMirrors(ctx)
+	if err == nil {
+		c.setTopics(ctx, &sourceMetadata{}, mirrors)
+	}
+	return err
+}
+
+func (c *copier) setTopics(ctx context.Context, meta *sourceMetadata, mirrors *multiraftv1.ListMirrorsResponse) {
+	c.last.topics = topicSet{}
+	isMirrored := map[string]bool{}
+	for _, m := range mirrors.GetTopics() {
+		if m.GetSource().GetClusterId() != c.sourceClusterID || !c.cfg.Topics.Matches(m.GetName()) {
+			continue
+		}
+
+		t := &mirroredTopic{MirroredTopic: m}
+		t.source, t.sourceErr = meta.sourceOf(m)
+		c.last.topics[m.GetTopicId()] = t
+		isMirrored[m.GetName()] = true
+		if !m.GetPromoted() {
+			c.discovery.markFollowing(m)
+		}
+	}
+
+	c.last.topicFailures = map[string]failure{}
+	c.last.skipped = map[string]failure{}
+	for name, f := range c.discovery.failures {
+		if isMirrored[name] {
+			c.last.topicFailures[name] = f
+		} else if f.err != nil {
+			c.last.skipped[name] = f
+		}
+	}
+
+	c.last.excluded = c.discovery.excluded
+	c.canRepair = supportsRepair(mirrors)
+	c.pool.update(ctx, c.last.topics, mirrors)
+	c.verifier.startNext(ctx, c.last.topics, limitsOf(mirrors))
+}

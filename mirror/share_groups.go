@@ -1,0 +1,171 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/safety"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// shareGroupNotesBytesMax bounds the memory for the commands that reviewShareGroups returns.
+const shareGroupNotesBytesMax = 16 << 20
+
+func isShareGroup(g kadm.ListedGroup) bool { return strings.EqualFold(g.GroupType, "share") }
+
+// reviewShareGroups returns a note for each share group that reads a selected topic, with the
+// commands that continue from its start offsets. A mirror cannot copy more delivery state, because
+// Kafka does not expose the acknowledgements above a start offset.
+func (s *sourceCluster) reviewShareGroups(
+	ctx context.Context, listed []kadm.ListedGroup, selectsTopic func(string) bool,
+) (f Findings) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	bytes := 0
+	for _, g := range listed {
+		if !isShareGroup(g) {
+			continue
+		}
+
+		subject := "share group " + g.Group
+		starts, err := s.fetchShareStartOffsets(ctx, g)
+		starts = slices.DeleteFunc(starts, func(o committedOffset) bool { return !selectsTopic(o.topic) })
+		for _, o := range starts {
+			bytes += committedOffsetBytes + len(g.Group) + len(o.topic)
+		}
+		if bytes > shareGroupNotesBytesMax {
+			err = fmt.Errorf("the offsets of all share groups exceed %d MiB", shareGroupNotesBytesMax>>20)
+		}
+
+		if err != nil {
+			f.addProblem(subject, "the group is not copied, and its start offsets are unknown: "+err.Error(),
+				"run mrctl mirror check with --group for this group, as a user who may Describe it")
+		} else if len(starts) > 0 {
+			f.addNote(subject, describeShareGroupMove(g), formatQueueCommands(g.Group, starts))
+		}
+	}
+	return f
+}
+
+func describeShareGroupMove(g kadm.ListedGroup) string {
+	text := "the delivery state and settings are not copied; after the following commands, every record at or " +
+		"above a start offset is delivered, even if it was finished at the source"
+	if g.State != "Empty" {
+		text += "; the group still has members, so stop them and run mrctl mirror check for the final offsets"
+	}
+	return text
+}
+
+// formatQueueCommands returns one shell command line. mrctl queue create starts at the beginning of
+// the log, so only positive offsets need a reset. Kafka reports -1 for an unused partition.
+func formatQueueCommands(group string, starts []committedOffset) string {
+	name := quote.Word(group)
+	if strings.HasPrefix(group, "-") {
+		name = "-- " + name
+	}
+
+	var topics, resets strings.Builder
+	for i, o := range starts {
+		if i == 0 || starts[i-1].topic != o.topic {
+			fmt.Fprintf(&topics, " --topic %s", quote.Word(o.topic))
+		}
+		if o.offset > 0 {
+			fmt.Fprintf(&resets, " && mrctl queue reset --topic %s --partition %d --to %d %s",
+				quote.Word(o.topic), o.partition, o.offset, name)
+		}
+	}
+	return fmt.Sprintf("mrctl queue create%s %s%s", &topics, name, &resets)
+}
+
+// fetchShareStartOffsets returns a group's start offsets, sorted by topic and partition.
+func (s *sourceCluster) fetchShareStartOffsets(ctx context.Context, g kadm.ListedGroup) ([]committedOffset, error) {
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: g.Group}}
+	resp, err := req.RequestWith(ctx, s.client.Broker(int(g.Coordinator)))
+	if err != nil {
+		return nil, err
+	}
+
+	var starts []committedOffset
+	var errorCode int16
+	for _, group := range resp.Groups {
+		errorCode = cmp.Or(errorCode, group.ErrorCode)
+		for _, t := range group.Topics {
+			for _, p := range t.Partitions {
+				errorCode = cmp.Or(errorCode, p.ErrorCode)
+				starts = append(starts, committedOffset{topicPartition{t.Topic, p.Partition}, p.StartOffset, ""})
+			}
+		}
+	}
+
+	sortOffsets(starts)
+	return starts, kerr.ErrorForCode(errorCode)
+}
+
+// shareGroupNotes runs after the promotion, so that it does not delay the producers.
+func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (notes safety.Risks) {
+	listed, err := p.source.listGroups(ctx, p.cfg.Groups.Matches)
+	if err != nil {
+		return safety.Risks{{What: "cannot check for share groups, which are not copied", Why: err.Error()}}
+	}
+
+	isSelected := map[string]bool{}
+	for _, t := range found.topics {
+		isSelected[t.GetName()] = true
+	}
+
+	review := p.source.reviewShareGroups(ctx, listed, func(topic string) bool { return isSelected[topic] })
+	for _, f := range slices.Concat(review.Problems, review.Notes) {
+		notes = append(notes, safety.Risk{Severity: safety.Note, What: f.Subject, Why: f.Message, Try: f.Fix})
+	}
+	return notes
+}
+
+// logShareGroups logs the source's share groups whenever they change.
+func (c *copier) logShareGroups(listed []kadm.ListedGroup) {
+	var names []string
+	for _, g := range listed {
+		if isShareGroup(g) {
+			names = append(names, reportText(g.Group))
+		}
+	}
+
+	summary := summarizeNames(names)
+	if len(names) > 0 && summary != c.loggedShareGroups {
+		c.cfg.Logger.Warn("share groups are not copied; mrctl mirror check prints how to move them", "groups", summary)
+	}
+	c.loggedShareGroups = summary
+}
+
+// noteQueues adds a note for each queue that reads a selected topic.
+func (r *rollback) noteQueues(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	isSelected := map[uint64]bool{}
+	for _, t := range r.topics {
+		isSelected[t.GetTopicId()] = true
+	}
+
+	queues, err := r.local.Queues().List(ctx)
+	for _, q := range queues {
+		if slices.ContainsFunc(q.GetTopics(), func(t *multiraftv1.QueueTopic) bool {
+			return isSelected[t.GetTopicId()]
+		}) {
+			r.result.addNote("queue "+q.GetGroup(),
+				"the delivery state stays here, so the source's share group repeats the jobs that were finished here",
+				"finish all jobs here. After the last mrctl mirror back, and before the source's producers start, "+
+					"reset the share group there with kafka-share-groups.sh --reset-offsets --to-latest --execute")
+		}
+	}
+	return err
+}

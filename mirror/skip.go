@@ -1,0 +1,147 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/mirror/convert"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
+
+// unreadableOffsetsMax limits the search for the end of a batch whose header cannot be read.
+const unreadableOffsetsMax = 1 << 20
+
+// SkippedRange holds source offsets whose records cannot be copied.
+type SkippedRange struct {
+	Partition int32  `json:"partition"`
+	From      int64  `json:"from_offset"`
+	To        int64  `json:"to_offset"` // exclusive
+	Cause     string `json:"cause"`
+}
+
+// Skip gives up the records at which partitions of a following topic have stopped, if confirm agrees.
+// It records each range as a fault, and returns the ranges that it has skipped.
+func Skip(
+	ctx context.Context, c *Clusters, topic string, confirm func([]SkippedRange) error,
+) (skipped []SkippedRange, err error) {
+	meta, mirrors, err := c.describeBoth(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	selected, err := selectMirrors(mirrors, []string{topic}, "")
+	if err != nil {
+		return nil, err
+	}
+
+	t := selected[0]
+	from, err := meta.sourceOf(t)
+	switch {
+	case t.GetPromoted():
+		return nil, fmt.Errorf("topic %s has been promoted, so no records are being copied", topic)
+	case err != nil:
+		return nil, fmt.Errorf("topic %s: %w", topic, err)
+	}
+
+	var ranges []SkippedRange
+	for i := range min(len(from.leaders), int(t.GetPartitions())) {
+		r, err := c.findUncopyable(ctx, newComparison(t, from.partition(i), limitsOf(mirrors)))
+		if err != nil {
+			return nil, fmt.Errorf("read %v: %w", from.partition(i).topicPartition, err)
+		}
+		if r.To > r.From {
+			ranges = append(ranges, r)
+		}
+	}
+
+	if len(ranges) == 0 {
+		return nil, fmt.Errorf("no partition of topic %s has stopped at a record that cannot be copied; "+
+			"see mrctl mirror status", topic)
+	}
+	if err := confirm(ranges); err != nil {
+		return nil, err
+	}
+
+	for i, r := range ranges {
+		if err := c.skipRange(ctx, t.GetTopicId(), r); err != nil {
+			return ranges[:i], fmt.Errorf("skip offsets %d to %d of partition %d: %w", r.From, r.To-1, r.Partition, err)
+		}
+	}
+	return ranges, nil
+}
+
+// findUncopyable returns the consecutive offsets after the end of a copy that cannot be copied. It
+// fails unless the copy matches its source, because a skip ends the comparison of earlier records.
+func (c *Clusters) findUncopyable(ctx context.Context, p comparison) (r SkippedRange, err error) {
+	result, err := c.compare(ctx, p)
+	if err == nil || !needsSkip(err) {
+		return r, err
+	}
+
+	r = SkippedRange{Partition: p.source.partition, From: result.end, To: result.end, Cause: err.Error()}
+	for {
+		items, _, err := c.advanceCursor(ctx, p.source, p.limits.newCursorAt(r.To), 1)
+		if len(items) > 0 && (items[0].Batch != nil || r.To == r.From) || err == nil {
+			return r, nil
+		}
+		if !needsSkip(err) {
+			return r, err
+		}
+
+		r.To, err = c.findUncopyableEnd(ctx, p, r.To, err)
+		if err != nil {
+			return r, err
+		}
+	}
+}
+
+// findUncopyableEnd returns the offset after the records that caused an error at the given offset.
+//
+// A response that is too large or corrupt does not reveal where its batch ends. Every offset is then
+// tried in turn, because a bisection could jump over good records into another bad batch.
+func (c *Clusters) findUncopyableEnd(ctx context.Context, p comparison, offset int64, cause error) (int64, error) {
+	if known, ok := errors.AsType[*convert.UncopyableError](cause); ok {
+		return known.To, nil
+	}
+
+	for next := offset + 1; next-offset <= unreadableOffsetsMax; next++ {
+		items, _, err := c.advanceCursor(ctx, p.source, p.limits.newCursorAt(next), 1)
+		switch {
+		case err == nil || isUncopyableBatch(err) || len(items) > 0:
+			return next, nil
+		case !needsSkip(err):
+			return 0, err
+		}
+	}
+	return 0, fmt.Errorf("more than %d offsets from offset %d on cannot be read: %w",
+		unreadableOffsetsMax, offset, cause)
+}
+
+// skipRange records the fault first, so that no gap is ever unexplained.
+func (c *Clusters) skipRange(ctx context.Context, topicID uint64, r SkippedRange) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	err := c.local.Mirrors().RecordFault(ctx, topicID, &multiraftv1.MirrorFault{
+		Partition:  uint32(r.Partition),
+		FromOffset: r.From,
+		ToOffset:   r.To,
+		Cause:      multiraftv1.MirrorGapCause_MIRROR_GAP_CAUSE_SKIPPED,
+	})
+	if err != nil {
+		return err
+	}
+	return c.appendGap(ctx, topicID, uint32(r.Partition), r.From, r.To)
+}
+
+// appendGap advances the end of a partition without storing records.
+func (c *Clusters) appendGap(ctx context.Context, topicID uint64, partition uint32, from, to int64) error {
+	return c.local.Mirrors().Append(ctx, 0, []*multiraftv1.AppendItem{{
+		TopicId:        topicID,
+		Partition:      partition,
+		Content:        &multiraftv1.AppendItem_SkipTo{SkipTo: to},
+		ExpectedOffset: &from,
+		KeepOffsets:    true,
+	}})
+}

@@ -1,0 +1,91 @@
+package mirror
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
+		old := startWithAuthorization(t, client.Allow(copierUser, "describe", "topic:orders"))
+		old.createTopic("orders", 1)
+		source := newScene(t, old, old).asCopierUser().source
+
+		check := func(change func(*kmsg.MetadataResponse)) error {
+			resp, err := source.requestAllTopics(t.Context())
+			testkit.Must(t, err)
+			change(resp)
+			meta, err := newSourceMetadata(resp)
+			testkit.Must(t, err)
+			return source.checkCoordinators(t.Context(), meta)
+		}
+		addDownBroker := func(resp *kmsg.MetadataResponse) { resp.Topics[0].Partitions[0].Replicas = []int32{1, 7} }
+
+		testkit.Must(t, check(func(*kmsg.MetadataResponse) {}))
+		wantErrorWith(t, check(addDownBroker), "broker 7 of the source is down, and may be a group coordinator")
+
+		risks := source.risksOfHiddenCoordinators(t.Context(), &sourceMetadata{})
+		wantText(t, risks.Obstacles(), "Describe its topic "+offsetsTopic)
+
+		old.addACLs(client.Allow(copierUser, "describe", "topic:"+offsetsTopic))
+		testkit.Must(t, check(addDownBroker))
+		if risks := source.risksOfHiddenCoordinators(t.Context(), &sourceMetadata{}); len(risks) > 0 {
+			t.Errorf("risks with the permission = %v, want none", risks)
+		}
+	})
+}
+
+func TestHiddenCoordinatorRemediesWork(t *testing.T) {
+	refusedUntil := func(s *scene, fix func()) {
+		s.grantOrders()
+		s.run(RunConfig{})
+		s.here.awaitCopyOf(s.old, "orders")
+		_, err := Promote(s.t.Context(), s.asCopierUser(), s.cfg)
+		wantErrorWith(s.t, err, safety.ShowCoordinators.For(""))
+
+		fix()
+		_, err = Promote(s.t.Context(), s.asCopierUser(), s.cfg)
+		testkit.Must(s.t, err)
+		s.here.produce("orders", "writable")
+	}
+
+	runFixCases(t, startRestrictedCluster, map[string]func(*scene){
+		"probe denied": func(s *scene) {
+			refusedUntil(s, func() { s.grant("describe", "topic:"+offsetsTopic) })
+		},
+		"coordinator down": func(s *scene) {
+			s.grant("describe", "group:*")
+			refusedUntil(s, s.old.editKafkaResponses(func(resp kmsg.Response) {
+				if found, ok := resp.(*kmsg.FindCoordinatorResponse); ok && len(found.Coordinators) > 1 {
+					found.Coordinators[1].ErrorCode = kerr.CoordinatorNotAvailable.Code
+				}
+			}))
+		},
+	})
+}
+
+func TestProbeGroupsCoverAllPartitions(t *testing.T) {
+	for _, count := range []int32{1, 31, 50, 256, 310} {
+		covered := map[int32]bool{}
+		for _, name := range probeGroups() {
+			var hash int32
+			for _, c := range name {
+				hash = 31*hash + c
+			}
+			covered[max(hash, -hash)%count] = true
+		}
+
+		if len(covered) != int(count) {
+			t.Errorf("the names cover %d of %d partitions", len(covered), count)
+		}
+	}
+}

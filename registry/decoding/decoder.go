@@ -1,0 +1,120 @@
+package decoding
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/multiraftd/multiraftd/registry/schema"
+)
+
+const (
+	failuresMax     = 1024
+	failureLifetime = 30 * time.Second
+)
+
+// Lookup returns a schema.
+type Lookup func(ctx context.Context, id SchemaRef) (schema.Parsed, error)
+
+// TemporaryError marks a failed lookup that may succeed if it is repeated soon.
+type TemporaryError struct{ Err error }
+
+func (e TemporaryError) Error() string { return e.Err.Error() }
+func (e TemporaryError) Unwrap() error { return e.Err }
+
+// Decoder caches schemas and failed lookups. It is not safe for concurrent use, and must not be
+// shared between users, because a cache hit skips the permission check.
+type Decoder struct {
+	lookup     Lookup
+	schemasMax int
+	schemas    map[SchemaRef]schema.Parsed
+	failures   map[SchemaRef]failure
+}
+
+type failure struct {
+	err     error
+	since   time.Time // the first failure for this ID
+	expires time.Time
+}
+
+// after returns the cache entry that follows f when a lookup fails. A temporary error is cached
+// only for as long as it has lasted. A single one therefore affects one record, and a long outage
+// does not make every record wait for a timeout.
+func (f failure) after(err error) failure {
+	now := time.Now()
+	if f.err == nil {
+		f.since = now
+	}
+
+	lifetime := failureLifetime
+	if _, ok := errors.AsType[TemporaryError](err); ok {
+		lifetime = min(lifetime, now.Sub(f.since))
+	}
+	return failure{err, f.since, now.Add(lifetime)}
+}
+
+// New returns a Decoder that caches up to schemasMax schemas.
+func New(lookup Lookup, schemasMax int) *Decoder {
+	return &Decoder{lookup, schemasMax, map[SchemaRef]schema.Parsed{}, map[SchemaRef]failure{}}
+}
+
+// Decode returns a key or value as one line of JSON. It returns nil and no error if f is nil.
+func (d *Decoder) Decode(ctx context.Context, f *Framed) (data []byte, err error) {
+	if f == nil {
+		return nil, nil
+	}
+
+	parsed, err := d.find(ctx, f.Schema)
+	if err == nil {
+		data, err = parsed.Decode(f.Payload)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot decode with %v: %w", f.Schema, err)
+	}
+	return data, nil
+}
+
+// Doubt returns the result of schema.Numbered.Doubt for a key or value that has just been decoded.
+func (d *Decoder) Doubt(f *Framed) string {
+	parsed := d.schemas[f.Schema]
+	if typed, ok := parsed.(typedSchema); ok {
+		parsed = typed.Parsed
+	}
+	if numbered, ok := parsed.(schema.Numbered); ok {
+		return numbered.Doubt(f.Payload)
+	}
+	return ""
+}
+
+func (d *Decoder) find(ctx context.Context, id SchemaRef) (schema.Parsed, error) {
+	if parsed, ok := d.schemas[id]; ok {
+		return parsed, nil
+	}
+
+	failed := d.failures[id]
+	if time.Now().Before(failed.expires) {
+		return nil, failed.err
+	}
+
+	delete(d.failures, id)
+	parsed, err := d.lookup(ctx, id)
+	if err != nil {
+		putBounded(d.failures, id, failed.after(err), failuresMax)
+		return nil, err
+	}
+
+	putBounded(d.schemas, id, parsed, d.schemasMax)
+	return parsed, nil
+}
+
+func putBounded[V any](cache map[SchemaRef]V, id SchemaRef, value V, entriesMax int) {
+	for victim := range cache { // map order makes the eviction random
+		if len(cache) < entriesMax {
+			break
+		}
+		delete(cache, victim)
+	}
+
+	cache[id] = value
+}
