@@ -10,12 +10,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/internal/admin"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/consumergroups"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/internal/transactions"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -52,15 +50,15 @@ type (
 	// Survey is the result of a status query to all nodes.
 	Survey = inspect.Survey
 	// Backend is the part of dispatch.Core that the broker uses.
-	Backend = operation.Backend
+	Backend = request.Backend
 	// Config holds the dependencies and settings of a [Broker].
-	Config = operation.Config
+	Config = request.Config
 	// RemoteCaller sends requests to other nodes.
-	RemoteCaller = routing.RemoteCaller
+	RemoteCaller = request.RemoteCaller
 	// RequestOrigin records how a request reached this node and whether it may be forwarded.
-	RequestOrigin = routing.RequestOrigin
+	RequestOrigin = request.Origin
 	// Route is the next hop toward a Raft group's leader: either the local replica or another node.
-	Route = routing.Route
+	Route = request.Route
 	// TransactionAdmin lists, describes and aborts transactions, on whichever node coordinates
 	// them.
 	TransactionAdmin = transactions.TransactionAdmin
@@ -77,9 +75,9 @@ const (
 	// KafkaAddrsMax limits the number of Kafka addresses that a node may advertise.
 	KafkaAddrsMax = admin.KafkaAddrsMax
 	// StatusTimeout is how long a status query waits for the nodes' responses.
-	StatusTimeout = routing.StatusTimeout
+	StatusTimeout = request.StatusTimeout
 	// ForwardHopsMax limits how many times a request is forwarded.
-	ForwardHopsMax = routing.ForwardHopsMax
+	ForwardHopsMax = request.ForwardHopsMax
 	// ProducerIDsPerRange is how many producer IDs a node reserves with one metadata command.
 	ProducerIDsPerRange = transactions.ProducerIDsPerRange
 )
@@ -97,7 +95,7 @@ func CheckNodeRemoval(b Backend, c *metav1.RemoveNode) error {
 
 // ClassifyError converts an internal error to the error that a client receives.
 func ClassifyError(err error, m *metadata.State) *reason.Error {
-	return clienterr.Classify(err, m)
+	return request.ClassifyError(err, m)
 }
 
 // NewClusterViewInput returns the part of a cluster view that the local node knows.
@@ -123,25 +121,25 @@ func ReplicaStatusToAPI(st *actors.Status, mailboxMessages int) *multiraftv1.Rep
 // SpanFromContext returns the span of the call that ctx belongs to, or nil if the call is not
 // sampled.
 func SpanFromContext(ctx context.Context) *trace.Span {
-	return operation.SpanFromContext(ctx)
+	return request.SpanFromContext(ctx)
 }
 
 // WithSpan returns a context that carries the span of a sampled call.
 func WithSpan(ctx context.Context, span *trace.Span) context.Context {
-	return operation.WithSpan(ctx, span)
+	return request.WithSpan(ctx, span)
 }
 
 // WithDefaultTimeout adds the default timeout to ctx if it has no deadline.
 func WithDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return operation.WithDefaultTimeout(ctx)
+	return request.WithDefaultTimeout(ctx)
 }
 
 // WithOrigin returns a context that carries the origin of a request.
 func WithOrigin(ctx context.Context, o RequestOrigin) context.Context {
-	return routing.WithOrigin(ctx, o)
+	return request.WithOrigin(ctx, o)
 }
 
 // OriginFromContext returns the origin that ctx carries.
 func OriginFromContext(ctx context.Context) RequestOrigin {
-	return routing.OriginFromContext(ctx)
+	return request.OriginFromContext(ctx)
 }

@@ -13,11 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/internal/transactions"
 	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -26,7 +24,7 @@ import (
 // Appender is the broker's write path. Record batches from both gRPC and Kafka clients are
 // validated by [Appender.prepareAppend].
 type Appender struct {
-	deps      *operation.Deps
+	deps      *request.Deps
 	validator *batchValidator
 }
 
@@ -208,17 +206,17 @@ func (s *Appender) AppendOnce(
 		return nil, reason.InvalidField("item", "missing")
 	}
 
-	g, err := routing.RaftGroupOf(s.deps.Backend.Table(), it.GetTopicId(), it.GetPartition())
+	g, err := request.RaftGroupOf(s.deps.Backend.Table(), it.GetTopicId(), it.GetPartition())
 	if err != nil {
 		return nil, err
 	}
 
-	return routing.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
+	return request.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AppendOnceResponse, error) {
 			result := make(flow.ResultChan, 1)
 			a := &InFlightAppend{
 				Proposal: flow.Proposal{ResultReceiver: result, Replica: h},
-				Span:     operation.SpanFromContext(ctx),
+				Span:     request.SpanFromContext(ctx),
 			}
 			if err := s.validateAndAdmit(ctx, a, it, sleepIfOverQuota, time.Time{}); err != nil {
 				return nil, err
@@ -235,8 +233,8 @@ func (s *Appender) AppendOnce(
 			if err := s.validator.prepareForForwarding(it); err != nil {
 				return nil, err
 			}
-			return routing.ForwardToNode[multiraftv1.AppendOnceResponse](ctx, s.deps.Routes, o, n,
-				routing.ConnLostOutcomeUnknown, req)
+			return request.ForwardToNode[multiraftv1.AppendOnceResponse](ctx, s.deps.Routes, o, n,
+				request.ConnLostOutcomeUnknown, req)
 		})
 }
 
@@ -254,7 +252,7 @@ func receiptFromResult(
 ) (*multiraftv1.Receipt, error) {
 	res.Outcome = partition.OutcomeForProducer(res.Outcome)
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return nil, clienterr.RejectedProposal(res.Outcome)
+		return nil, request.RejectedProposal(res.Outcome)
 	}
 
 	fsynced := res.FsyncedReplicas

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -19,7 +19,7 @@ func (s *batchValidator) checkExpectedOffset(it *multiraftv1.AppendItem) error {
 		return nil
 	}
 	if !s.backend.Version().Has(raftcore.FeatureConditionalAppend) {
-		return clienterr.NeedsUpgrade(s.backend, "a conditional append", raftcore.FeatureConditionalAppend)
+		return request.NeedsUpgrade(s.backend, "a conditional append", raftcore.FeatureConditionalAppend)
 	}
 	if o := raftcore.Offset(it.GetExpectedOffset()); o < 0 || o > partition.BaseOffsetMax {
 		return reason.InvalidField("expected_offset", "%d is out of range: the offset must be 0 to %d",

@@ -11,8 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // AppendPipeline validates the appends of one client stream and sends them to their replicas in
@@ -41,7 +40,7 @@ func (s *Appender) NewPipeline(ctx context.Context) *AppendPipeline {
 	return &AppendPipeline{
 		appender:   s,
 		ctx:        ctx,
-		origin:     routing.OriginFromContext(ctx),
+		origin:     request.OriginFromContext(ctx),
 		quotaQueue: s.deps.Admission.NewQuotaQueue(),
 	}
 }
@@ -67,11 +66,11 @@ func (p *AppendPipeline) Route(it *multiraftv1.AppendItem) (Route, error) {
 		return Route{}, flow.ErrStopping()
 	}
 
-	g, err := routing.RaftGroupOf(p.routingTable, it.GetTopicId(), it.GetPartition())
+	g, err := request.RaftGroupOf(p.routingTable, it.GetTopicId(), it.GetPartition())
 	if err != nil {
 		return Route{}, err
 	}
-	if err := operation.AuthorizeTopic(p.ctx, s.deps, acl.Write, it.GetTopicId()); err != nil {
+	if err := request.AuthorizeTopic(p.ctx, s.deps, acl.Write, it.GetTopicId()); err != nil {
 		return Route{}, err
 	}
 

@@ -10,8 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -62,7 +61,7 @@ func (s *Appender) authorizeExplicitOffsets(ctx context.Context, it *multiraftv1
 		return reason.InvalidField("keep_offsets", "requires the batch field, because plain records have no offsets")
 	}
 	if !s.deps.Backend.Version().Has(raftcore.FeatureCompaction) {
-		return clienterr.NeedsUpgrade(s.deps.Backend, "appending a batch at its own offsets",
+		return request.NeedsUpgrade(s.deps.Backend, "appending a batch at its own offsets",
 			raftcore.FeatureCompaction)
 	}
 	return s.authorizeRestoredBatch(ctx, acl.Alter, it.GetTopicId())
@@ -76,7 +75,7 @@ func (s *Appender) authorizeRestoredBatch(ctx context.Context, op acl.Operation,
 	if s.deps.Config.AccessGate.Allows(ctx, op, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
 		return nil
 	}
-	return operation.AuthorizeTopic(ctx, s.deps, op, topicID)
+	return request.AuthorizeTopic(ctx, s.deps, op, topicID)
 }
 
 // checkKeysPresent returns an INVALID_BATCH error if a record of an uncompressed batch has no key.
@@ -112,7 +111,7 @@ func (s *Appender) checkTimestamps(
 		return nil
 	case it.GetKeepTimestamps():
 		if b.header.LogAppendTime && !s.deps.Backend.Version().Has(raftcore.FeatureLogAppendTime) {
-			return clienterr.NeedsUpgrade(s.deps.Backend, "appending a batch of the timestamp type LogAppendTime",
+			return request.NeedsUpgrade(s.deps.Backend, "appending a batch of the timestamp type LogAppendTime",
 				raftcore.FeatureLogAppendTime)
 		}
 		// KeepTimestamps skips the timestamp checks, so it requires the alter-configs permission. A

@@ -10,10 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/queueadmin"
 	"github.com/multiraftd/multiraftd/router/internal/queues"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/internal/transactions"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
@@ -34,7 +32,7 @@ type Broker struct {
 	AccessAdmin         *AccessAdmin
 	Mirrors             *mirrors.Service
 	Queues              *Queues
-	QueueAdmin          *queueadmin.Service
+	QueueAdmin          *queues.Admin
 	LocalTransactions   *LocalTransactions
 
 	TransactionalProducers *TransactionalProducers
@@ -44,7 +42,7 @@ type Broker struct {
 	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
 	LagMonitor     *lag.Monitor
 
-	deps            *operation.Deps
+	deps            *request.Deps
 	statusCollector *inspect.Collector
 	directAdmin     *admin.Direct
 	backgroundLoops sync.WaitGroup
@@ -53,7 +51,7 @@ type Broker struct {
 // New returns a broker and starts four goroutines that run until Close. They fail proposals that
 // have timed out, measure consumer lag, expire the reports about mirrors, and monitor queues.
 func New(cfg Config) *Broker {
-	d := operation.NewDeps(cfg)
+	d := request.NewDeps(cfg)
 	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
 	responseBuffer := flow.NewBufferLimiter(cfg.ResponseBufferBytesMax)
 	reader := &Reader{deps: d, packLayouts: new(packLayoutCache), responseBuffer: responseBuffer}
@@ -82,7 +80,7 @@ func New(cfg Config) *Broker {
 		StatusReporter:         inspect.NewStatusReporter(d, collector, mirrorService),
 		Mirrors:                mirrorService,
 		Queues:                 queueService,
-		QueueAdmin:             queueadmin.New(d, queueService, groups),
+		QueueAdmin:             queues.NewAdmin(d, queueService, groups),
 		ConsumerGroups:         groups,
 		TransactionAdmin:       transactions.NewAdmin(d),
 		AccessAdmin:            admins.Access,
@@ -122,5 +120,5 @@ func (b *Broker) NewBufferReservation(ctx context.Context) *flow.BufferReservati
 }
 
 func newBufferReservation(ctx context.Context, o *flow.BufferLimiter) *flow.BufferReservation {
-	return o.NewReservation(ctx, guard.ClientHost(ctx), routing.OriginFromContext(ctx).ForwardedHops > 0)
+	return o.NewReservation(ctx, guard.ClientHost(ctx), request.OriginFromContext(ctx).ForwardedHops > 0)
 }

@@ -9,9 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/admin"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // Direct is the broker's interface for protocols such as Kafka, whose clients connect directly to
@@ -21,7 +20,7 @@ type Direct struct {
 	*directAdmin // adds the admin operations, such as CreateTopic
 
 	broker        *Broker
-	deps          *operation.Deps
+	deps          *request.Deps
 	requestBuffer *flow.BufferLimiter // limits the memory held by requests in progress
 }
 
@@ -75,7 +74,7 @@ func (d *Direct) Topic(name string) (*metav1.Topic, error) {
 	if topic, ok := t.Meta.TopicByName(name); ok {
 		return topic, nil
 	}
-	return nil, clienterr.UnknownTopic(t, "no topic named %.80q", name)
+	return nil, request.UnknownTopic(t, "no topic named %.80q", name)
 }
 
 // InitProducer allocates a producer ID. The caller is responsible for authorization.

@@ -7,7 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -17,7 +17,7 @@ func (d *Direct) Coordinate(group string, r coordinator.Request) {
 	t := d.Table()
 	p, ok := t.Meta.CoordinatorOf(group)
 	if !ok {
-		r.Refuse(clienterr.NoCoordinators())
+		r.Refuse(request.NoCoordinators())
 		return
 	}
 
@@ -60,7 +60,7 @@ func (d *Direct) CoordinatorNode(ctx context.Context, group string) (leader raft
 	meta := d.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	if !ok {
-		return 0, clienterr.NoCoordinators()
+		return 0, request.NoCoordinators()
 	}
 
 	g := raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId())

@@ -30,10 +30,12 @@
 //	admin           topics, nodes, placement, users and ACLs
 //	consumergroups  consumer groups
 //	transactions    transactions and producer IDs
+//	queues          queues (share groups)
+//	mirrors         mirrored topics
 //	inspect         node and cluster status
 //
-// All operations build on three more packages there: routing (finding the leader and forwarding),
-// operation (requests to local replicas) and clienterr (errors for clients).
+// All operations build on package request there, which finds the leader, calls local replicas and
+// converts errors for clients.
 //
 // # Callers' duties
 //
@@ -55,8 +57,8 @@
 // the replica's status while they wait. All other calls have the client's deadline, or 30 s.
 //
 // A definite error means that the request had no effect. To keep that true, send a write with
-// operation.CallReplica or Proposer.Propose, which let package outcome classify its error.
-// routing.RunAtLeader also reports an unknown outcome for any error that follows a successful
+// request.CallReplica or Proposer.Propose, which let package outcome classify its error.
+// request.RunAtLeader also reports an unknown outcome for any error that follows a successful
 // write.
 //
 // # Forwarding

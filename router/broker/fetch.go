@@ -17,7 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/internal/tailcache"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -30,7 +30,7 @@ const replicaCatchUpTimeout = 5 * time.Second
 // Reader is the broker's fetch path: it reads records for both gRPC and Kafka clients. All reads go
 // through [readCursor.readChunk].
 type Reader struct {
-	deps             *operation.Deps
+	deps             *request.Deps
 	lastReadWaiterID atomic.Uint64
 	RackCounters     RackCounters
 	tailCache        tailcache.Cache
@@ -261,7 +261,7 @@ func (r *readCursor) withDecompressionLimit(
 	return r.withRaftEntrySource(f)
 }
 
-func (r *readCursor) localLogBounds() (b operation.LogBounds, err error) {
+func (r *readCursor) localLogBounds() (b request.LogBounds, err error) {
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		s, err := partition.LoadSummary(v, prefix)
 		b.LogStart = s.LogStart

@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -57,7 +57,7 @@ func (f *fixture) read(req *multiraftv1.ReadRequest) (*fakeSink, error) {
 	if sink.reservedBytes != 0 {
 		f.t.Errorf("Read(%v) left %d bytes reserved, want 0", req, sink.reservedBytes)
 	}
-	return sink, clienterr.From(f, err)
+	return sink, request.ClientError(f, err)
 }
 
 // valuesOf concatenates the record values of uncompressed batches.

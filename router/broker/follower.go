@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // ReplicaSelector decides which replica serves a consumer that has named its rack (KIP-392). It
@@ -133,7 +133,7 @@ func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int)
 		return Records{}, partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark)
 	}
 	if err != nil || len(c.Batches) > 0 || c.Next > from {
-		return c, clienterr.From(f.localReader.reader.deps.Backend, err)
+		return c, request.ClientError(f.localReader.reader.deps.Backend, err)
 	}
 	return f.ReadBoundsOnly(ctx, from)
 }
@@ -164,7 +164,7 @@ func (f *Follower) CheckLastFetchedEpoch(ctx context.Context, term uint64, from 
 		return err
 	}
 	if d, err := f.localReader.findDivergenceInStore(r, term, from); d == nil {
-		return clienterr.From(f.localReader.reader.deps.Backend, err)
+		return request.ClientError(f.localReader.reader.deps.Backend, err)
 	}
 	return partition.ErrFetchFromLeader
 }

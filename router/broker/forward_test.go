@@ -12,7 +12,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -144,11 +144,11 @@ func TestRouteReportsPartialEffect(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		d := f.broker.deps
 		run := func(isHousekeeping bool) (*struct{}, error) {
-			return routing.RunAtLeader(t.Context(), d.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown,
+			return request.RunAtLeader(t.Context(), d.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown,
 				nil,
 				func(ctx context.Context, h *dispatch.Hosted) (*struct{}, error) {
 					if isHousekeeping {
-						ctx = routing.AsHousekeeping(ctx)
+						ctx = request.AsHousekeeping(ctx)
 					}
 					_, err := d.Proposer.ProposeCommand(ctx, h, new(metav1.Command))
 					return nil, cmp.Or[error](err, &actors.NotLeaderError{Leader: 2})

@@ -11,10 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -32,7 +30,7 @@ type Led struct {
 	// WithMarkers, they include the markers (see partition.ReadOptions).
 	Uncommitted, WithMarkers bool
 
-	linearizableBounds *operation.LogBounds // cached ReadIndex result; nil until first needed
+	linearizableBounds *request.LogBounds // cached ReadIndex result; nil until first needed
 }
 
 // Led returns the handle for a partition that this node leads. It returns an error if this node is
@@ -50,7 +48,7 @@ func (d *Direct) Led(topic string, partitionNumber int32) (*Led, error) {
 func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 	table := d.Table()
 	// A negative partition number becomes a huge uint32, which the lookup rejects.
-	g, err := routing.RaftGroupOf(table, topicID, uint32(partitionNumber))
+	g, err := request.RaftGroupOf(table, topicID, uint32(partitionNumber))
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +73,7 @@ func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
 	c, err := l.readLocal(ctx, from, bytesMax)
 	if err != nil || len(c.Batches) > 0 || c.Next > from {
-		return c, clienterr.From(l.reader.deps.Backend, err)
+		return c, request.ClientError(l.reader.deps.Backend, err)
 	}
 	return l.ReadBoundsOnly(ctx, from)
 }
@@ -109,7 +107,7 @@ func (l *Led) ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (Records
 			HighWatermark: b.HighWatermark,
 			LogStart:      b.LogStart,
 		},
-	}, clienterr.From(l.reader.deps.Backend, err)
+	}, request.ClientError(l.reader.deps.Backend, err)
 }
 
 // MayHaveRecords reports whether a read at the given offset might return records. A false result is
@@ -169,7 +167,7 @@ func (l *Led) FindDivergence(ctx context.Context, term uint64, from raftcore.Off
 		}
 	}
 
-	return d, clienterr.From(l.reader.deps.Backend, err)
+	return d, request.ClientError(l.reader.deps.Backend, err)
 }
 
 func (l *Led) findDivergenceInStore(r *readCursor, term uint64, from raftcore.Offset) (*Divergence, error) {
@@ -232,7 +230,7 @@ func (l *Led) Offsets(ctx context.Context) (Offsets, error) {
 	}
 
 	b, err := r.localLogBounds()
-	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, clienterr.From(l.reader.deps.Backend, err)
+	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, request.ClientError(l.reader.deps.Backend, err)
 }
 
 // Bounds is like Offsets, but returns only the log start offset and the high watermark.

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -57,7 +57,7 @@ func (l *Led) newAppendItem(batch []byte) *multiraftv1.AppendItem {
 
 // countAppendFailure converts a non-nil err to a client error and counts it as a rejected append.
 func (l *Led) countAppendFailure(err error) error {
-	if err = clienterr.From(l.reader.deps.Backend, err); err != nil {
+	if err = request.ClientError(l.reader.deps.Backend, err); err != nil {
 		l.reader.deps.Config.Counters.AppendsRefused[reason.FromError(err)].Add(1)
 	}
 	return err

@@ -12,10 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -61,10 +59,10 @@ func (l *Led) LogStart() raftcore.Offset { return l.replica.Board.Load().LogStar
 func (l *Led) CurrentOffsets(ctx context.Context) (Offsets, error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
-		return Offsets{}, clienterr.From(l.reader.deps.Backend, err)
+		return Offsets{}, request.ClientError(l.reader.deps.Backend, err)
 	}
 	b, err := r.localLogBounds()
-	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, clienterr.From(l.reader.deps.Backend, err)
+	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, request.ClientError(l.reader.deps.Backend, err)
 }
 
 // CurrentBounds is like CurrentOffsets, but returns only the log start offset and the high watermark.
@@ -95,7 +93,7 @@ func (l *Led) findByTime(
 ) (t partition.Timed, ok bool, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
-		return t, false, clienterr.From(l.reader.deps.Backend, err)
+		return t, false, request.ClientError(l.reader.deps.Backend, err)
 	}
 
 	budget, cancel := context.WithTimeout(ctx, timeIndexBuildTimeout)
@@ -107,13 +105,13 @@ func (l *Led) findByTime(
 			return err
 		})
 		if !errors.Is(err, partition.ErrTimeIndexIncomplete) {
-			return t, ok, clienterr.From(l.reader.deps.Backend, err)
+			return t, ok, request.ClientError(l.reader.deps.Backend, err)
 		}
 		if budget.Err() != nil {
 			return t, false, err
 		}
 		if err := l.buildNextTimeIndexBlock(ctx, budget, r); err != nil {
-			return t, false, clienterr.From(l.reader.deps.Backend, err)
+			return t, false, request.ClientError(l.reader.deps.Backend, err)
 		}
 	}
 }
@@ -151,7 +149,7 @@ func (l *Led) proposeAndAwaitStored(ctx context.Context, r *readCursor, c partit
 		return raftcore.Outcome{}, err
 	}
 	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
-		return raftcore.Outcome{}, clienterr.RejectedProposal(res.Outcome)
+		return raftcore.Outcome{}, request.RejectedProposal(res.Outcome)
 	}
 
 	look := time.NewTicker(entryAppliedPollInterval)
@@ -185,10 +183,10 @@ func (l *Led) DeleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 
 	// Audit the call as having changed nothing, unless deleteRecords proposes a truncation.
 	audit.SetChangedNothing(ctx, true)
-	start, err := routing.RunOperation(ctx, func(ctx context.Context) (raftcore.Offset, error) {
+	start, err := request.RunOperation(ctx, func(ctx context.Context) (raftcore.Offset, error) {
 		return l.deleteRecords(ctx, before)
 	})
-	err = clienterr.From(l.reader.deps.Backend, err)
+	err = request.ClientError(l.reader.deps.Backend, err)
 	call.LogIfSucceeded(nil, err)
 	call.End(err)
 	return start, err
@@ -244,7 +242,7 @@ func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftc
 			return err
 		})
 	}
-	return last, end, clienterr.From(l.reader.deps.Backend, err)
+	return last, end, request.ClientError(l.reader.deps.Backend, err)
 }
 
 // confirmLeadership runs a Raft ReadIndex on the partitions concurrently, and caches the resulting
@@ -259,14 +257,14 @@ func (s *Reader) confirmLeadership(ctx context.Context, partitions ...*Led) {
 	}
 
 	items := make([]dispatch.Routed, len(partitions))
-	replies := make([]operation.LogBoundsReply, len(partitions))
+	replies := make([]request.LogBoundsReply, len(partitions))
 	for i, l := range partitions {
-		replies[i] = make(operation.LogBoundsReply, 1)
+		replies[i] = make(request.LogBoundsReply, 1)
 		items[i] = dispatch.Routed{Group: l.replica.Group, Msg: &actors.ReadEndOffset{Reply: replies[i]}}
 	}
 
 	s.deps.Backend.Dispatch(items...)
-	ctx, cancel := context.WithTimeout(ctx, operation.DefaultTimeout)
+	ctx, cancel := context.WithTimeout(ctx, request.DefaultTimeout)
 	defer cancel()
 
 	for i, l := range partitions {
@@ -274,13 +272,13 @@ func (s *Reader) confirmLeadership(ctx context.Context, partitions ...*Led) {
 		case b := <-replies[i]:
 			l.linearizableBounds = &b
 		case <-ctx.Done():
-			l.linearizableBounds = &operation.LogBounds{
+			l.linearizableBounds = &request.LogBounds{
 				Err: reason.Errorf(reason.NoLeader,
 					"the leader of Raft group %d cannot reach a majority of the replicas to confirm that it "+
 						"is still the leader", l.replica.Group),
 			}
 		case <-s.deps.CallTracker.DrainEndedCtx.Done():
-			l.linearizableBounds = &operation.LogBounds{Err: flow.ErrStopping()}
+			l.linearizableBounds = &request.LogBounds{Err: flow.ErrStopping()}
 		}
 	}
 }

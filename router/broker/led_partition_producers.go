@@ -6,7 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // Producers returns the state of the partition's producers. It includes every producer that has
@@ -19,7 +19,7 @@ func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partiti
 			return err
 		})
 	}
-	return producers, clienterr.From(l.reader.deps.Backend, err)
+	return producers, request.ClientError(l.reader.deps.Backend, err)
 }
 
 // OpenTransactions returns the transactions that are open in the partition.
@@ -31,5 +31,5 @@ func (l *Led) OpenTransactions(ctx context.Context) (open *transaction.Participa
 			return err
 		})
 	}
-	return open, clienterr.From(l.reader.deps.Backend, err)
+	return open, request.ClientError(l.reader.deps.Backend, err)
 }

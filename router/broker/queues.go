@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/queueadmin"
 	"github.com/multiraftd/multiraftd/router/internal/queues"
 )
 
@@ -34,7 +33,7 @@ const (
 func (d *Direct) Queues() *Queues { return d.broker.Queues }
 
 // QueueAdmin returns the operations that manage share groups.
-func (d *Direct) QueueAdmin() *queueadmin.Service { return d.broker.QueueAdmin }
+func (d *Direct) QueueAdmin() *queues.Admin { return d.broker.QueueAdmin }
 
 // queueLogs implements [queues.Logs].
 type queueLogs struct {

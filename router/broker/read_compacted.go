@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -20,7 +20,7 @@ import (
 //  1. A lagging replica serves the key's old value.
 //  2. The replica catches up to a state in which compaction has removed the key's tombstone.
 //  3. The client reads on, and never receives the tombstone.
-func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local operation.LogBounds, err error) {
+func (r *readCursor) awaitCompactionCatchUp(cleanEnd raftcore.Offset) (local request.LogBounds, err error) {
 	ctx, cancel := context.WithTimeout(r.ctx, replicaCatchUpTimeout)
 	defer cancel()
 

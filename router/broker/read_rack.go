@@ -7,8 +7,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // isRackAware reports whether the client has specified its rack and the cluster version supports
@@ -32,7 +31,7 @@ func (r *readCursor) buildRedirect() *multiraftv1.ReadResponse {
 		return lookupHealthyNode(b, id)
 	})
 	if n.GetClientAddr() == "" ||
-		raftcore.NodeID(n.GetNodeId()) == b.Node() && routing.OriginFromContext(r.ctx).ForwardedHops == 0 {
+		raftcore.NodeID(n.GetNodeId()) == b.Node() && request.OriginFromContext(r.ctx).ForwardedHops == 0 {
 		return nil
 	}
 
@@ -75,5 +74,5 @@ func (r *readCursor) checkFollowerInSync() error {
 	if st.Leader == b.Node() || r.replica.ServesFollowerReads(b.Version()) {
 		return nil
 	}
-	return clienterr.NotLeader(st.Leader, st.Term, b.Table().Meta)
+	return request.NotLeader(st.Leader, st.Term, b.Table().Meta)
 }

@@ -18,8 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -53,12 +52,12 @@ type ReadSink interface {
 // request with Broker.CallTracker.BeginReadCall.
 func (s *Reader) Read(ctx context.Context, req *multiraftv1.ReadRequest, out ReadSink) error {
 	if err := cmp.Or(validateReadRequest(req),
-		operation.AuthorizeTopic(ctx, s.deps, acl.Read, req.GetTopicId())); err != nil {
+		request.AuthorizeTopic(ctx, s.deps, acl.Read, req.GetTopicId())); err != nil {
 		return err
 	}
 
 	t := s.deps.Backend.Table()
-	g, err := routing.RaftGroupOf(t, req.GetTopicId(), req.GetPartition())
+	g, err := request.RaftGroupOf(t, req.GetTopicId(), req.GetPartition())
 	if err != nil {
 		return err
 	}
@@ -140,7 +139,7 @@ func (s *Reader) relayRead(
 	req *multiraftv1.ReadRequest,
 	out ReadSink,
 ) error {
-	o := routing.OriginFromContext(ctx)
+	o := request.OriginFromContext(ctx)
 	otherwise := reason.Errorf(reason.NotLeader, "Raft group %d has no replica on node %d", g, s.deps.Backend.Node())
 	if st != nil {
 		otherwise = reason.Errorf(reason.ReplicaFailed, "the replica of Raft group %d on node %d has failed: %s",
@@ -234,7 +233,7 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 
 // readableEndOffset returns the offset at which the read ends: b's last stable offset for a read of
 // committed records only, and otherwise b's high watermark.
-func (r *readCursor) readableEndOffset(b operation.LogBounds) raftcore.Offset {
+func (r *readCursor) readableEndOffset(b request.LogBounds) raftcore.Offset {
 	if r.isReadCommitted {
 		return b.LastStableOffset
 	}
@@ -271,7 +270,7 @@ func needsLeaderLogBounds(req *multiraftv1.ReadRequest, localEnd raftcore.Offset
 }
 
 func (r *readCursor) resolveStartOffset(
-	req *multiraftv1.ReadRequest, local, latest operation.LogBounds,
+	req *multiraftv1.ReadRequest, local, latest request.LogBounds,
 ) (raftcore.Offset, error) {
 	switch from := req.GetFrom().(type) {
 	case *multiraftv1.ReadRequest_Offset:
@@ -309,7 +308,7 @@ func (r *readCursor) streamChunks() error {
 		}
 
 		// Check the ACLs before every chunk, because the permission can be revoked during a read.
-		if err := operation.AuthorizeTopic(r.ctx, r.reader.deps, acl.Read, r.topic.GetTopicId()); err != nil {
+		if err := request.AuthorizeTopic(r.ctx, r.reader.deps, acl.Read, r.topic.GetTopicId()); err != nil {
 			return err
 		}
 
@@ -366,8 +365,8 @@ func (r *readCursor) streamChunks() error {
 	return r.sink.Flush()
 }
 
-func (r *readCursor) fetchLeaderLogBounds() (operation.LogBounds, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, operation.DefaultTimeout)
+func (r *readCursor) fetchLeaderLogBounds() (request.LogBounds, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, request.DefaultTimeout)
 	defer cancel()
 	return r.reader.fetchLeaderLogBounds(ctx, r.replica.Group, r.topic, r.partition)
 }
@@ -448,35 +447,35 @@ func TotalBatchBytes(batches [][]byte) (n int64) {
 // on another node.
 func (s *Reader) fetchLeaderLogBounds(
 	ctx context.Context, g raftcore.GroupID, topic *metav1.Topic, partition uint32,
-) (operation.LogBounds, error) {
-	return routing.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
-		func(ctx context.Context, _ *dispatch.Hosted) (operation.LogBounds, error) {
+) (request.LogBounds, error) {
+	return request.RouteToLeaderWithRetry(ctx, s.deps.Routes, g,
+		func(ctx context.Context, _ *dispatch.Hosted) (request.LogBounds, error) {
 			all, err := s.deps.Proposer.LinearizableLogBounds(ctx, false, g)
 			if err != nil {
-				return operation.LogBounds{}, err
+				return request.LogBounds{}, err
 			}
 			return all[0], nil
 		},
-		func(o RequestOrigin, n raftcore.NodeID) (operation.LogBounds, error) {
-			resp, err := routing.ForwardToNode[multiraftv1.DescribeResponse](ctx, s.deps.Routes, o, n,
-				routing.ConnLostSafeToRetry,
+		func(o RequestOrigin, n raftcore.NodeID) (request.LogBounds, error) {
+			resp, err := request.ForwardToNode[multiraftv1.DescribeResponse](ctx, s.deps.Routes, o, n,
+				request.ConnLostSafeToRetry,
 				&multiraftv1.DescribeRequest{
 					Topic:        &multiraftv1.DescribeRequest_TopicId{TopicId: topic.GetTopicId()},
 					Linearizable: true,
 					Partitions:   []uint32{partition},
 				})
 			if err != nil {
-				return operation.LogBounds{}, err
+				return request.LogBounds{}, err
 			}
 
 			if len(resp.GetPartitions()) != 1 {
-				return operation.LogBounds{}, reason.Errorf(reason.NoLeader,
+				return request.LogBounds{}, reason.Errorf(reason.NoLeader,
 					"unexpected response: the leader of Raft group %d returned offsets for %d partitions, "+
 						"but the request was for one partition", g, len(resp.GetPartitions()))
 			}
 
 			p := resp.GetPartitions()[0]
-			return operation.LogBounds{
+			return request.LogBounds{
 				LogStart:            raftcore.Offset(p.GetLogStart()),
 				LastStableOffset:    raftcore.Offset(p.CommittedEnd()),
 				HighWatermark:       raftcore.Offset(p.GetHighWatermark()),

@@ -8,7 +8,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -18,11 +18,11 @@ func TestReadFromStartUsesLeaderLogStart(t *testing.T) {
 		From:    &multiraftv1.ReadRequest_Position{Position: multiraftv1.Position_POSITION_START},
 	}
 
-	for name, local := range map[string]operation.LogBounds{
+	for name, local := range map[string]request.LogBounds{
 		"empty replica":   {},
 		"lagging replica": {LogStart: 50, HighWatermark: 120},
 	} {
-		o, err := new(readCursor).resolveStartOffset(fromStart, local, operation.LogBounds{
+		o, err := new(readCursor).resolveStartOffset(fromStart, local, request.LogBounds{
 			LogStart:      100,
 			HighWatermark: 200,
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -202,7 +202,7 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 		return nil
 	}
 
-	f := clienterr.Classify(err, s.backend.Table().Meta)
+	f := request.ClassifyError(err, s.backend.Table().Meta)
 	lim := s.sizeLimits(rules)
 	switch f.Reason {
 	case reason.RecordTooLarge:

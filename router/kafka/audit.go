@@ -8,26 +8,25 @@ import (
 
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/admin"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/shareadmin"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/share"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/txn"
 )
 
 // auditedAPIs returns the audit log functions of all administrative request types.
-func auditedAPIs(l *listener) auditlog.Table {
-	all := auditlog.Table{kmsg.DeleteRecords: auditlog.FromResponse(logDeleteRecords)}
+func auditedAPIs(l *listener) handler.AuditTable {
+	all := handler.AuditTable{kmsg.DeleteRecords: handler.AuditFromResponse(logDeleteRecords)}
 	maps.Copy(all, admin.AuditedAPIs())
 	maps.Copy(all, l.groups.AuditedAPIs())
 	maps.Copy(all, txn.AuditedAPIs())
-	maps.Copy(all, shareadmin.AuditedAPIs())
+	maps.Copy(all, share.AuditedAPIs())
 	return all
 }
 
 // withAuditLog wraps the administrative handlers in apis so that they write to the node's audit
 // log, if it has one. It wraps only the function that builds a handler's response
 // (buildResponseFunc), so these handlers must do all their work there.
-func withAuditLog(l *listener, lookup *catalog.Lookup, apis apiTable) apiTable {
+func withAuditLog(l *listener, lookup *handler.MetadataLookup, apis apiTable) apiTable {
 	audited := auditedAPIs(l)
 	for i, api := range apis {
 		serveAndLog := audited[api.key]
@@ -44,7 +43,7 @@ func withAuditLog(l *listener, lookup *catalog.Lookup, apis apiTable) apiTable {
 			}
 
 			return func(ctx context.Context) kmsg.Response {
-				a := &auditlog.Request{MetadataLookup: lookup, Meta: l.broker.Table().Meta}
+				a := &handler.AuditedRequest{MetadataLookup: lookup, Meta: l.broker.Table().Meta}
 				ctx, a.Request = audit.StartBatchRequest(ctx, l.server.AccessGate)
 				resp := serveAndLog(ctx, a, req, buildResponse)
 				a.End()

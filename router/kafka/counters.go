@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // countedAPIs lists the frequent request types, which have their own metric series. All others,
@@ -40,7 +40,7 @@ var countedAPIs = [...]struct {
 // countedErrorCodes lists the Kafka errors that have their own metric series, sorted by code. All
 // other errors are counted as "other".
 var countedErrorCodes = func() []*kerr.Error {
-	all := append(errcode.Mapped(), kerr.LeaderNotAvailable, kerr.UnsupportedVersion, kerr.SaslAuthenticationFailed)
+	all := append(handler.MappedErrors(), kerr.LeaderNotAvailable, kerr.UnsupportedVersion, kerr.SaslAuthenticationFailed)
 	slices.SortFunc(all, func(a, b *kerr.Error) int { return int(a.Code) - int(b.Code) })
 	return slices.Compact(all)
 }()

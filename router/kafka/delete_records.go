@@ -9,9 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -21,7 +19,7 @@ func (h *recordHandler) deleteRecords(ctx context.Context, req *kmsg.DeleteRecor
 	ctx, cancel := context.WithTimeout(ctx, recordRequestTimeout(req.TimeoutMillis))
 	defer cancel()
 
-	topics, _ := sanitize.MergeRepeatedPartitions(req.Topics,
+	topics, _ := handler.MergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.DeleteRecordsRequestTopic) (string, *[]kmsg.DeleteRecordsRequestTopicPartition) {
 			return t.Topic, &t.Partitions
 		},
@@ -49,12 +47,12 @@ func (h *recordHandler) deletePartitionRecords(
 ) (logStart int64, code int16) {
 	topic, err := h.authorizer.FindTopic(ctx, req, &name, [16]byte{})
 	if err != nil {
-		return -1, errcode.Of(err)
+		return -1, handler.CodeOf(err)
 	}
 
 	led, err := h.broker.LedByID(topic.GetTopicId(), p.Partition)
 	if err != nil {
-		return -1, errcode.Of(err)
+		return -1, handler.CodeOf(err)
 	}
 
 	// As in Kafka, a compacted topic rejects DeleteRecords unless its cleanup policy also includes
@@ -77,10 +75,10 @@ func (h *recordHandler) deletePartitionRecords(
 		return -1, kerr.RequestTimedOut.Code
 	}
 
-	return -1, errcode.Of(err)
+	return -1, handler.CodeOf(err)
 }
 
-func logDeleteRecords(a *auditlog.Request, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
+func logDeleteRecords(a *handler.AuditedRequest, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
 	type topicPartition struct {
 		topic     string
 		partition int32
@@ -98,7 +96,7 @@ func logDeleteRecords(a *auditlog.Request, req *kmsg.DeleteRecordsRequest, resp 
 			action := audit.NewAction(audit.DeleteRecords,
 				audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)).WithDetail("before",
 				offsets[topicPartition{t.Topic, p.Partition}])
-			a.Log(action, p.ErrorCode, nil, auditlog.TopicResource(t.Topic))
+			a.Log(action, p.ErrorCode, nil, handler.TopicResource(t.Topic))
 		}
 	}
 }

@@ -15,18 +15,11 @@
 // import each other:
 //
 //	groups              consumer groups and committed offsets
-//	sharegroups         share consumers: members, sessions, fetches and acknowledgements
+//	share               share groups: members, sessions, fetches, acknowledgements and offsets
 //	admin               topics, configs, placement and security
 //	txn                 transactions
 //
-// The handlers share these packages:
-//
-//	authz               checks ACLs
-//	catalog             looks up topics and brokers
-//	errcode             maps broker errors to Kafka error codes
-//	auditlog            writes the audit log lines of administrative requests
-//	sanitize            handles invalid strings and repeated entries in requests
-//
+// They share package internal/handler, for ACLs, metadata lookups, error codes and the audit log.
 // Package internal/stuckclient warns about clients that cannot reach the advertised addresses.
 //
 // The message types and error codes come from franz-go's kmsg and kerr. A record batch passes from
@@ -42,7 +35,7 @@
 // while they wait.
 //
 // Fetch sessions have their own memory limit (see package fetchsession), and so do share sessions
-// and share group members (see package sharegroups).
+// and share group members (see package share).
 //
 // A Fetch response is built only when the send budget has space for it. Consumers commonly read
 // slowly, so a slow client is disconnected only if others are waiting for that space.

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -61,7 +61,7 @@ func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
 
 // mandatoryACLOps returns the ACL operations that a request type always requires. It omits the
 // operation on the transactional ID if the request can be sent without such an ID.
-func mandatoryACLOps(o apiSpec) authz.RequiredOps {
+func mandatoryACLOps(o apiSpec) handler.RequiredOps {
 	if o.key == kmsg.Produce || o.key == kmsg.FindCoordinator || o.key == kmsg.InitProducerID {
 		o.requiredACLs.TransactionalID = 0
 	}
@@ -69,7 +69,7 @@ func mandatoryACLOps(o apiSpec) authz.RequiredOps {
 }
 
 // formatRequiredOps formats the required operations in the ACL syntax of the docs.
-func formatRequiredOps(n authz.RequiredOps) string {
+func formatRequiredOps(n handler.RequiredOps) string {
 	var own []string
 	for _, on := range []acl.Resource{
 		{Kind: acl.Group, Name: "g"},

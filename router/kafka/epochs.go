@@ -8,14 +8,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 var (
-	errClientEpochOlder = errcode.New(kerr.FencedLeaderEpoch.Code,
+	errClientEpochOlder = handler.NewError(kerr.FencedLeaderEpoch.Code,
 		"the request's leader epoch is older than the leader's")
-	errClientEpochNewer = errcode.New(kerr.UnknownLeaderEpoch.Code,
+	errClientEpochNewer = handler.NewError(kerr.UnknownLeaderEpoch.Code,
 		"the request's leader epoch is newer than this node's")
 )
 
@@ -29,16 +28,16 @@ func (h *recordHandler) findLeaderAndCheckEpoch(topic string, partition, clientE
 	switch {
 	case err != nil || clientEpoch == -1 || clientEpoch == 0:
 		return led, err
-	case clientEpoch < catalog.LeaderEpoch(led.Term):
+	case clientEpoch < handler.LeaderEpoch(led.Term):
 		return nil, errClientEpochOlder
-	case clientEpoch > catalog.LeaderEpoch(led.Term):
+	case clientEpoch > handler.LeaderEpoch(led.Term):
 		return nil, errClientEpochNewer
 	}
 	return led, nil
 }
 
 func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
-	var found catalog.PartitionLookupResults
+	var found handler.PartitionLookupResults
 	for _, t := range req.Topics {
 		denied := h.authorizer.AuthorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
@@ -72,7 +71,7 @@ func (h *recordHandler) offsetForLeaderEpoch(ctx context.Context, req *kmsg.Offs
 // -1 makes consumers reset their position.
 func lookUpEpochEndOffset(
 	ctx context.Context,
-	lookups *catalog.PartitionLookupResults,
+	lookups *handler.PartitionLookupResults,
 	requested kmsg.OffsetForLeaderEpochRequestTopicPartition,
 ) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	got := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
@@ -82,11 +81,11 @@ func lookUpEpochEndOffset(
 
 	led, err := lookups.PopResult()
 	if err != nil {
-		got.ErrorCode, _ = errcode.WithMessage(err)
+		got.ErrorCode, _ = handler.CodeWithMessage(err)
 		return got
 	}
 
-	current := catalog.LeaderEpoch(led.Term)
+	current := handler.LeaderEpoch(led.Term)
 	if requested.LeaderEpoch == -1 || requested.LeaderEpoch > current {
 		return got
 	}
@@ -100,14 +99,14 @@ func lookUpEpochEndOffset(
 
 	last, end, err := led.EpochEnd(ctx, term)
 	if err != nil {
-		got.ErrorCode = errcode.Of(err)
+		got.ErrorCode = handler.CodeOf(err)
 		return got
 	}
 
 	// Return the requested epoch unchanged in two cases:
 	//   - No records of that epoch or an earlier one remain (last is 0).
 	//   - It is the current epoch, which exists even before its first record.
-	got.LeaderEpoch = catalog.LeaderEpoch(last)
+	got.LeaderEpoch = handler.LeaderEpoch(last)
 	got.EndOffset = int64(end)
 	if last == 0 || requested.LeaderEpoch == current {
 		got.LeaderEpoch = requested.LeaderEpoch

@@ -12,9 +12,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -136,7 +135,7 @@ func (h *recordHandler) fetch(_ context.Context, c *conn, r kmsg.Request) buildR
 		recordHandler: h,
 		conn:          c,
 		req:           r.(*kmsg.FetchRequest),
-		fetcher:       broker.Fetcher{Client: sanitize.UTF8(c.clientID)},
+		fetcher:       broker.Fetcher{Client: handler.ValidUTF8(c.clientID)},
 	}
 	return f.buildResponse
 }
@@ -447,7 +446,7 @@ func isLeaderEpochSet(epoch int32) bool { return epoch != -1 && epoch != 0 }
 // NOT_LEADER_OR_FOLLOWER, even on a follower.
 func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version int16) error {
 	checkEpoch := isLeaderEpochSet(clientEpoch) && replica.Term != 0
-	switch epoch := catalog.LeaderEpoch(replica.Term); {
+	switch epoch := handler.LeaderEpoch(replica.Term); {
 	case replica.Failed && version >= fetchStorageErrorMinVersion:
 		return kerr.KafkaStorageError
 	case checkEpoch && clientEpoch < epoch:
@@ -465,7 +464,7 @@ func checkFetchLeader(replica broker.WatchedReplica, clientEpoch int32, version 
 func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led, r *fetchResult) error {
 	from := raftcore.Offset(r.partition.Offset)
 	epoch := r.partition.LastFetchedEpoch
-	current := catalog.LeaderEpoch(led.Term)
+	current := handler.LeaderEpoch(led.Term)
 	b, err := led.Offsets(ctx)
 	switch {
 	case err != nil:

@@ -12,9 +12,8 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/outgoing"
 )
 
@@ -37,7 +36,7 @@ func fetchErrorCode(err error, version int16) int16 {
 		return kafkaErr.Code
 	}
 
-	switch code := errcode.Of(err); code {
+	switch code := handler.CodeOf(err); code {
 	case kerr.OffsetOutOfRange.Code, kerr.UnknownTopicOrPartition.Code, kerr.TopicAuthorizationFailed.Code,
 		kerr.UnknownServerError.Code:
 		return code
@@ -132,7 +131,7 @@ func (f *activeFetch) responsePartition(r *fetchResult, resp *fetchResponse) kms
 
 	switch {
 	case r.divergence != nil:
-		p.DivergingEpoch.Epoch = catalog.LeaderEpoch(r.divergence.Term)
+		p.DivergingEpoch.Epoch = handler.LeaderEpoch(r.divergence.Term)
 		p.DivergingEpoch.EndOffset = int64(r.divergence.EndOffset)
 	case r.unknownOrDenied && r.errorCode != kerr.InconsistentTopicID.Code,
 		r.errorCode == 0 && f.req.IsolationLevel == isolationReadCommitted:
@@ -161,7 +160,7 @@ func (f *activeFetch) addLeaderHint(
 	}
 
 	p.CurrentLeader.LeaderID = b.NodeID
-	p.CurrentLeader.LeaderEpoch = catalog.LeaderEpoch(leader.Term)
+	p.CurrentLeader.LeaderEpoch = handler.LeaderEpoch(leader.Term)
 	i, listed := slices.BinarySearchFunc(resp.Brokers, b.NodeID, func(e kmsg.FetchResponseBroker, id int32) int {
 		return cmp.Compare(e.NodeID, id)
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // coordinatorElectionTimeout is how long FindCoordinator waits for a coordinator to be elected.
@@ -60,7 +60,7 @@ func (h *metadataHandler) lookUpCoordinator(
 	}
 
 	if err := authorize(ctx, req, key); err != nil {
-		one.ErrorCode, one.ErrorMessage = errcode.ForGroup(err), kmsg.StringPtr(err.Error())
+		one.ErrorCode, one.ErrorMessage = handler.CodeForGroup(err), kmsg.StringPtr(err.Error())
 		return one
 	}
 

@@ -9,9 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // Special values of the timestamp in a ListOffsets request.
@@ -37,9 +35,9 @@ var specialTimestampMinVersions = map[int64]int16{
 const listOffsetsTimeoutMinVersion = 10
 
 var (
-	errRepeatedPartition = errcode.New(kerr.InvalidRequest.Code,
+	errRepeatedPartition = handler.NewError(kerr.InvalidRequest.Code,
 		"the request names the partition more than once")
-	errUnsupportedTimestamp = errcode.New(kerr.UnsupportedVersion.Code,
+	errUnsupportedTimestamp = handler.NewError(kerr.UnsupportedVersion.Code,
 		"this request version does not define the negative timestamp")
 )
 
@@ -50,13 +48,13 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 		defer cancel()
 	}
 
-	topics, repeated := sanitize.MergeRepeatedPartitions(req.Topics,
+	topics, repeated := handler.MergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.ListOffsetsRequestTopic) (string, *[]kmsg.ListOffsetsRequestTopicPartition) {
 			return t.Topic, &t.Partitions
 		},
 		func(p kmsg.ListOffsetsRequestTopicPartition) int32 { return p.Partition })
 
-	var found catalog.PartitionLookupResults
+	var found handler.PartitionLookupResults
 	for i, t := range topics {
 		denied := h.authorizer.AuthorizeTopic(ctx, req, t.Topic)
 		for _, p := range t.Partitions {
@@ -64,7 +62,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 			switch {
 			case denied != nil:
 				found.Add(nil, denied)
-			case repeated[sanitize.MergedPartitionKey{TopicIndex: i, Number: p.Partition}]:
+			case repeated[handler.MergedPartitionKey{TopicIndex: i, Number: p.Partition}]:
 				found.Add(nil, errRepeatedPartition)
 			case p.Timestamp < 0 && (!defined || req.Version < minVersion):
 				found.Add(nil, errUnsupportedTimestamp)
@@ -94,7 +92,7 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 // error.
 func lookUpPartitionOffset(
 	ctx context.Context,
-	lookups *catalog.PartitionLookupResults,
+	lookups *handler.PartitionLookupResults,
 	requested kmsg.ListOffsetsRequestTopicPartition,
 	committedOnly bool,
 ) kmsg.ListOffsetsResponseTopicPartition {
@@ -106,7 +104,7 @@ func lookUpPartitionOffset(
 
 	led, err := lookups.PopResult()
 	if err != nil {
-		got.ErrorCode, _ = errcode.WithMessage(err)
+		got.ErrorCode, _ = handler.CodeWithMessage(err)
 		return got
 	}
 
@@ -129,7 +127,7 @@ func lookUpPartitionOffset(
 	case err != nil && ctx.Err() != nil:
 		got.ErrorCode = kerr.RequestTimedOut.Code
 	default:
-		got.ErrorCode = errcode.Of(err)
+		got.ErrorCode = handler.CodeOf(err)
 	}
 
 	return got
@@ -148,7 +146,7 @@ func lookUpLogStartOrEnd(
 		result.Offset = int64(b.LogStart)
 	}
 
-	result.LeaderEpoch = catalog.LeaderEpoch(led.Term)
+	result.LeaderEpoch = handler.LeaderEpoch(led.Term)
 	return nil
 }
 

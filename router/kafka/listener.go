@@ -5,11 +5,9 @@ import (
 
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/admin"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/groups"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/shareadmin"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sharegroups"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/share"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/txn"
 )
@@ -26,25 +24,25 @@ type listener struct {
 	recordHandler   recordHandler
 	metadataHandler metadataHandler
 	groups          *groups.Handler
-	shareGroups     *sharegroups.Handler
+	shareGroups     *share.Handler
 	admin           admin.Handlers
 	txn             *txn.Handler
-	shareAdmin      *shareadmin.Handler
+	shareAdmin      *share.Admin
 }
 
 // newListener creates the request handlers for the node's Kafka address with the given index.
 func newListener(s *Server, addrIndex int) *listener {
 	b := s.Broker
 	l := &listener{server: s, broker: b}
-	lookup := catalog.NewLookup(b, addrIndex)
-	auth := authz.New(s.AccessGate, b, lookup, l.requiredOpsFor)
+	lookup := handler.NewMetadataLookup(b, addrIndex)
+	auth := handler.NewAuthorizer(s.AccessGate, b, lookup, l.requiredOpsFor)
 	l.stuckClientWatcher = stuckclient.NewWatcher(int32(b.Node()), lookup.AdvertisedAddrs, s.Logger)
 
 	serverConfig := admin.ServerConfig{AutoCreateTopics: s.AutoCreateTopics, DataDir: s.DataDir, UsesTLS: s.TLS != nil}
 	l.admin = admin.NewHandlers(b, auth, lookup, serverConfig, s.Logger)
-	l.shareAdmin = shareadmin.NewHandler(b, auth, lookup, s.shareMembers)
+	l.shareAdmin = share.NewAdmin(b, auth, lookup, s.shareMembers)
 	l.groups = groups.NewHandler(b, auth, lookup, l.shareAdmin)
-	l.shareGroups = sharegroups.NewHandler(b, auth, lookup, s.shareMembers, s.shareSessions)
+	l.shareGroups = share.NewHandler(b, auth, lookup, s.shareMembers, s.shareSessions)
 	l.txn = txn.NewHandler(b, auth)
 
 	l.recordHandler = recordHandler{
@@ -65,7 +63,7 @@ func newListener(s *Server, addrIndex int) *listener {
 	return l
 }
 
-func (l *listener) requiredOpsFor(req kmsg.Request) authz.RequiredOps {
+func (l *listener) requiredOpsFor(req kmsg.Request) handler.RequiredOps {
 	o, _ := l.supportedAPIs.find(req.Key())
 	return o.requiredACLs
 }

@@ -13,9 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/admin"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -23,8 +21,8 @@ import (
 // coordinators.
 type metadataHandler struct {
 	broker           *broker.Direct
-	authorizer       *authz.Authorizer
-	metadataLookup   *catalog.Lookup
+	authorizer       *handler.Authorizer
+	metadataLookup   *handler.MetadataLookup
 	topicHandler     *admin.TopicHandler // auto-creates missing topics
 	autoCreateTopics bool
 }
@@ -154,7 +152,7 @@ func (h *metadataHandler) describeMissingTopic(
 	got := kmsg.NewMetadataResponseTopic()
 	got.Topic = want.Topic
 	got.TopicID = want.TopicID
-	got.ErrorCode, _ = errcode.WithMessage(err)
+	got.ErrorCode, _ = handler.CodeWithMessage(err)
 
 	// NoLeader means that this node's metadata may be stale. Return LEADER_NOT_AVAILABLE instead of
 	// the usual NOT_LEADER_OR_FOLLOWER, because librdkafka would treat the latter as a permanent
@@ -162,7 +160,7 @@ func (h *metadataHandler) describeMissingTopic(
 	if reason.FromError(err) == reason.NoLeader {
 		got.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
-	if _, denied := errcode.ForAuthorization(err); denied || want.Topic == nil {
+	if _, denied := handler.CodeForAuthorization(err); denied || want.Topic == nil {
 		return got
 	}
 
@@ -173,7 +171,7 @@ func (h *metadataHandler) describeMissingTopic(
 		got.ErrorCode = kerr.InvalidTopicException.Code
 	}
 
-	got.IsInternal = slices.Contains(catalog.KafkaInternalTopics, name)
+	got.IsInternal = slices.Contains(handler.KafkaInternalTopics, name)
 	if includeOperations {
 		got.AuthorizedOperations = h.authorizer.AuthorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: name})
 	}
@@ -226,7 +224,7 @@ func (h *metadataHandler) describePartition(
 	p := kmsg.NewMetadataResponseTopicPartition()
 	p.Partition = number
 	p.Leader = -1
-	p.LeaderEpoch = catalog.LeaderEpoch(v.Term)
+	p.LeaderEpoch = handler.LeaderEpoch(v.Term)
 
 	if brokers.isAvailable(int32(v.Node)) {
 		p.Leader = int32(v.Node)

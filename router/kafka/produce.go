@@ -16,9 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/txn"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -26,8 +24,8 @@ import (
 // recordHandler serves the requests that write, read and delete records, and look up offsets.
 type recordHandler struct {
 	broker         *broker.Direct
-	authorizer     *authz.Authorizer
-	metadataLookup *catalog.Lookup
+	authorizer     *handler.Authorizer
+	metadataLookup *handler.MetadataLookup
 
 	replicaSelector broker.ReplicaSelector
 }
@@ -53,12 +51,12 @@ const (
 )
 
 var (
-	errTransactionsNotEnabled = errcode.New(kerr.TransactionalIDAuthorizationFailed.Code,
+	errTransactionsNotEnabled = handler.NewError(kerr.TransactionalIDAuthorizationFailed.Code,
 		transaction.ErrNotEnabled.Error())
-	errNoTransactionalID = errcode.New(kerr.TransactionalIDAuthorizationFailed.Code,
+	errNoTransactionalID = handler.NewError(kerr.TransactionalIDAuthorizationFailed.Code,
 		"the request has a transactional batch, but no transactional ID")
-	errInvalidTransactionalID = errcode.New(kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error())
-	errProduceUnknownTopicID  = errcode.New(kerr.UnknownTopicID.Code, "no topic has this ID")
+	errInvalidTransactionalID = handler.NewError(kerr.InvalidRequest.Code, transaction.ErrInvalidID.Error())
+	errProduceUnknownTopicID  = handler.NewError(kerr.UnknownTopicID.Code, "no topic has this ID")
 )
 
 // produceTimeout returns how long to wait for an append. An append that has not completed by then
@@ -126,7 +124,7 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 
 		resp := kmsg.NewPtrProduceResponse()
 		failed := false
-		messages := errcode.MessageLimiter{}
+		messages := handler.MessageLimiter{}
 		for _, pending := range started {
 			t := kmsg.NewProduceResponseTopic()
 			t.Topic = pending.key.name
@@ -276,7 +274,7 @@ func (h *recordHandler) inspectBatchHeader(
 
 // awaitResult waits for the append to complete and returns the partition's response entry.
 func (b *pendingProduceBatch) awaitResult(
-	ctx context.Context, messages *errcode.MessageLimiter,
+	ctx context.Context, messages *handler.MessageLimiter,
 ) kmsg.ProduceResponseTopicPartition {
 	p := kmsg.NewProduceResponseTopicPartition()
 	p.Partition = b.partition
@@ -372,7 +370,7 @@ func (h *recordHandler) addProduceLeaderHint(
 	}
 
 	p.CurrentLeader.LeaderID = addr.NodeID
-	p.CurrentLeader.LeaderEpoch = catalog.LeaderEpoch(leader.Term)
+	p.CurrentLeader.LeaderEpoch = handler.LeaderEpoch(leader.Term)
 	if !slices.ContainsFunc(resp.Brokers, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == addr.NodeID }) {
 		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{
 			NodeID: addr.NodeID,

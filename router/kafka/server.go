@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/fetchsession"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sharegroups"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/share"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/guard"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
@@ -65,8 +65,8 @@ type Server struct {
 	goroutines sync.WaitGroup
 
 	fetchSessions  *fetchsession.Cache
-	shareMembers   *sharegroups.Members
-	shareSessions  *sharegroups.Sessions
+	shareMembers   *share.Members
+	shareSessions  *share.Sessions
 	redirectBudget redirect.Budget
 	// lastConnID is the ID of the newest connection on any listener. IDs are assigned in increasing
 	// order.
@@ -85,8 +85,8 @@ func NewServer(cfg Config) *Server {
 	// All fetch sessions together may use as much memory as the request size limit, which scales
 	// with --memory. The same holds for share group members, and for share sessions.
 	s.fetchSessions = fetchsession.NewCache(cfg.Broker.RequestBytesMax())
-	s.shareMembers = sharegroups.NewMembers(cfg.Broker.RequestBytesMax())
-	s.shareSessions = sharegroups.NewSessions(cfg.Broker.Queues(), cfg.Broker.RequestBytesMax())
+	s.shareMembers = share.NewMembers(cfg.Broker.RequestBytesMax())
+	s.shareSessions = share.NewSessions(cfg.Broker.Queues(), cfg.Broker.RequestBytesMax())
 
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.startTrackedGoroutine(s.closeExpiredLoginsLoop)

@@ -31,7 +31,7 @@ func (c *conn) closeShareSessions() {
 	c.listener.server.shareSessions.CloseConn(c, ending)
 }
 
-// ReserveResponse implements sharegroups.Conn.
+// ReserveResponse implements share.Conn.
 func (c *conn) ReserveResponse(ctx context.Context, bytes int) error {
 	if c.reservedResponseBytes >= bytes {
 		return nil
@@ -39,13 +39,13 @@ func (c *conn) ReserveResponse(ctx context.Context, bytes int) error {
 	return c.reserveResponseBytes(ctx, bytes-c.reservedResponseBytes)
 }
 
-// ThrottleReads implements sharegroups.Conn.
+// ThrottleReads implements share.Conn.
 func (c *conn) ThrottleReads(wait time.Duration) int32 {
 	return millisUntil(c.throttleForFetchQuota(wait))
 }
 
-// ReleasesOnClose implements sharegroups.Conn.
+// ReleasesOnClose implements share.Conn.
 func (c *conn) ReleasesOnClose() bool { return c.clientLibrary() == franzGoLibrary }
 
-// FetchesFromAllNodes implements sharegroups.Conn.
+// FetchesFromAllNodes implements share.Conn.
 func (c *conn) FetchesFromAllNodes() bool { return c.clientLibrary() == javaLibrary }

@@ -19,8 +19,8 @@ var importsAllowedInAllTests = splitWords("test/testkit test/testkit/zstdinit te
 // kafkaFeatureImports lists what every package of Kafka request handlers may import. These packages
 // must not import each other.
 const kafkaFeatureImports = "proto/... raftcore/... router/access router/broker router/internal/audit " +
-	"router/reason router/kafka/internal/auditlog router/kafka/internal/authz router/kafka/internal/catalog " +
-	"router/kafka/internal/errcode router/kafka/internal/sanitize"
+	"router/reason router/kafka/internal/handler router/kafka/internal/handler router/kafka/internal/handler " +
+	"router/kafka/internal/handler router/kafka/internal/handler"
 
 var importRules = []importRule{
 	{packagePattern: "proto/...", allowedImports: "proto/..."},
@@ -168,57 +168,57 @@ var importRules = []importRule{
 	{
 		packagePattern: "router/internal/admin",
 		allowedImports: "actors internal/quote router/access router/dispatch router/internal/audit " +
-			"router/internal/clienterr router/internal/flow router/internal/health " +
-			"router/internal/inspect router/internal/operation router/internal/routing router/reason " +
+			"router/internal/request router/internal/flow router/internal/health " +
+			"router/internal/inspect router/internal/request router/internal/request router/reason " +
 			"router/internal/mirrors router/outcome router/settings raftcore/... proto/...",
 	},
 	{
-		packagePattern: "router/internal/clienterr",
+		packagePattern: "router/internal/request",
 		allowedImports: "actors router/access router/dispatch router/outcome router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/consumergroups",
-		allowedImports: "actors router/access router/dispatch router/internal/clienterr router/internal/lag " +
-			"router/internal/operation router/internal/routing router/reason transport/guard " +
+		allowedImports: "actors router/access router/dispatch router/internal/request router/internal/lag " +
+			"router/internal/request router/internal/request router/reason transport/guard " +
 			"router/internal/mirrors raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/mirrors",
-		allowedImports: "internal/topicdefaults router/dispatch router/internal/clienterr router/internal/health " +
-			"router/internal/operation router/internal/routing router/reason raftcore/... proto/...",
+		allowedImports: "internal/topicdefaults router/dispatch router/internal/request router/internal/health " +
+			"router/internal/request router/internal/request router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/queues",
-		allowedImports: "actors router/access router/dispatch router/internal/clienterr router/internal/operation " +
-			"router/internal/flow router/internal/routing router/reason raftcore/... proto/...",
+		allowedImports: "actors router/access router/dispatch router/internal/request router/internal/request " +
+			"router/internal/flow router/internal/request router/reason raftcore/... proto/...",
 	},
 	{
-		packagePattern: "router/internal/queueadmin",
-		allowedImports: "router/access router/dispatch router/internal/clienterr router/internal/consumergroups " +
-			"router/internal/health router/internal/operation router/internal/queues router/internal/routing " +
+		packagePattern: "router/internal/queues",
+		allowedImports: "router/access router/dispatch router/internal/request router/internal/consumergroups " +
+			"router/internal/health router/internal/request router/internal/queues router/internal/request " +
 			"router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/inspect",
-		allowedImports: "actors raftcore/insync router/access router/dispatch router/internal/clienterr " +
-			"router/internal/health router/internal/lag router/internal/operation " +
-			"router/internal/routing router/reason raftcore/... proto/...",
+		allowedImports: "actors raftcore/insync router/access router/dispatch router/internal/request " +
+			"router/internal/health router/internal/lag router/internal/request " +
+			"router/internal/request router/reason raftcore/... proto/...",
 	},
 	{
-		packagePattern: "router/internal/operation",
-		allowedImports: "actors router/access router/dispatch router/internal/audit router/internal/clienterr " +
-			"router/internal/flow router/internal/routing router/outcome router/reason raftcore/... " +
+		packagePattern: "router/internal/request",
+		allowedImports: "actors router/access router/dispatch router/internal/audit router/internal/request " +
+			"router/internal/flow router/internal/request router/outcome router/reason raftcore/... " +
 			"proto/...",
 	},
 	{
-		packagePattern: "router/internal/routing",
-		allowedImports: "actors router/access router/dispatch router/internal/audit router/internal/clienterr " +
+		packagePattern: "router/internal/request",
+		allowedImports: "actors router/access router/dispatch router/internal/audit router/internal/request " +
 			"router/internal/rpcs router/outcome router/reason raftcore/... proto/...",
 	},
 	{
 		packagePattern: "router/internal/transactions",
-		allowedImports: "actors router/access router/dispatch router/internal/clienterr " +
-			"router/internal/consumergroups router/internal/operation router/internal/routing " +
+		allowedImports: "actors router/access router/dispatch router/internal/request " +
+			"router/internal/consumergroups router/internal/request router/internal/request " +
 			"router/reason raftcore/... proto/...",
 	},
 	{
@@ -253,37 +253,37 @@ var importRules = []importRule{
 		allowedImports: kafkaFeatureImports + " transport/guard",
 	},
 	{
-		packagePattern: "router/kafka/internal/sharegroups",
-		allowedImports: kafkaFeatureImports + " router/internal/clienterr transport/guard",
+		packagePattern: "router/kafka/internal/share",
+		allowedImports: kafkaFeatureImports + " router/internal/request transport/guard",
 	},
 	// Package shareadmin is the exception: it reads the member table of package sharegroups.
 	{
-		packagePattern: "router/kafka/internal/shareadmin",
-		allowedImports: kafkaFeatureImports + " router/kafka/internal/sharegroups",
+		packagePattern: "router/kafka/internal/share",
+		allowedImports: kafkaFeatureImports + " router/kafka/internal/share",
 	},
 	{
 		packagePattern: "router/kafka/internal/txn",
 		allowedImports: kafkaFeatureImports + " actors router/outcome",
 	},
 	{
-		packagePattern: "router/kafka/internal/auditlog",
-		allowedImports: "raftcore/... router/access router/internal/audit router/kafka/internal/catalog",
+		packagePattern: "router/kafka/internal/handler",
+		allowedImports: "raftcore/... router/access router/internal/audit router/kafka/internal/handler",
 	},
 	{
-		packagePattern: "router/kafka/internal/authz",
-		allowedImports: "proto/... raftcore/... router/access router/broker router/kafka/internal/catalog " +
-			"router/kafka/internal/errcode",
+		packagePattern: "router/kafka/internal/handler",
+		allowedImports: "proto/... raftcore/... router/access router/broker router/kafka/internal/handler " +
+			"router/kafka/internal/handler",
 	},
 	{
-		packagePattern: "router/kafka/internal/catalog",
+		packagePattern: "router/kafka/internal/handler",
 		allowedImports: "proto/... raftcore/... internal/topicdefaults router/broker router/settings " +
-			"router/kafka/internal/errcode",
+			"router/kafka/internal/handler",
 	},
 	{
-		packagePattern: "router/kafka/internal/errcode",
-		allowedImports: "raftcore/... router/access router/outcome router/reason router/kafka/internal/sanitize",
+		packagePattern: "router/kafka/internal/handler",
+		allowedImports: "raftcore/... router/access router/outcome router/reason router/kafka/internal/handler",
 	},
-	{packagePattern: "router/kafka/internal/sanitize", allowedImports: ""},
+	{packagePattern: "router/kafka/internal/handler", allowedImports: ""},
 	{packagePattern: "router/kafka/internal/redirect", allowedImports: ""},
 	{packagePattern: "router/kafka/internal/stuckclient", allowedImports: ""},
 	{

@@ -14,10 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // AccessAdmin manages users, ACLs and quotas.
@@ -30,7 +28,7 @@ func (s *AccessAdmin) commitAccessChange(
 	ctx context.Context, h *dispatch.Hosted, build func(*metadata.Access) (*metav1.ChangeAccess, error),
 ) (*metadata.Access, error) {
 	if !s.deps.Backend.Version().Has(raftcore.FeatureAccessControl) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
 
 	for {
@@ -48,16 +46,16 @@ func (s *AccessAdmin) commitAccessChange(
 		}
 		if slices.ContainsFunc(c.GetRules(), (*metav1.Rule).GetHostIsRange) &&
 			!s.deps.Backend.Version().Has(raftcore.FeatureACLHostRanges) {
-			return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
+			return nil, request.NeedsUpgrade(s.deps.Backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
 		}
 		if slices.ContainsFunc(c.GetRules(), isTransactionalIDRule) &&
 			!s.deps.Backend.Version().Has(raftcore.FeatureTransactions) {
-			return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameTransactionalIDACLs,
+			return nil, request.NeedsUpgrade(s.deps.Backend, featureNameTransactionalIDACLs,
 				raftcore.FeatureTransactions)
 		}
 		if slices.ContainsFunc(c.GetRules(), isSubjectRule) &&
 			!s.deps.Backend.Version().Has(raftcore.FeatureSubjectACLs) {
-			return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
+			return nil, request.NeedsUpgrade(s.deps.Backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
 		}
 
 		revision := before.Revision()
@@ -88,7 +86,7 @@ func (s *AccessAdmin) commitAccessChange(
 // waits until this node has applied that revision. Otherwise a login right after the change could
 // be rejected.
 func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() (revision uint64, err error)) error {
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	before := s.deps.Backend.Table().Meta.Access().Revision()
@@ -121,15 +119,15 @@ func runAccessChangeOnLeader[T any](
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	// Every node must support access control, because a metadata leader on an older build lacks
 	// this RPC.
 	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAccessControl) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown,
 		req, serveLocally)
 }
 
@@ -143,10 +141,10 @@ func runAccessQueryOnLeader[T any](
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	if resp, ok := routing.QueryMetadataLeader[T](ctx, s.deps.Routes, req); ok {
+	if resp, ok := request.QueryMetadataLeader[T](ctx, s.deps.Routes, req); ok {
 		return resp, nil
 	}
 	return serveLocally(s.deps.Backend.Table().Meta.Access()), nil
@@ -155,5 +153,5 @@ func runAccessQueryOnLeader[T any](
 // AuthorizeTopic checks whether the caller in ctx may perform op on a topic. A topic that the
 // caller may not describe is reported as unknown.
 func (s *AccessAdmin) AuthorizeTopic(ctx context.Context, op acl.Operation, topicID uint64) error {
-	return operation.AuthorizeTopic(ctx, s.deps.Deps, op, topicID)
+	return request.AuthorizeTopic(ctx, s.deps.Deps, op, topicID)
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -71,7 +70,7 @@ func (s *AccessAdmin) ChangeRules(
 // Call it before forwarding the request. The metadata leader may run an older build that lacks this
 // check.
 func normalizeNewACLs(
-	backend operation.Backend, list []*multiraftv1.AccessRule,
+	backend request.Backend, list []*multiraftv1.AccessRule,
 ) (all []*multiraftv1.AccessRule, err error) {
 	known, _ := backend.Table().Meta.KnownByAll()
 	for _, wanted := range list {
@@ -84,17 +83,17 @@ func normalizeNewACLs(
 		if !wanted.GetVerbatim() || wanted.GetHostIsRange() {
 			rule, err = metadata.NormalizeNewRule(rule)
 			if err != nil {
-				return nil, clienterr.Classify(err, nil)
+				return nil, request.ClassifyError(err, nil)
 			}
 		}
 
 		switch {
 		case rule.Kind == acl.TransactionalID && !known.Has(raftcore.FeatureTransactions):
-			return nil, clienterr.NeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
+			return nil, request.NeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
 		case rule.Kind == acl.Subject && !known.Has(raftcore.FeatureSubjectACLs):
-			return nil, clienterr.NeedsUpgrade(backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
+			return nil, request.NeedsUpgrade(backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
 		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
-			return nil, clienterr.NeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
+			return nil, request.NeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
 		// Older builds stored ACLs with CIDR ranges, but such ACLs had no effect. Restoring one
 		// from a backup would now grant access by accident. An older mrctl does not set
 		// host_is_range when it restores, so require that flag.
@@ -278,7 +277,7 @@ func parseACL(r *multiraftv1.AccessRule) (*metav1.Rule, error) {
 	made := metadata.RuleToProto(rule)
 	made.HostIsRange = r.GetHostIsRange()
 	if err := metadata.ValidateRule(made); err != nil {
-		return nil, clienterr.Classify(err, nil)
+		return nil, request.ClassifyError(err, nil)
 	}
 	return made, nil
 }

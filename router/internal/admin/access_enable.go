@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -59,13 +59,13 @@ func (s *AccessAdmin) setAuthenticationRequired(
 	// ignore the AuthenticationRequired field, and would read the request as one to turn
 	// authorization on or off.
 	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(feature) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameRequiredAuthentication, feature)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRequiredAuthentication, feature)
 	}
 
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetAuthorizationResponse, error) {
 			if !s.deps.Backend.Version().Has(feature) {
-				return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameRequiredAuthentication, feature)
+				return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRequiredAuthentication, feature)
 			}
 
 			_, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (_ *metav1.ChangeAccess, err error) {
@@ -107,7 +107,7 @@ func (s *AccessAdmin) bootstrapAuthorization(
 	ctx context.Context, h *dispatch.Hosted, firstUser *multiraftv1.CreateUserRequest,
 ) error {
 	if !s.deps.Backend.Version().Has(raftcore.FeatureAccessControl) {
-		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
+		return request.NeedsUpgrade(s.deps.Backend, featureNameAccessControl, raftcore.FeatureAccessControl)
 	}
 
 	c := &metav1.ChangeAccess{Revision: new(uint64), Authorization: new(bool)}

@@ -7,12 +7,12 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // Deps holds the components that the admin operations use.
 type Deps struct {
-	*operation.Deps
+	*request.Deps
 	Status *inspect.Collector
 	Limits AppendLimits
 	Logs   PartitionLogs

@@ -12,9 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -34,7 +32,7 @@ func (s *PackAdmin) FindCorruptPack(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	from := raftcore.Offset(req.GetFromOffset())
@@ -48,7 +46,7 @@ func (s *PackAdmin) FindCorruptPack(
 	}
 
 	if !req.GetLocal() {
-		return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostSafeToRetry, req,
+		return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
 			func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FindCorruptPackResponse, error) {
 				err := s.deps.Logs.AwaitLinearizable(ctx, h)
 				if err != nil {
@@ -64,7 +62,7 @@ func (s *PackAdmin) FindCorruptPack(
 	}
 
 	resp, err := s.searchPacks(h, from, 1)
-	return resp, clienterr.From(s.deps.Backend, err)
+	return resp, request.ClientError(s.deps.Backend, err)
 }
 
 // searchPacks reads up to packsMax packs of a local replica, and stops at the first corrupt one.
@@ -128,7 +126,7 @@ func (s *PackAdmin) DropCorruptPack(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	g, err := (&PlacementAdmin{s.deps}).lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
@@ -136,7 +134,7 @@ func (s *PackAdmin) DropCorruptPack(
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (_ *multiraftv1.DropCorruptPackResponse, err error) {
 			resp := new(multiraftv1.DropCorruptPackResponse)
 			decided := s.deps.CallTracker.PollUntil(ctx, func() bool {
@@ -249,7 +247,7 @@ func prepareDrop(
 func (s *PackAdmin) checkLostOnPeers(
 	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.DropCorruptPackRequest, pack *multiraftv1.CorruptPack,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()
 
 	status := h.Board.Load()
@@ -270,15 +268,16 @@ func (s *PackAdmin) checkLostOnPeers(
 			continue
 		}
 
-		peer, err := routing.ForwardToNode[multiraftv1.FindCorruptPackResponse](
-			ctx, s.deps.Routes, routing.RequestOrigin{}, n, routing.ConnLostSafeToRetry, query)
+		peer, err := request.ForwardToNode[multiraftv1.FindCorruptPackResponse](
+			ctx, s.deps.Routes, request.Origin{}, n, request.ConnLostSafeToRetry, query)
 		if err != nil {
 			return reason.Errorf(reason.PackNotLost,
 				"node %d may have an intact copy of the pack, but cannot be checked (%v); "+
 					"start or upgrade the node, or remove its replica with mrctl partition move", n, err)
 		}
 
-		// A replica that is being added cannot get past the corrupt pack, so it must not block the drop.
+		// A replica that is being added cannot get past the corrupt pack, so it must not block the
+		// drop.
 		neverHadRecords := !slices.Contains(established, n) && peer.GetHighWatermark() <= pack.GetFirstOffset()
 		if peer.GetPack().GetRaftIndex() != pack.GetRaftIndex() && !neverHadRecords {
 			return reason.Errorf(reason.PackNotLost,

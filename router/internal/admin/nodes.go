@@ -9,10 +9,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -34,7 +32,7 @@ func (s *NodeAdmin) RegisterNode(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	node := &metav1.Node{
@@ -50,10 +48,10 @@ func (s *NodeAdmin) RegisterNode(
 	}
 
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
-		return nil, clienterr.From(s.deps.Backend, err)
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.RegisterNodeResponse, error) {
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_RegisterNode{
@@ -112,7 +110,7 @@ func (s *NodeAdmin) JoinNode(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	for _, f := range []struct{ name, value string }{
@@ -125,10 +123,10 @@ func (s *NodeAdmin) JoinNode(
 
 	// Validate before proposing, to keep invalid commands out of the metadata log.
 	if err := metadata.ValidateNodeFields(nodeFromJoinRequest(req)); err != nil {
-		return nil, clienterr.From(s.deps.Backend, err)
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.JoinNodeResponse, error) {
 			return s.handleJoinAsLeader(ctx, h, req)
 		})
@@ -202,7 +200,7 @@ func (s *NodeAdmin) persistMetadataVoters(ctx context.Context, h *dispatch.Hoste
 			"the voters of the metadata Raft group are changing or not known yet; retry shortly")
 	}
 
-	_, err := s.deps.Proposer.ProposeCommand(routing.AsHousekeeping(ctx), h, &metav1.Command{
+	_, err := s.deps.Proposer.ProposeCommand(request.AsHousekeeping(ctx), h, &metav1.Command{
 		Command: &metav1.Command_SetTarget{
 			SetTarget: &metav1.SetTarget{
 				GroupId: uint64(raftcore.MetadataGroup),

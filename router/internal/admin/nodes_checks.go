@@ -10,13 +10,13 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // DrainProgress returns what is left on node n. b must be the metadata leader. status is the
 // response of node n, or nil if n is down.
-func DrainProgress(b operation.Backend, n raftcore.NodeID,
+func DrainProgress(b request.Backend, n raftcore.NodeID,
 	status *multiraftv1.NodeStatusResponse) *multiraftv1.DrainNodeResponse {
 	use := useOfNode(b.Table(), n)
 	resp := &multiraftv1.DrainNodeResponse{
@@ -44,7 +44,7 @@ func DrainProgress(b operation.Backend, n raftcore.NodeID,
 // CheckNodeRemoval returns an error if the metadata leader b must not propose c. The state machine
 // checks c again, but it does not know the actual voters of the metadata Raft group, and it
 // overlooks coordinators before raftcore.FeatureFullRemovalCheck.
-func CheckNodeRemoval(b operation.Backend, c *metav1.RemoveNode) error {
+func CheckNodeRemoval(b request.Backend, c *metav1.RemoveNode) error {
 	t := b.Table()
 	n := raftcore.NodeID(c.GetNodeId())
 	if _, member := t.Meta.Node(n); !member {

@@ -2,7 +2,7 @@ package admin
 
 import (
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // PlacementAdmin moves replicas and leadership between nodes.
@@ -12,10 +12,10 @@ func (s *PlacementAdmin) lookupPartitionRaftGroup(topic string, partition uint32
 	table := s.deps.Backend.Table()
 	t, ok := table.Meta.TopicByName(topic)
 	if !ok {
-		return 0, clienterr.UnknownTopic(table, "no topic named %.80q", topic)
+		return 0, request.UnknownTopic(table, "no topic named %.80q", topic)
 	}
 	if int64(partition) >= int64(len(t.GetPartitions())) {
-		return 0, clienterr.UnknownPartition(t, partition)
+		return 0, request.UnknownPartition(t, partition)
 	}
 	return raftcore.GroupID(t.GetPartitions()[partition].GetGroupId()), nil
 }

@@ -11,9 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/outcome"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -27,15 +25,15 @@ func (s *PlacementAdmin) TransferLeader(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	g, err := s.lookupPartitionRaftGroup(req.GetTopic(), req.GetPartition())
 	if err != nil {
-		return nil, clienterr.From(s.deps.Backend, err)
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))
 			return &multiraftv1.TransferLeaderResponse{Leader: uint64(to)}, mapIncompleteTransfer(err)
@@ -97,7 +95,7 @@ func (s *PlacementAdmin) transferLocalLeadership(
 		audit.SetChangedNothing(ctx, true)
 		return to, nil // this node is already the leader
 	}
-	return operation.CallReplica(ctx, s.deps.Deps, h.Group, func(reply func(raftcore.NodeID, error)) actors.Request {
+	return request.CallReplica(ctx, s.deps.Deps, h.Group, func(reply func(raftcore.NodeID, error)) actors.Request {
 		return &actors.TransferLeadership{ToNode: to, Reply: leaderTransferReply(reply)}
 	})
 }

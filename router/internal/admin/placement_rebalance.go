@@ -14,10 +14,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -44,12 +42,12 @@ func (s *PlacementAdmin) DescribeRebalancing(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	if resp, ok, err := routing.ForwardStatusQueryToLeader[multiraftv1.DescribeRebalancingResponse](ctx, s.deps.Routes,
+	if resp, ok, err := request.ForwardStatusQueryToLeader[multiraftv1.DescribeRebalancingResponse](ctx, s.deps.Routes,
 		req); ok || err != nil {
-		return resp, clienterr.From(s.deps.Backend, err)
+		return resp, request.ClientError(s.deps.Backend, err)
 	}
 	if !s.deps.Backend.Version().Has(raftcore.FeatureRebalancing) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
 
 	meta := s.deps.Backend.Table().Meta
@@ -126,17 +124,17 @@ func runRebalancingRequest[T any](
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureRebalancing) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
 			if !s.deps.Backend.Version().Has(raftcore.FeatureRebalancing) {
-				return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
+				return nil, request.NeedsUpgrade(s.deps.Backend, featureNameRebalancing, raftcore.FeatureRebalancing)
 			}
 			return change(ctx, h)
 		})

@@ -10,10 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -33,11 +31,11 @@ func (s *TopicAdmin) CreateTopic(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if err := metadata.ValidateTopic(req.GetName(), req.GetPartitions(), req.GetReplicas()); err != nil {
-		return nil, clienterr.From(s.deps.Backend, err)
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 	if n := len(req.GetRequestId()); n != metadata.RequestIDBytes {
 		return nil, reason.InvalidField("request_id", "the request ID has %d bytes, but must have exactly %d bytes",
@@ -55,7 +53,7 @@ func (s *TopicAdmin) CreateTopic(
 		}
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CreateTopicResponse, error) {
 			return s.createTopicAsLeader(ctx, h, req)
 		})
@@ -85,7 +83,7 @@ func (s *TopicAdmin) createTopicAsLeader(
 		return nil, err
 	}
 	if len(req.GetFirstOffsets()) > 0 && !s.deps.Backend.Version().Has(raftcore.FeatureNonzeroFirstOffset) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameCustomStartOffsets,
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameCustomStartOffsets,
 			raftcore.FeatureNonzeroFirstOffset)
 	}
 
@@ -129,9 +127,9 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	case req.GetCompacting() && !s.deps.Backend.Version().Has(raftcore.FeatureCompaction):
 		// Do not propose the command. Nodes on older builds would ignore the compaction field and
 		// create a topic without compaction.
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, "log compaction", raftcore.FeatureCompaction)
+		return nil, request.NeedsUpgrade(s.deps.Backend, "log compaction", raftcore.FeatureCompaction)
 	case !s.deps.Backend.Version().Has(raftcore.FeatureTopicSettings):
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 
 	config, _, err := applyTopicSettingChanges(s.deps, config, req.GetReplicas(),
@@ -238,11 +236,11 @@ func (s *TopicAdmin) ListTopics(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if req.GetRequireLeader() {
-		return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
+		return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 			func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTopicsResponse, error) {
 				if err := s.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
 					return nil, err
@@ -252,7 +250,7 @@ func (s *TopicAdmin) ListTopics(
 			})
 	}
 
-	if resp, ok := routing.QueryMetadataLeader[multiraftv1.ListTopicsResponse](ctx, s.deps.Routes, req); ok {
+	if resp, ok := request.QueryMetadataLeader[multiraftv1.ListTopicsResponse](ctx, s.deps.Routes, req); ok {
 		return resp, nil
 	}
 	return s.listLocalTopics(), nil
@@ -284,7 +282,7 @@ func (s *TopicAdmin) AddPartitions(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if err := s.checkAssignmentsBeforeForwarding(req.GetAssignments()); err != nil {
@@ -294,10 +292,10 @@ func (s *TopicAdmin) AddPartitions(
 	// Every node must support adding partitions, because a metadata leader on an older build lacks
 	// this RPC.
 	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAddPartitions) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AddPartitionsResponse, error) {
 			return s.addPartitionsAsLeader(ctx, h, req)
 		})
@@ -311,7 +309,7 @@ func (s *TopicAdmin) addPartitionsAsLeader(
 		return nil, err
 	}
 	if !s.deps.Backend.Version().Has(raftcore.FeatureAddPartitions) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAddPartitions, raftcore.FeatureAddPartitions)
 	}
 	if err := s.checkAssignmentsSupported(req.GetAssignments(), s.deps.Backend.Version()); err != nil {
 		return nil, err
@@ -380,7 +378,7 @@ func topicIDOf(table *dispatch.Table, req topicNameOrID) (uint64, error) {
 
 	t, ok := table.Meta.TopicByName(req.GetName())
 	if !ok {
-		return 0, clienterr.UnknownTopic(table, "no topic named %.80q", req.GetName())
+		return 0, request.UnknownTopic(table, "no topic named %.80q", req.GetName())
 	}
 	return t.GetTopicId(), nil
 }

@@ -18,10 +18,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/health"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -98,7 +96,7 @@ func (s *TopicAdmin) AlterTopic(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if req.RetentionMs == nil && req.RetentionBytes == nil && req.Replicas == nil && req.Compacting == nil &&
@@ -111,7 +109,7 @@ func (s *TopicAdmin) AlterTopic(
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterTopicResponse, error) {
 			return s.alterTopicAsLeader(ctx, h, req)
 		})
@@ -125,11 +123,11 @@ func (s *TopicAdmin) alterTopicAsLeader(
 		return nil, err
 	}
 	if req.Replicas != nil && !s.deps.Backend.Version().Has(raftcore.FeatureAlterReplicationFactor) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAlterReplication,
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameAlterReplication,
 			raftcore.FeatureAlterReplicationFactor)
 	}
 	if req.Compacting != nil && !s.deps.Backend.Version().Has(raftcore.FeatureCompaction) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, "log compaction", raftcore.FeatureCompaction)
+		return nil, request.NeedsUpgrade(s.deps.Backend, "log compaction", raftcore.FeatureCompaction)
 	}
 
 	change, err := s.buildAlterCommand(id, req)
@@ -209,7 +207,7 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	}
 
 	if len(req.GetSettings()) > 0 && !s.deps.Backend.Version().Has(raftcore.FeatureTopicSettings) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 
 	before := topic.GetConfig()
@@ -252,7 +250,7 @@ func checkPolicyAllowsRetention(c *metav1.TopicConfig, millis, bytes int64) erro
 // the new settings as soon as its node has applied the change.
 func (s *TopicAdmin) reloadSettingsOnLeaders(ctx context.Context, topic *metav1.Topic) error {
 	// Reset the forwarding hop count, because the requests to the leaders originate on this node.
-	own := routing.WithOrigin(ctx, routing.RequestOrigin{})
+	own := request.WithOrigin(ctx, request.Origin{})
 	ctx, cancel := context.WithTimeout(own, settingsReloadTimeout)
 	defer cancel()
 

@@ -7,7 +7,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -20,7 +20,7 @@ func (s *TopicAdmin) checkAssignmentsSupported(all Assignments, v raftcore.Versi
 		return nil
 	}
 
-	return clienterr.NeedsUpgrade(s.deps.Backend, "a replica assignment", raftcore.FeatureReplicaAssignment)
+	return request.NeedsUpgrade(s.deps.Backend, "a replica assignment", raftcore.FeatureReplicaAssignment)
 }
 
 // checkAssignmentsBeforeForwarding bounds the size of the assignments. It also requires every

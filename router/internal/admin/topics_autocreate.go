@@ -9,9 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -22,9 +20,9 @@ const featureNameAutoCreateBlocklist = "blocking and unblocking topic auto-creat
 
 // checkBlocklistSupported returns an error unless every node's build supports blocking topic
 // auto-creation. Without this check, a request could reach a metadata leader that lacks the RPC.
-func checkBlocklistSupported(core operation.Backend) error {
+func checkBlocklistSupported(core request.Backend) error {
 	if known, _ := core.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureAutoCreateBlocklist) {
-		return clienterr.NeedsUpgrade(core, featureNameAutoCreateBlocklist, raftcore.FeatureAutoCreateBlocklist)
+		return request.NeedsUpgrade(core, featureNameAutoCreateBlocklist, raftcore.FeatureAutoCreateBlocklist)
 	}
 	return nil
 }
@@ -35,7 +33,7 @@ func (s *TopicAdmin) proposeBlocklistChange(
 	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
 ) (raftcore.Outcome, error) {
 	if !s.deps.Backend.Version().Has(raftcore.FeatureAutoCreateBlocklist) {
-		return raftcore.Outcome{}, clienterr.NeedsUpgrade(s.deps.Backend, featureNameAutoCreateBlocklist,
+		return raftcore.Outcome{}, request.NeedsUpgrade(s.deps.Backend, featureNameAutoCreateBlocklist,
 			raftcore.FeatureAutoCreateBlocklist)
 	}
 	return s.deps.Proposer.ProposeCommand(ctx, h, c)
@@ -51,7 +49,7 @@ func (s *TopicAdmin) BlockAutoCreate(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	var blocks []*metav1.AutoCreateBlock
@@ -62,13 +60,13 @@ func (s *TopicAdmin) BlockAutoCreate(
 	}
 
 	if err := metadata.ValidateAutoCreateBlocks(blocks); err != nil {
-		return nil, clienterr.From(s.deps.Backend, err)
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 	if err := checkBlocklistSupported(s.deps.Backend); err != nil {
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.BlockAutoCreateResponse, error) {
 			_, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{
 				Command: &metav1.Command_BlockAutoCreate{BlockAutoCreate: &metav1.BlockAutoCreate{Blocks: blocks}},
@@ -97,20 +95,20 @@ func (s *TopicAdmin) UnblockAutoCreate(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if req.GetAll() == (req.GetName() != "") {
 		return nil, reason.InvalidField("name", "the request must set exactly one of the fields name and all")
 	}
 	if err := metadata.ValidateTopicName(req.GetName()); err != nil && !req.GetAll() {
-		return nil, clienterr.From(s.deps.Backend, err)
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 	if err := checkBlocklistSupported(s.deps.Backend); err != nil {
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UnblockAutoCreateResponse, error) {
 			c := &metav1.UnblockAutoCreate{Name: req.GetName(), All: req.GetAll()}
 			o, err := s.proposeBlocklistChange(ctx, h, &metav1.Command{
@@ -151,12 +149,12 @@ func (s *TopicAdmin) ListAutoCreateBlocks(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	// If the query fails, use the local metadata. That is also correct if the metadata leader's
 	// build is too old for this RPC, because no name can be blocked in such a cluster.
-	if resp, ok := routing.QueryMetadataLeader[multiraftv1.ListAutoCreateBlocksResponse](ctx, s.deps.Routes, req); ok {
+	if resp, ok := request.QueryMetadataLeader[multiraftv1.ListAutoCreateBlocksResponse](ctx, s.deps.Routes, req); ok {
 		return resp, nil
 	}
 

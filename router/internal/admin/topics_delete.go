@@ -14,9 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -30,10 +28,10 @@ func (s *TopicAdmin) DeleteTopic(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DeleteTopicResponse, error) {
 			return s.deleteTopicAsLeader(ctx, h, req)
 		})
@@ -138,7 +136,7 @@ func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes
 // the request could reach a metadata leader that lacks the RPC.
 func (s *TopicAdmin) checkUndeleteSupported() error {
 	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureUndeleteTopic) {
-		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
+		return request.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 	}
 	return nil
 }
@@ -152,14 +150,14 @@ func (s *TopicAdmin) UndeleteTopic(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.UndeleteTopicResponse, error) {
 			return s.undeleteTopicAsLeader(ctx, h, req)
 		})
@@ -169,7 +167,7 @@ func (s *TopicAdmin) undeleteTopicAsLeader(
 	ctx context.Context, h *dispatch.Hosted, req *multiraftv1.UndeleteTopicRequest,
 ) (*multiraftv1.UndeleteTopicResponse, error) {
 	if !s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
-		return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
+		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 	}
 
 	table := s.deps.Backend.Table()
@@ -236,7 +234,7 @@ func deletedTopicID(table *dispatch.Table, req *multiraftv1.UndeleteTopicRequest
 
 	matches := table.Meta.DeletedNamed(req.GetName())
 	if len(matches) == 0 {
-		return 0, clienterr.UnknownTopic(table, "no deleted topic named %.80q is available to undelete; "+
+		return 0, request.UnknownTopic(table, "no deleted topic named %.80q is available to undelete; "+
 			"list deleted topics with: mrctl topic list --deleted", req.GetName())
 	}
 	return matches[0].GetTopic().GetTopicId(), nil
@@ -252,7 +250,7 @@ func (s *TopicAdmin) ListDeletedTopics(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	// Until every node supports undeletion, deleted topics are not kept, so the list is empty. Do
@@ -260,7 +258,7 @@ func (s *TopicAdmin) ListDeletedTopics(
 	if s.checkUndeleteSupported() != nil {
 		return &multiraftv1.ListDeletedTopicsResponse{}, nil
 	}
-	if resp, ok := routing.QueryMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.deps.Routes, req); ok {
+	if resp, ok := request.QueryMetadataLeader[multiraftv1.ListDeletedTopicsResponse](ctx, s.deps.Routes, req); ok {
 		return resp, nil
 	}
 
@@ -302,17 +300,17 @@ func (s *TopicAdmin) KeepDeletedTopics(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if err := s.checkUndeleteSupported(); err != nil {
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.KeepDeletedTopicsResponse, error) {
 			if !s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) {
-				return nil, clienterr.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
+				return nil, request.NeedsUpgrade(s.deps.Backend, featureNameUndelete, raftcore.FeatureUndeleteTopic)
 			}
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{KeepDeletedMs: &req.KeepMs}},

@@ -9,9 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -23,10 +21,10 @@ func (s *TopicAdmin) Describe(
 		return nil, err
 	}
 	defer s.deps.CallTracker.EndReadCall()
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 	resp, err := s.describeTopic(ctx, req)
-	return resp, clienterr.From(s.deps.Backend, err)
+	return resp, request.ClientError(s.deps.Backend, err)
 }
 
 func (s *TopicAdmin) describeTopic(
@@ -84,7 +82,7 @@ func (s *TopicAdmin) toNoLeaderError(err error) error {
 	if err == nil {
 		return nil
 	}
-	f := clienterr.Classify(err, s.deps.Backend.Table().Meta)
+	f := request.ClassifyError(err, s.deps.Backend.Table().Meta)
 	if f.Reason == reason.NotLeader || f.Reason == reason.ReplicaFailed {
 		return reason.Errorf(reason.NoLeader, "cannot get the log end offset from the partition leader: %s", f.Message)
 	}
@@ -97,12 +95,12 @@ func lookupTopic(table *dispatch.Table, req *multiraftv1.DescribeRequest) (*meta
 		if t, ok := table.Meta.TopicByName(by.Name); ok {
 			return t, nil
 		}
-		return nil, clienterr.UnknownTopic(table, "no topic named %.80q", by.Name)
+		return nil, request.UnknownTopic(table, "no topic named %.80q", by.Name)
 	case *multiraftv1.DescribeRequest_TopicId:
 		if t, ok := table.Meta.Topic(by.TopicId); ok {
 			return t, nil
 		}
-		return nil, clienterr.UnknownTopicID(table, by.TopicId)
+		return nil, request.UnknownTopicID(table, by.TopicId)
 	default:
 		return nil, reason.InvalidField("topic", "the request must identify a topic: set the name or topic_id field")
 	}
@@ -117,7 +115,7 @@ func (s *TopicAdmin) describeAtMetadataLeader(
 	if r := reason.FromError(lookupErr); r != reason.UnknownTopic && r != reason.NoLeader {
 		return nil
 	}
-	resp, _ := routing.QueryMetadataLeader[multiraftv1.DescribeResponse](ctx, s.deps.Routes, req)
+	resp, _ := request.QueryMetadataLeader[multiraftv1.DescribeResponse](ctx, s.deps.Routes, req)
 	return resp
 }
 
@@ -136,7 +134,7 @@ func selectPartitions(t *metav1.Topic, requested []uint32) ([]uint32, error) {
 	slices.Sort(requested)
 	requested = slices.Compact(requested)
 	if last := requested[len(requested)-1]; int64(last) >= int64(len(t.GetPartitions())) {
-		return nil, clienterr.UnknownPartition(t, last)
+		return nil, request.UnknownPartition(t, last)
 	}
 	return requested, nil
 }

@@ -8,9 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -37,7 +35,7 @@ const (
 func (s *TopicAdmin) checkReplicationChangeSupported(req *multiraftv1.AlterTopicRequest) error {
 	known, _ := s.deps.Backend.Table().Meta.KnownByAll()
 	if req.Replicas != nil && !known.Has(raftcore.FeatureAlterReplicationFactor) {
-		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameAlterReplication,
+		return request.NeedsUpgrade(s.deps.Backend, featureNameAlterReplication,
 			raftcore.FeatureAlterReplicationFactor)
 	}
 	return nil
@@ -47,7 +45,7 @@ func (s *TopicAdmin) checkReplicationChangeSupported(req *multiraftv1.AlterTopic
 func (s *TopicAdmin) checkSettingsSupported(settings []*multiraftv1.TopicSetting) error {
 	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); len(settings) > 0 &&
 		!known.Has(raftcore.FeatureTopicSettings) {
-		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
+		return request.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 	return nil
 }
@@ -57,9 +55,10 @@ func (s *TopicAdmin) checkSettingsSupported(settings []*multiraftv1.TopicSetting
 func (s *TopicAdmin) checkInitialLogOffsets(req *multiraftv1.CreateTopicRequest) error {
 	known, _ := s.deps.Backend.Table().Meta.KnownByAll()
 	if len(req.GetFirstOffsets()) > 0 && !known.Has(raftcore.FeatureNonzeroFirstOffset) {
-		return clienterr.NeedsUpgrade(s.deps.Backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
+		return request.NeedsUpgrade(s.deps.Backend, featureNameCustomStartOffsets, raftcore.FeatureNonzeroFirstOffset)
 	}
-	return clienterr.From(s.deps.Backend, metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
+	return request.ClientError(s.deps.Backend,
+		metadata.ValidateFirstOffsets(req.GetFirstOffsets(), req.GetPartitions()))
 }
 
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support.
@@ -71,10 +70,10 @@ func (s *NodeAdmin) FinalizeUpgrade(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.FinalizeUpgradeResponse, error) {
 			v, err := s.finalizeUpgradeAsLeader(ctx, h)
 			return &multiraftv1.FinalizeUpgradeResponse{Version: uint32(v)}, err
@@ -92,7 +91,7 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 
 	// Once this node's store has the version, the controller completes the upgrade by itself.
 	if s.deps.Backend.Version() < known {
-		routing.RecordEffect(ctx)
+		request.RecordEffect(ctx)
 	}
 
 	raised := s.deps.CallTracker.PollUntil(ctx, func() bool {
@@ -124,7 +123,7 @@ func (s *TopicAdmin) raiseClusterVersion(ctx context.Context, h *dispatch.Hosted
 	if v <= s.deps.Backend.Table().Meta.Version() {
 		return nil
 	}
-	_, err := s.deps.Proposer.ProposeCommand(routing.AsHousekeeping(ctx), h,
+	_, err := s.deps.Proposer.ProposeCommand(request.AsHousekeeping(ctx), h,
 		metadata.NewRaiseVersionCommand(v, s.deps.Config.ClusterID))
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -23,7 +23,7 @@ func (s *ConsumerGroups) CopyOffsets(
 		return nil, err
 	}
 
-	return mirrors.ServeAtLeader(ctx, s.deps, g, routing.ConnLostOutcomeUnknown, req,
+	return mirrors.ServeAtLeader(ctx, s.deps, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.CopyOffsetsResponse, error) {
 			if err := s.checkNoQueue(req.GetGroup()); err != nil {
 				return nil, err

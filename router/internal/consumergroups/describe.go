@@ -11,8 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -34,7 +33,7 @@ func (s *ConsumerGroups) DescribeConsumerGroup(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	g, err := s.coordinatorRaftGroup(req.GetGroup())
@@ -42,7 +41,7 @@ func (s *ConsumerGroups) DescribeConsumerGroup(
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostSafeToRetry, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.DescribeConsumerGroupResponse, error) {
 			return s.describeAsCoordinator(ctx, h, req)
 		})
@@ -80,7 +79,7 @@ func (s *ConsumerGroups) describeAsCoordinator(
 
 // describeConsumerGroup builds the description of a consumer group, without its lag.
 func describeConsumerGroup(
-	core operation.Backend, d coordinator.GroupDescription, committed []*coordinatorv1.Committed,
+	core request.Backend, d coordinator.GroupDescription, committed []*coordinatorv1.Committed,
 ) *multiraftv1.DescribeConsumerGroupResponse {
 	meta := core.Table().Meta
 	resp := &multiraftv1.DescribeConsumerGroupResponse{

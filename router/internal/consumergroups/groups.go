@@ -15,22 +15,20 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // ConsumerGroups manages the consumer groups of both gRPC and Kafka clients.
 type ConsumerGroups struct {
-	deps       *operation.Deps
+	deps       *request.Deps
 	lagTracker *lag.Tracker
 	lagMonitor *lag.Monitor
 }
 
 // New returns the consumer groups of a node, and their lag monitor, which the caller must run.
-func New(d *operation.Deps, lagTracker *lag.Tracker) (*ConsumerGroups, *lag.Monitor) {
+func New(d *request.Deps, lagTracker *lag.Tracker) (*ConsumerGroups, *lag.Monitor) {
 	monitor := lag.NewMonitor(lagTracker, d.Backend, lagClusterAdapter{d}, d.Config.Tracer)
 	return &ConsumerGroups{deps: d, lagTracker: lagTracker, lagMonitor: monitor}, monitor
 }
@@ -45,13 +43,13 @@ func (s *ConsumerGroups) ListConsumerGroups(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	all := s.deps.Backend.Table().Meta.Coordinators().GetPartitions()
 	switch {
 	case len(all) == 0:
-		return nil, clienterr.NoCoordinators()
+		return nil, request.NoCoordinators()
 	case req.Coordinator != nil && int(req.GetCoordinator()) >= len(all):
 		return nil, reason.InvalidField("coordinator",
 			"the coordinator index is out of range: "+
@@ -86,9 +84,9 @@ func (s *ConsumerGroups) ListConsumerGroups(
 func (s *ConsumerGroups) listGroupsOfCoordinator(
 	ctx context.Context, coordinatorIndex uint32, byTopic bool,
 ) (*multiraftv1.ListConsumerGroupsResponse, error) {
-	return routing.RunAtLeader(ctx, s.deps.Routes,
+	return request.RunAtLeader(ctx, s.deps.Routes,
 		raftcore.GroupID(s.deps.Backend.Table().Meta.Coordinators().GetPartitions()[coordinatorIndex].GetGroupId()),
-		routing.ConnLostSafeToRetry,
+		request.ConnLostSafeToRetry,
 		&multiraftv1.ListConsumerGroupsRequest{Coordinator: &coordinatorIndex, ByTopic: byTopic},
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ListConsumerGroupsResponse, error) {
 			all, err := callCoordinator(ctx, s.deps, h,
@@ -121,7 +119,7 @@ func (s *ConsumerGroups) CommitOffsets(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	offsets, err := ParseOffsetCommit(s.deps, req)
@@ -159,7 +157,7 @@ func (s *ConsumerGroups) CommitOffsets(
 
 // ParseOffsetCommit validates an offset commit and converts it to the coordinator's form.
 func ParseOffsetCommit(
-	d *operation.Deps, req *multiraftv1.CommitOffsetsRequest,
+	d *request.Deps, req *multiraftv1.CommitOffsetsRequest,
 ) (all []*coordinatorv1.Committed, err error) {
 	if len(req.GetOffsets()) == 0 {
 		return nil, reason.InvalidField("offsets", "the commit request must contain at least one offset")
@@ -167,8 +165,8 @@ func ParseOffsetCommit(
 
 	table := d.Backend.Table()
 	for _, o := range req.GetOffsets() {
-		if err := routing.CheckPartitionForOffsetCommit(table, o.GetTopicId(), o.GetPartition()); err != nil {
-			return nil, clienterr.From(d.Backend, err)
+		if err := request.CheckPartitionForOffsetCommit(table, o.GetTopicId(), o.GetPartition()); err != nil {
+			return nil, request.ClientError(d.Backend, err)
 		}
 		if o.GetOffset() < 0 {
 			return nil, reason.InvalidField("offset", "%d is negative", o.GetOffset())
@@ -197,7 +195,7 @@ func (s *ConsumerGroups) DeleteConsumerGroup(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	err := s.runAtCoordinator(ctx, req.GetGroup(), req, new(multiraftv1.DeleteConsumerGroupResponse),
@@ -221,7 +219,7 @@ func (s *ConsumerGroups) coordinatorRaftGroup(group string) (raftcore.GroupID, e
 	meta := s.deps.Backend.Table().Meta
 	p, ok := meta.CoordinatorOf(group)
 	if !ok {
-		return 0, clienterr.NoCoordinators()
+		return 0, request.NoCoordinators()
 	}
 	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), nil
 }
@@ -242,13 +240,13 @@ func (s *ConsumerGroups) runAtCoordinator(
 	}
 
 	type none = struct{}
-	_, err = routing.RouteToLeaderAndAudit(ctx, s.deps.Routes, g, req,
+	_, err = request.RouteToLeaderAndAudit(ctx, s.deps.Routes, g, req,
 		func(ctx context.Context, h *dispatch.Hosted) (none, error) {
 			return callCoordinator(ctx, s.deps, h, func(reply func(none, error)) coordinator.Request {
 				return newRequest(func(err error) { reply(none{}, err) })
 			})
-		}, func(o routing.RequestOrigin, n raftcore.NodeID) (none, error) {
-			return none{}, s.deps.Config.RemoteCaller.Call(ctx, n, o, routing.ConnLostOutcomeUnknown, req, resp)
+		}, func(o request.Origin, n raftcore.NodeID) (none, error) {
+			return none{}, s.deps.Config.RemoteCaller.Call(ctx, n, o, request.ConnLostOutcomeUnknown, req, resp)
 		})
 	return err
 }
@@ -256,11 +254,11 @@ func (s *ConsumerGroups) runAtCoordinator(
 // callCoordinator sends a request to a coordinator that this node leads and waits for the response.
 func callCoordinator[T any](
 	ctx context.Context,
-	s *operation.Deps,
+	s *request.Deps,
 	h *dispatch.Hosted,
 	newRequest func(reply func(T, error)) coordinator.Request,
 ) (T, error) {
-	v, err := operation.CallReplica(ctx, s, h.Group, func(reply func(T, error)) actors.Request {
+	v, err := request.CallReplica(ctx, s, h.Group, func(reply func(T, error)) actors.Request {
 		return &actors.ConsumerGroupRequest{Request: newRequest(reply)}
 	})
 	return v, MapCoordinatorError(err)

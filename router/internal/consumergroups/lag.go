@@ -8,10 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -31,12 +29,12 @@ func (s *ConsumerGroups) MeasureLag(
 	}
 
 	resp, err := s.lagMonitor.MeasureLocalReplicas(req)
-	return resp, clienterr.From(s.deps.Backend, err)
+	return resp, request.ClientError(s.deps.Backend, err)
 }
 
 // lagClusterAdapter implements [lag.Cluster], through which the lag monitor reaches consumer group
 // coordinators and other nodes.
-type lagClusterAdapter struct{ deps *operation.Deps }
+type lagClusterAdapter struct{ deps *request.Deps }
 
 func (s lagClusterAdapter) CoordinatedGroups(
 	ctx context.Context, offsetsMax int,
@@ -68,7 +66,7 @@ func (s lagClusterAdapter) CoordinatedGroups(
 func (s lagClusterAdapter) fetchGroupOffsets(
 	ctx context.Context, h *dispatch.Hosted, offsetsMax int,
 ) (coordinator.GroupOffsetsResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()
 	return callCoordinator(ctx, s.deps, h,
 		func(reply func(coordinator.GroupOffsetsResponse, error)) coordinator.Request {
@@ -77,18 +75,18 @@ func (s lagClusterAdapter) fetchGroupOffsets(
 }
 
 func (lagClusterAdapter) RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
-	return routing.RaftGroupOf(t, topic, partition)
+	return request.RaftGroupOf(t, topic, partition)
 }
 
 func (s lagClusterAdapter) ReplicaNodes(t *dispatch.Table, g raftcore.GroupID) []raftcore.NodeID {
-	return routing.ReplicaNodes(t, g)
+	return request.ReplicaNodes(t, g)
 }
 
 func (s lagClusterAdapter) MeasureLagOnNode(
 	ctx context.Context, n raftcore.NodeID, req *multiraftv1.MeasureLagRequest,
 ) (*multiraftv1.MeasureLagResponse, error) {
-	return routing.ForwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.deps.Routes,
-		routing.OriginFromContext(ctx), n, routing.ConnLostSafeToRetry, req)
+	return request.ForwardToNode[multiraftv1.MeasureLagResponse](access.ContextWithoutCaller(ctx), s.deps.Routes,
+		request.OriginFromContext(ctx), n, request.ConnLostSafeToRetry, req)
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates.

@@ -9,8 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
@@ -30,7 +29,7 @@ func (s *ConsumerGroups) ConsumerHeartbeat(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if err := validateHeartbeatRequest(req); err != nil {
@@ -41,7 +40,7 @@ func (s *ConsumerGroups) ConsumerHeartbeat(
 			return nil, err
 		}
 	}
-	if routing.OriginFromContext(ctx).ForwardedHops == 0 {
+	if request.OriginFromContext(ctx).ForwardedHops == 0 {
 		req.Host = guard.ClientHost(ctx)
 	}
 
@@ -50,7 +49,7 @@ func (s *ConsumerGroups) ConsumerHeartbeat(
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ConsumerHeartbeatResponse, error) {
 			return s.handleHeartbeatAsCoordinator(ctx, h, req)
 		})

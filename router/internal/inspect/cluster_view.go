@@ -3,8 +3,7 @@ package inspect
 import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/internal/health"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // This file decides whether a node can be stopped, is drained or can be removed. Its functions
@@ -12,14 +11,14 @@ import (
 
 // NewClusterViewInput returns the part of a cluster view that the local node knows. The caller adds
 // the nodes' status responses and the time.
-func NewClusterViewInput(b operation.Backend) health.ClusterViewInput {
+func NewClusterViewInput(b request.Backend) health.ClusterViewInput {
 	t := b.Table()
 	in := health.ClusterViewInput{
 		LocalNode:      b.Node(),
 		Meta:           t.Meta,
 		ClusterVersion: b.Version(),
 		Nodes:          []raftcore.NodeID{b.Node()},
-		ReplicaNodes:   func(g raftcore.GroupID) []raftcore.NodeID { return routing.ReplicaNodes(t, g) },
+		ReplicaNodes:   func(g raftcore.GroupID) []raftcore.NodeID { return request.ReplicaNodes(t, g) },
 	}
 
 	for _, n := range t.Meta.Nodes() {

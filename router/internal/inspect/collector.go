@@ -9,16 +9,15 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // Collector collects the status of replicas on this node and on other nodes.
 type Collector struct {
-	cfg         *operation.Config
-	backend     operation.Backend
-	routeFinder *routing.Finder
-	proposer    *operation.Proposer
+	cfg         *request.Config
+	backend     request.Backend
+	routeFinder *request.RouteFinder
+	proposer    *request.Proposer
 	lagTracker  *lag.Tracker
 
 	// QueueReport checks the queue partitions that this node leads. It must be set before the first
@@ -27,7 +26,7 @@ type Collector struct {
 }
 
 // NewCollector returns the Collector of a node.
-func NewCollector(d *operation.Deps, lagTracker *lag.Tracker) *Collector {
+func NewCollector(d *request.Deps, lagTracker *lag.Tracker) *Collector {
 	return &Collector{
 		cfg:         d.Config,
 		backend:     d.Backend,

@@ -11,9 +11,8 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/health"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // These limits apply to status queries that go to many nodes.
@@ -52,7 +51,7 @@ func (s *Collector) QueryNodesConcurrently(
 	nodes []raftcore.NodeID,
 	query func(context.Context, raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error),
 ) map[raftcore.NodeID]*multiraftv1.NodeStatusResponse {
-	ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()
 
 	var mu sync.Mutex
@@ -88,8 +87,8 @@ func (s *Collector) QueryNodeStatus(
 	if n == s.backend.Node() {
 		return s.nodeStatus(ctx, req), nil
 	}
-	return routing.ForwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder,
-		routing.OriginFromContext(ctx), n, routing.ConnLostSafeToRetry, req)
+	return request.ForwardToNode[multiraftv1.NodeStatusResponse](access.ContextWithoutCaller(ctx), s.routeFinder,
+		request.OriginFromContext(ctx), n, request.ConnLostSafeToRetry, req)
 }
 
 // relayStatusQuery queries the status of node n for a third node that cannot reach n directly. It
@@ -100,7 +99,7 @@ func (s *Collector) relayStatusQuery(
 	own := proto.CloneOf(req)
 	own.NodeId = 0
 	resp, err := s.QueryNodeStatus(ctx, n, own)
-	return resp, clienterr.From(s.backend, err)
+	return resp, request.ClientError(s.backend, err)
 }
 
 // retryStatusQueriesViaRelay repeats a status query for the nodes that did not respond, and adds

@@ -11,8 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -23,7 +22,7 @@ func (s *Collector) PartitionInfos(
 ) []*multiraftv1.PartitionInfo {
 	unknown := map[uint64]*multiraftv1.PartitionInfo{}
 	infos := s.localPartitionInfos(topic, partitions, unknown)
-	if routing.OriginFromContext(ctx).ForwardedHops == 0 {
+	if request.OriginFromContext(ctx).ForwardedHops == 0 {
 		s.FillLeadersFromPeers(ctx, s.backend.Table(), unknown)
 	}
 	return infos
@@ -117,7 +116,7 @@ func (s *Collector) FillLinearizableOffsets(
 ) error {
 	var here []*multiraftv1.PartitionInfo
 	elsewhere := map[raftcore.NodeID][]*multiraftv1.PartitionInfo{}
-	o := routing.OriginFromContext(ctx)
+	o := request.OriginFromContext(ctx)
 	for _, info := range infos {
 		switch n := raftcore.NodeID(info.GetLeader()); {
 		case n == 0:
@@ -126,7 +125,7 @@ func (s *Collector) FillLinearizableOffsets(
 		case n == s.backend.Node():
 			here = append(here, info)
 		case !o.MayForward():
-			return clienterr.NotLeader(n, info.GetTerm(), s.backend.Table().Meta)
+			return request.NotLeader(n, info.GetTerm(), s.backend.Table().Meta)
 		default:
 			elsewhere[n] = append(elsewhere[n], info)
 		}
@@ -169,7 +168,7 @@ func (s *Collector) fillOffsetsFromLocalLeaders(
 
 func (s *Collector) fillOffsetsFromRemoteLeader(
 	ctx context.Context,
-	o routing.RequestOrigin,
+	o request.Origin,
 	n raftcore.NodeID,
 	topic uint64,
 	infos []*multiraftv1.PartitionInfo,
@@ -185,9 +184,9 @@ func (s *Collector) fillOffsetsFromRemoteLeader(
 		req.Partitions = append(req.Partitions, info.GetPartition())
 	}
 
-	resp, err := routing.ForwardToNode[multiraftv1.DescribeResponse](access.ContextWithoutCaller(ctx),
+	resp, err := request.ForwardToNode[multiraftv1.DescribeResponse](access.ContextWithoutCaller(ctx),
 		s.routeFinder, o, n,
-		routing.ConnLostSafeToRetry, req)
+		request.ConnLostSafeToRetry, req)
 	if err != nil {
 		return err
 	}

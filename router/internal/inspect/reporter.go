@@ -8,9 +8,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -24,7 +22,7 @@ const raftGroupsPerDetailQueryMax = 16
 
 // StatusReporter reports the status and health of nodes, Raft groups and the cluster.
 type StatusReporter struct {
-	deps            *operation.Deps
+	deps            *request.Deps
 	statusCollector *Collector
 	mirrors         MirrorHealth
 }
@@ -35,7 +33,7 @@ type MirrorHealth interface {
 }
 
 // NewStatusReporter returns the StatusReporter of a node.
-func NewStatusReporter(d *operation.Deps, c *Collector, mirrors MirrorHealth) *StatusReporter {
+func NewStatusReporter(d *request.Deps, c *Collector, mirrors MirrorHealth) *StatusReporter {
 	return &StatusReporter{deps: d, statusCollector: c, mirrors: mirrors}
 }
 
@@ -58,7 +56,7 @@ func (s *StatusReporter) NodeStatus(
 				"but this request lists %d", raftGroupsPerDetailQueryMax, n)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()
 
 	slices.Sort(req.GetGroupIds())
@@ -78,7 +76,7 @@ func (s *StatusReporter) DescribeGroup(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	t := s.deps.Backend.Table()
@@ -111,7 +109,7 @@ func (s *StatusReporter) DescribeGroup(
 		}
 	}
 
-	nodes := routing.ReplicaNodes(t, g)
+	nodes := request.ReplicaNodes(t, g)
 	responses := s.statusCollector.QueryStatusWithRelay(ctx, nodes, &multiraftv1.NodeStatusRequest{
 		GroupIds: []uint64{uint64(g)},
 		Detail:   true,
@@ -131,10 +129,10 @@ func (s *StatusReporter) ClusterStatus(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	if resp, ok, err := routing.ForwardStatusQueryToLeader[multiraftv1.ClusterStatusResponse](ctx,
+	if resp, ok, err := request.ForwardStatusQueryToLeader[multiraftv1.ClusterStatusResponse](ctx,
 		s.deps.Routes, req); ok ||
 		err != nil {
-		return resp, clienterr.From(s.deps.Backend, err)
+		return resp, request.ClientError(s.deps.Backend, err)
 	}
 
 	resp := s.statusCollector.collectClusterView(ctx).Status()
@@ -152,9 +150,9 @@ func (s *StatusReporter) ClusterHealth(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	resp, ok, err := routing.ForwardStatusQueryToLeader[multiraftv1.ClusterHealthResponse](ctx, s.deps.Routes, req)
+	resp, ok, err := request.ForwardStatusQueryToLeader[multiraftv1.ClusterHealthResponse](ctx, s.deps.Routes, req)
 	if ok || err != nil {
-		return resp, clienterr.From(s.deps.Backend, err)
+		return resp, request.ClientError(s.deps.Backend, err)
 	}
 
 	resp = s.statusCollector.collectClusterView(ctx).HealthReport(s.deps.Config.AccessGate.On())
@@ -179,16 +177,16 @@ func (s *StatusReporter) CanStop(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if req.GetRack() != "" && req.GetNodeId() != 0 {
 		return nil, reason.InvalidField("rack", "the request must set only one of the fields node_id and rack")
 	}
 
-	resp, ok, err := routing.ForwardStatusQueryToLeader[multiraftv1.CanStopResponse](ctx, s.deps.Routes, req)
+	resp, ok, err := request.ForwardStatusQueryToLeader[multiraftv1.CanStopResponse](ctx, s.deps.Routes, req)
 	if ok || err != nil {
-		return resp, clienterr.From(s.deps.Backend, err)
+		return resp, request.ClientError(s.deps.Backend, err)
 	}
 
 	n := raftcore.NodeID(req.GetNodeId())
@@ -228,7 +226,7 @@ func (s *StatusReporter) LocalReplicaStatuses(ctx context.Context) []*multiraftv
 // LocalReplicaStatus returns the detailed status of the local replica of g, or nil if there is
 // none.
 func (s *StatusReporter) LocalReplicaStatus(ctx context.Context, g raftcore.GroupID) *multiraftv1.ReplicaStatus {
-	ctx, cancel := context.WithTimeout(ctx, routing.StatusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()
 
 	all := s.statusCollector.nodeStatus(ctx, &multiraftv1.NodeStatusRequest{

@@ -10,9 +10,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -25,17 +23,17 @@ type PartitionLogs interface {
 
 // Service implements MirrorService, except for CopyOffsets.
 type Service struct {
-	deps    *operation.Deps
+	deps    *request.Deps
 	logs    PartitionLogs
 	reports reportTable
 }
 
 // New returns the Service of a node. The caller must call Run.
-func New(d *operation.Deps, logs PartitionLogs) *Service { return &Service{deps: d, logs: logs} }
+func New(d *request.Deps, logs PartitionLogs) *Service { return &Service{deps: d, logs: logs} }
 
 // CheckBuilds returns an error unless every node's build supports mirrors. A request must pass it
 // before it is forwarded.
-func CheckBuilds(b operation.Backend) error {
+func CheckBuilds(b request.Backend) error {
 	if known, _ := b.Table().Meta.KnownByAll(); !known.Has(raftcore.FeatureMirror) {
 		return CheckSupported(b)
 	}
@@ -43,25 +41,25 @@ func CheckBuilds(b operation.Backend) error {
 }
 
 // CheckSupported returns an error unless the cluster version allows mirrors.
-func CheckSupported(b operation.Backend) error {
+func CheckSupported(b request.Backend) error {
 	if !b.Version().Has(raftcore.FeatureMirror) {
-		return clienterr.NeedsUpgrade(b, featureName, raftcore.FeatureMirror)
+		return request.NeedsUpgrade(b, featureName, raftcore.FeatureMirror)
 	}
 	return nil
 }
 
 // CheckRepairSupported returns an error unless the cluster version has raftcore.FeatureMirrorRepair.
-func CheckRepairSupported(b operation.Backend) error {
+func CheckRepairSupported(b request.Backend) error {
 	if !b.Version().Has(raftcore.FeatureMirrorRepair) {
-		return clienterr.NeedsUpgrade(b, "repairing a mirror", raftcore.FeatureMirrorRepair)
+		return request.NeedsUpgrade(b, "repairing a mirror", raftcore.FeatureMirrorRepair)
 	}
 	return nil
 }
 
 // ServeAtLeader registers a call of MirrorService, checks the cluster version, and then works like
-// routing.RunAtLeader.
+// request.RunAtLeader.
 func ServeAtLeader[T any](
-	ctx context.Context, d *operation.Deps, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
+	ctx context.Context, d *request.Deps, g raftcore.GroupID, onLoss reason.Reason, req proto.Message,
 	serve func(context.Context, *dispatch.Hosted) (*T, error),
 ) (*T, error) {
 	if err := d.CallTracker.BeginCall(); err != nil {
@@ -69,14 +67,14 @@ func ServeAtLeader[T any](
 	}
 	defer d.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if err := CheckBuilds(d.Backend); err != nil {
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, d.Routes, g, onLoss, req,
+	return request.RunAtLeader(ctx, d.Routes, g, onLoss, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
 			if err := CheckSupported(d.Backend); err != nil {
 				return nil, err
@@ -86,8 +84,8 @@ func ServeAtLeader[T any](
 }
 
 // proposeAtLeader serves a request that consists of one metadata command and has an empty response.
-func proposeAtLeader[T any](ctx context.Context, d *operation.Deps, req proto.Message, c *metav1.Command) (*T, error) {
-	return ServeAtLeader(ctx, d, raftcore.MetadataGroup, routing.ConnLostOutcomeUnknown, req,
+func proposeAtLeader[T any](ctx context.Context, d *request.Deps, req proto.Message, c *metav1.Command) (*T, error) {
+	return ServeAtLeader(ctx, d, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
 			_, err := d.Proposer.ProposeCommand(ctx, h, c)
 			return new(T), err
@@ -173,12 +171,12 @@ func (s *Service) AdvanceLogStart(
 		return nil, reason.InvalidField("offset", "%d is negative", req.GetOffset())
 	}
 
-	g, err := routing.RaftGroupOf(s.deps.Backend.Table(), req.GetTopicId(), req.GetPartition())
+	g, err := request.RaftGroupOf(s.deps.Backend.Table(), req.GetTopicId(), req.GetPartition())
 	if err != nil {
-		return nil, clienterr.From(s.deps.Backend, err)
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
-	return ServeAtLeader(ctx, s.deps, g, routing.ConnLostOutcomeUnknown, req,
+	return ServeAtLeader(ctx, s.deps, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AdvanceLogStartResponse, error) {
 			if _, err := s.deps.Backend.Table().Meta.FollowingTopic(req.GetTopicId()); err != nil {
 				return nil, err

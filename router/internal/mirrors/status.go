@@ -10,7 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 const expiryInterval = 10 * time.Second
@@ -37,7 +37,7 @@ func (s *Service) Run(ctx context.Context) {
 }
 
 func (s *Service) isMetadataLeader() bool {
-	r, err := s.deps.Routes.FindLeader(s.deps.Backend.Table(), raftcore.MetadataGroup, routing.RequestOrigin{})
+	r, err := s.deps.Routes.FindLeader(s.deps.Backend.Table(), raftcore.MetadataGroup, request.Origin{})
 	return err == nil && r.LocalReplica != nil
 }
 
@@ -49,7 +49,7 @@ func (s *Service) ReportMirrors(
 		return nil, err
 	}
 
-	return ServeAtLeader(ctx, s.deps, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
+	return ServeAtLeader(ctx, s.deps, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 		func(context.Context, *dispatch.Hosted) (*multiraftv1.ReportMirrorsResponse, error) {
 			err := s.reports.add(req, s.deps.Backend.Table().Meta, time.Now())
 			return new(multiraftv1.ReportMirrorsResponse), err
@@ -60,7 +60,7 @@ func (s *Service) ReportMirrors(
 func (s *Service) ListMirrors(
 	ctx context.Context, req *multiraftv1.ListMirrorsRequest,
 ) (*multiraftv1.ListMirrorsResponse, error) {
-	return ServeAtLeader(ctx, s.deps, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
+	return ServeAtLeader(ctx, s.deps, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListMirrorsResponse, error) {
 			if err := s.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
 				return nil, err

@@ -10,9 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -34,7 +32,7 @@ func (s *Service) StartAcknowledge(
 	await := s.start(&t, func(reply func(error)) share.Request {
 		return &share.Acknowledge{Owner: o, Acknowledgements: acks, Reply: reply}
 	})
-	return func(ctx context.Context) error { return clienterr.From(s.deps.Backend, await(ctx)) }
+	return func(ctx context.Context) error { return request.ClientError(s.deps.Backend, await(ctx)) }
 }
 
 // ReleaseAll is EndLocks with the ending share.Broken or share.Withdrawn.
@@ -90,12 +88,12 @@ func (s *Service) Acknowledge(
 	if err != nil {
 		return nil, translateRejection(err)
 	}
-	if err := operation.AuthorizeTopic(ctx, s.deps, acl.Read, receipt.TopicID); err != nil {
-		return nil, clienterr.From(s.deps.Backend, err)
+	if err := request.AuthorizeTopic(ctx, s.deps, acl.Read, receipt.TopicID); err != nil {
+		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
 	p := Partition{receipt.TopicID, int32(receipt.Partition)}
-	return runAtLeader(ctx, s, req, p, routing.ConnLostOutcomeUnknown,
+	return runAtLeader(ctx, s, req, p, request.ConnLostOutcomeUnknown,
 		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.AcknowledgeResponse, error) {
 			// The queue may have been deleted and created again since the receipt was verified.
 			if !bytes.Equal(t.group.ReceiptKey(p.TopicID), group.ReceiptKey(p.TopicID)) {
@@ -126,7 +124,7 @@ func (s *Service) validateAcknowledge(req *multiraftv1.AcknowledgeRequest) error
 	case req.GetDelayMs() < 0 || req.GetDelayMs() > share.DelayMillisMax:
 		return reason.InvalidField("delay_ms", "must be from 0 to 365 days")
 	case !s.deps.Backend.Version().Has(raftcore.FeatureQueueControl):
-		return clienterr.NeedsUpgrade(s.deps.Backend, "a delay", raftcore.FeatureQueueControl)
+		return request.NeedsUpgrade(s.deps.Backend, "a delay", raftcore.FeatureQueueControl)
 	}
 	return nil
 }

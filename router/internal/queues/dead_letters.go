@@ -13,7 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 const (
@@ -52,7 +52,7 @@ func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 	}
 	defer calls.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	w.topic, err = w.service.deps.Backend.Table().Meta.DeadLetterTopic(w.target.group)

@@ -5,5 +5,6 @@
 // Waiting fetches share one watch per queue and partition. It remembers that the partition was
 // idle, so an empty fetch sends no message to the replica.
 //
-// Package queueadmin manages the definitions of queues.
+// [Admin] creates, changes, describes and deletes queues, and reports their health. The metadata Raft
+// group stores their definitions.
 package queues

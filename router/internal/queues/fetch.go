@@ -7,7 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -168,7 +168,7 @@ func (f *fetcher) runRound(ctx context.Context, q *localQueue) {
 			return
 		}
 		if err := f.visit(ctx, table, q, f.Partitions[i]); err != nil {
-			f.addError(f.Partitions[i], clienterr.From(f.service.deps.Backend, err))
+			f.addError(f.Partitions[i], request.ClientError(f.service.deps.Backend, err))
 		}
 	}
 }

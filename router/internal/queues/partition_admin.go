@@ -13,9 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -38,7 +36,7 @@ func runAtLeader[T any](
 	ctx context.Context, s *Service, req queueRequest, p Partition, onLoss reason.Reason,
 	serve func(context.Context, *dispatch.Hosted, *target) (*T, error),
 ) (*T, error) {
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	t, err := awaitMetadata(ctx, s, func(table *dispatch.Table) (target, error) {
@@ -48,7 +46,7 @@ func runAtLeader[T any](
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, t.raftGroup, onLoss, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, t.raftGroup, onLoss, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*T, error) {
 			if _, isRead := req.(*multiraftv1.DescribeQueuePartitionRequest); !isRead {
 				defer s.localQueue(req.GetGroup()).partition(h).countRequest()
@@ -74,7 +72,7 @@ func servePartitionRequest[T any](
 func (s *Service) DescribeQueuePartition(
 	ctx context.Context, req *multiraftv1.DescribeQueuePartitionRequest,
 ) (*multiraftv1.DescribeQueuePartitionResponse, error) {
-	return servePartitionRequest(ctx, s, req, routing.ConnLostSafeToRetry,
+	return servePartitionRequest(ctx, s, req, request.ConnLostSafeToRetry,
 		func(ctx context.Context, h *dispatch.Hosted, t *target) (*multiraftv1.DescribeQueuePartitionResponse, error) {
 			return s.describe(ctx, h, t, req.GetWithRanges())
 		})
@@ -86,7 +84,7 @@ func (s *Service) describe(
 	d, err := query(ctx, s, t, func(reply func(share.Description, error)) share.Request {
 		return &share.Describe{WithRanges: withRanges, Reply: reply}
 	})
-	if reason.FromError(clienterr.From(s.deps.Backend, err)) == reason.OutcomeUnknown {
+	if reason.FromError(request.ClientError(s.deps.Backend, err)) == reason.OutcomeUnknown {
 		return nil, reason.Errorf(reason.NoLeader, "the partition's leader changed while the queue was starting")
 	}
 	if err != nil {
@@ -158,7 +156,7 @@ func (s *Service) AuthorizeReset(ctx context.Context, g *metadata.ShareGroup) er
 func (s *Service) RestoreQueuePartition(
 	ctx context.Context, req *multiraftv1.RestoreQueuePartitionRequest,
 ) (*multiraftv1.RestoreQueuePartitionResponse, error) {
-	return servePartitionRequest(ctx, s, req, routing.ConnLostOutcomeUnknown,
+	return servePartitionRequest(ctx, s, req, request.ConnLostOutcomeUnknown,
 		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RestoreQueuePartitionResponse, error) {
 			if err := cmp.Or(s.AuthorizeReset(ctx, t.group), s.checkDiskSpace()); err != nil {
 				return nil, err
@@ -200,7 +198,7 @@ func rangesFromProto(saved []*multiraftv1.QueueRange) (ranges []share.Range, err
 func (s *Service) RetryDeadRecords(
 	ctx context.Context, req *multiraftv1.RetryDeadRecordsRequest,
 ) (*multiraftv1.RetryDeadRecordsResponse, error) {
-	return servePartitionRequest(ctx, s, req, routing.ConnLostOutcomeUnknown,
+	return servePartitionRequest(ctx, s, req, request.ConnLostOutcomeUnknown,
 		func(ctx context.Context, _ *dispatch.Hosted, t *target) (*multiraftv1.RetryDeadRecordsResponse, error) {
 			if err := s.checkDiskSpace(); err != nil {
 				return nil, err

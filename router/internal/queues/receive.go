@@ -10,8 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -56,14 +55,14 @@ func (s *Service) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) 
 		resp, err := s.receiveRound(ctx, req, max(0, min(time.Until(deadline), peekWaitMax)), isFirst)
 		switch {
 		case err != nil:
-			return nil, clienterr.From(s.deps.Backend, err)
+			return nil, request.ClientError(s.deps.Backend, err)
 		case len(resp.GetRecords()) > 0 || resp.GetAvailable() || time.Until(deadline) < time.Millisecond || hasNews():
 			if len(resp.GetRecords()) == 0 && !req.GetLocalOnly() {
 				resp.RecreatedTopics = s.recreatedTopics(ctx, req.GetGroup())
 			}
 			return resp, nil
 		case ctx.Err() != nil:
-			return nil, clienterr.From(s.deps.Backend, ctx.Err())
+			return nil, request.ClientError(s.deps.Backend, ctx.Err())
 		case s.deps.CallTracker.DrainStartedCtx.Err() != nil:
 			return nil, reason.Errorf(reason.Stopping, "the node is stopping")
 		}
@@ -93,7 +92,7 @@ func (s *Service) receiveRound(
 	if err := s.authorizeReceive(ctx, group); err != nil {
 		return nil, err
 	}
-	if req.GetLocalOnly() || !routing.OriginFromContext(ctx).MayForward() {
+	if req.GetLocalOnly() || !request.OriginFromContext(ctx).MayForward() {
 		return s.receiveLocally(ctx, group, req, wait)
 	}
 
@@ -197,8 +196,8 @@ func (s *Service) receiveFrom(
 	ctx, cancel := context.WithTimeout(ctx, wait+nodeTimeout)
 	defer cancel()
 
-	resp, err := routing.ForwardToNode[multiraftv1.ReceiveResponse](ctx, s.deps.Routes,
-		routing.OriginFromContext(ctx), n, routing.ConnLostSafeToRetry, req)
+	resp, err := request.ForwardToNode[multiraftv1.ReceiveResponse](ctx, s.deps.Routes,
+		request.OriginFromContext(ctx), n, request.ConnLostSafeToRetry, req)
 	r := reason.FromError(err)
 	isUnavailable := r == reason.NoLeader || r == reason.UnknownQueue || r == reason.UpgradeIncomplete
 	if isUnavailable || err != nil && ctx.Err() != nil {

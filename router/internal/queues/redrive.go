@@ -16,8 +16,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -32,7 +31,7 @@ func (s *Service) Redrive(
 	ctx, asNode context.Context, g *metadata.ShareGroup, req *multiraftv1.RedriveDeadLettersRequest,
 ) (*multiraftv1.RedriveDeadLettersResponse, error) {
 	// A client that leaves must not cause locked or repeated letters.
-	ctx, cancel := operation.WithDefaultTimeout(context.WithoutCancel(ctx))
+	ctx, cancel := request.WithDefaultTimeout(context.WithoutCancel(ctx))
 	defer cancel()
 	asNode = context.WithoutCancel(asNode)
 
@@ -52,7 +51,7 @@ func (s *Service) Redrive(
 		err = r.checkNoOtherQueue()
 	}
 	if err == nil {
-		err = clienterr.From(s.deps.Backend, r.appendCopies(ctx))
+		err = request.ClientError(s.deps.Backend, r.appendCopies(ctx))
 	}
 
 	ackErr := r.acknowledge(asNode)

@@ -7,8 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -16,7 +15,7 @@ import (
 func query[T any](
 	ctx context.Context, s *Service, t *target, build func(reply func(T, error)) share.Request,
 ) (T, error) {
-	v, err := operation.CallReplica(ctx, s.deps, t.raftGroup, func(reply func(T, error)) actors.Request {
+	v, err := request.CallReplica(ctx, s.deps, t.raftGroup, func(reply func(T, error)) actors.Request {
 		return &actors.ShareRequest{Subscription: t.subscription, Request: build(reply)}
 	})
 	return v, translateRejection(err)
@@ -24,7 +23,7 @@ func query[T any](
 
 // start sends a request that has no result to the local replica of t.
 func (s *Service) start(t *target, build func(reply func(error)) share.Request) (wait func(context.Context) error) {
-	await := operation.StartReplicaCall(s.deps, t.raftGroup, func(reply func(struct{}, error)) actors.Request {
+	await := request.StartReplicaCall(s.deps, t.raftGroup, func(reply func(struct{}, error)) actors.Request {
 		request := build(func(err error) { reply(struct{}{}, err) })
 		return &actors.ShareRequest{Subscription: t.subscription, Request: request}
 	})
@@ -60,6 +59,6 @@ func translateRejection(err error) error {
 
 // localLeader returns the local replica of t, or an error unless it is the leader.
 func (s *Service) localLeader(table *dispatch.Table, t *target) (*dispatch.Hosted, error) {
-	route, err := s.deps.Routes.FindLeader(table, t.raftGroup, routing.RequestOrigin{NoForward: true})
+	route, err := s.deps.Routes.FindLeader(table, t.raftGroup, request.Origin{NoForward: true})
 	return route.LocalReplica, err
 }

@@ -17,9 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -42,7 +40,7 @@ type Logs interface {
 
 // Service is a node's delivery path for queues.
 type Service struct {
-	deps *operation.Deps
+	deps *request.Deps
 	logs Logs
 
 	lastOwner   atomic.Uint64
@@ -55,7 +53,7 @@ type Service struct {
 }
 
 // New returns the Service of a node. The caller must call Run.
-func New(d *operation.Deps, logs Logs) *Service {
+func New(d *request.Deps, logs Logs) *Service {
 	return &Service{
 		deps:      d,
 		logs:      logs,
@@ -82,9 +80,9 @@ type target struct {
 	subscription share.Subscription
 }
 
-// unknownQueue is like clienterr.UnknownTopic: the error is retriable if the metadata may be stale.
+// unknownQueue is like request.UnknownTopic: the error is retriable if the metadata may be stale.
 func unknownQueue(table *dispatch.Table, format string, args ...any) error {
-	if err := clienterr.UnknownTopic(table, format, args...); reason.FromError(err) != reason.UnknownTopic {
+	if err := request.UnknownTopic(table, format, args...); reason.FromError(err) != reason.UnknownTopic {
 		return err
 	}
 	return reason.Errorf(reason.UnknownQueue, format, args...)
@@ -100,7 +98,7 @@ func findQueue(table *dispatch.Table, name string) (*metadata.ShareGroup, error)
 
 func findTarget(table *dispatch.Table, name string, p Partition) (t target, err error) {
 	t.Partition = p
-	t.raftGroup, err = routing.RaftGroupOf(table, p.TopicID, uint32(p.Number))
+	t.raftGroup, err = request.RaftGroupOf(table, p.TopicID, uint32(p.Number))
 	if err != nil {
 		return t, err
 	}
@@ -157,7 +155,7 @@ func (s *Service) beginCall() error {
 	b := s.deps.Backend
 	if !max(b.Version(), b.Table().Meta.Version()).Has(raftcore.FeatureShareGroups) {
 		s.deps.CallTracker.EndCall()
-		return clienterr.NeedsUpgrade(b, "a queue", raftcore.FeatureShareGroups)
+		return request.NeedsUpgrade(b, "a queue", raftcore.FeatureShareGroups)
 	}
 	return nil
 }

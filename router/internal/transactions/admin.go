@@ -16,9 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -58,9 +56,9 @@ func (s *LocalTransactions) List(
 }
 
 func listCoordinatorTransactions(
-	ctx context.Context, d *operation.Deps, g raftcore.GroupID, filter func(transaction.Summary) bool,
+	ctx context.Context, d *request.Deps, g raftcore.GroupID, filter func(transaction.Summary) bool,
 ) ([]transaction.Summary, error) {
-	return operation.CallReplica(ctx, d, g, func(reply func([]transaction.Summary, error)) actors.Request {
+	return request.CallReplica(ctx, d, g, func(reply func([]transaction.Summary, error)) actors.Request {
 		return &actors.TransactionRequest{Request: &transaction.ListRequest{Filter: filter, Reply: reply}}
 	})
 }
@@ -74,7 +72,7 @@ func (s *LocalTransactions) Describe(ctx context.Context, id string) (*multiraft
 
 	g, err := s.CoordinatorGroup(id)
 	if err == nil {
-		_, err = s.deps.Routes.FindLeader(s.deps.Backend.Table(), g, routing.RequestOrigin{NoForward: true})
+		_, err = s.deps.Routes.FindLeader(s.deps.Backend.Table(), g, request.Origin{NoForward: true})
 	}
 	if err != nil {
 		return nil, err
@@ -97,9 +95,9 @@ func (s *LocalTransactions) Abort(ctx context.Context, id string, sequence uint6
 // coordinator, and this node must lead it. The result omits the topics for which the caller lacks
 // the Describe permission.
 func describeTransaction(
-	ctx context.Context, d *operation.Deps, g raftcore.GroupID, id string,
+	ctx context.Context, d *request.Deps, g raftcore.GroupID, id string,
 ) (*multiraftv1.DescribeTransactionResponse, error) {
-	states, err := operation.CallReplica(ctx, d, g,
+	states, err := request.CallReplica(ctx, d, g,
 		func(reply func([]*coordinatorv1.TransactionalState, error)) actors.Request {
 			return &actors.TransactionRequest{Request: &transaction.DescribeRequest{IDs: []string{id}, Reply: reply}}
 		})
@@ -153,10 +151,10 @@ func transactionSummaryToAPI(s transaction.Summary, coordinator raftcore.NodeID)
 // TransactionAdmin lists, describes and aborts transactions, on whichever node coordinates them.
 // Its responses omit the transactional IDs and topics for which the caller lacks the Describe
 // permission.
-type TransactionAdmin struct{ deps *operation.Deps }
+type TransactionAdmin struct{ deps *request.Deps }
 
 // NewAdmin returns the TransactionAdmin of a node.
-func NewAdmin(d *operation.Deps) *TransactionAdmin { return &TransactionAdmin{deps: d} }
+func NewAdmin(d *request.Deps) *TransactionAdmin { return &TransactionAdmin{deps: d} }
 
 // listedTransactionsMax limits the entries in a ListTransactions response. The response then fits
 // in gRPC's default message size, even if every transactional ID has the maximum length.
@@ -169,10 +167,10 @@ func (s *TransactionAdmin) beginCall(ctx context.Context) (context.Context, func
 	}
 	if !s.deps.Backend.Table().Meta.Version().Has(raftcore.FeatureTransactions) {
 		s.deps.CallTracker.EndCall()
-		return nil, nil, clienterr.NeedsUpgrade(s.deps.Backend, "managing transactions", raftcore.FeatureTransactions)
+		return nil, nil, request.NeedsUpgrade(s.deps.Backend, "managing transactions", raftcore.FeatureTransactions)
 	}
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	return ctx, func() {
 		cancel()
 		s.deps.CallTracker.EndCall()
@@ -192,7 +190,7 @@ func (s *TransactionAdmin) ListTransactions(
 	count := len(s.deps.Backend.Table().Meta.Coordinators().GetPartitions())
 	switch {
 	case count == 0:
-		return nil, clienterr.NoCoordinators()
+		return nil, request.NoCoordinators()
 	case len(req.GetPrefix()) > transaction.IDBytesMax:
 		return nil, reason.InvalidField("prefix",
 			"the prefix is longer than a transactional ID, which has at most %d bytes", transaction.IDBytesMax)
@@ -236,7 +234,7 @@ func (s *TransactionAdmin) listFromOneCoordinator(
 ) (*multiraftv1.ListTransactionsResponse, error) {
 	g := raftcore.GroupID(s.deps.Backend.Table().Meta.Coordinators().GetPartitions()[req.GetCoordinator()].GetGroupId())
 	gate := s.deps.Config.AccessGate
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostSafeToRetry, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.ListTransactionsResponse, error) {
 			all, err := listCoordinatorTransactions(ctx, s.deps, g, func(t transaction.Summary) bool {
 				return (req.GetIncludeIdle() || t.StartMillis >= 0) && strings.HasPrefix(t.ID, req.GetPrefix())
@@ -290,7 +288,7 @@ func (s *TransactionAdmin) DescribeTransaction(
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostSafeToRetry, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.DescribeTransactionResponse, error) {
 			return describeTransaction(ctx, s.deps, g, req.GetTransactionalId())
 		})
@@ -311,9 +309,9 @@ func (s *TransactionAdmin) AbortTransaction(
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*multiraftv1.AbortTransactionResponse, error) {
-			_, err := operation.CallReplica(ctx, s.deps, g, func(reply func(struct{}, error)) actors.Request {
+			_, err := request.CallReplica(ctx, s.deps, g, func(reply func(struct{}, error)) actors.Request {
 				return &actors.TransactionRequest{
 					Request: &transaction.AbortRequest{
 						ID:       req.GetTransactionalId(),

@@ -9,9 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 )
 
 // LocalTransactions passes requests to the transaction coordinators that this node leads. It sets
@@ -19,12 +17,12 @@ import (
 //
 // After an outcome.UnknownError or a context's error, the request may have taken effect.
 type LocalTransactions struct {
-	deps        *operation.Deps
+	deps        *request.Deps
 	producerIDs *ProducerIDAllocator
 }
 
 // NewLocal returns the LocalTransactions of a node.
-func NewLocal(d *operation.Deps, producerIDs *ProducerIDAllocator) *LocalTransactions {
+func NewLocal(d *request.Deps, producerIDs *ProducerIDAllocator) *LocalTransactions {
 	return &LocalTransactions{deps: d, producerIDs: producerIDs}
 }
 
@@ -38,7 +36,7 @@ func (s *LocalTransactions) CoordinatorGroup(id string) (raftcore.GroupID, error
 	meta := s.deps.Backend.Table().Meta
 	p, ok := meta.CoordinatorOf(id)
 	if !ok {
-		return 0, clienterr.NoCoordinators()
+		return 0, request.NoCoordinators()
 	}
 	return raftcore.GroupID(meta.Coordinators().GetPartitions()[p].GetGroupId()), nil
 }
@@ -129,10 +127,10 @@ func callCoordinatorOf[T any](
 ) (none T, err error) {
 	g, err := s.CoordinatorGroup(id)
 	if err == nil {
-		_, err = s.deps.Routes.FindLeader(s.deps.Backend.Table(), g, routing.RequestOrigin{NoForward: true})
+		_, err = s.deps.Routes.FindLeader(s.deps.Backend.Table(), g, request.Origin{NoForward: true})
 	}
 	if err != nil {
 		return none, err
 	}
-	return operation.CallReplica(ctx, s.deps, g, build)
+	return request.CallReplica(ctx, s.deps, g, build)
 }

@@ -7,8 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -17,12 +16,12 @@ const ProducerIDsPerRange = 1000
 
 // ProducerIDAllocator assigns IDs to idempotent producers.
 type ProducerIDAllocator struct {
-	deps        *operation.Deps
+	deps        *request.Deps
 	reservedIDs producerIDRange
 }
 
 // NewProducerIDAllocator returns an allocator that has not reserved any IDs yet.
-func NewProducerIDAllocator(d *operation.Deps) *ProducerIDAllocator {
+func NewProducerIDAllocator(d *request.Deps) *ProducerIDAllocator {
 	return &ProducerIDAllocator{deps: d, reservedIDs: producerIDRange{semaphore: make(chan struct{}, 1)}}
 }
 
@@ -43,10 +42,10 @@ func (s *ProducerIDAllocator) InitProducer(
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, routing.ConnLostSafeToRetry, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.InitProducerResponse, error) {
 			id, err := s.nextProducerID(ctx, h)
 			return &multiraftv1.InitProducerResponse{ProducerId: id}, err

@@ -13,10 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
-	"github.com/multiraftd/multiraftd/router/internal/clienterr"
 	"github.com/multiraftd/multiraftd/router/internal/consumergroups"
-	"github.com/multiraftd/multiraftd/router/internal/operation"
-	"github.com/multiraftd/multiraftd/router/internal/routing"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -24,12 +22,12 @@ import (
 // Kafka's transaction protocol. It forwards each request to the node that leads the responsible
 // coordinator.
 type TransactionalProducers struct {
-	deps              *operation.Deps
+	deps              *request.Deps
 	localTransactions *LocalTransactions
 }
 
 // NewProducers returns the TransactionalProducers of a node.
-func NewProducers(d *operation.Deps, local *LocalTransactions) *TransactionalProducers {
+func NewProducers(d *request.Deps, local *LocalTransactions) *TransactionalProducers {
 	return &TransactionalProducers{deps: d, localTransactions: local}
 }
 
@@ -84,7 +82,7 @@ func (s *TransactionalProducers) CommitTransactionOffsets(
 							Producer:        p,
 							AddsParticipant: true,
 						},
-						ProducerTrace: operation.SpanFromContext(ctx).At(),
+						ProducerTrace: request.SpanFromContext(ctx).At(),
 						Request: &coordinator.OffsetCommitRequest{
 							Group:      commit.GetGroup(),
 							Generation: commit.GetMemberEpoch(),
@@ -144,7 +142,7 @@ func runTransactionalRequest[T any](
 	}
 	defer s.deps.CallTracker.EndCall()
 
-	ctx, cancel := operation.WithDefaultTimeout(ctx)
+	ctx, cancel := request.WithDefaultTimeout(ctx)
 	defer cancel()
 
 	if err := CheckTransactionalID(s.deps.Backend, req.GetTransactionalId()); err != nil {
@@ -161,11 +159,11 @@ func runTransactionalRequest[T any](
 		return nil, err
 	}
 
-	return routing.RunAtLeader(ctx, s.deps.Routes, g, routing.ConnLostOutcomeUnknown, req,
+	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, _ *dispatch.Hosted) (*T, error) {
 			// Reset the forwarding hop count. The coordinator may have to ask the metadata leader for a
 			// producer ID, and that request must not inherit the hops that req has already used.
-			return serve(routing.WithOrigin(ctx, routing.RequestOrigin{}), producer)
+			return serve(request.WithOrigin(ctx, request.Origin{}), producer)
 		})
 }
 
@@ -186,9 +184,9 @@ func producerToAPI(p transaction.Producer) *multiraftv1.ProducerEpoch {
 }
 
 // CheckTransactionalID returns an error unless the cluster supports transactions and id is valid.
-func CheckTransactionalID(backend operation.Backend, id string) error {
+func CheckTransactionalID(backend request.Backend, id string) error {
 	if !backend.Table().Meta.Version().Has(raftcore.FeatureTransactions) {
-		return clienterr.NeedsUpgrade(backend, "a transaction", raftcore.FeatureTransactions)
+		return request.NeedsUpgrade(backend, "a transaction", raftcore.FeatureTransactions)
 	}
 	if !transaction.IsValidID(id) {
 		return reason.InvalidField("transactional_id", "%v", transaction.ErrInvalidID)

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // aclFilter selects ACLs in DescribeAcls and DeleteAcls requests. A field that is nil or has
@@ -83,7 +83,7 @@ func permissionType(r acl.Rule) kmsg.ACLPermissionType {
 }
 
 func invalidACLError(format string, args ...any) error {
-	return errcode.New(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
+	return handler.NewError(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
 }
 
 // unsupportedResourceTypes names the Kafka ACL resource types that multiraftd does not have.

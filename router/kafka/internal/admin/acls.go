@@ -8,16 +8,14 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // SecurityHandler describes and alters ACLs, SCRAM credentials and quotas.
 type SecurityHandler struct {
 	broker     *broker.Direct
-	authorizer *authz.Authorizer
+	authorizer *handler.Authorizer
 }
 
 // securityErrorCodeAndMessage returns the error code and message for the response to an ACL,
@@ -27,7 +25,7 @@ func securityErrorCodeAndMessage(err error) (int16, *string) {
 	if err == nil {
 		return 0, new(string)
 	}
-	return errcode.WithMessage(mapSecurityError(err))
+	return handler.CodeWithMessage(mapSecurityError(err))
 }
 
 // DescribeACLs serves the DescribeACLs request.
@@ -177,7 +175,7 @@ func (h *SecurityHandler) DeleteACLs(ctx context.Context, req *kmsg.DeleteACLsRe
 			errs[i] = err
 		}
 		result := kmsg.NewDeleteACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = errcode.WithMessage(mapSecurityError(errs[i]))
+		result.ErrorCode, result.ErrorMessage = handler.CodeWithMessage(mapSecurityError(errs[i]))
 		result.MatchingACLs = toDeletedACLResults(withKafkaTypes(matched[i]))
 		resp.Results = append(resp.Results, result)
 	}
@@ -205,7 +203,7 @@ func (f aclFilter) selectMatching(rules []acl.Rule) (matching []acl.Rule) {
 	// CreateAcls stores hosts in canonical form, but the filter may use the client's original
 	// spelling. Match both spellings.
 	canonical := f
-	if host, _, err := acl.ParseHost(sanitize.StringOrEmpty(f.host)); err == nil {
+	if host, _, err := acl.ParseHost(handler.StringOrEmpty(f.host)); err == nil {
 		canonical.host = &host
 	}
 

@@ -9,28 +9,27 @@ import (
 
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // AuditedAPIs returns the audit log functions of the administrative requests in this package.
-func AuditedAPIs() auditlog.Table {
-	return auditlog.Table{
-		kmsg.CreateTopics:              auditlog.FromResponse(logCreateTopics),
-		kmsg.DeleteTopics:              auditlog.FromResponse(logDeleteTopics),
-		kmsg.CreatePartitions:          auditlog.FromResponse(logCreatePartitions),
-		kmsg.AlterConfigs:              auditlog.FromResponse(logAlterConfigs),
-		kmsg.IncrementalAlterConfigs:   auditlog.FromResponse(logIncrementalAlterConfigs),
-		kmsg.ElectLeaders:              auditlog.FromResponse(logElectLeaders),
-		kmsg.AlterPartitionAssignments: auditlog.FromResponse(logAlterReassignments),
-		kmsg.CreateACLs:                auditlog.FromResponse(logCreateACLs),
-		kmsg.DeleteACLs:                auditlog.FromResponse(logDeleteACLs),
-		kmsg.AlterClientQuotas:         auditlog.FromResponse(logAlterClientQuotas),
-		kmsg.AlterUserSCRAMCredentials: auditlog.FromResponse(logAlterCredentials),
+func AuditedAPIs() handler.AuditTable {
+	return handler.AuditTable{
+		kmsg.CreateTopics:              handler.AuditFromResponse(logCreateTopics),
+		kmsg.DeleteTopics:              handler.AuditFromResponse(logDeleteTopics),
+		kmsg.CreatePartitions:          handler.AuditFromResponse(logCreatePartitions),
+		kmsg.AlterConfigs:              handler.AuditFromResponse(logAlterConfigs),
+		kmsg.IncrementalAlterConfigs:   handler.AuditFromResponse(logIncrementalAlterConfigs),
+		kmsg.ElectLeaders:              handler.AuditFromResponse(logElectLeaders),
+		kmsg.AlterPartitionAssignments: handler.AuditFromResponse(logAlterReassignments),
+		kmsg.CreateACLs:                handler.AuditFromResponse(logCreateACLs),
+		kmsg.DeleteACLs:                handler.AuditFromResponse(logDeleteACLs),
+		kmsg.AlterClientQuotas:         handler.AuditFromResponse(logAlterClientQuotas),
+		kmsg.AlterUserSCRAMCredentials: handler.AuditFromResponse(logAlterCredentials),
 	}
 }
 
-func logCreateTopics(a *auditlog.Request, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
+func logCreateTopics(a *handler.AuditedRequest, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
 		action := audit.NewAction(audit.CreateTopic, audit.TopicTarget(got.Topic)).
@@ -40,15 +39,15 @@ func logCreateTopics(a *auditlog.Request, req *kmsg.CreateTopicsRequest, resp *k
 		for _, c := range wanted[i].Configs {
 			action = action.WithSetting(c.Name, c.Value)
 		}
-		a.Log(action, got.ErrorCode, got.ErrorMessage, auditlog.TopicResource(got.Topic))
+		a.Log(action, got.ErrorCode, got.ErrorMessage, handler.TopicResource(got.Topic))
 	}
 }
 
-func logDeleteTopics(a *auditlog.Request, _ *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
+func logDeleteTopics(a *handler.AuditedRequest, _ *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
 	for _, got := range resp.Topics {
 		if got.Topic != nil {
 			a.Log(audit.NewAction(audit.DeleteTopic, audit.TopicTarget(*got.Topic)), got.ErrorCode, got.ErrorMessage,
-				auditlog.TopicResource(*got.Topic))
+				handler.TopicResource(*got.Topic))
 		} else {
 			a.Log(audit.NewAction(audit.DeleteTopic,
 				audit.TopicTargetByID(a.Meta, a.MetadataLookup.TopicIDFromUUID(got.TopicID))), got.ErrorCode,
@@ -57,13 +56,15 @@ func logDeleteTopics(a *auditlog.Request, _ *kmsg.DeleteTopicsRequest, resp *kms
 	}
 }
 
-func logCreatePartitions(a *auditlog.Request, req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
+func logCreatePartitions(
+	a *handler.AuditedRequest, req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse,
+) {
 	wanted, _ := deduplicate(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for i, got := range resp.Topics {
 		action := audit.NewAction(audit.AddPartitions, audit.TopicTarget(got.Topic)).
 			WithFlag("validate_only", req.ValidateOnly).WithDetail("partitions", wanted[i].Count).
 			WithFlag("pinned", len(wanted[i].Assignment) > 0)
-		a.Log(action, got.ErrorCode, got.ErrorMessage, auditlog.TopicResource(got.Topic))
+		a.Log(action, got.ErrorCode, got.ErrorMessage, handler.TopicResource(got.Topic))
 	}
 }
 
@@ -79,19 +80,19 @@ func configAuditAction(kind kmsg.ConfigResourceType, name string, validateOnly b
 		WithDetail("type", kind).WithDetail("name", name)
 }
 
-func logAlterConfigs(a *auditlog.Request, req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
+func logAlterConfigs(a *handler.AuditedRequest, req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
 	for i, r := range req.Resources {
 		action := configAuditAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
 		for _, c := range r.Configs {
 			action = action.WithSetting(c.Name, c.Value)
 		}
 		a.Log(action, resp.Resources[i].ErrorCode, resp.Resources[i].ErrorMessage,
-			authz.ConfigResource(r.ResourceType, r.ResourceName))
+			handler.ConfigResource(r.ResourceType, r.ResourceName))
 	}
 }
 
 func logIncrementalAlterConfigs(
-	a *auditlog.Request, req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse,
+	a *handler.AuditedRequest, req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse,
 ) {
 	for i, r := range req.Resources {
 		action := configAuditAction(r.ResourceType, r.ResourceName, req.ValidateOnly)
@@ -102,11 +103,11 @@ func logIncrementalAlterConfigs(
 			action = action.WithSetting(c.Name, c.Value)
 		}
 		a.Log(action, resp.Resources[i].ErrorCode, resp.Resources[i].ErrorMessage,
-			authz.ConfigResource(r.ResourceType, r.ResourceName))
+			handler.ConfigResource(r.ResourceType, r.ResourceName))
 	}
 }
 
-func logElectLeaders(a *auditlog.Request, _ *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
+func logElectLeaders(a *handler.AuditedRequest, _ *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			a.Log(audit.NewAction(audit.TransferLeader, audit.PartitionTarget(audit.TopicTarget(t.Topic), p.Partition)),
@@ -122,7 +123,7 @@ func logElectLeaders(a *auditlog.Request, _ *kmsg.ElectLeadersRequest, resp *kms
 }
 
 func logAlterReassignments(
-	a *auditlog.Request, req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse,
+	a *handler.AuditedRequest, req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse,
 ) {
 	for i, t := range req.Topics {
 		for j, p := range t.Partitions {
@@ -137,7 +138,7 @@ func logAlterReassignments(
 	}
 }
 
-func logCreateACLs(a *auditlog.Request, req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
+func logCreateACLs(a *handler.AuditedRequest, req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
 	for i, got := range resp.Results {
 		if got.ErrorCode != 0 { // log only failures; the broker package logs each created ACL
 			// The rule is needed only to name the ACL in the log. Ignore its validation error,
@@ -150,7 +151,7 @@ func logCreateACLs(a *auditlog.Request, req *kmsg.CreateACLsRequest, resp *kmsg.
 
 // logDeleteACLs writes an audit log line for each DeleteAcls filter that failed or matched no ACL.
 // ACLs that were deleted need no line here, because the broker package logs them.
-func logDeleteACLs(a *auditlog.Request, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
+func logDeleteACLs(a *handler.AuditedRequest, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
 	for i, f := range req.Filters {
 		got := resp.Results[i]
 		if len(got.MatchingACLs) > 0 {
@@ -166,7 +167,7 @@ func logDeleteACLs(a *auditlog.Request, req *kmsg.DeleteACLsRequest, resp *kmsg.
 		// Take the outcome from the filter's error code. The broker package records its result per
 		// matched ACL, but an error response does not list the matched ACLs, so that result cannot
 		// be looked up.
-		item := auditlog.NewItem(action, got.ErrorCode, got.ErrorMessage)
+		item := handler.NewAuditItem(action, got.ErrorCode, got.ErrorMessage)
 		if got.ErrorCode == kerr.RequestTimedOut.Code {
 			item.Decision = access.Unknown
 		}
@@ -182,7 +183,7 @@ func valueOr(text *string, ifNil string) string {
 }
 
 func logAlterClientQuotas(
-	a *auditlog.Request, req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse,
+	a *handler.AuditedRequest, req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse,
 ) {
 	wanted, _ := deduplicate(req.Entries, quotaEntityKey)
 	for i, got := range resp.Entries {
@@ -212,7 +213,7 @@ func logAlterClientQuotas(
 const auditedQuotaFieldsMax = 8
 
 func logAlterCredentials(
-	a *auditlog.Request, _ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse,
+	a *handler.AuditedRequest, _ *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse,
 ) {
 	for _, got := range resp.Results {
 		a.Log(audit.NewAction(audit.SetPassword, audit.UserTarget(got.User)), got.ErrorCode, got.ErrorMessage)

@@ -13,8 +13,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // Kafka's names for quota entity types and quota keys.
@@ -69,18 +68,18 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 	for i, c := range all {
 		switch {
 		case c.EntityType == "":
-			return errcode.New(kerr.InvalidRequest.Code, "the quota filter has an empty entity type")
+			return handler.NewError(kerr.InvalidRequest.Code, "the quota filter has an empty entity type")
 		case !slices.Contains([]string{userEntity, "client-id", ipEntity}, c.EntityType):
-			return errcode.New(kerr.UnsupportedVersion.Code,
+			return handler.NewError(kerr.UnsupportedVersion.Code,
 				fmt.Sprintf("unknown quota entity type %.40q", c.EntityType))
 		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool {
 			return o.EntityType == c.EntityType
 		}):
-			return errcode.New(kerr.InvalidRequest.Code,
+			return handler.NewError(kerr.InvalidRequest.Code,
 				fmt.Sprintf("the quota filter names entity type %s more than once", c.EntityType))
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny ||
 			(c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return errcode.New(kerr.InvalidRequest.Code,
+			return handler.NewError(kerr.InvalidRequest.Code,
 				fmt.Sprintf("invalid quota filter for entity type %s: match type 0 (exact) requires a name, "+
 					"and match types 1 (default) and 2 (any) must not have a name", c.EntityType))
 		}
@@ -90,7 +89,7 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 		slices.ContainsFunc(all, func(c kmsg.DescribeClientQuotasRequestComponent) bool {
 			return c.EntityType == ipEntity
 		}) {
-		return errcode.New(kerr.InvalidRequest.Code,
+		return handler.NewError(kerr.InvalidRequest.Code,
 			"the quota filter must not combine entity type ip with other types")
 	}
 
@@ -147,7 +146,7 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 
 		change, err := parseQuotaChange(e, h.broker.Table().Meta.Version())
 		if mentions[key] > 1 {
-			err = errcode.New(kerr.InvalidRequest.Code,
+			err = handler.NewError(kerr.InvalidRequest.Code,
 				"the request changes the quota of this entity more than once")
 		}
 
@@ -160,7 +159,7 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 		}
 
 		got := kmsg.NewAlterClientQuotasResponseEntry()
-		got.ErrorCode, got.ErrorMessage = errcode.WithMessage(mapSecurityError(err))
+		got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(mapSecurityError(err))
 		for _, of := range e.Entity {
 			got.Entity = append(got.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: of.Type, Name: of.Name})
 		}
@@ -174,7 +173,7 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 func quotaEntityKey(e kmsg.AlterClientQuotasRequestEntry) string {
 	var key []byte
 	for _, part := range e.Entity {
-		key = fmt.Appendf(key, "%q %t %q ", part.Type, part.Name == nil, sanitize.StringOrEmpty(part.Name))
+		key = fmt.Appendf(key, "%q %t %q ", part.Type, part.Name == nil, handler.StringOrEmpty(part.Name))
 	}
 	return string(key)
 }
@@ -185,7 +184,7 @@ func parseQuotaChange(
 	e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftcore.Version,
 ) (*multiraftv1.AlterUserRequest, error) {
 	refused := func(format string, args ...any) (*multiraftv1.AlterUserRequest, error) {
-		return nil, errcode.New(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
+		return nil, handler.NewError(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
 	}
 	if len(e.Entity) != 1 || e.Entity[0].Type != userEntity {
 		return refused("only user quotas are supported, not client-id or ip quotas")
@@ -218,7 +217,7 @@ func parseQuotaChange(
 // setQuotaLimit sets or removes one limit. A removed limit falls back to the default quota.
 func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEntryOp) error {
 	if !op.Remove && (!(op.Value >= 1) || op.Value > math.MaxInt64 || op.Value != math.Trunc(op.Value)) {
-		return errcode.New(kerr.InvalidRequest.Code,
+		return handler.NewError(kerr.InvalidRequest.Code,
 			fmt.Sprintf(
 				"%.40s must be a positive whole number of bytes per second; delete the quota to remove the limit",
 				op.Key))
@@ -240,7 +239,7 @@ func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEnt
 		if op.Remove {
 			return nil // as in Kafka, removing a quota that is not set succeeds
 		}
-		return errcode.New(kerr.InvalidRequest.Code,
+		return handler.NewError(kerr.InvalidRequest.Code,
 			fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerByteRateKey, consumerByteRateKey))
 	}
 

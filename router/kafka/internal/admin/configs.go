@@ -16,17 +16,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // ConfigHandler describes and alters the configs of topics, share groups and brokers.
 type ConfigHandler struct {
 	broker         *broker.Direct
-	authorizer     *authz.Authorizer
-	metadataLookup *catalog.Lookup
+	authorizer     *handler.Authorizer
+	metadataLookup *handler.MetadataLookup
 	serverConfig   ServerConfig
 }
 
@@ -76,7 +74,7 @@ func (h *ConfigHandler) DescribeConfigs(ctx context.Context, req *kmsg.DescribeC
 			got.UnknownTags.Set(settings.CompactionOffTag, []byte{1})
 		}
 
-		got.ErrorCode, got.ErrorMessage = errcode.WithMessage(err)
+		got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
 
@@ -149,7 +147,7 @@ func (h *ConfigHandler) resourceConfigs(
 // metrics subscriptions, so its list is always empty.
 func (h *ConfigHandler) ListConfigResources(ctx context.Context, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
 	resp := kmsg.NewPtrListConfigResourcesResponse()
-	resp.ErrorCode = errcode.Of(h.authorizer.AuthorizeCluster(ctx, req))
+	resp.ErrorCode = handler.CodeOf(h.authorizer.AuthorizeCluster(ctx, req))
 	if resp.ErrorCode != 0 || req.Version == 0 {
 		return resp
 	}
@@ -194,7 +192,7 @@ func (h *ConfigHandler) ListConfigResources(ctx context.Context, req *kmsg.ListC
 }
 
 func invalidConfigRequestError(format string, args ...any) error {
-	return errcode.New(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
+	return handler.NewError(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
 }
 
 func unsupportedResourceError(kind kmsg.ConfigResourceType) error {
@@ -205,7 +203,7 @@ func unsupportedResourceError(kind kmsg.ConfigResourceType) error {
 // checkConfigTopicName returns INVALID_TOPIC_EXCEPTION if no topic can have this name.
 func checkConfigTopicName(name string) error {
 	if err := metadata.ValidateTopic(name, 1, 1); err != nil {
-		return errcode.New(kerr.InvalidTopicException.Code, err.Error())
+		return handler.NewError(kerr.InvalidTopicException.Code, err.Error())
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -29,7 +29,7 @@ func applySettings(t settings.TopicProperties, changes []*metav1.TopicSetting) (
 }
 
 func invalidConfigError(format string, args ...any) error {
-	return errcode.New(kerr.InvalidConfig.Code, fmt.Sprintf(format, args...))
+	return handler.NewError(kerr.InvalidConfig.Code, fmt.Sprintf(format, args...))
 }
 
 // newSetting returns a TopicSetting that sets the named config to a value. Like Kafka, it trims
@@ -74,7 +74,7 @@ func (h *ConfigHandler) AlterConfigs(ctx context.Context, req *kmsg.AlterConfigs
 		got := kmsg.NewAlterConfigsResponseResource()
 		got.ResourceType = updates[i].resourceType
 		got.ResourceName = updates[i].name
-		got.ErrorCode, got.ErrorMessage = errcode.WithMessage(err)
+		got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
 
@@ -99,7 +99,7 @@ func (h *ConfigHandler) IncrementalAlterConfigs(
 		got := kmsg.NewIncrementalAlterConfigsResponseResource()
 		got.ResourceType = updates[i].resourceType
 		got.ResourceName = updates[i].name
-		got.ErrorCode, got.ErrorMessage = errcode.WithMessage(err)
+		got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(err)
 		resp.Resources = append(resp.Resources, got)
 	}
 

@@ -11,8 +11,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/share"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -75,7 +74,7 @@ func (h *ConfigHandler) alterGroupConfigs(ctx context.Context, u configUpdate) e
 	case reason.InvalidArgument, reason.UpgradeIncomplete:
 		return invalidConfigError("%v", err)
 	case reason.NotAllowed: // the caller has already passed the check on the group
-		return errcode.New(kerr.TopicAuthorizationFailed.Code, err.Error())
+		return handler.NewError(kerr.TopicAuthorizationFailed.Code, err.Error())
 	}
 	return mapAdminError(err)
 }
@@ -94,7 +93,7 @@ func (u *configUpdate) queueChanges() (*multiraftv1.AlterQueueRequest, error) {
 
 		switch o.Op {
 		case kmsg.IncrementalAlterConfigOpSet:
-			req.Settings[o.Name] = settings.TrimValue(sanitize.UTF8(*o.Value))
+			req.Settings[o.Name] = settings.TrimValue(handler.ValidUTF8(*o.Value))
 			req.Create = true
 		case kmsg.IncrementalAlterConfigOpDelete:
 			req.RemoveSettings = append(req.RemoveSettings, o.Name)

@@ -10,7 +10,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // Conn is the client connection on which an AlterUserScramCredentials request arrived.
@@ -159,7 +159,7 @@ func (h *SecurityHandler) AlterCredentials(
 
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		result.User = name
-		result.ErrorCode, result.ErrorMessage = errcode.WithMessage(mapSecurityError(err))
+		result.ErrorCode, result.ErrorMessage = handler.CodeWithMessage(mapSecurityError(err))
 		resp.Results = append(resp.Results, result)
 	}
 
@@ -220,6 +220,6 @@ func (k *credentialChange) validateUserAndMechanism(user string, mechanism int8)
 // recordError records an error, unless one is already recorded.
 func (k *credentialChange) recordError(code *kerr.Error, format string, args ...any) {
 	if k.err == nil {
-		k.err = errcode.New(code.Code, fmt.Sprintf(format, args...))
+		k.err = handler.NewError(code.Code, fmt.Sprintf(format, args...))
 	}
 }

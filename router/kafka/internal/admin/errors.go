@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -18,14 +18,14 @@ func mapAdminError(err error) error {
 	}
 	if audit.IsChangeApplied(err) {
 		// A retry completes the change, and KafkaJS retries AlterConfigs only after this code.
-		return errcode.New(kerr.NotController.Code, err.Error())
+		return handler.NewError(kerr.NotController.Code, err.Error())
 	}
 
 	if r := reason.FromError(err); r == reason.Unspecified || r == reason.OutcomeUnknown {
-		return errcode.New(kerr.RequestTimedOut.Code, err.Error())
+		return handler.NewError(kerr.RequestTimedOut.Code, err.Error())
 	} else if r == reason.NoLeader || r == reason.NotLeader || r == reason.Stopping {
 		// NOT_CONTROLLER makes clients look up the controller again and retry.
-		return errcode.New(kerr.NotController.Code, err.Error())
+		return handler.NewError(kerr.NotController.Code, err.Error())
 	}
 
 	return err
@@ -33,7 +33,7 @@ func mapAdminError(err error) error {
 
 // mapSecurityError maps the error of an operation on users, quotas or ACLs to a Kafka error.
 func mapSecurityError(err error) error {
-	if _, isDenial := errcode.ForAuthorization(err); err == nil || isDenial || hasKafkaCode(err) {
+	if _, isDenial := handler.CodeForAuthorization(err); err == nil || isDenial || hasKafkaCode(err) {
 		return err
 	}
 
@@ -44,18 +44,18 @@ func mapSecurityError(err error) error {
 	}
 
 	if e, ok := codes[reason.FromError(err)]; ok {
-		return errcode.New(e.Code, err.Error())
+		return handler.NewError(e.Code, err.Error())
 	}
 	return mapAdminError(err)
 }
 
 func hasKafkaCode(err error) bool {
-	var p *errcode.Error
+	var p *handler.Error
 	return errors.As(err, &p)
 }
 
 func hasErrorCode(err error, want *kerr.Error) bool {
-	code, _ := errcode.WithMessage(err)
+	code, _ := handler.CodeWithMessage(err)
 	return code == want.Code
 }
 

@@ -4,8 +4,7 @@ import (
 	"log/slog"
 
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // Handlers holds the admin request handlers of one Kafka address.
@@ -26,7 +25,7 @@ type ServerConfig struct {
 
 // NewHandlers returns the admin request handlers of one Kafka address.
 func NewHandlers(
-	b *broker.Direct, auth *authz.Authorizer, lookup *catalog.Lookup, cfg ServerConfig, logger *slog.Logger,
+	b *broker.Direct, auth *handler.Authorizer, lookup *handler.MetadataLookup, cfg ServerConfig, logger *slog.Logger,
 ) Handlers {
 	return Handlers{
 		Topics:    &TopicHandler{broker: b, authorizer: auth, metadataLookup: lookup, logger: logger},
@@ -40,6 +39,6 @@ func NewHandlers(
 // ClusterHandler serves the requests about the metadata quorum and the node's log directory.
 type ClusterHandler struct {
 	broker     *broker.Direct
-	authorizer *authz.Authorizer
+	authorizer *handler.Authorizer
 	dataDir    string
 }

@@ -10,7 +10,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // logDirName returns the name of the node's only log directory: the path of its data directory,
@@ -28,7 +28,7 @@ func logDirName(dataDir string) string {
 // for a replica that is already in the requested directory, and never changes anything.
 func (h *ClusterHandler) AlterLogDirs(ctx context.Context, req *kmsg.AlterReplicaLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	denial := errcode.Of(h.authorizer.AuthorizeCluster(ctx, req))
+	denial := handler.CodeOf(h.authorizer.AuthorizeCluster(ctx, req))
 	ownDir := logDirName(h.dataDir)
 
 	for _, dir := range req.Dirs {
@@ -64,7 +64,7 @@ func (h *ClusterHandler) hasReplica(topic string, partition int32) bool {
 func (h *ClusterHandler) DescribeLogDirs(ctx context.Context, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if err := h.authorizer.AuthorizeCluster(ctx, req); err != nil {
-		resp.ErrorCode = errcode.Of(err)
+		resp.ErrorCode = handler.CodeOf(err)
 		return resp
 	}
 

@@ -14,17 +14,15 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // PlacementHandler serves leader elections and partition reassignments.
 type PlacementHandler struct {
 	broker         *broker.Direct
-	authorizer     *authz.Authorizer
-	metadataLookup *catalog.Lookup
+	authorizer     *handler.Authorizer
+	metadataLookup *handler.MetadataLookup
 }
 
 const concurrentChangesMax = 16 // most topics or partitions that one request changes concurrently
@@ -88,7 +86,7 @@ func changePartitions(ctx context.Context, timeoutMillis int32, changes []partit
 			if err == nil {
 				err = c.apply(ctx)
 			}
-			*c.errorCode, *c.errorMessage = errcode.WithMessage(err)
+			*c.errorCode, *c.errorMessage = handler.CodeWithMessage(err)
 		}
 	})
 }
@@ -108,7 +106,7 @@ func (h *PlacementHandler) ElectLeaders(ctx context.Context, req *kmsg.ElectLead
 	case req.TimeoutMillis <= 0:
 		requestErr = errZeroTimeout
 	case req.ElectionType != preferredElection && req.ElectionType != uncleanElection:
-		requestErr = errcode.New(kerr.InvalidRequest.Code,
+		requestErr = handler.NewError(kerr.InvalidRequest.Code,
 			fmt.Sprintf("unknown election type %d", req.ElectionType))
 	case all:
 		for _, t := range h.broker.Table().Meta.TopicsByName() {
@@ -119,7 +117,7 @@ func (h *PlacementHandler) ElectLeaders(ctx context.Context, req *kmsg.ElectLead
 		}
 	}
 
-	resp.ErrorCode, _ = errcode.WithMessage(requestErr)
+	resp.ErrorCode, _ = handler.CodeWithMessage(requestErr)
 	var changes []partitionChange
 	for _, t := range req.Topics {
 		got := kmsg.NewElectLeadersResponseTopic()
@@ -158,19 +156,19 @@ func (h *PlacementHandler) electPreferredLeader(ctx context.Context, topic strin
 	to := v.Replicas[0]
 	switch {
 	case electionType != preferredElection && v.Node == 0:
-		return errcode.New(kerr.EligibleLeadersNotAvailable.Code,
+		return handler.NewError(kerr.EligibleLeadersNotAvailable.Code,
 			"unclean leader election is not supported: the partition elects a leader when a majority of its "+
 				"replicas is available")
 	case v.Node == to, electionType != preferredElection:
-		return errcode.New(kerr.ElectionNotNeeded.Code, fmt.Sprintf("node %d is already the leader", v.Node))
+		return handler.NewError(kerr.ElectionNotNeeded.Code, fmt.Sprintf("node %d is already the leader", v.Node))
 	case !h.broker.Alive(to):
-		return errcode.New(kerr.PreferredLeaderNotAvailable.Code,
+		return handler.NewError(kerr.PreferredLeaderNotAvailable.Code,
 			fmt.Sprintf("the preferred leader, node %d, is not available", to))
 	}
 
 	err = h.broker.TransferLeader(ctx, topic, n, to)
 	if r := reason.FromError(err); r == reason.NoSuccessor || r == reason.NoLeader {
-		return errcode.New(kerr.PreferredLeaderNotAvailable.Code, err.Error())
+		return handler.NewError(kerr.PreferredLeaderNotAvailable.Code, err.Error())
 	}
 	return mapAdminError(err)
 }
@@ -190,7 +188,7 @@ func (h *PlacementHandler) AlterReassignments(
 		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	}
 
-	resp.ErrorCode, resp.ErrorMessage = errcode.WithMessage(requestErr)
+	resp.ErrorCode, resp.ErrorMessage = handler.CodeWithMessage(requestErr)
 	var changes []partitionChange
 	for _, t := range req.Topics {
 		got := kmsg.NewAlterPartitionAssignmentsResponseTopic()
@@ -229,10 +227,10 @@ func (h *PlacementHandler) reassign(
 	case err != nil:
 		return err
 	case nodes == nil && !v.Moving:
-		return errcode.New(kerr.NoReassignmentInProgress.Code,
+		return handler.NewError(kerr.NoReassignmentInProgress.Code,
 			"no reassignment is in progress for this partition")
 	case nodes != nil && len(nodes) != current && !allowReplicationFactorChange:
-		return errcode.New(kerr.InvalidReplicationFactor.Code,
+		return handler.NewError(kerr.InvalidReplicationFactor.Code,
 			fmt.Sprintf(
 				"the reassignment would change the replication factor from %d to %d, "+
 					"which the request does not allow", current, len(nodes)))
@@ -241,11 +239,11 @@ func (h *PlacementHandler) reassign(
 	err = h.broker.Move(ctx, topic, to.Partition, nodes)
 	switch reason.FromError(err) {
 	case reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved, reason.NodeDraining:
-		return errcode.New(kerr.InvalidReplicaAssignment.Code, err.Error())
+		return handler.NewError(kerr.InvalidReplicaAssignment.Code, err.Error())
 	case reason.RemovalPending:
-		return errcode.New(kerr.ReassignmentInProgress.Code, err.Error())
+		return handler.NewError(kerr.ReassignmentInProgress.Code, err.Error())
 	case reason.UnknownGroup: // the topic has just been deleted
-		return errcode.New(kerr.UnknownTopicOrPartition.Code, err.Error())
+		return handler.NewError(kerr.UnknownTopicOrPartition.Code, err.Error())
 	}
 
 	return mapAdminError(err)
@@ -255,18 +253,18 @@ func (h *PlacementHandler) reassign(
 // list, which cancels the reassignment.
 func (h *PlacementHandler) parseReplicas(replicas []int32) (nodes []uint64, err error) {
 	if replicas != nil && len(replicas) == 0 {
-		return nil, errcode.New(kerr.InvalidReplicaAssignment.Code, "the replica list is empty")
+		return nil, handler.NewError(kerr.InvalidReplicaAssignment.Code, "the replica list is empty")
 	}
 
 	meta := h.broker.Table().Meta
 	for _, id := range replicas {
 		if _, known := meta.Node(raftcore.NodeID(max(0, id))); !known {
-			return nil, errcode.New(kerr.InvalidReplicaAssignment.Code,
+			return nil, handler.NewError(kerr.InvalidReplicaAssignment.Code,
 				fmt.Sprintf("the replica list includes broker %d, which is not a member of the cluster", id))
 		}
 
 		if slices.Contains(nodes, uint64(id)) {
-			return nil, errcode.New(kerr.InvalidReplicaAssignment.Code,
+			return nil, handler.NewError(kerr.InvalidReplicaAssignment.Code,
 				fmt.Sprintf("the replica list includes broker %d more than once", id))
 		}
 
@@ -284,7 +282,7 @@ func (h *PlacementHandler) ListReassignments(
 ) kmsg.Response {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	if err := h.authorizer.AuthorizeCluster(ctx, req); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = errcode.WithMessage(err)
+		resp.ErrorCode, resp.ErrorMessage = handler.CodeWithMessage(err)
 		for _, t := range req.Topics { // as in Kafka, an error response repeats the request's partitions
 			got := kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Topic}
 			for _, n := range t.Partitions {

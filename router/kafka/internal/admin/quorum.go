@@ -13,8 +13,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 const (
@@ -31,7 +30,7 @@ const (
 func (h *ClusterHandler) DescribeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeQuorumResponse()
 	if err := h.authorizer.AuthorizeCluster(ctx, req); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = errcode.WithMessage(err)
+		resp.ErrorCode, resp.ErrorMessage = handler.CodeWithMessage(err)
 		return resp
 	}
 
@@ -52,7 +51,7 @@ func (h *ClusterHandler) DescribeQuorum(ctx context.Context, req *kmsg.DescribeQ
 
 	p := kmsg.NewDescribeQuorumResponseTopicPartition()
 	p.LeaderID = int32(quorum.Leader)
-	p.LeaderEpoch = catalog.LeaderEpoch(quorum.Term)
+	p.LeaderEpoch = handler.LeaderEpoch(quorum.Term)
 	p.HighWatermark = int64(quorum.CommitIndex)
 
 	meta := h.broker.Table().Meta

@@ -18,9 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -29,8 +27,8 @@ import (
 // topics of a request, and then changes the valid ones.
 type TopicHandler struct {
 	broker         *broker.Direct
-	authorizer     *authz.Authorizer
-	metadataLookup *catalog.Lookup
+	authorizer     *handler.Authorizer
+	metadataLookup *handler.MetadataLookup
 	logger         *slog.Logger
 }
 
@@ -43,8 +41,8 @@ const (
 )
 
 var (
-	errDuplicateTopic = errcode.New(kerr.InvalidRequest.Code, "the request lists the same topic more than once")
-	errZeroTimeout    = errcode.New(kerr.RequestTimedOut.Code, "the request's timeout is 0 or less")
+	errDuplicateTopic = handler.NewError(kerr.InvalidRequest.Code, "the request lists the same topic more than once")
+	errZeroTimeout    = handler.NewError(kerr.RequestTimedOut.Code, "the request's timeout is 0 or less")
 )
 
 // changeTopics calls change(ctx, i) for each topic i that has no error yet (errs[i] is nil), and
@@ -148,7 +146,7 @@ func (h *TopicHandler) describeNewTopic(
 	got := kmsg.NewCreateTopicsResponseTopic()
 	got.Topic = t.spec.Name
 	got.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
-	got.ErrorCode, got.ErrorMessage = errcode.WithMessage(err)
+	got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(err)
 	if err != nil {
 		return got
 	}
@@ -196,14 +194,14 @@ func (h *TopicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t r
 func (h *TopicHandler) validateNewTopicName(name string) error {
 	meta := h.broker.Table().Meta
 	if err := metadata.ValidateTopicName(name); err != nil {
-		return errcode.New(kerr.InvalidTopicException.Code, validationErrorText(err))
+		return handler.NewError(kerr.InvalidTopicException.Code, validationErrorText(err))
 	}
 	if _, exists := meta.TopicByName(name); exists {
-		return errcode.New(kerr.TopicAlreadyExists.Code, "a topic with this name already exists")
+		return handler.NewError(kerr.TopicAlreadyExists.Code, "a topic with this name already exists")
 	}
 
-	if name == metadataTopicName || slices.Contains(catalog.KafkaInternalTopics, name) {
-		return errcode.New(kerr.InvalidRequest.Code,
+	if name == metadataTopicName || slices.Contains(handler.KafkaInternalTopics, name) {
+		return handler.NewError(kerr.InvalidRequest.Code,
 			fmt.Sprintf("cannot create topic %s: the name is reserved for an internal topic of Apache Kafka", name))
 	}
 
@@ -236,16 +234,16 @@ func parseNewTopicSettings(configs []kmsg.CreateTopicsRequestTopicConfig) []*met
 func (h *TopicHandler) resolvePlacement(want kmsg.CreateTopicsRequestTopic, spec *broker.TopicSpec) error {
 	switch manual := len(want.ReplicaAssignment) > 0; {
 	case manual && (want.NumPartitions != -1 || want.ReplicationFactor != -1):
-		return errcode.New(kerr.InvalidRequest.Code,
+		return handler.NewError(kerr.InvalidRequest.Code,
 			"a manual replica assignment cannot be combined with a partition count or a replication factor")
 	case manual:
 		return h.assignNewTopic(want, spec)
 	case want.ReplicationFactor == 0 || want.ReplicationFactor < -1:
-		return errcode.New(kerr.InvalidReplicationFactor.Code,
+		return handler.NewError(kerr.InvalidReplicationFactor.Code,
 			fmt.Sprintf("the replication factor is %d, but must be positive, or -1 for the default",
 				want.ReplicationFactor))
 	case spec.Partitions < 1 || spec.Partitions > metadata.PartitionsMax:
-		return errcode.New(kerr.InvalidPartitions.Code,
+		return handler.NewError(kerr.InvalidPartitions.Code,
 			fmt.Sprintf("the partition count is %d, but must be 1 to %d, or -1 for the default",
 				want.NumPartitions, metadata.PartitionsMax))
 	}
@@ -263,7 +261,7 @@ func (h *TopicHandler) checkEnoughNodes(replicationFactor uint32) error {
 	}
 
 	if replicationFactor > min(nodes, metadata.ReplicasMax) {
-		return errcode.New(kerr.InvalidReplicationFactor.Code,
+		return handler.NewError(kerr.InvalidReplicationFactor.Code,
 			fmt.Sprintf("the replication factor is %d, but cannot exceed %d or the number of nodes that accept "+
 				"replicas, which is %d", replicationFactor, metadata.ReplicasMax, nodes))
 	}
@@ -278,15 +276,15 @@ func mapCreateTopicError(err error) error {
 	case isAssignmentRejected(err):
 		return invalidAssignmentError(err)
 	case failure.Reason == reason.TopicExists:
-		return errcode.New(kerr.TopicAlreadyExists.Code, err.Error())
+		return handler.NewError(kerr.TopicAlreadyExists.Code, err.Error())
 	case failure.Reason == reason.NotEnoughNodes:
-		return errcode.New(kerr.InvalidReplicationFactor.Code, err.Error())
+		return handler.NewError(kerr.InvalidReplicationFactor.Code, err.Error())
 	// The metadata leader validates the settings again, and may reject settings that this node
 	// accepted.
 	case failure.InvalidFieldName == "settings", failure.Reason == reason.UpgradeIncomplete:
 		return invalidConfigError("%v", err)
 	case failure.Reason == reason.InvalidArgument:
-		return errcode.New(kerr.PolicyViolation.Code, err.Error())
+		return handler.NewError(kerr.PolicyViolation.Code, err.Error())
 	}
 	return mapAdminError(err)
 }

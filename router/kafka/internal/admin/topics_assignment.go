@@ -11,11 +11,11 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-var errTooManyPartitions = errcode.New(kerr.InvalidPartitions.Code,
+var errTooManyPartitions = handler.NewError(kerr.InvalidPartitions.Code,
 	fmt.Sprintf("a topic can have at most %d partitions", metadata.PartitionsMax))
 
 // assignNewTopic validates the replica assignment of a new topic, which may list the partitions in
@@ -72,7 +72,7 @@ func toAssignment(brokers []int32) *multiraftv1.ReplicaAssignment {
 }
 
 func invalidAssignmentError(err error) error {
-	return errcode.New(kerr.InvalidReplicaAssignment.Code, validationErrorText(err))
+	return handler.NewError(kerr.InvalidReplicaAssignment.Code, validationErrorText(err))
 }
 
 // isAssignmentRejected reports whether the metadata leader rejected a replica assignment, as it

@@ -9,8 +9,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -19,10 +18,10 @@ import (
 func (h *TopicHandler) AutoCreateAndAudit(ctx context.Context, name string) (*metav1.Topic, error) {
 	ctx, request := audit.StartBatchRequest(ctx, h.authorizer.AccessGate)
 	t, err := h.autoCreateTopic(ctx, name)
-	code, message := errcode.WithMessage(err)
-	request.LogActionResult(auditlog.NewItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code,
+	code, message := handler.CodeWithMessage(err)
+	request.LogActionResult(handler.NewAuditItem(audit.NewAction(audit.AutoCreateTopic, audit.TopicTarget(name)), code,
 		message,
-		auditlog.TopicResource(name)))
+		handler.TopicResource(name)))
 	request.End()
 	return t, err
 }
@@ -66,10 +65,10 @@ func (h *TopicHandler) blockAutoCreateOfRejected(ctx context.Context, topics []r
 		h.logger.Warn("cannot block auto-creation of topics whose settings were rejected",
 			"first_topic", blocks[0].GetName(), "why", blockErr)
 	default:
-		code, _ := errcode.WithMessage(mapAdminError(blockErr))
+		code, _ := handler.CodeWithMessage(mapAdminError(blockErr))
 		for i, err := range errs {
 			if hasErrorCode(err, kerr.InvalidConfig) {
-				errs[i] = errcode.New(code,
+				errs[i] = handler.NewError(code,
 					fmt.Sprintf("%v; blocking the auto-creation of the topic failed: %v", err, blockErr))
 			}
 		}
@@ -88,7 +87,7 @@ func (h *TopicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 		return nil, err
 	}
 	if err := metadata.ValidateTopicName(name); err != nil {
-		return nil, errcode.New(kerr.InvalidTopicException.Code, validationErrorText(err))
+		return nil, handler.NewError(kerr.InvalidTopicException.Code, validationErrorText(err))
 	}
 
 	code := kerr.UnknownTopicOrPartition.Code
@@ -117,5 +116,5 @@ func (h *TopicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 	if t, exists := h.broker.Table().Meta.TopicByName(name); exists {
 		return t, nil
 	}
-	return nil, errcode.New(code, "the topic was not auto-created")
+	return nil, handler.NewError(code, "the topic was not auto-created")
 }

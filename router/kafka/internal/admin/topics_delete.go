@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -51,7 +51,7 @@ func (h *TopicHandler) DeleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 	changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 		err := h.broker.DeleteTopic(ctx, h.metadataLookup.TopicIDFromUUID(results[i].TopicID))
 		if reason.FromError(err) == reason.UnknownTopic && wanted[i].Topic == nil {
-			return errcode.New(kerr.UnknownTopicID.Code, err.Error())
+			return handler.NewError(kerr.UnknownTopicID.Code, err.Error())
 		}
 		return mapAdminError(err)
 	})
@@ -60,7 +60,7 @@ func (h *TopicHandler) DeleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 	for i, got := range results {
 		// As in Kafka, a topic that is listed by name and by ID gets a single result.
 		if ref := topicRefOf(wanted[i]); ref.hasName || repeated[ref] || !foundByName[ref.id] {
-			got.ErrorCode, got.ErrorMessage = errcode.WithMessage(errs[i])
+			got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(errs[i])
 			resp.Topics = append(resp.Topics, got)
 		}
 	}
@@ -78,7 +78,7 @@ func (h *TopicHandler) findTopicToDelete(
 	got.TopicID = want.TopicID
 	switch {
 	case (want.Topic == nil) == (want.TopicID == [16]byte{}):
-		return got, errcode.New(kerr.InvalidRequest.Code, "specify either the name or the ID of the topic")
+		return got, handler.NewError(kerr.InvalidRequest.Code, "specify either the name or the ID of the topic")
 	case repeated:
 		return got, errDuplicateTopic
 	}

@@ -9,7 +9,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -39,7 +39,7 @@ func (h *TopicHandler) CreatePartitions(ctx context.Context, req *kmsg.CreatePar
 	for i, want := range wanted {
 		got := kmsg.NewCreatePartitionsResponseTopic()
 		got.Topic = want.Topic
-		got.ErrorCode, got.ErrorMessage = errcode.WithMessage(errs[i])
+		got.ErrorCode, got.ErrorMessage = handler.CodeWithMessage(errs[i])
 		resp.Topics = append(resp.Topics, got)
 	}
 
@@ -49,7 +49,7 @@ func (h *TopicHandler) CreatePartitions(ctx context.Context, req *kmsg.CreatePar
 func (h *TopicHandler) validateNewPartitions(t *metav1.Topic, want kmsg.CreatePartitionsRequestTopic) error {
 	switch have := len(t.GetPartitions()); {
 	case int(want.Count) <= have:
-		return errcode.New(kerr.InvalidPartitions.Code,
+		return handler.NewError(kerr.InvalidPartitions.Code,
 			fmt.Sprintf("cannot set the partition count to %d: the topic already has %d partitions, "+
 				"and the count can only be increased", want.Count, have))
 	case want.Count > metadata.PartitionsMax, len(want.Assignment) > metadata.PartitionsMax:
@@ -68,9 +68,9 @@ func mapAddPartitionsError(err error) error {
 	switch reason.FromError(err) {
 	// Another request added partitions first, or the cluster would have too many partitions.
 	case reason.InvalidArgument:
-		return errcode.New(kerr.InvalidPartitions.Code, err.Error())
+		return handler.NewError(kerr.InvalidPartitions.Code, err.Error())
 	case reason.NotEnoughNodes:
-		return errcode.New(kerr.InvalidReplicationFactor.Code, err.Error())
+		return handler.NewError(kerr.InvalidReplicationFactor.Code, err.Error())
 	}
 
 	return mapAdminError(err)

@@ -11,8 +11,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // These are Kafka's consumer group types. "consumer" is also the protocol type of a classic group
@@ -35,7 +34,7 @@ func groupTypeOf(g coordinator.GroupDescription) string {
 // the consumer group. It fails if req has named the consumer group too often, which mentions keeps
 // track of.
 func (h *Handler) describeGroup(
-	ctx context.Context, req kmsg.Request, group string, mentions sanitize.RepeatCounter[string],
+	ctx context.Context, req kmsg.Request, group string, mentions handler.RepeatCounter[string],
 ) (coordinator.GroupDescription, error) {
 	if err := mentions.Add(group); err != nil {
 		return coordinator.GroupDescription{}, err
@@ -63,14 +62,14 @@ func (h *Handler) checkACLsCurrent(ctx context.Context) error {
 // see them.
 func (h *Handler) DescribeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
-	mentions := sanitize.RepeatCounter[string]{}
+	mentions := handler.RepeatCounter[string]{}
 	for _, group := range req.Groups {
 		d, err := h.describeGroup(ctx, req, group, mentions)
 		got := kmsg.NewDescribeGroupsResponseGroup()
 		got.Group = group
 		switch {
 		case err != nil:
-			got.ErrorCode, got.ErrorMessage = errcode.ForGroup(err), kmsg.StringPtr(err.Error())
+			got.ErrorCode, got.ErrorMessage = handler.CodeForGroup(err), kmsg.StringPtr(err.Error())
 		case req.Version >= 6 && d.State == coordinator.Dead:
 			got.State = coordinator.Dead.String()
 			got.ErrorCode = kerr.GroupIDNotFound.Code
@@ -174,7 +173,7 @@ func (h *Handler) ListGroups(ctx context.Context, req *kmsg.ListGroupsRequest) k
 	})
 
 	if err := h.checkACLsCurrent(ctx); err != nil {
-		resp.ErrorCode = errcode.ForGroup(err)
+		resp.ErrorCode = handler.CodeForGroup(err)
 		resp.Groups = nil
 	}
 	return resp
@@ -215,7 +214,7 @@ func (h *Handler) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsReques
 
 		got := kmsg.NewDeleteGroupsResponseGroup()
 		got.Group = group
-		got.ErrorCode = errcode.ForGroup(err)
+		got.ErrorCode = handler.CodeForGroup(err)
 		if err != nil {
 			got.ErrorMessage = kmsg.StringPtr(err.Error())
 		}
@@ -229,7 +228,7 @@ func (h *Handler) DeleteGroups(ctx context.Context, req *kmsg.DeleteGroupsReques
 func (h *Handler) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	topics, err := h.deleteOffsets(ctx, req)
-	resp.ErrorCode = errcode.ForGroup(err)
+	resp.ErrorCode = handler.CodeForGroup(err)
 	if err == nil {
 		resp.Topics = topics
 	}
@@ -239,7 +238,7 @@ func (h *Handler) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteReques
 func (h *Handler) deleteOffsets(
 	ctx context.Context, req *kmsg.OffsetDeleteRequest,
 ) (topics []kmsg.OffsetDeleteResponseTopic, err error) {
-	d, err := h.describeGroup(ctx, req, req.Group, sanitize.RepeatCounter[string]{})
+	d, err := h.describeGroup(ctx, req, req.Group, handler.RepeatCounter[string]{})
 	switch {
 	case err != nil:
 		return nil, err
@@ -253,7 +252,7 @@ func (h *Handler) deleteOffsets(
 	var partitions []coordinator.Partition
 	for _, t := range req.Topics {
 		denied := h.authorizer.AuthorizeTopic(ctx, req, t.Topic)
-		if errcode.IsTemporaryDenial(denied) {
+		if handler.IsTemporaryDenial(denied) {
 			return nil, denied
 		}
 
@@ -264,7 +263,7 @@ func (h *Handler) deleteOffsets(
 			got.Partition = p.Partition
 			switch key, exists := h.metadataLookup.CoordinatorPartitionKey(t.Topic, p.Partition); {
 			case denied != nil:
-				got.ErrorCode = errcode.ForGroup(denied)
+				got.ErrorCode = handler.CodeForGroup(denied)
 			case !exists:
 				got.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			case subscribed(t.Topic, key.TopicID):

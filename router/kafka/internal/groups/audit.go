@@ -15,13 +15,13 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
 // AuditedAPIs returns the audit log functions of the administrative requests in this package.
-func (h *Handler) AuditedAPIs() auditlog.Table {
-	return auditlog.Table{
+func (h *Handler) AuditedAPIs() handler.AuditTable {
+	return handler.AuditTable{
 		kmsg.OffsetCommit: auditFunc(h, (*requestAudit).logOffsetCommit),
 		kmsg.OffsetDelete: auditFunc(h, (*requestAudit).logOffsetDelete),
 		kmsg.DeleteGroups: auditFunc(h, (*requestAudit).logDeleteGroups),
@@ -30,11 +30,11 @@ func (h *Handler) AuditedAPIs() auditlog.Table {
 
 // auditFunc returns a function that fills a requestAudit while it serves a request, and then calls
 // log.
-func auditFunc[Req kmsg.Request, Resp kmsg.Response](h *Handler, log func(*requestAudit, Req, Resp)) auditlog.Func {
+func auditFunc[Req kmsg.Request, Resp kmsg.Response](h *Handler, log func(*requestAudit, Req, Resp)) handler.AuditFunc {
 	return func(
-		ctx context.Context, request *auditlog.Request, req kmsg.Request, buildResponse auditlog.BuildResponseFunc,
+		ctx context.Context, request *handler.AuditedRequest, req kmsg.Request, buildResponse handler.BuildResponseFunc,
 	) kmsg.Response {
-		a := &requestAudit{Request: request, groupsWithUnknownOutcome: map[string]bool{}}
+		a := &requestAudit{AuditedRequest: request, groupsWithUnknownOutcome: map[string]bool{}}
 		if deletion, ok := req.(*kmsg.OffsetDeleteRequest); ok {
 			a.readOffsetsBeforeDelete(ctx, h, deletion.Group)
 		}
@@ -47,7 +47,7 @@ func auditFunc[Req kmsg.Request, Resp kmsg.Response](h *Handler, log func(*reque
 
 // requestAudit adds the state that the audit log lines of consumer group requests need.
 type requestAudit struct {
-	*auditlog.Request
+	*handler.AuditedRequest
 	// groupsWithUnknownOutcome holds the consumer groups for which the request failed but may still
 	// have taken effect. The response's error codes do not distinguish this from a definite
 	// failure.
@@ -105,7 +105,7 @@ func (a *requestAudit) readOffsetsBeforeDelete(ctx context.Context, h *Handler, 
 func (a *requestAudit) logConsumerGroupAction(
 	action audit.Action, group string, r auditItemResult, resources ...acl.Resource,
 ) {
-	item := auditlog.NewItem(action, r.code, nil,
+	item := handler.NewAuditItem(action, r.code, nil,
 		append([]acl.Resource{{Kind: acl.Group, Name: group}}, resources...)...)
 	if r.code == 0 && !r.unchanged {
 		item.Decision = access.Done
@@ -158,7 +158,7 @@ func (a *requestAudit) logOffsetCommit(req *kmsg.OffsetCommitRequest, resp *kmsg
 		for _, r := range results.resultsInOrder {
 			action := audit.NewAction(audit.ResetOffsets, audit.ConsumerGroupTarget(req.Group)).WithTopic(topic).
 				WithDetail("offsets", audit.JoinWithCommas(results.partitionsByResult[r]))
-			a.logConsumerGroupAction(action, req.Group, r, auditlog.TopicResource(name))
+			a.logConsumerGroupAction(action, req.Group, r, handler.TopicResource(name))
 		}
 	}
 }
@@ -181,7 +181,7 @@ func (a *requestAudit) logOffsetDelete(req *kmsg.OffsetDeleteRequest, resp *kmsg
 			action := audit.NewAction(audit.DeleteOffsets, audit.ConsumerGroupTarget(req.Group)).
 				WithDetail("topic", t.Topic).WithDetail("partitions",
 				audit.JoinWithCommas(results.partitionsByResult[r]))
-			a.logConsumerGroupAction(action, req.Group, r, auditlog.TopicResource(t.Topic))
+			a.logConsumerGroupAction(action, req.Group, r, handler.TopicResource(t.Topic))
 		}
 	}
 }

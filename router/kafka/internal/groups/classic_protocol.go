@@ -11,8 +11,7 @@ import (
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -41,15 +40,15 @@ func (h *Handler) JoinGroup(ctx context.Context, req *kmsg.JoinGroupRequest, cli
 func newJoinRequest(req *kmsg.JoinGroupRequest, clientID, host string) *coordinator.JoinRequest {
 	j := &coordinator.JoinRequest{
 		Group:                  req.Group,
-		MemberID:               sanitize.UTF8(req.MemberID),
-		InstanceID:             sanitize.StringOrEmpty(req.InstanceID),
+		MemberID:               handler.ValidUTF8(req.MemberID),
+		InstanceID:             handler.StringOrEmpty(req.InstanceID),
 		ClientID:               clientID,
 		ClientHost:             "/" + host,
 		RequireKnownMemberID:   req.Version >= 4,
 		SupportsSkipAssignment: req.Version >= 9,
 		SessionTimeoutMillis:   int64(req.SessionTimeoutMillis),
 		RebalanceTimeoutMillis: int64(max(0, req.RebalanceTimeoutMillis)),
-		ProtocolType:           sanitize.UTF8(req.ProtocolType),
+		ProtocolType:           handler.ValidUTF8(req.ProtocolType),
 	}
 
 	j.GeneratedMemberID = clientID
@@ -59,14 +58,15 @@ func newJoinRequest(req *kmsg.JoinGroupRequest, clientID, host string) *coordina
 
 	j.GeneratedMemberID += "-" + uuid.NewString()
 	for _, p := range req.Protocols {
-		j.Protocols = append(j.Protocols, &coordinatorv1.Protocol{Name: sanitize.UTF8(p.Name), Metadata: p.Metadata})
+		j.Protocols = append(j.Protocols,
+			&coordinatorv1.Protocol{Name: handler.ValidUTF8(p.Name), Metadata: p.Metadata})
 	}
 	return j
 }
 
 func joinResponse(req *kmsg.JoinGroupRequest, j coordinator.JoinResponse, err error) kmsg.Response {
 	resp := kmsg.NewPtrJoinGroupResponse()
-	resp.ErrorCode = errcode.ForGroup(err)
+	resp.ErrorCode = handler.CodeForGroup(err)
 	resp.Generation = -1
 	switch resp.ErrorCode {
 	case kerr.GroupAuthorizationFailed.Code, kerr.NotCoordinator.Code, kerr.GroupMaxSizeReached.Code:
@@ -109,7 +109,7 @@ func (h *Handler) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kms
 		err = coordinator.ErrInconsistentProtocol // both fields are required from version 5 on
 	}
 
-	resp.ErrorCode = errcode.ForGroup(err)
+	resp.ErrorCode = handler.CodeForGroup(err)
 	if err != nil {
 		return resp
 	}
@@ -119,10 +119,10 @@ func (h *Handler) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kms
 			s := &coordinator.SyncRequest{
 				Group:        req.Group,
 				Generation:   req.Generation,
-				MemberID:     sanitize.UTF8(req.MemberID),
-				InstanceID:   sanitize.StringOrEmpty(req.InstanceID),
-				ProtocolType: sanitize.StringOrEmpty(req.ProtocolType),
-				Protocol:     sanitize.StringOrEmpty(req.Protocol),
+				MemberID:     handler.ValidUTF8(req.MemberID),
+				InstanceID:   handler.StringOrEmpty(req.InstanceID),
+				ProtocolType: handler.StringOrEmpty(req.ProtocolType),
+				Protocol:     handler.StringOrEmpty(req.Protocol),
 				Assignments:  map[string][]byte{},
 				Reply:        reply,
 			}
@@ -133,7 +133,7 @@ func (h *Handler) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) kms
 			return s
 		})
 
-	resp.ErrorCode = errcode.ForGroup(err)
+	resp.ErrorCode = handler.CodeForGroup(err)
 	resp.MemberAssignment = synced.Assignment
 	resp.ProtocolType = nilIfEmpty(synced.ProtocolType)
 	resp.Protocol = nilIfEmpty(synced.Protocol)
@@ -149,14 +149,14 @@ func (h *Handler) Heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) kms
 			return &coordinator.HeartbeatRequest{
 				Group:      req.Group,
 				Generation: req.Generation,
-				MemberID:   sanitize.UTF8(req.MemberID),
-				InstanceID: sanitize.StringOrEmpty(req.InstanceID),
+				MemberID:   handler.ValidUTF8(req.MemberID),
+				InstanceID: handler.StringOrEmpty(req.InstanceID),
 				Reply:      reply,
 			}
 		})
 	}
 
-	resp.ErrorCode = errcode.ForGroup(err)
+	resp.ErrorCode = handler.CodeForGroup(err)
 	return resp
 }
 
@@ -175,20 +175,20 @@ func (h *Handler) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) k
 			l := &coordinator.LeaveRequest{Group: req.Group, Reply: reply}
 			for _, m := range req.Members {
 				l.Members = append(l.Members, coordinator.MemberIdentity{
-					MemberID:   sanitize.UTF8(m.MemberID),
-					InstanceID: sanitize.StringOrEmpty(m.InstanceID),
+					MemberID:   handler.ValidUTF8(m.MemberID),
+					InstanceID: handler.StringOrEmpty(m.InstanceID),
 				})
 			}
 			return l
 		})
 
 	resp := kmsg.NewPtrLeaveGroupResponse()
-	resp.ErrorCode = errcode.ForGroup(err)
+	resp.ErrorCode = handler.CodeForGroup(err)
 	for i, e := range errs {
 		m := kmsg.NewLeaveGroupResponseMember()
 		m.MemberID = req.Members[i].MemberID
 		m.InstanceID = req.Members[i].InstanceID
-		m.ErrorCode = errcode.ForGroup(e)
+		m.ErrorCode = handler.CodeForGroup(e)
 		resp.Members = append(resp.Members, m)
 		if req.Version < 3 {
 			resp.ErrorCode = m.ErrorCode

@@ -15,8 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -27,7 +26,7 @@ func (h *Handler) ConsumerHeartbeat(
 ) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	if err := h.authorizeConsumerHeartbeat(ctx, req); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = errcode.ForGroup(err), kmsg.StringPtr(err.Error())
+		resp.ErrorCode, resp.ErrorMessage = handler.CodeForGroup(err), kmsg.StringPtr(err.Error())
 		return resp
 	}
 
@@ -68,7 +67,7 @@ func (h *Handler) ConsumerHeartbeat(
 			return beat
 		})
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = errcode.ForGroup(err), kmsg.StringPtr(err.Error())
+		resp.ErrorCode, resp.ErrorMessage = handler.CodeForGroup(err), kmsg.StringPtr(err.Error())
 		return resp
 	}
 
@@ -134,15 +133,15 @@ func (h *Handler) newConsumerHeartbeat(
 ) *coordinator.ConsumerHeartbeatRequest {
 	b := &coordinator.ConsumerHeartbeatRequest{
 		Group:                  req.Group,
-		MemberID:               sanitize.UTF8(req.MemberID),
+		MemberID:               handler.ValidUTF8(req.MemberID),
 		GeneratedMemberID:      uuid.NewString(),
-		InstanceID:             sanitize.StringOrEmpty(req.InstanceID),
+		InstanceID:             handler.StringOrEmpty(req.InstanceID),
 		MemberEpoch:            req.MemberEpoch,
 		ClientID:               clientID,
 		ClientHost:             "/" + host,
-		Rack:                   sanitize.StringOrEmpty(req.RackID),
+		Rack:                   handler.StringOrEmpty(req.RackID),
 		RebalanceTimeoutMillis: int64(max(0, req.RebalanceTimeoutMillis)),
-		Assignor:               sanitize.StringOrEmpty(req.ServerAssignor),
+		Assignor:               handler.StringOrEmpty(req.ServerAssignor),
 		TopicPattern:           req.SubscribedTopicRegex,
 	}
 
@@ -151,7 +150,7 @@ func (h *Handler) newConsumerHeartbeat(
 	}
 
 	for _, t := range req.SubscribedTopicNames {
-		b.SubscribedTopics = append(b.SubscribedTopics, sanitize.UTF8(t))
+		b.SubscribedTopics = append(b.SubscribedTopics, handler.ValidUTF8(t))
 	}
 
 	if req.Topics != nil {
@@ -198,7 +197,7 @@ func (h *Handler) DescribeConsumerGroups(
 	ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest,
 ) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
-	mentions := sanitize.RepeatCounter[string]{}
+	mentions := handler.RepeatCounter[string]{}
 	for _, group := range req.Groups {
 		got := kmsg.NewConsumerGroupDescribeResponseGroup()
 		d, err := h.describeGroup(ctx, req, group, mentions)
@@ -206,11 +205,11 @@ func (h *Handler) DescribeConsumerGroups(
 			err = coordinator.ErrUnknownGroup
 		}
 		if err == nil && h.groupUsesUnauthorizedTopic(ctx, d) {
-			err = cmp.Or(h.checkACLsCurrent(ctx), errcode.ErrGroupReadsUnauthorizedTopics)
+			err = cmp.Or(h.checkACLsCurrent(ctx), handler.ErrGroupReadsUnauthorizedTopics)
 		}
 
 		got.Group = group
-		got.ErrorCode = errcode.ForGroup(err)
+		got.ErrorCode = handler.CodeForGroup(err)
 		if err != nil {
 			got.ErrorMessage = kmsg.StringPtr(err.Error())
 			resp.Groups = append(resp.Groups, got)

@@ -6,15 +6,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // Handler serves consumer group membership, committed offsets and group administration.
 type Handler struct {
 	broker         *broker.Direct
-	authorizer     *authz.Authorizer
-	metadataLookup *catalog.Lookup
+	authorizer     *handler.Authorizer
+	metadataLookup *handler.MetadataLookup
 	shareGroups    ShareGroups
 }
 
@@ -27,6 +26,8 @@ type ShareGroups interface {
 }
 
 // NewHandler returns the consumer group handler of one Kafka address.
-func NewHandler(b *broker.Direct, authorizer *authz.Authorizer, lookup *catalog.Lookup, shares ShareGroups) *Handler {
+func NewHandler(
+	b *broker.Direct, authorizer *handler.Authorizer, lookup *handler.MetadataLookup, shares ShareGroups,
+) *Handler {
 	return &Handler{broker: b, authorizer: authorizer, metadataLookup: lookup, shareGroups: shares}
 }

@@ -12,9 +12,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // These request versions change the format of OffsetCommit and OffsetFetch.
@@ -34,17 +32,17 @@ func (h *Handler) findTopicForOffsets(
 	ctx context.Context, req kmsg.Request, meta *metadata.State, name string, uuid [16]byte,
 ) (*metav1.Topic, error) {
 	if req.GetVersion() < offsetTopicIDMinVersion {
-		return catalog.FindLiveOrDeletedTopic(meta, name), h.authorizer.AuthorizeTopic(ctx, req, name)
+		return handler.FindLiveOrDeletedTopic(meta, name), h.authorizer.AuthorizeTopic(ctx, req, name)
 	}
 
 	id := h.metadataLookup.TopicIDFromUUID(uuid)
 	topic, ok := meta.Topic(id)
 	if deleted, wasDeleted := meta.DeletedTopic(id); !ok && wasDeleted {
-		topic = catalog.FindLiveOrDeletedTopic(meta, deleted.GetTopic().GetName())
+		topic = handler.FindLiveOrDeletedTopic(meta, deleted.GetTopic().GetName())
 		ok = topic.GetTopicId() == id
 	}
 	if !ok {
-		return nil, errcode.ErrUnknownTopicID
+		return nil, handler.ErrUnknownTopicID
 	}
 	return topic, h.authorizer.AuthorizeTopic(ctx, req, topic.GetName())
 }
@@ -55,8 +53,8 @@ func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 	commit := &coordinator.OffsetCommitRequest{
 		Group:      req.Group,
 		Generation: req.Generation,
-		MemberID:   sanitize.UTF8(req.MemberID),
-		InstanceID: sanitize.StringOrEmpty(req.InstanceID),
+		MemberID:   handler.ValidUTF8(req.MemberID),
+		InstanceID: handler.StringOrEmpty(req.InstanceID),
 	}
 
 	resp := kmsg.NewPtrOffsetCommitResponse()
@@ -81,7 +79,7 @@ func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 			got.Partition = p.Partition
 			switch {
 			case err != nil:
-				got.ErrorCode = errcode.ForGroup(err)
+				got.ErrorCode = handler.CodeForGroup(err)
 			case p.Partition < 0 || int(p.Partition) >= len(found.GetPartitions()):
 				got.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			default:
@@ -91,7 +89,7 @@ func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 					Partition:   uint32(p.Partition),
 					Offset:      p.Offset,
 					LeaderEpoch: p.LeaderEpoch,
-					Metadata:    sanitize.StringOrEmpty(p.Metadata),
+					Metadata:    handler.StringOrEmpty(p.Metadata),
 				})
 			}
 		}
@@ -105,7 +103,7 @@ func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 
 	rejected, err := h.commitOffsets(ctx, commit)
 	for i, code := range codes {
-		*code = errcode.ForGroup(cmp.Or(err, rejected[i]))
+		*code = handler.CodeForGroup(cmp.Or(err, rejected[i]))
 	}
 	return resp
 }
@@ -131,7 +129,7 @@ func (h *Handler) commitOffsets(
 func (h *Handler) OffsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= multiGroupFetchMinVersion {
-		mentions := sanitize.RepeatCounter[string]{}
+		mentions := handler.RepeatCounter[string]{}
 		for _, g := range req.Groups {
 			if err := mentions.Add(g.Group); err != nil {
 				resp.Groups = append(resp.Groups, offsetFetchGroupError(req, g, err))
@@ -195,7 +193,7 @@ func offsetFetchGroupError(
 ) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = req.Group
-	resp.ErrorCode = errcode.ForGroup(err)
+	resp.ErrorCode = handler.CodeForGroup(err)
 	if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 		// Older Java consumers throw an exception for COORDINATOR_NOT_AVAILABLE in an OffsetFetch
 		// response.
@@ -233,7 +231,7 @@ func (h *Handler) fetchRequestedOffsets(
 	ctx context.Context, parent *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup,
 ) ([]kmsg.OffsetFetchResponseGroupTopic, error) {
 	meta := h.broker.Table().Meta
-	mentions := sanitize.RepeatCounter[coordinator.Partition]{}
+	mentions := handler.RepeatCounter[coordinator.Partition]{}
 	var topics, failed []kmsg.OffsetFetchResponseGroupTopic
 
 	// keys lists the partitions to look up. It must not be nil, because readCommittedOffsets treats
@@ -241,11 +239,11 @@ func (h *Handler) fetchRequestedOffsets(
 	keys := []coordinator.Partition{}
 	for _, t := range req.Topics {
 		found, err := h.findTopicForOffsets(ctx, parent, meta, t.Topic, t.TopicID)
-		if errcode.IsTemporaryDenial(err) {
+		if handler.IsTemporaryDenial(err) {
 			return nil, err
 		}
 		if err != nil {
-			failed = append(failed, newOffsetFetchTopic(t, errcode.ForGroup(err)))
+			failed = append(failed, newOffsetFetchTopic(t, handler.CodeForGroup(err)))
 			continue
 		}
 
@@ -316,7 +314,7 @@ func (h *Handler) fetchAllOffsets(
 // readCommittedOffsets returns a consumer group's offsets for the given partitions, or all its
 // offsets if partitions is nil.
 //
-// It returns errcode.ErrOffsetsForUnknownTopic if both of these hold:
+// It returns handler.ErrOffsetsForUnknownTopic if both of these hold:
 //
 //   - A requested partition has no offset.
 //   - The consumer group has an offset for a topic that is not in meta yet.
@@ -347,7 +345,7 @@ func (h *Handler) readCommittedOffsets(
 		all, err = read(nil)
 	}
 	if err == nil && hasTopicNewerThanMetadata(meta, all) {
-		err = errcode.ErrOffsetsForUnknownTopic
+		err = handler.ErrOffsetsForUnknownTopic
 	}
 	return offsets, err
 }
@@ -370,7 +368,7 @@ func newOffsetFetchRequest(
 	var all []fetchedOffset
 	return &coordinator.OffsetFetchRequest{
 		Group:         req.Group,
-		MemberID:      sanitize.StringOrEmpty(req.MemberID),
+		MemberID:      handler.StringOrEmpty(req.MemberID),
 		MemberEpoch:   req.MemberEpoch,
 		Partitions:    partitions,
 		RequireStable: requireStable,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // If a request to a coordinator is denied because of stale ACLs or an invalidated login, the
@@ -24,8 +24,8 @@ func TestTemporaryDenialIsRetriable(t *testing.T) {
 		{Resource: acl.Resource{Kind: acl.Topic}, LoginInvalidated: true},
 		{Resource: acl.Resource{Kind: acl.Group}, ACLsMayBeStale: true},
 	} {
-		if code := errcode.ForGroup(denial); code != kerr.CoordinatorNotAvailable.Code {
-			t.Errorf("errcode.ForGroup(%v) = %d, want COORDINATOR_NOT_AVAILABLE", denial, code)
+		if code := handler.CodeForGroup(denial); code != kerr.CoordinatorNotAvailable.Code {
+			t.Errorf("handler.CodeForGroup(%v) = %d, want COORDINATOR_NOT_AVAILABLE", denial, code)
 		}
 		if g := offsetFetchGroupError(&kmsg.OffsetFetchRequest{Version: 2}, req,
 			denial); g.ErrorCode != kerr.NotCoordinator.Code || len(g.Topics) > 0 {

@@ -16,9 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -33,10 +31,10 @@ const describedProducersMax = 100_000
 // DescribeProducers serves DescribeProducers. The limit describedProducersMax is divided equally
 // among the requested partitions.
 func (h *Handler) DescribeProducers(ctx context.Context, req *kmsg.DescribeProducersRequest) kmsg.Response {
-	topics, _ := sanitize.MergeRepeatedPartitions(req.Topics,
+	topics, _ := handler.MergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
 		func(p int32) int32 { return p })
-	var found catalog.PartitionLookupResults
+	var found handler.PartitionLookupResults
 
 	for _, t := range topics {
 		denied := h.authorizer.AuthorizeTopic(ctx, req, t.Topic)
@@ -52,7 +50,7 @@ func (h *Handler) DescribeProducers(ctx context.Context, req *kmsg.DescribeProdu
 	h.broker.Confirm(ctx, found.Partitions...)
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	share := describedProducersMax / max(1, len(found.Partitions))
-	var messages errcode.MessageLimiter
+	var messages handler.MessageLimiter
 
 	for _, t := range topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
@@ -100,7 +98,7 @@ func (h *Handler) ListTransactions(ctx context.Context, req *kmsg.ListTransactio
 
 	resp := kmsg.NewPtrListTransactionsResponse()
 	var pattern *regexp.Regexp
-	if text := sanitize.StringOrEmpty(req.TransactionalIDPattern); text != "" {
+	if text := handler.StringOrEmpty(req.TransactionalIDPattern); text != "" {
 		var err error
 		pattern, err = coordinator.CompilePattern(text)
 		if err != nil {
@@ -175,7 +173,7 @@ func (h *Handler) DescribeTransactions(
 	defer cancel()
 
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
-	mentions := sanitize.RepeatCounter[string]{}
+	mentions := handler.RepeatCounter[string]{}
 	for _, id := range req.TransactionalIDs {
 		var d *multiraftv1.DescribeTransactionResponse
 		err := cmp.Or(h.authorizer.AuthorizeTransactionalID(ctx, req, id), mentions.Add(id), ctx.Err())
@@ -214,9 +212,9 @@ func (h *Handler) DescribeTransactions(
 }
 
 var (
-	errCommitMarker = errcode.New(kerr.InvalidRequest.Code,
+	errCommitMarker = handler.NewError(kerr.InvalidRequest.Code,
 		"cannot write a commit marker: only a transaction's producer can commit it")
-	errMarkerEpochMismatch = errcode.New(kerr.InvalidProducerEpoch.Code,
+	errMarkerEpochMismatch = handler.NewError(kerr.InvalidProducerEpoch.Code,
 		"cannot abort the transaction: it has another producer epoch")
 )
 
@@ -260,7 +258,7 @@ func (h *Handler) WriteTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkers
 		for _, t := range m.Topics {
 			topic := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: t.Topic}
 			for _, p := range t.Partitions {
-				code, _ := errcode.WithMessage(w.abort(ctx, m, markerPartition{t.Topic, p}))
+				code, _ := handler.CodeWithMessage(w.abort(ctx, m, markerPartition{t.Topic, p}))
 				topic.Partitions = append(topic.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{
 					Partition: p,
 					ErrorCode: code,
@@ -274,7 +272,7 @@ func (h *Handler) WriteTxnMarkers(ctx context.Context, req *kmsg.WriteTxnMarkers
 	return resp
 }
 
-var errTooManyMarkers = errcode.New(kerr.InvalidRequest.Code,
+var errTooManyMarkers = handler.NewError(kerr.InvalidRequest.Code,
 	"the request names more partitions than a transaction can have")
 
 // abort aborts the transaction that the producer in marker m has open in partition p. As in Kafka,
@@ -296,7 +294,7 @@ func (w *txnAbortRequest) abort(ctx context.Context, m kmsg.WriteTxnMarkersReque
 	if _, isRepeated := w.abortResults[t]; !isRepeated {
 		err := w.handler.broker.Transactions().Abort(ctx, t.id, t.sequence)
 		if r := reason.FromError(err); err != nil && (r == reason.Unspecified || r == reason.OutcomeUnknown) {
-			err = errcode.New(kerr.RequestTimedOut.Code, err.Error())
+			err = handler.NewError(kerr.RequestTimedOut.Code, err.Error())
 		}
 		w.abortResults[t] = err
 		auditTransactionAbort(ctx, audit.NewAction(audit.AbortTransaction, audit.TransactionalIDTarget(t.id)), err)

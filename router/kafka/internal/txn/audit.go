@@ -6,13 +6,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/router/internal/audit"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/auditlog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // AuditedAPIs returns the audit log functions of the administrative requests in this package.
-func AuditedAPIs() auditlog.Table {
-	return auditlog.Table{kmsg.WriteTxnMarkers: auditWriteTxnMarkers}
+func AuditedAPIs() handler.AuditTable {
+	return handler.AuditTable{kmsg.WriteTxnMarkers: auditWriteTxnMarkers}
 }
 
 type requestAudit struct {
@@ -24,7 +23,7 @@ type requestAudit struct {
 type requestAuditContextKey struct{}
 
 func auditWriteTxnMarkers(
-	ctx context.Context, request *auditlog.Request, _ kmsg.Request, buildResponse auditlog.BuildResponseFunc,
+	ctx context.Context, request *handler.AuditedRequest, _ kmsg.Request, buildResponse handler.BuildResponseFunc,
 ) kmsg.Response {
 	a := new(requestAudit)
 	resp := buildResponse(context.WithValue(ctx, requestAuditContextKey{}, a))
@@ -39,7 +38,7 @@ func auditWriteTxnMarkers(
 // partition of a WriteTxnMarkers request.
 func auditTransactionAbort(ctx context.Context, action audit.Action, err error) {
 	if a, isAudited := ctx.Value(requestAuditContextKey{}).(*requestAudit); isAudited {
-		code, message := errcode.WithMessage(err)
-		a.txnAbortItems = append(a.txnAbortItems, auditlog.NewItem(action, code, message))
+		code, message := handler.CodeWithMessage(err)
+		a.txnAbortItems = append(a.txnAbortItems, handler.NewAuditItem(action, code, message))
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/errcode"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // producerFencedMinVersions holds the first version of each request that can return PRODUCER_FENCED
@@ -40,7 +40,7 @@ var transactionErrorCodes = map[transaction.Error]*kerr.Error{
 func transactionErrorCode(req kmsg.Request, err error) int16 {
 	rejection, ok := errors.AsType[transaction.Error](err)
 	if !ok {
-		return errcode.ForGroup(err)
+		return handler.CodeForGroup(err)
 	}
 	if since, ok := producerFencedMinVersions[kmsg.Key(req.Key())]; ok && rejection == transaction.ErrFenced &&
 		req.GetVersion() >= since {

@@ -3,17 +3,17 @@ package txn
 import (
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/broker"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/authz"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // Handler serves the requests of transactional producers.
 type Handler struct {
 	broker     *broker.Direct
-	authorizer *authz.Authorizer
+	authorizer *handler.Authorizer
 }
 
 // NewHandler returns the transaction handler of one Kafka address.
-func NewHandler(b *broker.Direct, authorizer *authz.Authorizer) *Handler {
+func NewHandler(b *broker.Direct, authorizer *handler.Authorizer) *Handler {
 	return &Handler{broker: b, authorizer: authorizer}
 }
 

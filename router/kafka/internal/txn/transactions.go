@@ -14,8 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/catalog"
-	"github.com/multiraftd/multiraftd/router/kafka/internal/sanitize"
+	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
 // These are the first versions of Produce, EndTxn and TxnOffsetCommit that use version 2 of the
@@ -129,7 +128,7 @@ func (h *Handler) findTopic(
 	meta := h.broker.Table().Meta
 	topic, _ := meta.TopicByName(name)
 	if kmsg.Key(req.Key()) == kmsg.TxnOffsetCommit {
-		topic = catalog.FindLiveOrDeletedTopic(meta, name)
+		topic = handler.FindLiveOrDeletedTopic(meta, name)
 	}
 	return topic, transactionErrorCode(req, denied)
 }
@@ -215,8 +214,8 @@ func (h *Handler) CommitOffsets(
 		Request: &coordinator.OffsetCommitRequest{
 			Group:      req.Group,
 			Generation: req.Generation,
-			MemberID:   sanitize.UTF8(req.MemberID),
-			InstanceID: sanitize.StringOrEmpty(req.InstanceID),
+			MemberID:   handler.ValidUTF8(req.MemberID),
+			InstanceID: handler.StringOrEmpty(req.InstanceID),
 		},
 	}
 
@@ -254,7 +253,7 @@ func (h *Handler) CommitOffsets(
 				Partition:   uint32(p.Partition),
 				Offset:      p.Offset,
 				LeaderEpoch: p.LeaderEpoch,
-				Metadata:    sanitize.StringOrEmpty(p.Metadata),
+				Metadata:    handler.StringOrEmpty(p.Metadata),
 			})
 		}
 

@@ -1,0 +1,108 @@
+package request
+
+import (
+	"time"
+
+	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+)
+
+// Backend is the part of dispatch.Core that the broker uses.
+type Backend interface {
+	Node() raftcore.NodeID
+	Table() *dispatch.Table
+	Dispatch(...dispatch.Routed)
+	View() (store.View, error)
+	RoomFor(*dispatch.Hosted) error
+	// LogPace returns the rate at which this node has recently written its Raft log, in bytes per
+	// second, or 0 if the rate is unknown.
+	LogPace() int64
+	// Liveness reports which nodes have sent messages recently.
+	Liveness() *dispatch.Liveness
+	// Findings returns the problems that keep this node's placement controller from moving or
+	// rebuilding replicas.
+	Findings() []actors.Finding
+	// Leader returns a Raft group's leader as known locally, without querying other nodes.
+	Leader(raftcore.GroupID) dispatch.Leader
+	// Time returns the cluster time: the time on which a majority of the nodes' clocks agree.
+	Time() actors.Time
+	// Version returns the cluster version, which determines the features that this node may use.
+	Version() raftcore.Version
+	// Raise requests an upgrade to a higher cluster version.
+	Raise(raftcore.Version)
+}
+
+// Config holds the dependencies and settings of a broker. See router.ServicesConfig for the
+// documentation of most fields.
+type Config struct {
+	Backend        Backend
+	RemoteCaller   RemoteCaller // sends requests to other nodes
+	Counters       *dispatch.Counters
+	AccessGate     *access.Gate   // required
+	Quotas         *access.Quotas // required
+	DiskSpace      *actors.Space
+	ReplicasFailed <-chan struct{}
+
+	Tracer                 actors.Tracer // nil disables tracing
+	TraceFromRecordHeaders bool          // search record headers for trace contexts
+
+	// The next fields are included in this node's status responses.
+	ClusterID                               string
+	DisasterRecoveryNumber, NodeStartNumber uint64
+	// InKubernetes selects the advice in health findings.
+	InKubernetes      bool
+	AcceptsPlaintext  bool
+	HasNodeCert       func() bool
+	KafkaAddrs        []string
+	KafkaListenerOpen func() bool
+
+	RegistryNotes     func() []*multiraftv1.HealthReason
+	RegistryOwnsTopic func(topicID uint64) bool
+
+	RecordBytesMax, BatchBytesMax                   int
+	NodeInFlightBytesMax, PartitionInFlightBytesMax int64
+	ResponseBufferBytesMax                          int
+	ElectionTimeout, LagMeasurementInterval         time.Duration
+}
+
+// Deps holds the components that all broker operations use.
+type Deps struct {
+	Config      *Config
+	Backend     Backend
+	CallTracker *flow.CallTracker
+	Admission   *flow.Admission
+	Routes      *RouteFinder
+	Proposer    *Proposer
+}
+
+// NewDeps creates the shared components of a node. The caller must run
+// Admission.FailStuckProposalsLoop.
+func NewDeps(cfg Config) *Deps {
+	callTracker := flow.NewCallTracker()
+	admission := flow.NewAdmission(flow.Config{
+		Dispatcher:                cfg.Backend,
+		Counters:                  cfg.Counters,
+		ElectionTimeout:           cfg.ElectionTimeout,
+		NodeInFlightBytesMax:      cfg.NodeInFlightBytesMax,
+		PartitionInFlightBytesMax: cfg.PartitionInFlightBytesMax,
+	})
+
+	return &Deps{
+		Config:      &cfg,
+		Backend:     cfg.Backend,
+		CallTracker: callTracker,
+		Admission:   admission,
+		Routes:      NewRouteFinder(cfg.Backend, cfg.RemoteCaller, cfg.AccessGate),
+		Proposer:    &Proposer{cfg: &cfg, backend: cfg.Backend, callTracker: callTracker, admission: admission},
+	}
+}
+
+// Alive reports whether n is this node or has sent a message recently.
+func (d *Deps) Alive(n raftcore.NodeID) bool {
+	return n == d.Backend.Node() || d.Backend.Liveness().Alive(n)
+}

@@ -1,0 +1,107 @@
+package request
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/audit"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+// Proposer sends proposals and ReadIndex requests to the replicas on this node and waits for the
+// results.
+type Proposer struct {
+	cfg         *Config
+	backend     Backend
+	callTracker *flow.CallTracker
+	admission   *flow.Admission
+}
+
+// Propose sends a payload to a local replica and waits for the result. If ctx ends first, the
+// payload may still be committed. The payload counts against the in-flight limits until the replica
+// is done with it.
+func (s *Proposer) Propose(ctx context.Context, h *dispatch.Hosted, m actors.Propose) (actors.ProposeResult, error) {
+	result := make(flow.ResultChan, 1)
+	p := &flow.Proposal{ResultReceiver: result, Replica: h, Msg: m}
+	s.Prepare(p)
+	if err := s.AdmitAndSend(p, SpanFromContext(ctx)); err != nil {
+		return actors.ProposeResult{}, err
+	}
+
+	res, err := s.AwaitResult(ctx, p, result)
+	if err == nil && res.Outcome.Verdict == raftcore.Accepted {
+		RecordEffect(ctx)
+	}
+	return res, err
+}
+
+// Prepare makes a proposal ready for admission. The caller must have set the payload in p.Msg.
+func (s *Proposer) Prepare(p *flow.Proposal) {
+	p.NodeAdmission = s.admission
+	p.Bytes = int64(p.Msg.Size())
+	p.Msg.Reply = p
+}
+
+// AdmitAndSend reserves in-flight capacity for a proposal and sends it to its replica. It does not
+// wait for the result.
+func (s *Proposer) AdmitAndSend(p *flow.Proposal, span *trace.Span) error {
+	p.Msg.AdmittedAtNanos, p.Msg.MailboxSpan = s.cfg.Counters.Now(), s.StartDispatchSpan(span)
+	if err := p.Admit(time.Now()); err != nil {
+		return err
+	}
+
+	// Metadata commands are small and other work depends on them, so they skip the queue in which
+	// appends wait for the disk.
+	if p.Replica.Group == raftcore.MetadataGroup {
+		s.backend.Dispatch(dispatch.Routed{Group: p.Replica.Group, Msg: &p.Msg})
+	} else {
+		s.admission.SendToReplica(p)
+	}
+	return nil
+}
+
+// AwaitResult waits for the result of a proposal that was already sent to its replica.
+func (s *Proposer) AwaitResult(
+	ctx context.Context, p *flow.Proposal, result flow.ResultChan,
+) (actors.ProposeResult, error) {
+	return awaitReply(ctx, s.callTracker, &p.Msg, result, func(res actors.ProposeResult) error { return res.Err })
+}
+
+// ProposeCommand proposes a command to the local metadata replica and returns the state machine's
+// outcome.
+func (s *Proposer) ProposeCommand(
+	ctx context.Context, h *dispatch.Hosted, c *metav1.Command,
+) (raftcore.Outcome, error) {
+	payload, err := proto.Marshal(c)
+	if err != nil {
+		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
+	}
+
+	res, err := s.Propose(ctx, h, actors.Propose{Payload: payload})
+	if err != nil {
+		return raftcore.Outcome{}, err
+	}
+	if v := res.Outcome.Verdict; v != raftcore.Accepted && v != raftcore.Duplicate {
+		return raftcore.Outcome{}, RejectedProposal(res.Outcome)
+	}
+
+	audit.SetChangedNothing(ctx, res.Outcome.Verdict == raftcore.Duplicate || res.Outcome.Unchanged)
+	return res.Outcome, nil
+}
+
+// StartDispatchSpan starts the span that measures the time until a proposal reaches its replica. It
+// returns nil if the parent span is nil.
+func (s *Proposer) StartDispatchSpan(parent *trace.Span) *trace.Span {
+	if parent == nil {
+		return nil
+	}
+	return s.cfg.Tracer.Start(trace.SpanDispatch, parent.At())
+}

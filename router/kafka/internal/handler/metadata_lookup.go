@@ -1,0 +1,156 @@
+package handler
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"net"
+	"strconv"
+
+	"github.com/google/uuid"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+// MetadataLookup looks up topics, partitions and brokers in the cluster metadata, by the names and
+// IDs that Kafka uses.
+type MetadataLookup struct {
+	broker *broker.Direct
+	// Index into each node's list of Kafka addresses; selects the one to advertise.
+	listenerIndex int
+}
+
+// NewMetadataLookup returns a lookup that advertises each node's Kafka address with the given index.
+func NewMetadataLookup(b *broker.Direct, listenerIndex int) *MetadataLookup {
+	return &MetadataLookup{broker: b, listenerIndex: listenerIndex}
+}
+
+// BrokerForNode returns a node as a Kafka broker, or false if it has no address for this listener.
+func (c *MetadataLookup) BrokerForNode(n *metav1.Node) (b kmsg.MetadataResponseBroker, ok bool) {
+	if c.listenerIndex >= len(n.GetKafkaAddrs()) {
+		return b, false
+	}
+
+	host, port, err := net.SplitHostPort(n.GetKafkaAddrs()[c.listenerIndex])
+	number, badPort := strconv.ParseUint(port, 10, 16)
+	if err != nil || badPort != nil { // not expected: nodes register only valid addresses
+		return b, false
+	}
+
+	b = kmsg.NewMetadataResponseBroker()
+	b.NodeID = int32(n.GetNodeId())
+	b.Host = host
+	b.Port = int32(number)
+	if n.GetRack() != "" {
+		b.Rack = kmsg.StringPtr(n.GetRack())
+	}
+	return b, true
+}
+
+// MetadataLeader returns the node ID of the metadata leader, or 0 if this node knows of none.
+func (c *MetadataLookup) MetadataLeader() uint64 {
+	h, ok := c.broker.Table().Hosted(raftcore.MetadataGroup)
+	if !ok || h.Board.Load() == nil {
+		return 0
+	}
+	return uint64(h.Board.Load().Leader)
+}
+
+// TopicUUID converts an internal topic ID to a Kafka topic ID, which is a version 8 UUID (RFC
+// 9562). The first half comes from the cluster ID, and the second half holds the internal ID. The
+// UUID is thus the same on every node, and differs between clusters.
+func (c *MetadataLookup) TopicUUID(id uint64) (u [16]byte) {
+	cluster, _ := uuid.Parse(c.broker.Cluster()) // the cluster ID is always a UUID
+	copy(u[:8], cluster[:8])
+	binary.BigEndian.PutUint64(u[8:], id)
+	u[6], u[8] = u[6]&0x0f|0x80, u[8]&0x3f|0x80
+	return u
+}
+
+// topicIDBitsInUUID is the number of low bits of a topic UUID that hold the internal topic ID.
+const topicIDBitsInUUID = 62
+
+// TopicIDFromUUID is the inverse of TopicUUID and also works for deleted topics. It returns 0 for a
+// UUID of another cluster.
+func (c *MetadataLookup) TopicIDFromUUID(id [16]byte) uint64 {
+	if number := binary.BigEndian.Uint64(id[8:]) & (1<<topicIDBitsInUUID - 1); c.TopicUUID(number) == id {
+		return number
+	}
+	return 0
+}
+
+// FindPartition returns a partition's metadata, or an error if the topic or the partition does not
+// exist.
+func (c *MetadataLookup) FindPartition(topic string, n int32) (*metav1.Partition, error) {
+	t, err := c.broker.Topic(topic)
+	if err != nil {
+		return nil, err
+	}
+
+	if n < 0 || int(n) >= len(t.GetPartitions()) {
+		return nil, NewError(kerr.UnknownTopicOrPartition.Code,
+			fmt.Sprintf("topic %s has partitions 0 to %d; partition %d does not exist",
+				topic, len(t.GetPartitions())-1, n))
+	}
+
+	return t.GetPartitions()[n], nil
+}
+
+// CoordinatorPartitionKey converts a topic name and a partition number to the coordinator's
+// partition key. It returns false if the partition does not exist.
+func (c *MetadataLookup) CoordinatorPartitionKey(topic string, number int32) (coordinator.Partition, bool) {
+	t, ok := c.broker.Table().Meta.TopicByName(topic)
+	if !ok || number < 0 || int(number) >= len(t.GetPartitions()) {
+		return coordinator.Partition{}, false
+	}
+	return coordinator.Partition{TopicID: t.GetTopicId(), PartitionIndex: uint32(number)}, true
+}
+
+// FindLiveOrDeletedTopic looks up a topic by name for committing or fetching offsets, or returns
+// nil. If no live topic has the name, it returns the most recently deleted one, so that consumers
+// can resume after an undelete.
+func FindLiveOrDeletedTopic(meta *metadata.State, name string) *metav1.Topic {
+	if t, ok := meta.TopicByName(name); ok {
+		return t
+	}
+	if deleted := meta.DeletedNamed(name); len(deleted) > 0 {
+		return deleted[0].GetTopic()
+	}
+	return nil
+}
+
+// TopicSettings returns a topic's configs, along with the values needed to validate changes to
+// them: the replication factor and a size limit.
+func (c *MetadataLookup) TopicSettings(t *metav1.Topic) settings.TopicProperties {
+	return c.broker.TopicProperties(t.GetConfig(), t.GetReplicas())
+}
+
+// DefaultReplicationFactor returns the default for new topics, capped at the number of nodes.
+func (c *MetadataLookup) DefaultReplicationFactor() uint32 {
+	return uint32(min(topicdefaults.ReplicationFactor, len(c.broker.Table().Meta.Nodes())))
+}
+
+// AdvertisedAddrs returns the Kafka address that each node advertises for this listener. It skips
+// nodes that have none.
+func (c *MetadataLookup) AdvertisedAddrs() (addrs []string) {
+	for _, n := range c.broker.Table().Meta.Nodes() {
+		if c.listenerIndex < len(n.GetKafkaAddrs()) {
+			addrs = append(addrs, n.GetKafkaAddrs()[c.listenerIndex])
+		}
+	}
+	return addrs
+}
+
+// LeaderEpoch converts a Raft term to a Kafka leader epoch, capped at math.MaxInt32.
+func LeaderEpoch(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
+
+// KafkaInternalTopics lists the names that Kafka marks as internal even if no such topic exists.
+var KafkaInternalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state"}

@@ -1,0 +1,14 @@
+// Package share serves Kafka's share consumers (KIP-932): ShareGroupHeartbeat, ShareFetch and
+// ShareAcknowledge.
+//
+// A node has one [Members] table, for the groups that it coordinates, and one [Sessions] table, for
+// the consumers that fetch from it. Both are in memory only, and they are independent: a session
+// owns record locks, whereas membership only gives a consumer its list of partitions. A change of
+// coordinator therefore interrupts no delivery.
+//
+// [Admin] serves the admin requests for share groups and their offsets. Only a group's coordinator does
+// so, because only it knows the members. Package groups calls it for ListGroups and DeleteGroups. Group
+// configs are in package admin.
+//
+// The delivery state lives in raftcore/share. This package starts no goroutine.
+package share
