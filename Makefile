@@ -24,9 +24,9 @@ TIME ?= 30s
 ARGS ?=
 ROUNDS ?= 20
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags=-s
-STATICCHECK := go tool -modfile=test/tools/go.mod staticcheck
+STATICCHECK := go tool -modfile=tools/go.mod staticcheck
 export HELM := $(CURDIR)/bin/helm/bin/helm
-BUF := go tool -modfile=../test/tools/buf/go.mod buf
+BUF := go tool -modfile=../tools/buf/go.mod buf
 
 ##@ Everyday
 
@@ -73,8 +73,8 @@ lint-code: deps
 
 # Checks that the public Go packages are still compatible with every earlier release.
 lint-api: deps
-	go -C test/tools test ./apicheck
-	go -C test/tools build -o $(CURDIR)/bin/ ./apicheck
+	go -C tools test ./apicheck
+	go -C tools build -o $(CURDIR)/bin/ ./apicheck
 	bin/apicheck
 
 # Regenerates the protobuf code and image.binpb (see gen) in a temporary directory, and compares
@@ -110,7 +110,7 @@ gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handl
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
 	go test ./router/internal/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
-	go test -p 1 ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestThePageOn' -update # two of them rewrite one page
+	go test -p 1 ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
 
 gen-kubernetes: $(HELM) ## regenerate deploy/kubernetes from the Helm chart
 	cd test/tools/manifests && go test -count 1 -run '^TestManifestsMatchChart$$' . -update
@@ -437,7 +437,7 @@ test-bench: build deps bin/kafka/server ## test the benchmark tools, with one sh
 ##@ Release
 
 dist: deps ## build archives, .deb, .rpm, a container image and checksums for Linux amd64 and arm64 in dist/ (RELEASE=1.2.3)
-	@test/tools/dist/all $(RELEASE)
+	@tools/dist/all $(RELEASE)
 
 test-dist: dist bin/debian.tar ## install, upgrade and remove the packages on a bare Debian; check the image and go install (root)
 	@test/tools/need rpm=rpm systemd-analyze=systemd unshare=util-linux ip=iproute2

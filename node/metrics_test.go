@@ -74,7 +74,7 @@ func joinInBackticks(names []string) string {
 	return strings.Join(q, ", ")
 }
 
-func TestThePageOnMetricsIsUpToDate(t *testing.T) {
+func TestDocsMetricsIsUpToDate(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {

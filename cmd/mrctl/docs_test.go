@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 )
 
-func TestThePageOnMrctlListsAllCommands(t *testing.T) {
+func TestDocsMrctlListsAllCommands(t *testing.T) {
 	page, err := os.ReadFile("../../docs/mrctl.md")
 	if err != nil {
 		t.Fatal(err)

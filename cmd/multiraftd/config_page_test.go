@@ -119,7 +119,7 @@ func TestConfigSectionsListEverySettingOnce(t *testing.T) {
 	}
 }
 
-func TestThePageOnConfigurationIsCurrent(t *testing.T) {
+func TestDocsConfigurationIsCurrent(t *testing.T) {
 	const page = "../../docs/configuration.md"
 	want := generateConfigDoc()
 	if *updateDocs {

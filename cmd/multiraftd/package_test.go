@@ -13,7 +13,8 @@ import (
 // settings that the package sets or that users typically set first.
 const packagedConfigPath = "../../deploy/package/multiraftd.yaml"
 
-const packagedConfigIntro = `# Configuration of this machine's node. As installed, the node accepts only local connections.
+const packagedConfigIntro = `# Configuration of this machine's node. As installed,
+	the node accepts only local connections.
 # "multiraftd open HOST" edits this file to make the node reachable from other machines.
 #
 # List all settings:  man multiraftd-start
@@ -47,7 +48,7 @@ func generatePackagedConfig(t *testing.T) []byte {
 	return b.Bytes()
 }
 
-func TestThePageOnPackagedConfigIsCurrent(t *testing.T) {
+func TestDocsPackagedConfigIsCurrent(t *testing.T) {
 	want := generatePackagedConfig(t)
 	if *updateDocs {
 		must(t, os.WriteFile(packagedConfigPath, want, 0o644))

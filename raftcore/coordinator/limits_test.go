@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestThePageOnLimitsMatchesCoordinator(t *testing.T) {
+func TestDocsLimitsMatchesCoordinator(t *testing.T) {
 	page, err := os.ReadFile("../../docs/limits.md")
 	if err != nil {
 		t.Fatal(err)

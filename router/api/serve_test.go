@@ -359,7 +359,7 @@ func TestLimitDocsMatchConstants(t *testing.T) {
 
 func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.0f s", d.Seconds()) }
 
-func TestThePageOnGRPCListsMessageSizes(t *testing.T) {
+func TestDocsGRPCListsMessageSizes(t *testing.T) {
 	page, err := os.ReadFile("../../docs/grpc.md")
 	must(t, err)
 	for _, want := range []string{

@@ -40,7 +40,8 @@ var countedAPIs = [...]struct {
 // countedErrorCodes lists the Kafka errors that have their own metric series, sorted by code. All
 // other errors are counted as "other".
 var countedErrorCodes = func() []*kerr.Error {
-	all := append(handler.MappedErrors(), kerr.LeaderNotAvailable, kerr.UnsupportedVersion, kerr.SaslAuthenticationFailed)
+	all := append(handler.MappedErrors(), kerr.LeaderNotAvailable, kerr.UnsupportedVersion,
+		kerr.SaslAuthenticationFailed)
 	slices.SortFunc(all, func(a, b *kerr.Error) int { return int(a.Code) - int(b.Code) })
 	return slices.Compact(all)
 }()

@@ -43,11 +43,11 @@ func checkDocTable(t *testing.T, page, header, rows string) {
 			t.Fatal(err)
 		}
 	} else if rest[:end] != rows {
-		t.Errorf("%s is out of date: run go test ./router/kafka -run TestThePageOn -update\n%s", page, rows)
+		t.Errorf("%s is out of date: run go test ./router/kafka -run TestDocs -update\n%s", page, rows)
 	}
 }
 
-func TestThePageOnKafkaListsSupportedAPIs(t *testing.T) {
+func TestDocsKafkaListsSupportedAPIs(t *testing.T) {
 	var want strings.Builder
 	for _, o := range supportedAPIs(new(listener)) {
 		versions := fmt.Sprintf("%d to %d", o.minVersion, o.maxVersion)
@@ -92,7 +92,7 @@ func formatRequiredOps(n handler.RequiredOps) string {
 	return strings.Join(own, " ") + " or " + cluster
 }
 
-func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
+func TestDocsPermissionsListsKafkaACLs(t *testing.T) {
 	var want strings.Builder
 	for _, o := range supportedAPIs(new(listener)) {
 		needs := formatRequiredOps(mandatoryACLOps(o))
@@ -104,7 +104,7 @@ func TestThePageOnPermissionsListsKafkaACLs(t *testing.T) {
 	checkDocTable(t, "../../docs/permissions.md", "| Request | Permissions |\n|---|---|\n", want.String())
 }
 
-func TestThePageOnKafkaListsTopicConfigs(t *testing.T) {
+func TestDocsKafkaListsTopicConfigs(t *testing.T) {
 	var want strings.Builder
 	for _, part := range []struct {
 		standing settings.SupportLevel

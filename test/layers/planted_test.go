@@ -128,11 +128,11 @@ func TestStructureRulesSkipExemptFiles(t *testing.T) {
 	const sleeper = "package store\nimport (\"os\"; \"time\"; \"github.com/cockroachdb/pebble/v2\")\n" +
 		"func f() { go f(); time.Sleep(1); os.Exit(1); pebble.Open() }\n"
 	tree, err := loadTree(fstest.MapFS{
-		"raftcore/store/doc.go":      {Data: []byte("// Package store.\npackage store\n")},
-		"raftcore/store/pebble.go":   {Data: []byte(sleeper)},
-		"raftcore/testdata/bad.go":   {Data: []byte("not Go")},
-		"test/tools/go.mod":          {Data: []byte("module tools\n")},
-		"test/tools/undocumented.go": {Data: []byte("package tools\nfunc F() {}\n")},
+		"raftcore/store/doc.go":    {Data: []byte("// Package store.\npackage store\n")},
+		"raftcore/store/pebble.go": {Data: []byte(sleeper)},
+		"raftcore/testdata/bad.go": {Data: []byte("not Go")},
+		"tools/go.mod":             {Data: []byte("module tools\n")},
+		"tools/undocumented.go":    {Data: []byte("package tools\nfunc F() {}\n")},
 	})
 	if err != nil {
 		t.Fatal(err)

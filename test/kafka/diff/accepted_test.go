@@ -14,7 +14,7 @@ import (
 
 var updateDocs = flag.Bool("update", false, "regenerate the table of differences in docs/kafka.md")
 
-func TestThePageOnKafkaListsDifferences(t *testing.T) {
+func TestDocsKafkaListsDifferences(t *testing.T) {
 	const page, header = "../../../docs/kafka.md", "| Requests | Difference |\n|---|---|\n"
 	list, err := parseAcceptedDifferences(acceptedDifferencesYAML)
 	if err != nil {
@@ -55,14 +55,15 @@ func TestThePageOnKafkaListsDifferences(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if rest[:end] != want.String() {
-		t.Errorf("%s does not match accepted.yaml: run go test ./test/kafka/diff -run TestThePageOn -update", page)
+		t.Errorf("%s does not match accepted.yaml: run go test ./test/kafka/diff -run TestDocs -update", page)
 	}
 }
 
 // sampleDifferencePattern is a sample accepted difference, in the format of accepted.yaml. It
 // applies to Produce requests with a batch that contains "value1". It allows multiraftd to return
 // an INVALID_* error for the partition where Kafka returns no error.
-const sampleDifferencePattern = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_*, when: value1}`
+const sampleDifferencePattern = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode",
+	kafka: NONE, multiraftd: INVALID_*, when: value1}`
 
 func parseDifferencePattern(text string) (acceptedDifferences, error) {
 	return parseAcceptedDifferences([]byte("- reason: A reason.\n  cases:\n    - " + text))

@@ -1,4 +1,4 @@
-module github.com/multiraftd/multiraftd/test/tools
+module github.com/multiraftd/multiraftd/tools
 
 go 1.26.0
 

@@ -1,4 +1,4 @@
-module github.com/multiraftd/multiraftd/test/tools/dist
+module github.com/multiraftd/multiraftd/tools/dist
 
 go 1.26.7
 

@@ -1,4 +1,4 @@
-module github.com/multiraftd/multiraftd/test/tools/buf
+module github.com/multiraftd/multiraftd/tools/buf
 
 go 1.26.7
 
