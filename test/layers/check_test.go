@@ -7,7 +7,6 @@ import (
 	"path"
 	"slices"
 	"strconv"
-	"strings"
 )
 
 // findStructureViolations applies all rules to a source tree and returns one message per violation.
@@ -55,29 +54,6 @@ func (fs *violationList) checkPackage(files []sourceFile) {
 	doc := slices.IndexFunc(files, func(f sourceFile) bool { return path.Base(f.path) == "doc.go" })
 	if doc < 0 || files[doc].syntaxTree.Doc == nil {
 		fs.add(dir, "has no doc.go with a package comment")
-	}
-}
-
-func (fs *violationList) checkImports(f sourceFile) {
-	at := slices.IndexFunc(importRules, func(r importRule) bool {
-		return matchesAny(f.dir, splitWords(r.packagePattern))
-	})
-	if at < 0 {
-		fs.add(f.path, "the package has no import rule: add it to importRules")
-		return
-	}
-
-	allowed := slices.Concat(splitWords(importRules[at].allowedImports), []string{f.dir}, importsAllowedEverywhere)
-	if f.isTest {
-		allowed = slices.Concat(allowed, splitWords(importRules[at].allowedTestImports), importsAllowedInAllTests)
-	}
-
-	for _, imported := range importPaths(f) {
-		ours, is := strings.CutPrefix(imported, modulePath+"/")
-		if is && !matchesAny(ours, allowed) {
-			fs.add(f.path, "imports %s; %s may import only: %s", ours, f.dir, strings.Join(allowed, " "))
-		}
-		fs.checkDependencies(f, imported)
 	}
 }
 

@@ -5,8 +5,7 @@
 // findings.
 //
 // The package contains only tests. The rules are the tables in imports_test.go and layers_test.go.
-// A new package needs an entry there, and any change that relaxes a rule needs a comment with the
-// reason.
+// Any change that relaxes a rule needs a comment with the reason.
 //
 // Only the check for iteration over maps (maporder_test.go) uses type information and the go
 // command. The other checks see syntax only, so they miss a clock that is reached through another

@@ -103,7 +103,7 @@ func (t *sourceTree) packages() [][]sourceFile {
 	return all
 }
 
-// splitWords splits a space-separated list, such as the lists of packages in importRules.
+// splitWords splits a space-separated list, such as the lists of packages in prohibitions.
 func splitWords(s string) []string { return strings.Fields(s) }
 
 // matchesAny reports whether p equals one of the patterns, or is below a pattern of the form
