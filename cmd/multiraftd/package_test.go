@@ -13,8 +13,7 @@ import (
 // settings that the package sets or that users typically set first.
 const packagedConfigPath = "../../deploy/package/multiraftd.yaml"
 
-const packagedConfigIntro = `# Configuration of this machine's node. As installed,
-	the node accepts only local connections.
+const packagedConfigIntro = `# Configuration of this machine's node. As installed, the node accepts only local connections.
 # "multiraftd open HOST" edits this file to make the node reachable from other machines.
 #
 # List all settings:  man multiraftd-start

@@ -62,8 +62,7 @@ func TestDocsKafkaListsDifferences(t *testing.T) {
 // sampleDifferencePattern is a sample accepted difference, in the format of accepted.yaml. It
 // applies to Produce requests with a batch that contains "value1". It allows multiraftd to return
 // an INVALID_* error for the partition where Kafka returns no error.
-const sampleDifferencePattern = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode",
-	kafka: NONE, multiraftd: INVALID_*, when: value1}`
+const sampleDifferencePattern = `{request: Produce, versions: 3-9, field: "Topics[a|b].Partitions[*].ErrorCode", kafka: NONE, multiraftd: INVALID_*, when: value1}`
 
 func parseDifferencePattern(text string) (acceptedDifferences, error) {
 	return parseAcceptedDifferences([]byte("- reason: A reason.\n  cases:\n    - " + text))
