@@ -50,15 +50,18 @@ func (s *sourceCluster) reviewShareGroups(
 			f.addProblem(subject, "the group is not copied, and its start offsets are unknown: "+err.Error(),
 				"run mrctl mirror check with --group for this group, as a user who may Describe it")
 		} else if len(starts) > 0 {
-			f.addNote(subject, describeShareGroupMove(g), formatQueueCommands(g.Group, starts))
+			f.addNote(subject, describeShareGroupMove(g, starts), formatQueueCommands(g.Group, starts))
 		}
 	}
 	return f
 }
 
-func describeShareGroupMove(g kadm.ListedGroup) string {
+func describeShareGroupMove(g kadm.ListedGroup, starts []committedOffset) string {
 	text := "the delivery state and settings are not copied; after the following commands, every record at or " +
 		"above a start offset is delivered, even if it was finished at the source"
+	if starts[0].topic != starts[len(starts)-1].topic {
+		text += "; every worker then receives all these topics, so omit any that only a stray consumer has used"
+	}
 	if g.State != "Empty" {
 		text += "; the group still has members, so stop them and run mrctl mirror check for the final offsets"
 	}

@@ -47,13 +47,26 @@ func TestQueueRedrivesEachDeadLetterOnce(t *testing.T) {
 		must(t, err)
 		q.produce(jobs - 1)
 		q.rejectAll(jobs)
-		_, err = q.AppendOnce(q.ctx, "dead", 0, client.Record{Value: []byte("foreign")})
+		delay, err := q.Queues().DelayHeader(q.ctx, time.Hour)
+		must(t, err)
+		_, err = q.AppendOnce(q.ctx, "dead", 0, client.Record{Headers: []client.Header{delay}})
 		must(t, err)
 
 		q.wantRedrive(false, jobs, 1, 0)
 		cluster.Stop(1)
 		cluster.Start(1)
 		q.wantRedrive(false, 0, 0, 0)
+
+		// The progress in one dead-letter topic outlasts a redrive from another.
+		_, _, err = q.CreateTopicOf(q.ctx, [client.RequestIDBytes]byte{2}, client.NewTopic{
+			Name: "dead2", Partitions: 1, Replicas: 3,
+			Settings: map[string]string{"errors.deadletterqueue.group.enable": "true"},
+		})
+		must(t, err)
+		for _, topic := range []string{"dead2", "dead"} {
+			q.alter(&multiraftv1.AlterQueueRequest{Settings: map[string]string{deadLetterTopicSetting: topic}})
+			q.wantRedrive(false, 0, 0, 0)
+		}
 
 		job := q.receive(1)[0]
 		if r := job.GetRecord(); job.GetOffset() != jobs || r.Key == nil || r.Value != nil ||
@@ -89,6 +102,7 @@ func TestQueueRedrivesNoLetterWithoutContents(t *testing.T) {
 		q.produce(1)
 		q.rejectAll(1)
 
+		q.wantRedrive(false, 0, 0, 1)
 		q.wantRedrive(false, 0, 0, 1)
 		q.wantNoJobFor(time.Second)
 	})

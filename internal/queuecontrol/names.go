@@ -15,8 +15,6 @@ const (
 	DelayHeader = "multiraft.delay"
 	// DelayMax is the longest delay that a producer or a worker can choose.
 	DelayMax = 365 * 24 * time.Hour
-	// RedrivePrefix and a queue's name form that of the queue which tracks its redriven dead letters.
-	RedrivePrefix = "__redrive."
 )
 
 // NewPauseRequest returns the request that pauses or resumes a queue. Resuming removes the setting,

@@ -2,6 +2,7 @@ package queuecontrol
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -12,6 +13,8 @@ const (
 	RedriveRecordsMax = 1000
 	// redriveStallMax exceeds the duration of the locks that a failed node leaves.
 	redriveStallMax = 45 * time.Second
+
+	trackingPrefix = "__redrive."
 )
 
 // RedriveCounts is the JSON form of a redrive's result.
@@ -20,12 +23,19 @@ type RedriveCounts struct {
 	Skipped   int64 `json:"skipped"`
 	Failed    int64 `json:"failed"`
 	Remaining int64 `json:"remaining"`
+	InPlace   int64 `json:"in_place"`
 }
 
 // NewRedriveCounts converts a response.
 func NewRedriveCounts(r *multiraftv1.RedriveDeadLettersResponse) RedriveCounts {
-	return RedriveCounts{r.GetRedriven(), r.GetSkipped(), r.GetFailed(), r.GetRemaining()}
+	return RedriveCounts{r.GetRedriven(), r.GetSkipped(), r.GetFailed(), r.GetRemaining(), r.GetInPlace()}
 }
+
+// TrackingQueue returns the name of the queue that stores the progress in one dead-letter topic.
+func TrackingQueue(queue, topic string) string { return trackingPrefix + queue + ":" + topic }
+
+// IsTrackingQueue reports whether a name is from TrackingQueue. Nobody works on such a queue.
+func IsTrackingQueue(name string) bool { return strings.HasPrefix(name, trackingPrefix) }
 
 // CountExamined returns the number of dead letters that a redrive has dealt with.
 func CountExamined(r *multiraftv1.RedriveDeadLettersResponse) int64 {
@@ -39,7 +49,7 @@ func RedriveAll(
 	call func(*multiraftv1.RedriveDeadLettersRequest) (*multiraftv1.RedriveDeadLettersResponse, error),
 ) (*multiraftv1.RedriveDeadLettersResponse, error) {
 	total := new(multiraftv1.RedriveDeadLettersResponse)
-	req := &multiraftv1.RedriveDeadLettersRequest{Group: queue, Force: force}
+	req := &multiraftv1.RedriveDeadLettersRequest{Group: queue, Force: force, RetryFailed: true}
 	left := int64(-1)
 
 	for progressAt := time.Now(); time.Since(progressAt) < redriveStallMax; {
@@ -53,7 +63,9 @@ func RedriveAll(
 		total.Failed += resp.GetFailed()
 		total.Remaining = resp.GetRemaining()
 
+		req.RetryFailed = false
 		if left < 0 {
+			total.InPlace, total.TrackingQueue = resp.GetInPlace(), resp.GetTrackingQueue()
 			left = resp.GetRemaining()
 		} else {
 			left = min(left-CountExamined(resp), resp.GetRemaining())

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
@@ -134,6 +135,10 @@ func (s *State) SubscribedTopics(g *ShareGroup) []*metav1.Topic {
 //
 // With forReceive, the result includes the new topics that only Kafka consumers have followed.
 func (s *State) RecreatedTopics(g *ShareGroup, forReceive bool) []string {
+	if queuecontrol.IsTrackingQueue(g.GetName()) {
+		return nil // the next redrive follows the name
+	}
+
 	names := slices.Clone(g.GetPurgedTopics())
 	for _, subscription := range g.GetSubscriptions() {
 		if d, ok := s.DeletedTopic(subscription.GetTopicId()); ok {

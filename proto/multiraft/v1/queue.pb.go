@@ -1791,7 +1791,9 @@ type RedriveDeadLettersRequest struct {
 	// Maximum number of dead letters to examine. 0 means 1,000, which is also the limit.
 	MaxRecords uint32 `protobuf:"varint,2,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
 	// Appends to a topic even if other queues read it, which then also receive the new records.
-	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
+	// First makes the letters that have failed earlier available again. Set it in the first call of a run.
+	RetryFailed   bool `protobuf:"varint,4,opt,name=retry_failed,json=retryFailed,proto3" json:"retry_failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1847,6 +1849,13 @@ func (x *RedriveDeadLettersRequest) GetForce() bool {
 	return false
 }
 
+func (x *RedriveDeadLettersRequest) GetRetryFailed() bool {
+	if x != nil {
+		return x.RetryFailed
+	}
+	return false
+}
+
 // RedriveDeadLettersResponse counts the dead letters that the call has examined.
 type RedriveDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1854,10 +1863,14 @@ type RedriveDeadLettersResponse struct {
 	Redriven int64 `protobuf:"varint,1,opt,name=redriven,proto3" json:"redriven,omitempty"`
 	// Records of the dead-letter topic that are not from this queue.
 	Skipped int64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	// Dead letters that cannot be appended. They are dead in __redrive.QUEUE, with the reason.
+	// Dead letters that cannot be appended. They are dead in tracking_queue, with the reason.
 	Failed int64 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	// Offsets of the dead-letter topic that are not examined yet.
-	Remaining     int64 `protobuf:"varint,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	Remaining int64 `protobuf:"varint,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// Dead records of the queue that are not in the dead-letter topic yet. It is set only with retry_failed.
+	InPlace int64 `protobuf:"varint,5,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`
+	// Name of the queue that stores the progress.
+	TrackingQueue string `protobuf:"bytes,6,opt,name=tracking_queue,json=trackingQueue,proto3" json:"tracking_queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1918,6 +1931,20 @@ func (x *RedriveDeadLettersResponse) GetRemaining() int64 {
 		return x.Remaining
 	}
 	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetInPlace() int64 {
+	if x != nil {
+		return x.InPlace
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetTrackingQueue() string {
+	if x != nil {
+		return x.TrackingQueue
+	}
+	return ""
 }
 
 // ReceiveRequest asks for records of any partition of a queue.
@@ -2447,17 +2474,20 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03H\x00R\x06offset\x88\x01\x01B\t\n" +
 	"\a_offset\"4\n" +
 	"\x18RetryDeadRecordsResponse\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x03R\arecords\"h\n" +
+	"\arecords\x18\x01 \x01(\x03R\arecords\"\x8b\x01\n" +
 	"\x19RedriveDeadLettersRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vmax_records\x18\x02 \x01(\rR\n" +
 	"maxRecords\x12\x14\n" +
-	"\x05force\x18\x03 \x01(\bR\x05force\"\x88\x01\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\x12!\n" +
+	"\fretry_failed\x18\x04 \x01(\bR\vretryFailed\"\xca\x01\n" +
 	"\x1aRedriveDeadLettersResponse\x12\x1a\n" +
 	"\bredriven\x18\x01 \x01(\x03R\bredriven\x12\x18\n" +
 	"\askipped\x18\x02 \x01(\x03R\askipped\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x03R\x06failed\x12\x1c\n" +
-	"\tremaining\x18\x04 \x01(\x03R\tremaining\"\xb2\x01\n" +
+	"\tremaining\x18\x04 \x01(\x03R\tremaining\x12\x19\n" +
+	"\bin_place\x18\x05 \x01(\x03R\ainPlace\x12%\n" +
+	"\x0etracking_queue\x18\x06 \x01(\tR\rtrackingQueue\"\xb2\x01\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vmax_records\x18\x02 \x01(\rR\n" +

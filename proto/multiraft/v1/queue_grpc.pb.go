@@ -67,7 +67,7 @@ type QueueServiceClient interface {
 	// RetryDeadRecords makes the dead records of a partition available again, with all attempts.
 	RetryDeadRecords(ctx context.Context, in *RetryDeadRecordsRequest, opts ...grpc.CallOption) (*RetryDeadRecordsResponse, error)
 	// RedriveDeadLetters appends a queue's dead letters to their original topics, as new records. It
-	// examines at most 1,000 per call. The queue __redrive.QUEUE stores which ones it has examined.
+	// examines at most 1,000 per call. A second queue stores which ones it has examined.
 	RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error)
 	// Receive locks available records for the caller, and returns them.
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
@@ -245,7 +245,7 @@ type QueueServiceServer interface {
 	// RetryDeadRecords makes the dead records of a partition available again, with all attempts.
 	RetryDeadRecords(context.Context, *RetryDeadRecordsRequest) (*RetryDeadRecordsResponse, error)
 	// RedriveDeadLetters appends a queue's dead letters to their original topics, as new records. It
-	// examines at most 1,000 per call. The queue __redrive.QUEUE stores which ones it has examined.
+	// examines at most 1,000 per call. A second queue stores which ones it has examined.
 	RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error)
 	// Receive locks available records for the caller, and returns them.
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)

@@ -3,7 +3,6 @@ package queues
 import (
 	"context"
 	"maps"
-	"strings"
 	"sync"
 	"time"
 
@@ -172,8 +171,8 @@ func (s *Admin) LocalReport() health.QueueReport {
 			continue // deleted since the state was cached
 		}
 
-		if strings.HasPrefix(state.Group, queuecontrol.RedrivePrefix) {
-			continue // nobody is expected to work on it
+		if queuecontrol.IsTrackingQueue(state.Group) {
+			continue
 		}
 
 		p := health.QueuePartition{

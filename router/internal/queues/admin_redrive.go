@@ -52,23 +52,40 @@ func (s *Admin) redrive(
 		return nil, err
 	}
 
-	name := queuecontrol.RedrivePrefix + g.GetName()
+	name := queuecontrol.TrackingQueue(g.GetName(), g.Config.DeadLetterTopic)
 	if err := s.prepareRedriveQueue(asThisNode(ctx), name, g.Config.DeadLetterTopic); err != nil {
 		return nil, err
 	}
 
-	waiting, err := s.countUnfinished(ctx, name)
-	if err != nil || waiting == 0 {
-		return new(multiraftv1.RedriveDeadLettersResponse), err
+	waiting, err := s.countLetters(ctx, name, req.GetRetryFailed())
+	if err != nil {
+		return nil, err
 	}
 
-	resp, err := s.queues.Redrive(ctx, asThisNode(ctx), g, &multiraftv1.RedriveDeadLettersRequest{
-		MaxRecords: cmp.Or(req.GetMaxRecords(), queuecontrol.RedriveRecordsMax), Force: req.GetForce(),
-	})
-	if err == nil {
-		resp.Remaining = max(0, waiting-queuecontrol.CountExamined(resp))
+	resp := new(multiraftv1.RedriveDeadLettersResponse)
+	var inPlace int64
+	if req.GetRetryFailed() {
+		described, err := s.describe(ctx, g.GetName())
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range described.GetPartitions() {
+			inPlace += p.GetDead()
+		}
 	}
-	return resp, err
+
+	if waiting > 0 {
+		resp, err = s.queues.redrive(ctx, asThisNode(ctx), g, &multiraftv1.RedriveDeadLettersRequest{
+			MaxRecords: cmp.Or(req.GetMaxRecords(), queuecontrol.RedriveRecordsMax), Force: req.GetForce(),
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	resp.Remaining = max(0, waiting-queuecontrol.CountExamined(resp))
+	resp.InPlace, resp.TrackingQueue = inPlace, name
+	return resp, nil
 }
 
 func (s *Admin) checkRedrive(
@@ -78,7 +95,6 @@ func (s *Admin) checkRedrive(
 		return nil, err
 	}
 
-	const nameBytesMax = metadata.ShareGroupNameBytesMax - len(queuecontrol.RedrivePrefix)
 	table := s.deps.Backend.Table()
 	g, ok := table.Meta.ShareGroup(req.GetGroup())
 	switch {
@@ -86,8 +102,9 @@ func (s *Admin) checkRedrive(
 		return nil, request.UnknownQueue(table, req.GetGroup())
 	case req.GetMaxRecords() > queuecontrol.RedriveRecordsMax:
 		return nil, reason.InvalidField("max_records", "must be at most %d", queuecontrol.RedriveRecordsMax)
-	case len(g.GetName()) > nameBytesMax:
-		return nil, reason.InvalidField("group", "a redrive needs a queue name of at most %d bytes", nameBytesMax)
+	case metadata.ValidateShareGroupName(queuecontrol.TrackingQueue(g.GetName(), g.Config.DeadLetterTopic)) != nil:
+		return nil, reason.InvalidField("group", "the names of the queue and its dead-letter topic can have at "+
+			"most %d bytes together", metadata.ShareGroupNameBytesMax-len(queuecontrol.TrackingQueue("", "")))
 	case g.Config.DeadLetterTopic == "":
 		return nil, reason.InvalidField("group", "the queue has no dead-letter topic; for its dead records, run %s",
 			quote.Command("mrctl queue retry %s", g.GetName()))
@@ -133,7 +150,8 @@ func (s *Admin) prepareRedriveQueue(ctx context.Context, name, topic string) err
 	return err
 }
 
-func (s *Admin) countUnfinished(ctx context.Context, name string) (count int64, err error) {
+// countLetters returns the number of offsets that a redrive has yet to examine.
+func (s *Admin) countLetters(ctx context.Context, name string, retriesFailed bool) (count int64, err error) {
 	resp, err := s.describe(ctx, name)
 	for _, p := range resp.GetPartitions() {
 		if p.GetError() != "" {
@@ -141,6 +159,15 @@ func (s *Admin) countUnfinished(ctx context.Context, name string) (count int64, 
 				p.GetPartition(), p.GetError())
 		}
 		count += p.GetWaiting() + p.GetLocked() + p.GetDelayed()
+
+		if retriesFailed && p.GetDead() > 0 {
+			retry := &multiraftv1.RetryDeadRecordsRequest{Group: name, TopicId: p.GetTopicId(),
+				Partition: p.GetPartition()}
+			if _, err := s.queues.RetryDeadRecords(asThisNode(ctx), retry); err != nil {
+				return 0, err
+			}
+			count += p.GetDead()
+		}
 	}
 	return count, err
 }

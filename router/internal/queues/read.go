@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -18,6 +19,10 @@ import (
 func (s *Service) collect(
 	ctx context.Context, h *dispatch.Hosted, t *target, src share.Source, wanted []share.Delivery, bytesMax int,
 ) (share.Collected, error) {
+	if queuecontrol.IsTrackingQueue(t.group.GetName()) {
+		src.NowMillis = 0 // a dead letter is never delayed
+	}
+
 	release := func() {}
 	defer func() { release() }()
 

@@ -25,9 +25,9 @@ const (
 	redriveAcknowledgementsMax = 64 // concurrent ones
 )
 
-// Redrive receives dead letters of g from its redrive queue, and appends them to their topics. The
+// redrive receives dead letters of g from its redrive queue, and appends them to their topics. The
 // caller must check the ACLs. The appends have the identity in ctx, and the other calls that in asNode.
-func (s *Service) Redrive(
+func (s *Service) redrive(
 	ctx, asNode context.Context, g *metadata.ShareGroup, req *multiraftv1.RedriveDeadLettersRequest,
 ) (*multiraftv1.RedriveDeadLettersResponse, error) {
 	// A client that leaves must not cause locked or repeated letters.
@@ -64,7 +64,7 @@ func (s *Service) Redrive(
 	return &r.counts, nil
 }
 
-// redrive is the state of one Redrive call.
+// redrive is the state of one call of Service.redrive.
 type redrive struct {
 	service *Service
 	group   *metadata.ShareGroup
@@ -75,7 +75,9 @@ type redrive struct {
 	counts multiraftv1.RedriveDeadLettersResponse
 }
 
-func (r *redrive) queueName() string { return queuecontrol.RedrivePrefix + r.group.GetName() }
+func (r *redrive) queueName() string {
+	return queuecontrol.TrackingQueue(r.group.GetName(), r.group.Config.DeadLetterTopic)
+}
 
 func (r *redrive) add(letter *multiraftv1.QueueRecord) {
 	ack := &multiraftv1.AcknowledgeRequest{
@@ -95,7 +97,7 @@ func (r *redrive) add(letter *multiraftv1.QueueRecord) {
 
 	p, err := r.findPartition(origin)
 	if err == nil && record.Key == nil && record.Value == nil && len(record.Headers) == 0 {
-		err = errors.New("the dead letter lacks the contents of its record")
+		err = errors.New("the dead letter is empty, so it probably lacks the contents of its record")
 	}
 	if err != nil {
 		r.report(record.Offset, err)
@@ -162,7 +164,7 @@ func (r *redrive) checkNoOtherQueue() error {
 	for p := range r.copies { // the order does not matter
 		isOtherReader := func(g *metadata.ShareGroup) bool {
 			return g.Reads(p.TopicID) && g.GetName() != r.group.GetName() &&
-				!strings.HasPrefix(g.GetName(), queuecontrol.RedrivePrefix)
+				!queuecontrol.IsTrackingQueue(g.GetName())
 		}
 		if slices.ContainsFunc(r.meta.ShareGroups(), isOtherReader) {
 			return reason.InvalidField("force", "must be set, because another queue also reads topic %s, and would "+

@@ -48,10 +48,13 @@ func redrive(ctx context.Context, o *cli.Options, c *client.Client, queue string
 	}
 
 	if total.GetFailed() > 0 {
-		name := queuecontrol.RedrivePrefix + queue
-		err = errors.Join(err, fmt.Errorf("%d dead letters were not appended; for the reasons, run %s. "+
-			"After a fix, run %s, and redrive again", total.GetFailed(),
-			quote.Command("mrctl queue dead %s", name), quote.Command("mrctl queue retry %s", name)))
+		err = errors.Join(err, fmt.Errorf("%d dead letters were not appended, and the next redrive tries them again; "+
+			"for the reasons, run %s", total.GetFailed(), quote.Command("mrctl queue dead %s",
+			total.GetTrackingQueue())))
+	}
+	if total.GetInPlace() > 0 {
+		fmt.Fprintf(o.Stderr, "mrctl: %d dead records are not included, because they are not in the dead-letter topic "+
+			"yet; to deliver them again, run %s\n", total.GetInPlace(), quote.Command("mrctl queue retry %s", queue))
 	}
 
 	result := struct {
