@@ -127,7 +127,8 @@ func (a *proposer) completeProposals(
 ) {
 	// Report at least a majority, because the entry is committed. Raft's own count can be lower if
 	// this replica has just lost leadership and no longer tracks its followers.
-	fsynced := max(a.raftCore.CountFsyncedVoters(at.Index), len(a.appliedState.ConfState.GetVoters())/2+1)
+	quorum := raftcore.QuorumSize(len(a.appliedState.ConfState.GetVoters()))
+	fsynced := max(a.raftCore.CountFsyncedVoters(at.Index), quorum)
 	now := a.cfg.Counters.nowNanos()
 	settled := 0
 	proposed := int64(0)

@@ -282,7 +282,7 @@ func (t *writeTraces) formatQuorumNodes(acked []raftcore.ReplicaID) string {
 	voters := t.appliedState.ConfState.GetVoters()
 	var nodes []string
 	for _, id := range acked {
-		if slices.Contains(voters, uint64(id)) && len(nodes) < len(voters)/2+1 {
+		if slices.Contains(voters, uint64(id)) && len(nodes) < raftcore.QuorumSize(len(voters)) {
 			nodes = append(nodes, strconv.FormatUint(uint64(t.nodeOf(id)), 10))
 		}
 	}

@@ -141,7 +141,7 @@ func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err erro
 // leaderships, until only a bare majority is left. It then closes the remaining nodes concurrently.
 func (o *devClusterOptions) stopNodes(nodes []*node.Node, logger *slog.Logger) error {
 	var errs []error
-	for majority := len(nodes)/2 + 1; len(nodes) > majority; nodes = nodes[1:] {
+	for majority := raftcore.QuorumSize(len(nodes)); len(nodes) > majority; nodes = nodes[1:] {
 		if nodes[0].Err() == nil {
 			transferLeaderships(nodes[0], logger)
 		}

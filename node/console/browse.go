@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/position"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -104,7 +105,7 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 
-		req := p.newReadRequest(t.topic, offsetSpec{atOffset, from})
+		req := p.newReadRequest(t.topic, position.Position{Kind: position.Offset, Value: from})
 		req.ToOffset = &to
 		req.MaxBytes = uint32(min(2*int64(limit)*averageBytes, readResponseBytesMax))
 		_, err = t.console.scanRecords(ctx, req, func(r *storedRecord) bool {
@@ -129,12 +130,12 @@ func (t topicReader) newRecordSource(p *partitionStatus, low, high int64, backwa
 // in each partition. The returned errors are indexed like the partitions. If looking up a time
 // fails in a partition, that partition gets an error and its log start offset.
 func (t topicReader) resolveCursor(
-	ctx context.Context, partitions []partitionStatus, at offsetSpec,
+	ctx context.Context, partitions []partitionStatus, at position.Position,
 ) (offsetCursor, []error) {
 	cursor := make(offsetCursor, len(partitions))
 	errs := make([]error, len(partitions))
-	if at.kind == atNewest {
-		at.kind = atEnd
+	if at.Kind == position.None {
+		at.Kind = position.End
 	}
 
 	forEachConcurrently(len(partitions), func(i int) {
@@ -157,12 +158,12 @@ func (t topicReader) resolveCursor(
 // "before" or "after" parameter with a cursor (one offset per partition). readRecordPage then reads
 // the records before or after that cursor.
 func (t topicReader) readRecordPage(
-	r *http.Request, partitions []partitionStatus, at offsetSpec, f *recordQueryResults,
+	r *http.Request, partitions []partitionStatus, at position.Position, f *recordQueryResults,
 ) (err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageReadTimeout)
 	defer cancel()
 
-	newestFirst := at.kind == atNewest
+	newestFirst := at.Kind == position.None
 	link := cmp.Or(r.FormValue("before"), r.FormValue("after"))
 	backward := newestFirst
 	errs := make([]error, len(partitions))
@@ -174,7 +175,7 @@ func (t topicReader) readRecordPage(
 		return err
 	} else {
 		backward = r.FormValue("before") != ""
-		at = offsetSpec{}
+		at = position.Position{}
 	}
 
 	sources := make([]*recordSource, len(partitions))
@@ -193,10 +194,10 @@ func (t topicReader) readRecordPage(
 	}
 
 	t.linkAdjacentPages(partitions, begin, sources, f)
-	f.Caption = pluralize(len(f.Records), "record") + at.String()
+	f.Caption = pluralize(len(f.Records), "record") + captionSuffix(at)
 	switch {
 	case len(f.Records) == 0:
-		f.Caption = "No records" + at.String()
+		f.Caption = "No records" + captionSuffix(at)
 	case newestFirst:
 		f.Caption += ", newest first"
 	default:

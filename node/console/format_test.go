@@ -8,43 +8,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
-func TestParseOffsetSpec(t *testing.T) {
-	now := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
-	for typed, want := range map[string]offsetSpec{ // map order does not matter
-		"":                      {},
-		"newest":                {},
-		"Start":                 {kind: atStart},
-		" end ":                 {kind: atEnd},
-		"Earliest":              {kind: atStart},
-		"latest ":               {kind: atEnd},
-		"17":                    {atOffset, 17},
-		"-100":                  {atRelativeOffset, -100},
-		"+5":                    {atRelativeOffset, 5},
-		"15m":                   {atTime, now.Add(-15 * time.Minute).UnixMilli()},
-		"2026-01-31 11:00":      {atTime, now.Add(-time.Hour).UnixMilli()},
-		"@2026-01-31T12:00:00Z": {atTime, now.UnixMilli()},
-	} {
-		if got, err := parseOffsetSpec(typed, now); err != nil || got != want {
-			t.Errorf("parseOffsetSpec(%q) = %+v, %v, want %+v", typed, got, err, want)
-		}
-	}
-
-	if _, err := parseOffsetSpec("tomorrow", now); err == nil {
-		t.Error(`parseOffsetSpec("tomorrow") succeeded, want an error`)
-	}
-}
-
-func FuzzParseOffsetSpec(f *testing.F) {
-	for _, s := range []string{"", "@", "+", "-0", "15m", "2026-01-31 12:00", "9223372036854775808"} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, s string) {
-		if at, err := parseOffsetSpec(s, time.Unix(0, 0)); err == nil && at.kind == atOffset && at.value < 0 {
-			t.Errorf("parseOffsetSpec(%q) = absolute offset %d, want at least 0", s, at.value)
-		}
-	})
-}
-
 func TestSplitCommandsKeepsQuotedArguments(t *testing.T) {
 	for _, name := range []string{`'a; b'`, `'a. b, or c'`, `'it'\''s; x'`, `$'a\'; b'`, "'a\nb'"} {
 		want := "mrctl consumer delete " + name

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/position"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -80,15 +81,15 @@ func (c *Console) browseOrSearchRecords(
 		Partition: r.FormValue("partition"),
 	}
 
-	place, err := parseOffsetSpec(f.From, time.Now())
-	switch place.kind {
-	case atEnd:
-		place.kind = atNewest
-	case atTime:
+	place, err := parsePosition(f.From, time.Now())
+	switch place.Kind {
+	case position.End:
+		place.Kind = position.None
+	case position.Time:
 		// Round down to whole seconds, because the page shows storage times in whole seconds.
-		place.value = time.UnixMilli(place.value).Truncate(time.Second).UnixMilli()
-	case atRelativeOffset:
-		err = usageError("relative offsets such as +100 are not supported when browsing records: " + offsetSpecHelp)
+		place.Value = time.UnixMilli(place.Value).Truncate(time.Second).UnixMilli()
+	case position.Signed:
+		err = usageError("relative offsets such as +100 are not supported when browsing records: " + positionHelp)
 	}
 
 	if err == nil {
@@ -134,7 +135,7 @@ func selectPartitions(partitions []partitionStatus, number string) ([]partitionS
 
 // newReadRequest returns a request for the partition's records from the given position. By default
 // it reads from the start.
-func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multiraftv1.ReadRequest {
+func (p *partitionStatus) newReadRequest(t *metav1.Topic, at position.Position) *multiraftv1.ReadRequest {
 	req := &multiraftv1.ReadRequest{
 		TopicId:   t.GetTopicId(),
 		Partition: p.PartitionNumber,
@@ -143,11 +144,11 @@ func (p *partitionStatus) newReadRequest(t *metav1.Topic, at offsetSpec) *multir
 		LogTimes:  true,
 	}
 
-	switch at.kind {
-	case atTime:
-		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: at.value}
-	case atOffset:
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: min(max(at.value, p.Start), p.End)}
+	switch at.Kind {
+	case position.Time:
+		req.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: at.Value}
+	case position.Offset:
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: min(max(at.Value, p.Start), p.End)}
 	default:
 		req.From = &multiraftv1.ReadRequest_Offset{Offset: p.Start}
 	}
@@ -224,7 +225,8 @@ func (c *Console) scanRecords(
 // searchTimeMax and stores its position, as "PARTITION.OFFSET", in f.ResumeSearchAt. To continue
 // the search, pass that position as resumeAt.
 func (c *Console) searchRecords(
-	v *visitor, t *metav1.Topic, partitions []partitionStatus, at offsetSpec, resumeAt string, f *recordQueryResults,
+	v *visitor, t *metav1.Topic, partitions []partitionStatus, at position.Position, resumeAt string,
+	f *recordQueryResults,
 ) {
 	var from, offset int64 = 0, -1
 	if resumeAt != "" {
@@ -253,7 +255,7 @@ func (c *Console) searchRecords(
 
 		here := at
 		if int64(p.PartitionNumber) == from && offset >= 0 {
-			here = offsetSpec{atOffset, offset}
+			here = position.Position{Kind: position.Offset, Value: offset}
 		}
 
 		if next, reachedEnd := s.searchPartition(p, here); !reachedEnd {
@@ -285,8 +287,8 @@ type recordSearch struct {
 
 // searchPartition searches one partition, and reports whether it reached the end. If it did not,
 // next is the offset to resume at. next is -1 if the time ran out before the partition was read.
-func (s *recordSearch) searchPartition(p *partitionStatus, at offsetSpec) (next int64, reachedEnd bool) {
-	if p.End == p.Start || at.kind == atOffset && at.value >= p.End {
+func (s *recordSearch) searchPartition(p *partitionStatus, at position.Position) (next int64, reachedEnd bool) {
+	if p.End == p.Start || at.Kind == position.Offset && at.Value >= p.End {
 		return p.End, true
 	}
 	if !time.Now().Before(s.deadline) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/recordshift"
+	"github.com/multiraftd/multiraftd/internal/position"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -21,6 +21,7 @@ type offsetResetPage struct {
 	Partition                          string // empty for all partitions
 	TopicID                            uint64
 	MemberCount                        int
+	IsFuture                           bool
 	PartitionResets                    []offsetReset
 	RecordsSkipped, RecordsRedelivered int64
 }
@@ -51,12 +52,12 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		Partition: strings.TrimSpace(r.FormValue("partition")),
 	}
 
-	to, err := parseOffsetSpec(p.Target, time.Now())
+	to, err := parsePosition(p.Target, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	if to.kind == atNewest {
-		return nil, usageError("cannot reset the consumer group's offsets without a target: " + offsetSpecHelp +
+	if to.Kind == position.None {
+		return nil, usageError("cannot reset the consumer group's offsets without a target: " + positionHelp +
 			", or shift the offsets by a number of records (+100, -100)")
 	}
 
@@ -68,6 +69,7 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		return nil, err
 	}
 
+	p.IsFuture = to.IsFuture(time.Now())
 	p.MemberCount = len(group.GetMembers())
 	req := &multiraftv1.DescribeRequest{Topic: &multiraftv1.DescribeRequest_Name{Name: p.Topic}, Linearizable: true}
 	if p.Partition != "" {
@@ -105,8 +107,8 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 		}
 
 		change := m.OffsetChange()
-		if to.kind == atRelativeOffset && (0 < to.value && to.value < change || change < to.value && to.value < 0) {
-			change = to.value // the other offsets hold no records
+		if to.Kind == position.Signed && (0 < to.Value && to.Value < change || change < to.Value && to.Value < 0) {
+			change = to.Value // the other offsets hold no records
 		}
 
 		p.RecordsSkipped += max(change, 0)
@@ -117,57 +119,22 @@ func (c *Console) serveOffsetResetPreview(_ http.ResponseWriter, r *http.Request
 	return &pageToRender{templateName: "reset", title: "Reset offsets of " + p.Group, templateData: p}, nil
 }
 
-// resolveOffset converts the position that the user entered to an offset in one partition. The
-// result is between the partition's start and end offsets. A time resolves to the first record
-// stored at or after that time, or to the end offset if there is no such record.
-func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset, to offsetSpec) (int64, error) {
-	switch to.kind {
-	case atStart:
-		return m.StartOffset, nil
-	case atEnd:
-		return m.EndOffset, nil
-	case atOffset:
-		return min(max(to.value, m.StartOffset), m.EndOffset), nil
-	case atRelativeOffset:
-		if m.CommittedOffset == nil {
-			return m.StartOffset, nil
-		}
-		return c.shiftOffset(ctx, topic, m, to.value)
-	}
-
-	found := m.EndOffset
-	if m.StartOffset == m.EndOffset {
-		return found, nil
-	}
-
-	_, err := c.scanRecords(ctx,
-		&multiraftv1.ReadRequest{
-			TopicId:   topic,
-			Partition: m.Partition,
-			ToOffset:  &m.EndOffset,
-			MaxBytes:  1,
-			From:      &multiraftv1.ReadRequest_TimestampMs{TimestampMs: to.value},
-		},
-		func(r *storedRecord) bool {
-			found = r.Offset
-			return false
-		})
-	return found, err
-}
-
-// shiftOffset moves the committed offset in m by a number of records.
-func (c *Console) shiftOffset(ctx context.Context, topic uint64, m offsetReset, records int64) (int64, error) {
-	scan := func(from, to int64, visit func(int64) bool) error {
+// resolveOffset converts the position that the user entered to an offset in one partition.
+func (c *Console) resolveOffset(ctx context.Context, topic uint64, m offsetReset, to position.Position) (int64, error) {
+	scan := func(from position.Position, to int64, visit func(int64) bool) error {
 		req := &multiraftv1.ReadRequest{TopicId: topic, Partition: m.Partition, ToOffset: &to}
-		req.From = &multiraftv1.ReadRequest_Offset{Offset: from}
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: from.Value}
+		if from.Kind == position.Time {
+			req.From, req.MaxBytes = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: from.Value}, 1
+		}
 
 		_, err := c.scanRecords(ctx, req, func(r *storedRecord) bool { return visit(r.Offset) })
 		return err
 	}
 
-	partition := recordshift.Partition{Start: m.StartOffset, End: m.EndOffset, Scan: scan}
-	offset, err := partition.Shift(*m.CommittedOffset, records)
-	return min(max(offset, m.StartOffset), m.EndOffset), err
+	partition := position.Partition{Start: m.StartOffset, End: m.EndOffset, Scan: scan}
+	offset, err := partition.Resolve(to, m.CommittedOffset)
+	return partition.Clamp(offset), err
 }
 
 // serveOffsetResetCommit commits the offsets that serveOffsetResetPreview has previewed.

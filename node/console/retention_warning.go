@@ -20,11 +20,12 @@ func implicitRetentionWarnings(t *metav1.Topic, setting string, version raftcore
 		ClusterVersion:    version,
 	}
 
-	check := func(action string, value *string) {
-		after, _, err := settings.ApplyChanges(topic, []*metav1.TopicSetting{{Name: setting, Value: value}})
+	check := func(action string, set map[string]string, reset ...string) {
+		after, err := settings.Predict(topic, set, reset)
 		if err != nil {
 			return // the cluster would reject this change, so it cannot delete records
 		}
+
 		if limits := describeLoweredLimits(t.GetConfig(), after); limits != "" {
 			warnings = append(warnings, fmt.Sprintf("Warning: %s limits the retention to %s.", action, limits))
 		}
@@ -32,10 +33,10 @@ func implicitRetentionWarnings(t *metav1.Topic, setting string, version raftcore
 
 	switch setting {
 	case settings.RetentionMs:
-		check("resetting this setting", nil)
+		check("resetting this setting", nil, setting)
 	case metadata.SettingCleanupPolicy:
-		check("the default policy delete", nil)
-		check("the policy compact,delete", new("compact,delete"))
+		check("the default policy delete", nil, setting)
+		check("the policy compact,delete", map[string]string{setting: "compact,delete"})
 		if len(warnings) > 0 {
 			warnings = append(warnings, "To avoid a limit, first set retention.ms and retention.bytes to -1.")
 		}
@@ -44,23 +45,35 @@ func implicitRetentionWarnings(t *metav1.Topic, setting string, version raftcore
 	return warnings
 }
 
-// describeLoweredLimits lists the retention limits that are in effect in after, and were absent or
-// higher in before. It returns "" if there are none.
+// describeLoweredLimits lists the retention limits among the deletions of a change, or returns "".
 func describeLoweredLimits(before, after *metav1.TopicConfig) string {
-	if !metadata.CleanupPolicyOf(after).Delete {
-		return ""
-	}
-
-	isLowered := func(from, to int64) bool {
-		return to > 0 && (!metadata.CleanupPolicyOf(before).Delete || from == 0 || to < from)
-	}
-
 	var limits []string
-	if isLowered(before.GetRetentionMs(), after.GetRetentionMs()) {
-		limits = append(limits, units.FormatMillis(after.GetRetentionMs()))
-	}
-	if isLowered(before.GetRetentionBytes(), after.GetRetentionBytes()) {
-		limits = append(limits, units.FormatSize(after.GetRetentionBytes())+" per partition")
+	for _, d := range settings.FindDeletions(before, after) {
+		switch d.Setting {
+		case settings.RetentionMs:
+			limits = append(limits, units.FormatMillis(after.GetRetentionMs()))
+		case settings.RetentionBytes:
+			limits = append(limits, units.FormatSize(after.GetRetentionBytes())+" per partition")
+		}
 	}
 	return strings.Join(limits, " and ")
+}
+
+// describeDeletions returns a sentence for each way in which a change deletes records.
+func describeDeletions(before, after *metav1.TopicConfig) (text []string) {
+	if limits := describeLoweredLimits(before, after); limits != "" {
+		text = append(text, "The retention will be limited to "+limits+
+			". Records beyond the limit are deleted permanently.")
+	}
+
+	for _, d := range settings.FindDeletions(before, after) {
+		switch d.Setting {
+		case settings.RetentionMs, settings.RetentionBytes:
+		case metadata.SettingCleanupPolicy:
+			text = append(text, "Compaction will permanently delete all but the latest record of each key.")
+		default:
+			text = append(text, "Compaction will permanently delete records sooner.")
+		}
+	}
+	return text
 }

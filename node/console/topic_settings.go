@@ -10,8 +10,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -100,14 +98,6 @@ func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v
 	return page, nil
 }
 
-// settingCanDeleteRecords reports whether changing a setting can make the cluster delete records.
-func settingCanDeleteRecords(setting string) bool {
-	return slices.Contains([]string{
-		settings.RetentionMs, settings.RetentionBytes, metadata.SettingCleanupPolicy,
-		compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs,
-	}, setting)
-}
-
 func errUnknownSetting(name string) error {
 	return usageError(fmt.Sprintf("there is no topic setting named %.80q", name))
 }
@@ -148,7 +138,7 @@ func (a topicAdminPages) editSettingForm(r *http.Request, v *visitor) (*formPage
 		CancelURL: pageURL("/settings", "name", t.GetName()),
 	}
 
-	if settingCanDeleteRecords(s.Name) {
+	if settings.CanDeleteRecords(s.Name) {
 		f.SubmitLabel = "Review change"
 		f.SubmitURL = topicURL(r.URL.Path, t, "setting", s.Name, "review", 1)
 		f.Text = append(f.Text, "Changing or resetting this setting can delete records permanently.")
@@ -201,9 +191,8 @@ func (a topicAdminPages) confirmSettingForm(
 		CancelURL:   pageURL("/settings", "name", t.GetName()),
 	}
 
-	if limits := describeLoweredLimits(t.GetConfig(), after.Config); limits != "" {
-		f.Text = []string{"The retention will be limited to " + limits +
-			". Records beyond the limit are deleted permanently."}
+	if text := describeDeletions(t.GetConfig(), after.Config); len(text) > 0 {
+		f.Text = text
 	}
 	return f, nil
 }
@@ -217,8 +206,11 @@ func (a topicAdminPages) previewSetting(
 		return topic, err
 	}
 
-	changes := []*metav1.TopicSetting{{Name: change.GetName(), Value: change.Value}}
-	topic.Config, _, err = settings.ApplyChanges(topic, changes)
+	if change.Value == nil {
+		topic.Config, err = settings.Predict(topic, nil, []string{change.GetName()})
+	} else {
+		topic.Config, err = settings.Predict(topic, map[string]string{change.GetName(): change.GetValue()}, nil)
+	}
 	if err != nil {
 		return topic, usageError(err.Error())
 	}
@@ -262,7 +254,7 @@ func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error
 		return confirmSettingURL(r, t, change), err
 	}
 
-	if settingCanDeleteRecords(change.GetName()) {
+	if settings.CanDeleteRecords(change.GetName()) {
 		if err := checkConfirmation(r, t.GetName()); err != nil {
 			return "", err
 		}

@@ -50,7 +50,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 	for urlPath, operations := range doc.Paths { // map order does not matter
 		for method, operation := range operations { // map order does not matter
 			var names []string
-			for _, p := range request.Parameters {
+			for _, p := range operation.Parameters {
 				if p.Ref != "" {
 					p = doc.Components.Parameters[path.Base(p.Ref)]
 				}

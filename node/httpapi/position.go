@@ -2,9 +2,9 @@ package httpapi
 
 import (
 	"errors"
-	"strconv"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/position"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -12,37 +12,35 @@ import (
 type startPositionSetter func(*multiraftv1.ReadRequest, *multiraftv1.PartitionInfo)
 
 var errInvalidStartPosition = errors.New("the starting point must be \"start\", \"end\", an offset, " +
-	"-N for the last N records of each partition, or a time such as 2026-12-24T07:00:00Z (in a URL, write + as %2B)")
+	"-N for the last N records of each partition, a duration such as 15m, or a time with a time zone, such as " +
+	"2026-12-24T07:00:00Z (in a URL, write + as %2B)")
 
 func parseStartPosition(text string) (startPositionSetter, error) {
-	switch text {
-	case "start", "earliest":
+	// The client's time zone is unknown.
+	from, err := position.Parse(text, time.Now(), nil)
+	switch {
+	case err != nil:
+		return nil, errInvalidStartPosition
+	case from.Kind == position.Start:
 		return startAtPosition(multiraftv1.Position_POSITION_START), nil
-	case "end", "latest":
+	case from.Kind == position.End:
 		return startAtPosition(multiraftv1.Position_POSITION_END), nil
-	}
-
-	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-		return func(r *multiraftv1.ReadRequest, p *multiraftv1.PartitionInfo) {
-			offset := n
-			if n < 0 {
-				end := p.CommittedEnd()
-				if r.GetUncommitted() {
-					end = p.GetHighWatermark()
-				}
-				offset = max(0, p.GetLogStart(), end+n)
-			}
-			r.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
+	case from.Kind == position.Time:
+		return func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
+			r.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: from.Value}
 		}, nil
 	}
 
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return nil, errInvalidStartPosition
-	}
-
-	return func(r *multiraftv1.ReadRequest, _ *multiraftv1.PartitionInfo) {
-		r.From = &multiraftv1.ReadRequest_TimestampMs{TimestampMs: t.UnixMilli()}
+	return func(r *multiraftv1.ReadRequest, p *multiraftv1.PartitionInfo) {
+		offset := from.Value
+		if offset < 0 {
+			end := p.CommittedEnd()
+			if r.GetUncommitted() {
+				end = p.GetHighWatermark()
+			}
+			offset = max(0, p.GetLogStart(), end+offset)
+		}
+		r.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
 	}, nil
 }
 

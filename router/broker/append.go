@@ -260,7 +260,7 @@ func receiptFromResult(
 	// committed entry. res can have a lower count, because a leader loses its count when it is
 	// deposed.
 	if st := h.Board.Load(); st != nil {
-		fsynced = max(fsynced, len(st.Voters)/2+1)
+		fsynced = max(fsynced, raftcore.QuorumSize(len(st.Voters)))
 	}
 
 	return &multiraftv1.Receipt{

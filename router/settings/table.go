@@ -346,7 +346,7 @@ func (s *Setting) isValidInClusterVersion7(t TopicProperties, value string) bool
 	return s.existsInClusterVersion7()
 }
 
-func (t TopicProperties) quorumSize() int { return t.ReplicationFactor/2 + 1 }
+func (t TopicProperties) quorumSize() int { return raftcore.QuorumSize(t.ReplicationFactor) }
 
 func fixedDefault(value string) func(TopicProperties) string {
 	return func(TopicProperties) string { return value }

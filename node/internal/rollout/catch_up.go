@@ -118,5 +118,5 @@ func (s *statusResponses) canElectLeader(g raftcore.GroupID, voters []uint64) bo
 			count++
 		}
 	}
-	return count >= quorumSize(len(voters))
+	return count >= raftcore.QuorumSize(len(voters))
 }

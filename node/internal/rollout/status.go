@@ -124,5 +124,3 @@ func (s *statusResponses) add(n raftcore.NodeID, resp *multiraftv1.NodeStatusRes
 func (s *statusResponses) isInSync(g raftcore.GroupID, n raftcore.NodeID) bool {
 	return insync.Replica(s.leaders[g], s.runningReplicas[replicaKey{g, n}], s.diskSpace[n])
 }
-
-func quorumSize(voters int) int { return voters/2 + 1 }

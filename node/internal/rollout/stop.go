@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/insync"
 )
@@ -74,46 +73,30 @@ func (c *ClusterView) isNeededForQuorum(s *statusResponses, g raftcore.GroupID, 
 		outgoing = nil
 	}
 
-	counts := func(n raftcore.NodeID) bool {
-		replica := s.runningReplicas[replicaKey{g, n}]
-		switch {
-		case replica != nil && insync.BothLackSpace(s.diskSpace[c.SelfID], s.diskSpace[n], c.IsPartition(g)):
-			return true
-		case !slices.Contains(voters, n) && !slices.Contains(outgoing, n):
-			// A future voter may lag, because it is promoted only once it is in sync.
-			return s.respondingNodes[n] && s.diskSpace[n] != multiraftv1.DiskSpace_DISK_SPACE_SHORT
-		}
-		return s.isInSync(g, n) && replica.GetLastIndex() >= target
+	stop := insync.Stop{
+		Nodes: []raftcore.NodeID{c.SelfID}, Voters: voters, Outgoing: outgoing, Desired: desired,
+		IsPartition: c.IsPartition(g),
+		Describe: func(n raftcore.NodeID) insync.Voter {
+			replica := s.runningReplicas[replicaKey{g, n}]
+			return insync.Voter{
+				IsLeaving:  c.IsNodeGone(n),
+				Responds:   s.respondingNodes[n],
+				Runs:       replica != nil,
+				IsCaughtUp: s.isInSync(g, n) && replica.GetLastIndex() >= target,
+				Disk:       s.diskSpace[n],
+			}
+		},
 	}
-
-	// The leader counts a stopped node as in sync for an election timeout, and may switch to the
-	// desired voters in that time.
-	return c.isNeededAmong(voters, counts) || c.isNeededAmong(outgoing, counts) || c.isNeededAmong(desired, counts)
+	return slices.ContainsFunc(stop.FindShortages(), c.canWaitingHelp)
 }
 
-// isNeededAmong is isNeededForQuorum for one set of voters. counts reports whether another voter
-// counts toward the quorum.
-func (c *ClusterView) isNeededAmong(voters []raftcore.NodeID, counts func(raftcore.NodeID) bool) bool {
-	// A Raft group with one or two voters needs all of them for a quorum. The node never waits for
-	// such a Raft group, because it loses its quorum no matter when the node stops.
-	quorum := quorumSize(len(voters))
-	if !slices.Contains(voters, c.SelfID) || quorum == len(voters) {
-		return false
-	}
+// canWaitingHelp is false if the Raft group needs all its voters, as with one or two. It is also false
+// if too many of them are down or about to stop, for example when the whole cluster is stopping.
+func (c *ClusterView) canWaitingHelp(s insync.Shortage) bool {
+	staying := slices.DeleteFunc(slices.Clone(s.Voters), func(n raftcore.NodeID) bool {
+		return n != c.SelfID && c.IsNodeGone(n)
+	})
 
-	staying, inSync := 0, 0
-	for _, n := range voters {
-		if n == c.SelfID || c.IsNodeGone(n) {
-			continue
-		}
-		staying++
-		if counts(n) {
-			inSync++
-		}
-	}
-
-	// Report true only if waiting can help. It cannot if too many voters are down or about to stop,
-	// for example when the whole cluster is stopping. The remaining voters and this node must
-	// together form a quorum.
-	return inSync < quorum && staying+1 >= quorum
+	quorum := raftcore.QuorumSize(len(s.Voters))
+	return quorum < len(s.Voters) && len(staying) >= quorum
 }

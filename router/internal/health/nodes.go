@@ -35,7 +35,7 @@ func (c *ClusterView) respondingNodes(nodes []raftcore.NodeID) []raftcore.NodeID
 // group's voters. The cause may be a network partition rather than failed voters.
 func (c *ClusterView) isCutOffFromMajority() bool {
 	voters := c.metadataVoters()
-	return len(c.respondingNodes(voters)) < len(voters)/2+1 && len(voters) > 0
+	return len(c.respondingNodes(voters)) < raftcore.QuorumSize(len(voters)) && len(voters) > 0
 }
 
 // lostMajorityAdvice is added to a Raft group's advice when a majority of its nodes does not

@@ -59,7 +59,7 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 	needs := s.view.newGroupFindingList()
 	for i := range s.view.raftGroups {
 		g := &s.view.raftGroups[i]
-		voterSets, known := g.voterSets()
+		_, known := g.voterSets()
 		switch {
 		case !slices.ContainsFunc(s.nodesToStop, g.mayVote):
 		case g.leader == 0:
@@ -72,26 +72,19 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 				"until the membership change completes, the Raft group needs a majority of both its old "+
 					"and its new voters", "wait a moment and check again")
 		default:
-			// The desired voters need a quorum too. The leader counts a stopped node as in sync for
-			// an election timeout, and may switch to the desired voters in that time.
-			for _, voters := range append(voterSets, g.desiredVoters) {
-				if !slices.ContainsFunc(voters, s.stopsNode) {
-					continue
-				}
-
-				if left, needed := s.remainingVoters(g, voters), len(voters)/2+1; len(left) < needed {
-					advice := s.safeStopAdvice(g, voters)
-					predicate := fmt.Sprintf("would lose their quorum without %s %s", s.targetKind, s.targetName)
-					needs.about(g, predicate, advice).Add(
-						fmt.Sprintf("%s would lose its quorum without %s %s",
-							g.displayName, s.targetKind, s.targetName),
-						fmt.Sprintf(
-							"only nodes %v would remain running and caught up, "+
-								"but a quorum requires %d of %d voters", left, needed, len(voters)),
-						advice)
-					break
-				}
+			shortages := s.stopIn(g).FindShortages()
+			if len(shortages) == 0 {
+				continue
 			}
+
+			voters, left := shortages[0].Voters, shortages[0].Left
+			advice := s.safeStopAdvice(g, voters)
+			predicate := fmt.Sprintf("would lose their quorum without %s %s", s.targetKind, s.targetName)
+			needs.about(g, predicate, advice).Add(
+				fmt.Sprintf("%s would lose its quorum without %s %s", g.displayName, s.targetKind, s.targetName),
+				fmt.Sprintf("only nodes %v would remain running and caught up, but a quorum requires %d of %d voters",
+					left, raftcore.QuorumSize(len(voters)), len(voters)),
+				advice)
 		}
 	}
 	return needs.findingsWithOverflowSummary()
@@ -130,31 +123,24 @@ func (g *raftGroupState) voterSets() (sets [][]raftcore.NodeID, known bool) {
 	return [][]raftcore.NodeID{g.voters, g.votersInMetadata()}, known
 }
 
-// remainingVoters returns the voters that would still be running and caught up after s.nodesToStop
-// have stopped. A future voter on a running node counts even if it lags, because it is promoted only
-// once it is in sync.
-func (s shutdownCheck) remainingVoters(g *raftGroupState, voters []raftcore.NodeID) []raftcore.NodeID {
-	return slices.DeleteFunc(slices.Clone(voters), func(n raftcore.NodeID) bool {
-		switch {
-		case s.stopsNode(n), slices.Contains(s.view.stoppingNodes, n):
-			return true
-		case s.sharesLackOfSpace(g, voters, n):
-			return s.isReplicaDown(g, n)
-		case !g.inJointConsensus && !slices.Contains(g.voters, n):
-			return s.view.statusByNode[n] == nil || s.isDiskCritical(n)
-		}
-		return s.isReplicaDown(g, n) || slices.Contains(g.laggingNodes, n)
-	})
-}
-
-// sharesLackOfSpace reports whether insync.BothLackSpace holds for node n and every voter to stop.
-func (s shutdownCheck) sharesLackOfSpace(g *raftGroupState, voters []raftcore.NodeID, n raftcore.NodeID) bool {
-	status := s.view.statusByNode
-	isPartition := g.id != raftcore.MetadataGroup && g.topic != metadata.CoordinatorTopicName
-
-	return !slices.ContainsFunc(voters, func(v raftcore.NodeID) bool {
-		return s.stopsNode(v) && !insync.BothLackSpace(status[v].GetDiskSpace(), status[n].GetDiskSpace(), isPartition)
-	})
+func (s shutdownCheck) stopIn(g *raftGroupState) *insync.Stop {
+	sets, _ := g.voterSets()
+	return &insync.Stop{
+		Nodes:       s.nodesToStop,
+		Voters:      sets[0],
+		Outgoing:    slices.Concat(sets[1:]...),
+		Desired:     g.desiredVoters,
+		IsPartition: g.id != raftcore.MetadataGroup && g.topic != metadata.CoordinatorTopicName,
+		Describe: func(n raftcore.NodeID) insync.Voter {
+			return insync.Voter{
+				IsLeaving:  slices.Contains(s.view.stoppingNodes, n),
+				Responds:   s.view.statusByNode[n] != nil,
+				Runs:       !s.isReplicaDown(g, n),
+				IsCaughtUp: !slices.Contains(g.laggingNodes, n),
+				Disk:       s.view.statusByNode[n].GetDiskSpace(),
+			}
+		},
+	}
 }
 
 func (s shutdownCheck) isDiskCritical(n raftcore.NodeID) bool {
@@ -180,7 +166,7 @@ func (s shutdownCheck) safeStopAdvice(g *raftGroupState, voters []raftcore.NodeI
 			down = append(down, n)
 		case slices.Contains(s.view.stoppingNodes, n):
 			stopping = append(stopping, n)
-		case s.sharesLackOfSpace(g, voters, n):
+		case s.stopIn(g).SharesLackOfSpace(n, voters):
 		case s.isDiskCritical(n):
 			full = append(full, n)
 		case slices.Contains(g.laggingNodes, n):

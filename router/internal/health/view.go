@@ -225,7 +225,7 @@ func hasLostQuorum(
 ) bool {
 	mostGone := func(voters []raftcore.NodeID) bool {
 		left := slices.DeleteFunc(slices.Clone(voters), isRemoved)
-		return len(left) < len(voters)/2+1
+		return len(left) < raftcore.QuorumSize(len(voters))
 	}
 	var current []raftcore.NodeID
 	for _, m := range g.Current {

@@ -2,16 +2,13 @@ package apply
 
 import (
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"strconv"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -31,23 +28,9 @@ func topicProperties(config *metav1.TopicConfig, replicas uint32) settings.Topic
 
 // liveConfig rebuilds the config that the cluster stores for a topic.
 func liveConfig(t *multiraftv1.TopicSummary) *metav1.TopicConfig {
-	config := &metav1.TopicConfig{
-		RetentionMs:    t.GetRetention().GetRetentionMs(),
-		RetentionBytes: t.GetRetention().GetRetentionBytes(),
-		Compacting:     t.GetCompacting(),
-	}
-	for _, s := range t.GetSettings() {
-		config.Settings = append(config.Settings, &metav1.TopicSetting{Name: s.GetName(), Value: s.Value})
-	}
-
-	// The API reports the limits of a topic without the delete policy only as settings.
-	if !metadata.CleanupPolicyOf(config).Delete {
-		millis, _ := metadata.LookupSetting(config, settings.RetentionMs)
-		bytes, _ := metadata.LookupSetting(config, settings.RetentionBytes)
-		config.RetentionMs = metadata.ParseRetentionLimit(millis)
-		config.RetentionBytes = metadata.ParseRetentionLimit(bytes)
-	}
-	return config
+	limits := t.GetRetention()
+	return settings.StoredConfig(limits.GetRetentionMs(), limits.GetRetentionBytes(), t.GetCompacting(),
+		t.GetSettings())
 }
 
 // liveValue returns the value in effect for a key of topicSpec.values, and whether it is set
@@ -81,75 +64,23 @@ func settingValue(config *metav1.TopicConfig, replicas uint32, key string) (valu
 func changeConfig(
 	before *metav1.TopicConfig, replicas uint32, set map[string]string, reset []string,
 ) (*metav1.TopicConfig, error) {
-	var changes []*metav1.TopicSetting
-	for _, key := range slices.Sorted(maps.Keys(set)) {
-		changes = append(changes, &metav1.TopicSetting{Name: key, Value: new(set[key])})
-	}
-	for _, key := range reset {
-		changes = append(changes, &metav1.TopicSetting{Name: key})
-	}
-
-	after, _, err := settings.ApplyChanges(topicProperties(before, replicas), changes)
-	if err != nil {
-		return nil, err
-	}
-
-	if policy := metadata.CleanupPolicyOf(after); policy != metadata.CleanupPolicyOf(before) {
-		after.Compacting = policy.Compact
-	}
-	return after, nil
-}
-
-// compactionDelays lists the settings for which a lower value makes compaction remove records
-// sooner.
-var compactionDelays = []string{
-	compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs, compaction.SettingMaxLagMs,
-	compaction.SettingMinDirtyRatio, compaction.SettingSegmentMs, compaction.SettingSegmentBytes,
+	return settings.Predict(topicProperties(before, replicas), set, reset)
 }
 
 // deletionCause describes a part of a config change that could delete records that the topic would
 // otherwise keep. It returns "" if there is none.
 func deletionCause(before, after *metav1.TopicConfig) string {
-	lowering := func(key, from, to string) string {
-		return fmt.Sprintf("lowering %s from %s to %s", displayKey(key), displayValue(key, from), displayValue(key, to))
-	}
-
-	for _, key := range []string{settings.RetentionMs, settings.RetentionBytes} {
-		from := limitInEffect(before, key)
-		to := limitInEffect(after, key)
-		if to > 0 && (from == 0 || to < from) {
-			return lowering(key, formatLimit(from), formatLimit(to))
-		}
-	}
-
-	if !after.GetCompacting() {
+	found := settings.FindDeletions(before, after)
+	if len(found) == 0 {
 		return ""
 	}
-	if !before.GetCompacting() {
+
+	d := found[0]
+	if d.Setting == metadata.SettingCleanupPolicy {
 		return "turning on compaction"
 	}
-
-	for _, key := range compactionDelays {
-		from := settingValue(before, 1, key)
-		to := settingValue(after, 1, key)
-		fromNumber, _ := strconv.ParseFloat(from, 64) // both values have been validated
-		toNumber, _ := strconv.ParseFloat(to, 64)
-		if toNumber < fromNumber {
-			return lowering(key, from, to)
-		}
-	}
-	return ""
-}
-
-// limitInEffect returns the retention limit that key names, or 0 if records are not deleted by it.
-func limitInEffect(config *metav1.TopicConfig, key string) int64 {
-	switch {
-	case !metadata.CleanupPolicyOf(config).Delete:
-		return 0
-	case key == settings.RetentionMs:
-		return config.GetRetentionMs()
-	}
-	return config.GetRetentionBytes()
+	return fmt.Sprintf("lowering %s from %s to %s", displayKey(d.Setting), displayValue(d.Setting, d.From),
+		displayValue(d.Setting, d.To))
 }
 
 // formatLimit converts a retention limit, in which 0 means unlimited, to a Kafka setting's value.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
@@ -141,7 +141,7 @@ func parseUntilFlag(cmd *cobra.Command, until string) (time.Time, error) {
 		return time.Time{}, nil
 	}
 
-	t, err := flagvalue.ParseTime(until, time.Local)
+	t, err := position.ParseTime(until, time.Local)
 	if err != nil {
 		return time.Time{}, cli.UsageError(fmt.Errorf("--until: %w", err))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,8 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/internal/quote"
-	"github.com/multiraftd/multiraftd/internal/recordshift"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -22,7 +23,7 @@ type resetOptions struct {
 	consumerGroup, topic string
 	partition            int64
 	targetPositionFlag   string
-	target               flagvalue.ResetTarget
+	target               position.Position
 	dryRun               bool
 }
 
@@ -61,7 +62,10 @@ includes all of those.`,
 			var err error
 			r.target, err = flagvalue.ParseResetTarget(r.targetPositionFlag)
 			if err != nil {
-				return cli.UsageError(err)
+				return cli.UsageError(fmt.Errorf("%w; to move by a number of records, write +100 or -100", err))
+			}
+			if err := r.confirmFutureTime(cmd); err != nil {
+				return err
 			}
 
 			return r.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -79,6 +83,24 @@ includes all of those.`,
 	f.BoolVar(&r.dryRun, "dry-run", false, "print the new offsets without committing them")
 	cliutil.RequireFlags(cmd, "topic", "to")
 	return cmd
+}
+
+func (r *resetOptions) confirmFutureTime(cmd *cobra.Command) error {
+	if !r.target.IsFuture(time.Now()) {
+		return nil
+	}
+
+	fmt.Fprintf(r.Stderr, "mrctl: warning: --to %s is in the future, so the consumer group skips all records. "+
+		"Check the time zone\n", time.UnixMilli(r.target.Value).Format(time.RFC3339))
+	if r.dryRun {
+		return nil
+	}
+
+	isConfirmed, err := r.ConfirmOnTerminal(cmd, "Reset the offsets?")
+	if err == nil && !isConfirmed {
+		return errors.New("the offsets were not changed")
+	}
+	return err
 }
 
 // offsetResetResult is the output of "mrctl consumer reset", with or without --dry-run.
@@ -158,7 +180,7 @@ type partitionKey struct {
 // because there are no offsets to start from.
 func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (map[partitionKey]*int64, error) {
 	group, err := c.DescribeConsumerGroup(ctx, r.consumerGroup)
-	if errors.Is(err, client.UnknownConsumerGroup) && !r.target.IsRelative {
+	if errors.Is(err, client.UnknownConsumerGroup) && r.target.Kind != position.Signed {
 		if !r.dryRun {
 			fmt.Fprintf(r.Stderr, "consumer group %q does not exist; the reset creates it\n", r.consumerGroup)
 		}
@@ -181,90 +203,31 @@ func (r *resetOptions) committedOffsets(ctx context.Context, c *client.Client) (
 func (r *resetOptions) resolveOffset(
 	ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed *int64,
 ) (int64, error) {
-	// Use the last stable offset as the end, not the high watermark. Resetting to an offset inside
-	// an open transaction would make the consumer group skip part of that transaction.
-	start := p.GetLogStart()
-	end := p.CommittedEnd()
-	switch to := r.target; {
-	case to.IsRelative && committed == nil:
-		fmt.Fprintf(r.Stderr, "%s/%d: there is no committed offset to move from; using the log start, offset %d\n",
-			r.topic, p.GetPartition(), start)
-		return start, nil
-	case to.IsRelative:
-		return r.shiftOffset(ctx, c, p, *committed)
-	case to.Position == client.Start():
-		return start, nil
-	case to.Position == client.End():
-		return end, nil
-	case to.Position == client.Offset(to.OffsetOrDelta):
-		return r.clampToReadableRange(p, to.OffsetOrDelta), nil
-	}
+	name := fmt.Sprintf("%s/%d", r.topic, p.GetPartition())
+	partition := cli.ReadablePartition(ctx, c, r.topic, p)
+	offset, err := partition.Resolve(r.target, committed)
 
-	reader, err := c.NewReader(ctx, r.topic, client.ReadConfig{
-		Partition: p.GetPartition(),
-		From:      r.target.Position,
-		To:        client.Offset(end),
-	})
-	if err != nil {
+	switch isShift := r.target.Kind == position.Signed; {
+	case isShift && committed == nil:
+		fmt.Fprintf(r.Stderr, "%s: there is no committed offset to move from; using the log start, offset %d\n",
+			name, offset)
+	case isShift && r.dryRun && errors.Is(err, client.NotAllowed):
+		// Only the reset itself requires the permission to read the topic.
+		fmt.Fprintf(r.Stderr, "%s: counting offsets instead of records, so the reset may move further: %v\n", name, err)
+		return *committed + r.target.Value, nil // Resolve reads only if this sum is in range
+	case isShift && err != nil:
+		return 0, fmt.Errorf("cannot count the records of %s from offset %d: %w; "+
+			"to reset without reading records, pass an offset to --to", name, *committed, err)
+	case err != nil:
 		return 0, err
 	}
 
-	first, err := reader.Next(ctx)
-	if errors.Is(err, io.EOF) { // all records are older than the requested time
-		return end, reader.Close()
-	}
-	return first.Offset, errors.Join(err, reader.Close())
-}
-
-// clampToReadableRange limits offset to the range from the log start to the last stable offset of
-// p, and prints a warning if that changes the offset.
-func (r *resetOptions) clampToReadableRange(p *multiraftv1.PartitionInfo, offset int64) int64 {
-	start := p.GetLogStart()
-	end := p.CommittedEnd()
-	within := min(max(offset, start), end)
+	within := partition.Clamp(offset)
 	if within != offset {
-		fmt.Fprintf(r.Stderr, "%s/%d: offset %d is out of range (log start %d, log end %d); using offset %d\n",
-			r.topic, p.GetPartition(), offset, start, end, within)
+		fmt.Fprintf(r.Stderr, "%s: offset %d is out of range (log start %d, log end %d); using offset %d\n",
+			name, offset, partition.Start, partition.End, within)
 	}
-	return within
-}
-
-// shiftOffset moves a committed offset by the number of records in --to.
-func (r *resetOptions) shiftOffset(
-	ctx context.Context, c *client.Client, p *multiraftv1.PartitionInfo, committed int64,
-) (int64, error) {
-	scan := func(from, to int64, visit func(int64) bool) error {
-		cfg := client.ReadConfig{Partition: p.GetPartition(), From: client.Offset(from), To: client.Offset(to)}
-		reader, err := c.NewReader(ctx, r.topic, cfg)
-		if err != nil {
-			return err
-		}
-
-		for {
-			record, err := reader.Next(ctx)
-			if errors.Is(err, io.EOF) {
-				return reader.Close()
-			}
-			if err != nil || !visit(record.Offset) {
-				return errors.Join(err, reader.Close())
-			}
-		}
-	}
-
-	partition := recordshift.Partition{Start: p.GetLogStart(), End: p.CommittedEnd(), Scan: scan}
-	offset, err := partition.Shift(committed, r.target.OffsetOrDelta)
-	if r.dryRun && errors.Is(err, client.NotAllowed) {
-		// Only the reset itself requires the permission to read the topic.
-		fmt.Fprintf(r.Stderr, "%s/%d: counting offsets instead of records, so the reset may move further: %v\n",
-			r.topic, p.GetPartition(), err)
-		return committed + r.target.OffsetOrDelta, nil // Shift reads only if this sum is in range
-	}
-
-	if err != nil {
-		return 0, fmt.Errorf("cannot count the records of %s/%d from offset %d: %w; "+
-			"to reset without reading records, pass an offset to --to", r.topic, p.GetPartition(), committed, err)
-	}
-	return r.clampToReadableRange(p, offset), nil
+	return within, nil
 }
 
 func groupInUseError(group string) error {

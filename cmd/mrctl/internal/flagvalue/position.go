@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/position"
 )
 
 // NormalizeReadPosition normalizes the value of --from or --to. It trims and lowercases the value,
@@ -24,63 +24,46 @@ func NormalizeReadPosition(s string) string {
 	return s
 }
 
-// ParsePosition parses a position in a partition: start, end, an offset, a time, or a duration that
-// counts back from now. Error messages refer to the flag as flagName.
+// ParseResetTarget parses the value of --to of a reset.
+func ParseResetTarget(s string) (position.Position, error) { return parsePosition("--to", s) }
+
+func parsePosition(flagName, s string) (position.Position, error) {
+	p, err := position.Parse(s, time.Now(), time.Local)
+	if errors.Is(err, position.ErrUnknownForm) {
+		return p, unknownPositionError(flagName, s)
+	}
+	if err != nil {
+		return p, fmt.Errorf("invalid %s value: %w", flagName, err)
+	}
+	return p, nil
+}
+
+func unknownPositionError(flagName, s string) error {
+	return fmt.Errorf("invalid %s value %q: want start (or earliest), end (or latest), an offset, "+
+		"a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago", flagName, s)
+}
+
+// ParsePosition parses the position at which a read starts. Error messages refer to the flag as
+// flagName.
 func ParsePosition(flagName, s string) (client.Position, error) {
-	switch NormalizeReadPosition(s) {
-	case "start":
-		return client.Start(), nil
-	case "end":
-		return client.End(), nil
+	p, err := parsePosition(flagName, s)
+	if p.Kind == position.Signed && p.Value < 0 {
+		err = unknownPositionError(flagName, s)
 	}
-
-	at, err := parseOffset(flagName, s, "start (or earliest), end (or latest), an offset, "+
-		"a time such as @2026-01-31T12:00:00Z, or a duration such as 15m for 15 minutes ago")
-	if err == nil {
-		return at, nil
-	}
-	if ago, err := cliutil.ParseDuration(strings.TrimPrefix(s, "@")); err == nil && ago > 0 {
-		return client.Time(time.Now().Add(-ago)), nil
-	}
-
-	t, errTime := ParseTime(s, time.Local)
-	if errTime == nil {
-		return client.Time(t), nil
-	}
-	if strings.HasPrefix(s, "@") {
-		err = fmt.Errorf("%s: %w", flagName, errTime)
-	}
-	return client.Position{}, err
+	return ClientPosition(p), err
 }
 
-// ResetTarget is the value of "consumer reset --to".
-type ResetTarget struct {
-	// Position is the position to reset the committed offset to. It is unused if IsRelative is
-	// true.
-	Position client.Position
-	// OffsetOrDelta is the signed number of records by which to move the committed offset, if
-	// IsRelative is true. Otherwise it is the absolute offset, if the user gave one.
-	OffsetOrDelta int64
-	IsRelative    bool
-}
-
-// ParseResetTarget parses the value of "consumer reset --to". An integer with a sign is relative to
-// the committed offset. Every other value means the same as for ParsePosition.
-func ParseResetTarget(s string) (ResetTarget, error) {
-	s = strings.TrimSpace(s)
-	n, err := strconv.ParseInt(s, 10, 64)
-	if errors.Is(err, strconv.ErrRange) {
-		return ResetTarget{}, fmt.Errorf("invalid --to value %q: the number is too large", s)
+// ClientPosition converts a position. It takes a signed number as an offset.
+func ClientPosition(p position.Position) client.Position {
+	switch p.Kind {
+	case position.End:
+		return client.End()
+	case position.Offset, position.Signed:
+		return client.Offset(p.Value)
+	case position.Time:
+		return client.Time(time.UnixMilli(p.Value))
 	}
-	if err == nil && (s[0] == '+' || s[0] == '-') {
-		return ResetTarget{OffsetOrDelta: n, IsRelative: true}, nil
-	}
-
-	position, err := ParsePosition("--to", s)
-	if err != nil && !strings.HasPrefix(s, "@") {
-		err = fmt.Errorf("%w; to move by a number of records, write +100 or -100", err)
-	}
-	return ResetTarget{Position: position, OffsetOrDelta: n}, err
+	return client.Start()
 }
 
 // ParseEndPosition parses the value of --to: an offset, "end" or "latest".
@@ -88,13 +71,10 @@ func ParseEndPosition(s string) (client.Position, error) {
 	if NormalizeReadPosition(s) == "end" {
 		return client.End(), nil
 	}
-	return parseOffset("--to", s, `an offset, "end" or "latest"`)
-}
 
-func parseOffset(flagName, s, expectedFormats string) (client.Position, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 {
-		return client.Position{}, fmt.Errorf("invalid %s value %q: want %s", flagName, s, expectedFormats)
+		return client.Position{}, fmt.Errorf(`invalid --to value %q: want an offset, "end" or "latest"`, s)
 	}
 	return client.Offset(n), nil
 }

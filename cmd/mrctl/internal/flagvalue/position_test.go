@@ -45,7 +45,8 @@ func FuzzParsePosition(f *testing.F) {
 				t.Errorf("ParseEndPosition(%q) accepted a timestamp, want an error", s)
 			}
 		case errFrom == nil:
-			// The remaining values that --from accepts are durations and times in other formats.
+			// The remaining values that --from accepts are durations, times in other formats, and
+			// numbers with white space.
 			// --to must reject them.
 			if errTo == nil {
 				t.Errorf("ParseEndPosition(%q) accepted a duration or time, want an error", s)
@@ -62,38 +63,4 @@ func checkPosition(t *testing.T, s string, got client.Position, err error, want 
 	if err != nil || got != want {
 		t.Errorf("parsing position %q = %+v, %v, want %+v", s, got, err, want)
 	}
-}
-
-// FuzzResetTarget checks the parsing of "consumer reset --to". Only an integer with a + or - sign
-// may be relative to the committed offset. Every other value must mean the same as it does for
-// "read --from".
-func FuzzResetTarget(f *testing.F) {
-	for _, s := range []string{
-		"+5", "-5", " +5\r\n", "+0", "-0", "5", "+", "+-5", "+ 5", "@+5", "+15m", "-15m", "", " Earliest",
-		"+9223372036854775808", "-9223372036854775808",
-	} {
-		f.Add(s)
-	}
-
-	f.Fuzz(func(t *testing.T, s string) {
-		target, err := ParseResetTarget(s)
-		s = strings.TrimSpace(s)
-		n, errNumber := strconv.ParseInt(s, 10, 64)
-		_, errPosition := ParsePosition("--to", s)
-
-		switch {
-		case errNumber == nil && strings.ContainsAny(s, "+-"):
-			if err != nil || target != (ResetTarget{OffsetOrDelta: n, IsRelative: true}) {
-				t.Errorf("ParseResetTarget(%q) = %+v, %v, want relative offset %d", s, target, err, n)
-			}
-		case errNumber == nil:
-			want := ResetTarget{Position: client.Offset(n), OffsetOrDelta: n}
-			if err != nil || target != want {
-				t.Errorf("ParseResetTarget(%q) = %+v, %v, want %+v", s, target, err, want)
-			}
-		case target.IsRelative || (err == nil) != (errPosition == nil):
-			t.Errorf("ParseResetTarget(%q) = %+v, %v, want an absolute target that fails exactly when "+
-				"ParsePosition does (%v)", s, target, err, errPosition)
-		}
-	})
 }

@@ -1,11 +1,8 @@
 package queue
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,13 +11,14 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/position"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 type resetOptions struct {
 	selection
 	to     string
-	target flagvalue.ResetTarget
+	target position.Position
 }
 
 func newResetCommand(o *cli.Options) *cobra.Command {
@@ -67,20 +65,14 @@ results of their current jobs are not stored.`,
 
 func (r *resetOptions) parseTarget() (err error) {
 	r.target, err = flagvalue.ParseResetTarget(r.to)
-	if r.target.IsRelative {
+	switch {
+	case r.target.Kind == position.Signed:
 		return fmt.Errorf("invalid --to value %q: a queue has no committed offset to move from", r.to)
+	case r.target.IsFuture(time.Now()):
+		return fmt.Errorf("--to %s is in the future; to skip all jobs, use --to end",
+			time.UnixMilli(r.target.Value).Format(time.RFC3339))
 	}
-	if err != nil {
-		// Prefer the message that does not suggest a relative position.
-		_, positionErr := flagvalue.ParsePosition("--to", r.to)
-		return cmp.Or(positionErr, err)
-	}
-
-	// A wrong time zone would otherwise skip all jobs.
-	if t, err := flagvalue.ParseTime(r.to, time.Local); err == nil && t.After(time.Now()) {
-		return fmt.Errorf("--to %s is in the future; to skip all jobs, use --to end", t.Format(time.RFC3339))
-	}
-	return nil
+	return err
 }
 
 func (r *resetOptions) reset(ctx context.Context, c *client.Client, queue string) error {
@@ -93,7 +85,7 @@ func (r *resetOptions) reset(ctx context.Context, c *client.Client, queue string
 	if partitions[len(partitions)-1].GetTopic() != topic {
 		return cli.UsageError(fmt.Errorf("queue %q reads several topics; select one with --topic", queue))
 	}
-	if r.isOffset() && len(partitions) > 1 {
+	if r.target.Kind == position.Offset && len(partitions) > 1 {
 		return errAmbiguousOffset
 	}
 
@@ -117,38 +109,17 @@ func (r *resetOptions) reset(ctx context.Context, c *client.Client, queue string
 	return c.Queues().Reset(ctx, req)
 }
 
-func (r *resetOptions) isOffset() bool {
-	return r.target.Position == client.Offset(r.target.OffsetOrDelta)
-}
-
 // resolveOffset converts --to into an offset, so that the reset depends on no node's current time.
-// The end is the last stable offset, because a later one would skip part of an open transaction.
+// Unlike a consumer group, a queue can start at an offset inside an open transaction.
 func (r *resetOptions) resolveOffset(
 	ctx context.Context, c *client.Client, topic string, p *multiraftv1.PartitionInfo,
 ) (int64, error) {
-	switch offset := r.target.OffsetOrDelta; {
-	case r.target.Position == client.Start():
-		return p.GetLogStart(), nil
-	case r.target.Position == client.End():
-		return p.CommittedEnd(), nil
-	case r.isOffset() && offset > p.GetHighWatermark():
+	offset, err := cli.ReadablePartition(ctx, c, topic, p).Resolve(r.target, nil)
+	if offset > p.GetHighWatermark() {
 		return 0, fmt.Errorf("cannot reset to offset %d: %s/%d ends at offset %d",
 			offset, topic, p.GetPartition(), p.GetHighWatermark())
-	case r.isOffset():
-		return max(offset, p.GetLogStart()), nil
 	}
-
-	cfg := client.ReadConfig{Partition: p.GetPartition(), From: r.target.Position, To: client.Offset(p.CommittedEnd())}
-	reader, err := c.NewReader(ctx, topic, cfg)
-	if err != nil {
-		return 0, err
-	}
-
-	first, err := reader.Next(ctx)
-	if errors.Is(err, io.EOF) { // all records are older than the requested time
-		return p.CommittedEnd(), reader.Close()
-	}
-	return first.Offset, errors.Join(err, reader.Close())
+	return max(offset, p.GetLogStart()), err
 }
 
 func newDeleteCommand(o *cli.Options) *cobra.Command {

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -205,7 +206,8 @@ func alterTopic(o *cli.Options, cmd *cobra.Command, a *alterOptions) error {
 		}
 
 		// The limits differ from the expected ones if the topic has changed since it was described.
-		implicitRetention.warn(o.Stderr, retentionLimits{v.RetentionMs, v.RetentionBytes})
+		implicitRetention.warn(o.Stderr,
+			&metav1.TopicConfig{RetentionMs: v.RetentionMs, RetentionBytes: v.RetentionBytes})
 		return nil
 	})
 	if err == nil && a.replicationFactor > 0 && !a.noWait {

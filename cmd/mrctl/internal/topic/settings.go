@@ -12,12 +12,14 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // retentionFlagBySetting maps the Kafka settings for retention to the flags that set the same limits.
 var retentionFlagBySetting = map[string]string{
-	settingRetentionMs:    "retention",
-	settingRetentionBytes: "retention-bytes",
+	settings.RetentionMs:    "retention",
+	settings.RetentionBytes: "retention-bytes",
 }
 
 // topicSettingsFlags holds the values of --config and --reset-config.
@@ -83,14 +85,8 @@ func settingsFromProto(all []*multiraftv1.TopicSetting) topicSettings {
 // hasCompactPolicy reports whether cleanup.policy includes compact.
 func (s topicSettings) hasCompactPolicy() bool { return s.listsPolicy("compact") }
 
-// hasDeletePolicy reports whether cleanup.policy includes delete, as it does by default.
-func (s topicSettings) hasDeletePolicy() bool {
-	_, isSet := s[settingCleanupPolicy]
-	return !isSet || s.listsPolicy("delete")
-}
-
 func (s topicSettings) listsPolicy(policy string) bool {
-	items := strings.Split(s[settingCleanupPolicy], ",")
+	items := strings.Split(s[metadata.SettingCleanupPolicy], ",")
 	return slices.ContainsFunc(items, func(item string) bool { return strings.TrimSpace(item) == policy })
 }
 

@@ -1,4 +1,4 @@
-package recordshift
+package position
 
 import "math"
 
@@ -6,20 +6,12 @@ import "math"
 // it does not download much of the partition.
 const countedRecordsMax = 1000
 
-// Partition is the readable part of a partition: the offsets in [Start, End).
-type Partition struct {
-	Start, End int64
-	// Scan calls visit with the offset of each record in [from, to), in order, until visit returns
-	// false.
-	Scan func(from, to int64, visit func(offset int64) bool) error
-}
-
-// Shift returns the offset at which a consumer at the given offset skips that many records, or
+// shift returns the offset at which a consumer at the given offset skips that many records, or
 // reads them again if the number is negative. Each offset outside the partition's range counts as
 // a record. The result can be outside that range too, so the caller must clamp it.
 //
 // A shift by more than countedRecordsMax counts every offset as a record.
-func (p Partition) Shift(offset, records int64) (int64, error) {
+func (p Partition) shift(offset, records int64) (int64, error) {
 	// Gaps can only move the result further than this.
 	target := saturatingAdd(offset, records)
 	isLarge := records > countedRecordsMax || records < -countedRecordsMax
@@ -39,7 +31,7 @@ func (p Partition) Shift(offset, records int64) (int64, error) {
 func (p Partition) skip(offset, records int64) (int64, error) {
 	for window := records; offset < p.End; window = saturatingAdd(window, window) {
 		to := min(saturatingAdd(offset, window), p.End)
-		err := p.Scan(offset, to, func(o int64) bool {
+		err := p.Scan(Position{Offset, offset}, to, func(o int64) bool {
 			offset = o + 1
 			records--
 			return records > 0
@@ -58,7 +50,7 @@ func (p Partition) skip(offset, records int64) (int64, error) {
 func (p Partition) rewind(offset, records int64) (int64, error) {
 	for window := records; offset > p.Start; window = saturatingAdd(window, window) {
 		from := max(offset-window, p.Start)
-		err := p.Scan(from, offset, func(int64) bool {
+		err := p.Scan(Position{Offset, from}, offset, func(int64) bool {
 			records--
 			return true
 		})

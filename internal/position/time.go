@@ -1,12 +1,10 @@
-package flagvalue
+package position
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 )
 
 // The time layouts that ParseTime accepts, with and without a time zone.
@@ -19,7 +17,7 @@ var (
 )
 
 // ParseTime parses a date or time in RFC 3339 or a similar format, with an optional leading "@". A
-// value without a time zone is interpreted in loc.
+// value without a time zone is interpreted in loc, and is an error if loc is nil.
 func ParseTime(s string, loc *time.Location) (time.Time, error) {
 	text := strings.ToUpper(strings.TrimPrefix(strings.TrimSpace(s), "@"))
 	if len(text) > 10 && text[10] == ' ' {
@@ -39,20 +37,15 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 	}
 
 	for _, layout := range layoutsWithoutZone {
-		if t, err := time.ParseInLocation(layout, text, loc); err == nil {
+		t, err := time.ParseInLocation(layout, text, cmp.Or(loc, time.UTC))
+		if err == nil && loc == nil {
+			return time.Time{}, fmt.Errorf("the time %q needs a time zone, such as Z for UTC or +02:00", s)
+		}
+		if err == nil {
 			return t, nil
 		}
 	}
 
-	return time.Time{}, fmt.Errorf("invalid time %q: want a format such as 2026-12-24T10:00:00Z, "+
-		"2026-12-24T10:00:00+01:00 or \"2026-12-24 10:00\" (local time)", s)
-}
-
-// ParseInterval parses a duration of at least one second, such as the value of --every.
-func ParseInterval(s string) (time.Duration, error) {
-	d, err := cliutil.ParseDuration(s)
-	if err != nil || d < time.Second {
-		return 0, errors.New("the value must be a duration of at least 1s, such as 30m, 1h or 1d")
-	}
-	return d, nil
+	return time.Time{}, fmt.Errorf("invalid time %.80q: want a format such as 2026-12-24T10:00:00Z or "+
+		"2026-12-24T10:00:00+01:00", s)
 }

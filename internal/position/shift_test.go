@@ -1,4 +1,4 @@
-package recordshift
+package position
 
 import (
 	"errors"
@@ -12,7 +12,8 @@ func TestShiftCountsRecords(t *testing.T) {
 
 	for gaps := range 1 << (end - start) {
 		isRecord := func(o int64) bool { return o < start || o >= end || gaps>>(o-start)&1 == 0 }
-		p := Partition{start, end, func(from, to int64, visit func(int64) bool) error {
+		p := Partition{start, end, func(first Position, to int64, visit func(int64) bool) error {
+			from := first.Value
 			for o := from; o < to; o++ {
 				if isRecord(o) && !visit(o) {
 					break
@@ -36,7 +37,7 @@ func TestShiftCountsRecords(t *testing.T) {
 					}
 				}
 
-				got, err := p.Shift(offset, records)
+				got, err := p.shift(offset, records)
 				if err != nil || clamp(got) != clamp(want) {
 					t.Fatalf("Shift(%d, %d) with gaps %08b = %d, %v, want %d", offset, records, gaps, got, err, want)
 				}
@@ -47,10 +48,10 @@ func TestShiftCountsRecords(t *testing.T) {
 
 func TestShiftReturnsReadError(t *testing.T) {
 	want := errors.New("no leader")
-	p := Partition{0, 10, func(int64, int64, func(int64) bool) error { return want }}
+	p := Partition{0, 10, func(Position, int64, func(int64) bool) error { return want }}
 
 	for _, records := range []int64{-1, 1} {
-		_, err := p.Shift(5, records)
+		_, err := p.shift(5, records)
 		if !errors.Is(err, want) {
 			t.Errorf("Shift(5, %d) returned error %v, want %v", records, err, want)
 		}
@@ -63,7 +64,8 @@ func TestShiftLimitsReads(t *testing.T) {
 
 	for records, wantMax := range map[int64]int64{1: 1, -1: 2, 1000: 1000, 1001: 0, -1001: 0} {
 		var requested int64
-		p := Partition{0, 2 * offset, func(from, to int64, visit func(int64) bool) error {
+		p := Partition{0, 2 * offset, func(first Position, to int64, visit func(int64) bool) error {
+			from := first.Value
 			requested += to - from
 			for from < to && visit(from) {
 				from++
@@ -71,7 +73,7 @@ func TestShiftLimitsReads(t *testing.T) {
 			return nil
 		}}
 
-		got, err := p.Shift(offset, records)
+		got, err := p.shift(offset, records)
 		if err != nil || got != offset+records || requested > wantMax {
 			t.Errorf("Shift(%d, %d) = %d, %v and requested %d offsets, want %d and at most %d offsets",
 				offset, records, got, err, requested, offset+records, wantMax)

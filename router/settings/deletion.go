@@ -1,0 +1,113 @@
+package settings
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// StoredConfig rebuilds the config that the cluster stores for a topic, from what the API reports.
+func StoredConfig(millis, bytes int64, isCompacting bool, all []*multiraftv1.TopicSetting) *metav1.TopicConfig {
+	config := &metav1.TopicConfig{RetentionMs: millis, RetentionBytes: bytes, Compacting: isCompacting}
+	for _, s := range all {
+		config.Settings = append(config.Settings, &metav1.TopicSetting{Name: s.GetName(), Value: s.Value})
+	}
+
+	// The API reports the limits of a topic without the delete policy only as settings.
+	if !metadata.CleanupPolicyOf(config).Delete {
+		millis, _ := metadata.LookupSetting(config, RetentionMs)
+		bytes, _ := metadata.LookupSetting(config, RetentionBytes)
+		config.RetentionMs = metadata.ParseRetentionLimit(millis)
+		config.RetentionBytes = metadata.ParseRetentionLimit(bytes)
+	}
+	return config
+}
+
+// Predict validates a change of settings, and returns the config that the cluster would store. The
+// cluster cannot be asked instead: a node of an earlier release would ignore a dry-run field.
+func Predict(t TopicProperties, set map[string]string, reset []string) (*metav1.TopicConfig, error) {
+	var changes []*metav1.TopicSetting
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		changes = append(changes, &metav1.TopicSetting{Name: name, Value: new(set[name])})
+	}
+	for _, name := range reset {
+		changes = append(changes, &metav1.TopicSetting{Name: name})
+	}
+
+	after, _, err := ApplyChanges(t, changes)
+	if err != nil {
+		return nil, err
+	}
+
+	if policy := metadata.CleanupPolicyOf(after); policy != metadata.CleanupPolicyOf(t.Config) {
+		after.Compacting = policy.Compact
+	}
+	return after, nil
+}
+
+// Deletion is a part of a config change that can delete records which the topic would otherwise keep.
+type Deletion struct {
+	// Setting is the setting that is lowered, or metadata.SettingCleanupPolicy if compaction is
+	// turned on.
+	Setting string
+	// From and To are the values in effect. For a retention limit, -1 means unlimited.
+	From, To string
+}
+
+// compactionDelays lists the settings for which a lower value makes compaction remove records sooner.
+var compactionDelays = []string{
+	compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs, compaction.SettingMaxLagMs,
+	compaction.SettingMinDirtyRatio, compaction.SettingSegmentMs, compaction.SettingSegmentBytes,
+}
+
+// CanDeleteRecords reports whether any change of a setting can cause a Deletion.
+func CanDeleteRecords(name string) bool {
+	return name == RetentionMs || name == RetentionBytes || name == metadata.SettingCleanupPolicy ||
+		slices.Contains(compactionDelays, name)
+}
+
+// FindDeletions compares two configs of a topic.
+func FindDeletions(before, after *metav1.TopicConfig) (found []Deletion) {
+	for _, name := range []string{RetentionMs, RetentionBytes} {
+		if from, to := limitInEffect(before, name), limitInEffect(after, name); to > 0 && (from < 0 || to < from) {
+			found = append(found, Deletion{name, strconv.FormatInt(from, 10), strconv.FormatInt(to, 10)})
+		}
+	}
+
+	if !after.GetCompacting() {
+		return found
+	}
+	if !before.GetCompacting() {
+		return append(found, Deletion{Setting: metadata.SettingCleanupPolicy})
+	}
+
+	for _, name := range compactionDelays {
+		s, _ := FindByName(name)
+		from, _ := s.EffectiveValue(TopicProperties{Config: before})
+		to, _ := s.EffectiveValue(TopicProperties{Config: after})
+		fromNumber, _ := strconv.ParseFloat(from, 64) // both values have been validated
+		toNumber, _ := strconv.ParseFloat(to, 64)
+		if toNumber < fromNumber {
+			found = append(found, Deletion{name, from, to})
+		}
+	}
+	return found
+}
+
+// limitInEffect returns the named retention limit, or -1 if it deletes no records.
+func limitInEffect(config *metav1.TopicConfig, name string) int64 {
+	limit := config.GetRetentionBytes()
+	if name == RetentionMs {
+		limit = config.GetRetentionMs()
+	}
+
+	if limit == 0 || !metadata.CleanupPolicyOf(config).Delete {
+		return -1
+	}
+	return limit
+}
