@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -79,7 +80,8 @@ func (f *fetcher) run(ctx context.Context, s *assignedPartition, cfg ReadConfig,
 			// Either the node does not know the partition yet, or the topic was deleted and the
 			// coordinator will revoke the partition. Retry in both cases.
 			r.terminalErr = nil
-			c.err = sleep(ctx, retryDelayMax)
+			sleep.For(ctx, retryDelayMax)
+			c.err = ctx.Err()
 			if c.err == nil {
 				continue
 			}

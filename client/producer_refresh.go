@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -26,7 +27,7 @@ func (r *metadataRefresher) run() {
 
 		r.renewProducerIDs()
 		r.refreshPartitionLeaders()
-		if sleep(r.producer.ctx, metadataRefreshIntervalMin) != nil {
+		if !sleep.For(r.producer.ctx, metadataRefreshIntervalMin) {
 			return
 		}
 

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -160,7 +161,7 @@ func (w *worker) chooseAction(job Job, result error) multiraftv1.AcknowledgeActi
 // record can still be accepted.
 func (w *worker) renewLock(ctx context.Context, d *delivery, job Job, lock time.Duration) {
 	var rejectedReceipt string
-	for sleep(ctx, max(lock/renewalsPerLock, retryDelayMin)) == nil {
+	for sleep.For(ctx, max(lock/renewalsPerLock, retryDelayMin)) {
 		receipt := w.latestReceipt(d)
 		if receipt == rejectedReceipt {
 			continue

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -309,7 +310,7 @@ func (w *worker) fail(err error) {
 func outlive(parent context.Context, by time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	unregister := context.AfterFunc(parent, func() {
-		if sleep(ctx, by) == nil {
+		if sleep.For(ctx, by) {
 			cancel()
 		}
 	})

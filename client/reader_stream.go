@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -126,7 +127,8 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 	}
 
 	r.consecutiveFailures++
-	return sleep(ctx, backoffDelay(r.consecutiveFailures-1, e.retryDelay(r.consecutiveFailures-1)))
+	sleep.For(ctx, backoffDelay(r.consecutiveFailures-1, e.retryDelay(r.consecutiveFailures-1)))
+	return ctx.Err()
 }
 
 // skipToLogStart moves the Reader forward to the partition's log start offset, past deleted

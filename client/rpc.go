@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
@@ -127,8 +128,8 @@ func (c *rpcClient) retryUntilFinal(ctx context.Context, r unaryRequest) error {
 			return res.err
 		}
 
-		if err := sleep(ctx, backoffDelay(tries, retryDelayForError(res.err, tries))); err != nil {
-			return fmt.Errorf("%w: %w", err, res.err)
+		if !sleep.For(ctx, backoffDelay(tries, retryDelayForError(res.err, tries))) {
+			return fmt.Errorf("%w: %w", ctx.Err(), res.err)
 		}
 	}
 }
@@ -284,22 +285,4 @@ func (e *Error) retryDelay(failures int) time.Duration {
 		return e.RetryAfter
 	}
 	return min(e.RetryAfter<<min(max(failures, 0), 10), max(e.RetryAfter, overloadBackoffMax))
-}
-
-// sleep waits for d, and returns an error if ctx ends before a retry could start.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-
-	select {
-	case <-t.C:
-		// If the process was paused, the deadline may have passed although ctx is not done yet. A
-		// retry would fail at once, and its timeout error would hide the cause of the failure.
-		if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
-			<-ctx.Done()
-		}
-	case <-ctx.Done():
-	}
-
-	return ctx.Err()
 }

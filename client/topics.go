@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -359,8 +360,8 @@ func (c *Client) withTopicID(ctx context.Context, name string, f func(id uint64)
 		if err = f(desc.GetTopicId()); !errors.Is(err, UnknownTopic) || tries == unknownTopicTriesMax {
 			return desc.GetTopicId(), err
 		}
-		if err := sleep(ctx, backoffDelay(tries, 0)); err != nil {
-			return 0, err
+		if !sleep.For(ctx, backoffDelay(tries, 0)) {
+			return 0, ctx.Err()
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -199,7 +200,7 @@ func (r *rollback) refresh(ctx context.Context, t *backTopic) error {
 }
 
 func (r *rollback) requireQuiet(ctx context.Context, period time.Duration) error {
-	if !sleep(ctx, period) {
+	if !sleep.For(ctx, period) {
 		return ctx.Err()
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -68,7 +69,7 @@ func (l *sourceLog) withLeader(ctx context.Context, f func(context.Context, sour
 
 		code, isCode := errors.AsType[*kerr.Error](err)
 		isFinal := err == nil || isCode && !code.Retriable && code != kerr.FencedLeaderEpoch
-		if isFinal || !sleep(ctx, backRetryInterval) {
+		if isFinal || !sleep.For(ctx, backRetryInterval) {
 			return err
 		}
 	}

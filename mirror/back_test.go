@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
@@ -222,7 +223,7 @@ func TestBackRefusesActiveProducers(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		producer.Go(func() {
-			for sleep(ctx, backQuietPeriod/3) {
+			for sleep.For(ctx, backQuietPeriod/3) {
 				here.produce("orders", "c")
 			}
 		})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -193,7 +194,7 @@ func (c *checker) scanPartition(
 			check.hasTransaction = true
 			return nil
 		default:
-			sleep(ctx, scanRetryPause)
+			sleep.For(ctx, scanRetryPause)
 		}
 	}
 	return nil

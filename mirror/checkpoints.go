@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -171,7 +172,7 @@ func (c *checkpointer) takeReached(ctx context.Context, latest *checkpoint, topi
 			c.pending = nil
 			return latest
 		}
-		if !sleep(ctx, checkpointPollInterval) {
+		if !sleep.For(ctx, checkpointPollInterval) {
 			return nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -194,7 +195,7 @@ func (c *Clusters) compare(ctx context.Context, p comparison) (result comparison
 			result.awaitsTransaction = r.awaitsTransactionAt(result.end)
 			return result, nil
 		}
-		if cursor.FetchOffset() == offset && !sleep(ctx, idleFetchWait) {
+		if cursor.FetchOffset() == offset && !sleep.For(ctx, idleFetchWait) {
 			return result, fmt.Errorf("the source returns no records at offset %d: %w", offset, ctx.Err())
 		}
 	}

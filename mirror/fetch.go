@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 )
 
@@ -122,7 +123,7 @@ func (s *sourceCluster) fetchStored(ctx context.Context, position fetchPosition,
 			return r
 		}
 
-		if !sleep(ctx, max(throttle, fetchInterval)) {
+		if !sleep.For(ctx, max(throttle, fetchInterval)) {
 			return fetchResult{err: position.fetchError(fmt.Errorf("%w: %w", errThrottled, ctx.Err()))}
 		}
 	}

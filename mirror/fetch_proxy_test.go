@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -98,7 +99,7 @@ func (p *fetchProxy) serve(client, node net.Conn) {
 		if response == nil {
 			return
 		}
-		if _, err := client.Write(response); err != nil || !sleep(p.ctx, muteFor) {
+		if _, err := client.Write(response); err != nil || !sleep.For(p.ctx, muteFor) {
 			return
 		}
 	}

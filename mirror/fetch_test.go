@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -124,7 +125,7 @@ func (p *fetchProxy) readRemotely(f *proxiedFetch) *kmsg.FetchResponse {
 	resp := f.forward()
 	for i, partition := range partitionsWithRecords(resp) {
 		if i == 0 {
-			sleep(p.ctx, min(wait, readTime))
+			sleep.For(p.ctx, min(wait, readTime))
 		}
 		if i > 0 || wait < readTime {
 			partition.RecordBatches = nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -46,7 +47,7 @@ func (b *brokerFetcher) run() {
 		if bytes < partitionFetchBytesMax/2 {
 			pause = max(pause, fetchInterval-time.Since(start))
 		}
-		sleep(b.ctx, pause)
+		sleep.For(b.ctx, pause)
 	}
 }
 

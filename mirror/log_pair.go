@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -143,7 +144,7 @@ func (l *logPair) sourceRecords(ctx context.Context, from, to int64) iter.Seq2[c
 
 			if cursor.FetchOffset() != offset {
 				progressAt = time.Now()
-			} else if err == nil && (time.Since(progressAt) > requestTimeout || !sleep(ctx, idleFetchWait)) {
+			} else if err == nil && (time.Since(progressAt) > requestTimeout || !sleep.For(ctx, idleFetchWait)) {
 				err = fmt.Errorf("the source returns no records at offset %d: %w", offset,
 					cmp.Or(ctx.Err(), errSourceTransaction))
 			}

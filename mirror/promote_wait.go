@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -72,7 +73,7 @@ func (p *promoter) observe(ctx context.Context) (*assessment, error) {
 
 	p.cfg.OnWait(fmt.Sprintf("watching the source for %v", p.cfg.Quiet))
 	first := time.Since(start)
-	if !sleep(ctx, max(0, p.cfg.Quiet-first)) {
+	if !sleep.For(ctx, max(0, p.cfg.Quiet-first)) {
 		return nil, ctx.Err()
 	}
 	return p.assess(ctx)
@@ -108,7 +109,7 @@ func (p *promoter) awaitSafety(parent context.Context) (*assessment, error) {
 		}
 
 		p.cfg.OnWait(waitingFor[0].What + ": " + waitingFor[0].Why)
-		sleep(ctx, p.pauseAfter(time.Since(start), waitingFor))
+		sleep.For(ctx, p.pauseAfter(time.Since(start), waitingFor))
 	}
 }
 

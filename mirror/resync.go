@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -215,7 +216,7 @@ func (r *resync) stopWrites(ctx context.Context) error {
 	if err := r.start(ctx, req); err != nil {
 		return err
 	}
-	if !sleep(ctx, backQuietPeriod) { // each node rejects producers once it has the new metadata
+	if !sleep.For(ctx, backQuietPeriod) { // each node rejects producers once it has the new metadata
 		return ctx.Err()
 	}
 	if err := r.checkUnchanged(ctx); err != nil {

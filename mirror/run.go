@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -124,7 +125,7 @@ func (c *copier) runRounds(ctx context.Context) error {
 		c.last.failure = c.last.failure.after(err)
 		c.last.finishedAt = time.Now()
 		c.reporter.publish(c.last)
-		if !sleep(ctx, roundInterval-time.Since(start)) {
+		if !sleep.For(ctx, roundInterval-time.Since(start)) {
 			return nil
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -259,7 +260,7 @@ func (c *testCluster) keepWriting(topic string) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for sleep(ctx, time.Second) {
+		for sleep.For(ctx, time.Second) {
 			if _, err := c.AppendOnce(ctx, topic, 0, client.Record{}); err != nil && ctx.Err() == nil {
 				c.t.Errorf("AppendOnce(%s) = %v, want nil", topic, err)
 			}

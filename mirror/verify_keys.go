@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -45,7 +46,7 @@ func (v *keyVerifier) startNext(ctx context.Context, topics topicSet, limits siz
 
 			if err := v.verify(ctx, t, limits); err != nil && ctx.Err() == nil {
 				v.logger.Warn("cannot compare the keys with the source", "topic", t.GetName(), "err", err)
-				sleep(ctx, settingsInterval)
+				sleep.For(ctx, settingsInterval)
 			}
 		})
 	}
@@ -135,7 +136,7 @@ func (v *keyVerifier) awaitCopy(ctx context.Context, of comparison) (*logPair, e
 	first, err := v.openLogPair(ctx, of)
 	l := first
 	for err == nil && l.end < first.sourceEnd {
-		sleep(ctx, time.Second)
+		sleep.For(ctx, time.Second)
 		l, err = v.openLogPair(ctx, of)
 	}
 	return l, err

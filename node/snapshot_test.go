@@ -55,7 +55,7 @@ func newProxiedCluster(t *testing.T, change func(*proxiedCluster)) *proxiedClust
 	configs := clusterConfigs(t, 3, func(cfg *Config) {
 		if cfg.ID == 3 {
 			a.proxy = newFaultProxy(t, cfg.PeerAddr)
-			cfg.Bootstrap[3] = a.proxy.addr()
+			cfg.Bootstrap[3] = a.proxy.Addr()
 		}
 		cfg.AdvertisePeer = cfg.Bootstrap[cfg.ID]
 		cfg.retentionCheckTicks = ticksPerElectionTimeout

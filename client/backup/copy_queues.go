@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -53,7 +54,7 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 	}
 
 	partitions := make([]QueuePartition, t.GetPartitions())
-	err := forEachParallel(ctx, concurrentPartitionsMax, len(partitions), func(ctx context.Context, i int) error {
+	err := parallel.Try(ctx, concurrentPartitionsMax, len(partitions), func(ctx context.Context, i int) error {
 		ctx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -97,7 +98,7 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 
 	b.progress.progressEventCount.Add(1)
 	responses := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
-	err = forEachParallel(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
+	err = parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
 		responses[i], err = b.client.DescribeConsumerGroup(callCtx, groups[i].GetGroup())

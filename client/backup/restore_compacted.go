@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/parallel"
 )
 
 // compactionMinClusterVersion is the first cluster version that supports compaction and gaps
@@ -126,7 +127,7 @@ func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
 // The topics were created with compaction off, so that no record disappears before the restore has
 // checked it.
 func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) error {
-	return forEachParallel(ctx, concurrentPartitionsMax, len(restored), func(ctx context.Context, i int) error {
+	return parallel.Try(ctx, concurrentPartitionsMax, len(restored), func(ctx context.Context, i int) error {
 		if !r.willEnableCompaction(restored[i].Topic) {
 			return nil
 		}
@@ -150,7 +151,7 @@ func (r *restoreRun) turnOnCompaction(ctx context.Context, restored []Restored) 
 // producer's record can land in a gap without shifting any restored record, so the acknowledged
 // offsets do not reveal it.
 func (r *restoreRun) checkOffsetGapsAreEmpty(ctx context.Context, topic *Restored) error {
-	return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
+	return parallel.Try(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
 		func(ctx context.Context, i int) error {
 			part := &topic.Topic.Partitions[i]
 			src := r.newPartitionReader(topic.Topic, part)

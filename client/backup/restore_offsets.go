@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -58,7 +59,7 @@ func (r *restoreRun) restoreCommittedOffsets(ctx context.Context, restored []Res
 	}
 
 	left := make([]string, len(groups))
-	err = forEachParallel(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
+	err = parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
 		if version < consumerGroupsMinClusterVersion {
 			left[i] = fmt.Sprintf(
 				"this cluster does not support consumer groups until it is upgraded to cluster version %d or later",

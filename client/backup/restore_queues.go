@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -84,7 +85,7 @@ func (s *queueRestorer) restoreQueue(ctx context.Context, topic *Restored, q Que
 	for _, step := range []func(context.Context, *multiraftv1.RestoreQueuePartitionRequest) error{
 		s.applyOrResume, s.compareDeliveryState,
 	} {
-		err := forEachParallel(ctx, concurrentPartitionsMax, len(states), func(ctx context.Context, i int) error {
+		err := parallel.Try(ctx, concurrentPartitionsMax, len(states), func(ctx context.Context, i int) error {
 			ctx, cancel := withTimeout(ctx, s.options.Timeout)
 			defer cancel()
 			defer s.progress.progressEventCount.Add(1)

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -69,7 +70,7 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		defer fail(nil)
 
 		tracker.cancelRestore = fail
-		return forEachParallel(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
+		return parallel.Try(ctx, concurrentPartitionsMax, len(topic.Topic.Partitions),
 			func(ctx context.Context, i int) error {
 				return r.restorePartitionRecords(ctx, p, tracker, topic, &topic.Topic.Partitions[i])
 			})

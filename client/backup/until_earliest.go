@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/parallel"
 )
 
 // checkBackupCoversTime checks that the backup reaches back to the time being restored (cutoff).
@@ -146,7 +148,7 @@ func (a *openedBackup) earliestRestorableTime(
 	partitions := len(readers)
 	readers = append(readers, horizonReaders...)
 	times := make([]time.Time, len(readers))
-	err = forEachParallel(ctx, concurrentPartitionsMax, len(readers), func(ctx context.Context, i int) (err error) {
+	err = parallel.Try(ctx, concurrentPartitionsMax, len(readers), func(ctx context.Context, i int) (err error) {
 		times[i], err = firstRecordTime(ctx, readers[i])
 		return errors.Join(err, readers[i].close())
 	})

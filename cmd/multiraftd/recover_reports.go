@@ -8,10 +8,8 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/textfile"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
@@ -131,7 +129,7 @@ func (o *recoverOptions) readRecoveryReports(file string) ([]*recovery.Report, e
 // decodeRecoveryReports decodes one or more concatenated reports. It accepts a byte order mark and
 // UTF-16, which PowerShell writes when it redirects output to a file.
 func decodeRecoveryReports(in io.Reader, file string) (reports []*recovery.Report, err error) {
-	decoder := json.NewDecoder(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
+	decoder := json.NewDecoder(textfile.NewReader(in))
 	for {
 		report := new(recovery.Report)
 		err := decoder.Decode(report)

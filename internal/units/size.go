@@ -71,3 +71,22 @@ func pluralize(n int64, unit string) string {
 	}
 	return fmt.Sprintf("%d %ss", n, unit)
 }
+
+// FormatRoundedSize formats a size with a binary unit and at most three digits.
+func FormatRoundedSize(bytes float64) string {
+	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
+		if bytes < 1000 {
+			return FormatRounded(bytes) + " " + unit
+		}
+		bytes /= 1024
+	}
+	return FormatRounded(bytes) + " TiB"
+}
+
+// FormatRounded formats a number with one decimal if it is below 10, and otherwise with none.
+func FormatRounded(v float64) string {
+	if v >= 10 || v == float64(int(v)) {
+		return fmt.Sprintf("%.0f", v)
+	}
+	return fmt.Sprintf("%.1f", v)
+}

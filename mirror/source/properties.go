@@ -1,7 +1,6 @@
 package source
 
 import (
-	"bytes"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -11,6 +10,8 @@ import (
 
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/multiraftd/multiraftd/internal/textfile"
 )
 
 const blanks = " \t\f"
@@ -24,15 +25,16 @@ var (
 	literalKey = regexp.MustCompile(`^(sasl\.(username|password)|ssl\.(ca|certificate|key)\.location)[\s:=]`)
 )
 
-// decodeText converts UTF-16, UTF-8 or Latin-1 to UTF-8.
+// decodeText converts UTF-16 with or without a byte order mark, UTF-8 or Latin-1 to UTF-8.
 func decodeText(data []byte) ([]byte, error) {
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
-
+	data, err := textfile.Decode(data)
 	switch {
-	case len(data) >= 2 && (data[0] == 0 || data[0] == 0xfe):
-		return unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder().Bytes(data)
-	case len(data) >= 2 && (data[1] == 0 || data[1] == 0xfe):
-		return unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder().Bytes(data)
+	case err != nil:
+		return nil, err
+	case len(data) >= 2 && data[0] == 0:
+		return textfile.Decode(append([]byte("\xfe\xff"), data...))
+	case len(data) >= 2 && data[1] == 0:
+		return textfile.Decode(append([]byte("\xff\xfe"), data...))
 	case utf8.Valid(data):
 		return data, nil
 	default:

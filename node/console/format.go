@@ -54,21 +54,7 @@ func pluralize[N int | int64](n N, what string) string {
 
 // formatBytes formats a byte count with a binary unit and at most three digits.
 func formatBytes(n any) string {
-	v := reflect.ValueOf(n).Convert(reflect.TypeFor[float64]()).Float()
-	for _, unit := range []string{"B", "KiB", "MiB", "GiB"} {
-		if v < 1000 {
-			return formatAtMostThreeDigits(v) + " " + unit
-		}
-		v /= 1024
-	}
-	return formatAtMostThreeDigits(v) + " TiB"
-}
-
-func formatAtMostThreeDigits(v float64) string {
-	if v >= 10 || v == float64(int(v)) {
-		return fmt.Sprintf("%.0f", v)
-	}
-	return fmt.Sprintf("%.1f", v)
+	return units.FormatRoundedSize(reflect.ValueOf(n).Convert(reflect.TypeFor[float64]()).Float())
 }
 
 // formatRate formats records per second. A negative rate means unknown.
@@ -79,7 +65,7 @@ func formatRate(v float64) string {
 	case v > 0 && v < 0.1:
 		return "< 0.1"
 	case v < 1000:
-		return formatAtMostThreeDigits(v)
+		return units.FormatRounded(v)
 	}
 	return formatNumber(int(v))
 }

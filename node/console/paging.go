@@ -7,7 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+
+	"github.com/multiraftd/multiraftd/internal/parallel"
 )
 
 // concurrentPartitionReadsMax is the number of partitions that one page reads concurrently.
@@ -149,7 +150,8 @@ func (s *recordSource) precedes(other *recordSource) bool {
 // leader stored them: oldest first when reading forward, newest first when reading backward. It
 // stops early once the records reach pageBytesMax.
 func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page []displayRecord) {
-	forEachConcurrently(len(sources), func(i int) { sources[i].fillBuffer(ctx, (limit-1)/len(sources)+1) })
+	parallel.ForEach(concurrentPartitionReadsMax, len(sources),
+		func(i int) { sources[i].fillBuffer(ctx, (limit-1)/len(sources)+1) })
 	for bytes := 0; len(page) < limit && bytes < pageBytesMax; {
 		var next *recordSource
 		for _, s := range sources {
@@ -167,18 +169,4 @@ func mergeRecords(ctx context.Context, sources []*recordSource, limit int) (page
 		bytes += page[len(page)-1].sizeBytes
 	}
 	return page
-}
-
-// forEachConcurrently calls f for each i in [0, n), at most concurrentPartitionReadsMax at a time.
-func forEachConcurrently(n int, f func(i int)) {
-	var calls sync.WaitGroup
-	slots := make(chan struct{}, concurrentPartitionReadsMax)
-	for i := range n {
-		slots <- struct{}{}
-		calls.Go(func() {
-			f(i)
-			<-slots
-		})
-	}
-	calls.Wait()
 }

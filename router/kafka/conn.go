@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
@@ -521,18 +522,12 @@ func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error
 	c.stuckClientObserver.ObserveResponse(resp)
 	resp.SetVersion(p.version)
 	if p.closeAfterResponse {
-		defer sleep(ctx, failedLoginDelay)
+		defer sleep.For(ctx, failedLoginDelay)
 	}
 	if p.headerlessSASL {
 		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))
 	}
 	return c.sendResponse(p, resp)
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	<-ctx.Done()
 }
 
 // sendResponse writes a response. The records of a Fetch are written from their read buffers

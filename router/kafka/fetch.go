@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -221,7 +222,7 @@ func (f *activeFetch) responseDeadline() time.Time {
 func (f *activeFetch) awaitRecords(ctx context.Context) {
 	f.hasWaited = true
 	if f.foundRecordBytes > 0 {
-		sleep(ctx, min(fetchRereadInterval, time.Until(f.responseDeadline())))
+		sleep.For(ctx, min(fetchRereadInterval, time.Until(f.responseDeadline())))
 	}
 
 	timeout := time.NewTimer(time.Until(f.responseDeadline()))

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -46,7 +47,7 @@ func (c *conn) throttleForProduceQuota(wait time.Duration) time.Time {
 func (c *conn) awaitProduceQuota(ctx context.Context) {
 	for left := time.Until(c.produceThrottledUntil); left > 0 && ctx.Err() == nil; {
 		c.markIdle()
-		sleep(ctx, min(left, access.ThrottleWaitMax))
+		sleep.For(ctx, min(left, access.ThrottleWaitMax))
 		left = min(time.Until(c.produceThrottledUntil),
 			c.listener.broker.Quotas().Owed(c.authSession.callerCtx, access.Appends))
 	}
@@ -80,7 +81,7 @@ func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
 		}
 
 		c.markIdle()
-		sleep(ctx, left)
+		sleep.For(ctx, left)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

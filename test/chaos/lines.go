@@ -49,7 +49,7 @@ func (c *cluster) appendNumberedLines(ctx context.Context, topic string, from, t
 		return fmt.Errorf("starting mrctl append: %w", err)
 	}
 
-	w := bufio.NewWriterSize(in, copyBufferBytes)
+	w := bufio.NewWriterSize(in, 32<<10)
 	for n := from; n < to && err == nil; n++ {
 		_, err = w.Write(append(numberedLine(n), '\n'))
 	}

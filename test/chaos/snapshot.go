@@ -64,9 +64,9 @@ func runSnapshotScenario(ctx context.Context, st *scenarioEnv) (result string, e
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = errors.Join(err, p.close()) }()
+	defer func() { err = errors.Join(err, p.Close()) }()
 
-	c.SetAdvertisedPeerAddr(laggingNode, p.addr())
+	c.SetAdvertisedPeerAddr(laggingNode, p.Addr())
 	if err := c.start(ctx); err != nil {
 		return "", err
 	}

@@ -13,7 +13,6 @@
 //	compaction.go   reads one compacted topic with every client
 //	transactions.go runs transactions with Java, sarama and librdkafka
 //	nearest.go      fetches from a follower in the consumer's rack, while that follower fails
-//	proxy.go        a TCP proxy that can cut a node off
 //	outcomes.go     parses the outcome of each test
 //	known.go        compares the outcomes with the expected failures
 //

@@ -15,6 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/tcpproxy"
 )
 
 const (
@@ -56,7 +57,7 @@ type fixture struct {
 	jwtSigner        jose.Signer // signs OAuth tokens; nil without authorization
 	// peerProxy and kafkaProxy forward a node's peer and Kafka traffic, so that a test can block
 	// it. They are nil unless the suite uses racks. See startProxies.
-	peerProxy, kafkaProxy *proxy
+	peerProxy, kafkaProxy *tcpproxy.Proxy
 }
 
 func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*fixture, error) {
@@ -111,7 +112,7 @@ func newFixture(ctx context.Context, o options, list knownFailures, s suite) (*f
 
 // close kills the nodes and removes their data, but keeps their logs.
 func (r *fixture) close() error {
-	err := errors.Join(r.cluster.UnexpectedExitError(), r.cluster.Close(), r.peerProxy.close(), r.kafkaProxy.close())
+	err := errors.Join(r.cluster.UnexpectedExitError(), r.cluster.Close(), r.peerProxy.Close(), r.kafkaProxy.Close())
 	for id := 1; id <= joiningNode; id++ {
 		err = errors.Join(err, os.RemoveAll(r.cluster.DataDir(id)))
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
+	"github.com/multiraftd/multiraftd/test/testkit/tcpproxy"
 )
 
 //go:embed FollowInRack.java
@@ -42,20 +43,20 @@ func addRacks(cfg *localcluster.Config) {
 // startProxies puts a proxy in front of followerNode's peer address, and one in front of
 // joiningNode's Kafka address.
 func (r *fixture) startProxies() (err error) {
-	r.peerProxy, err = startProxy(r.cluster.PeerAddr(followerNode))
+	r.peerProxy, err = tcpproxy.Start(tcpproxy.Config{Target: r.cluster.PeerAddr(followerNode)})
 	if err != nil {
 		return err
 	}
 
-	r.cluster.SetAdvertisedPeerAddr(followerNode, r.peerProxy.addr())
+	r.cluster.SetAdvertisedPeerAddr(followerNode, r.peerProxy.Addr())
 	addr := strings.Replace(kafkaAddr(joiningNode), "localhost", "127.0.0.1", 1)
-	r.kafkaProxy, err = startProxy(addr)
+	r.kafkaProxy, err = tcpproxy.Start(tcpproxy.Config{Target: addr})
 	if err != nil {
 		return err
 	}
 
 	r.cluster.SetNodeFlags(joiningNode, []string{
-		"--rack", consumerRack, "--kafka-addr", addr, "--advertise-kafka", r.kafkaProxy.addr(),
+		"--rack", consumerRack, "--kafka-addr", addr, "--advertise-kafka", r.kafkaProxy.Addr(),
 	})
 	return nil
 }
@@ -175,11 +176,11 @@ func (n *followerFetchRun) faultChecks(suiteCtx context.Context) (checks clientC
 		_, err := n.cluster.Kill(joiningNode)
 		return err
 	}
-	add("FollowerCutOff", true, do(n.peerProxy.block), do(n.peerProxy.unblock))
+	add("FollowerCutOff", true, do(n.peerProxy.Block), do(n.peerProxy.Unblock))
 	add("FollowerMadeLeader", true, transferTo("3"), transferTo("1"))
 	add("FollowerMoved", true, moveToJoiningNode, do(func() {}))
 	add("FollowerKilled", false, kill, func(context.Context) error { return n.cluster.Start(joiningNode) })
-	add("FollowerUnreachable", false, do(n.kafkaProxy.block), do(n.kafkaProxy.unblock))
+	add("FollowerUnreachable", false, do(n.kafkaProxy.Block), do(n.kafkaProxy.Unblock))
 	return checks
 }
 

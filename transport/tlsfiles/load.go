@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/textfile"
 )
 
 // loadedCerts holds the key pair and the TLS configurations built from one read of the files.
@@ -248,7 +250,7 @@ func readFile(name string) ([]byte, error) {
 	if len(b) > fileBytesMax {
 		return nil, fmt.Errorf("the file is larger than %d bytes; expected a PEM file", fileBytesMax)
 	}
-	return toUTF8(b)
+	return textfile.Decode(b)
 }
 
 // unwrapPathError strips the file name from err, because the caller's message already includes it.

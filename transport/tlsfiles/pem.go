@@ -8,18 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 )
-
-// toUTF8 converts UTF-16 text to UTF-8 and removes a byte-order mark. Some editors and Windows
-// tools write such files. A byte-order mark would make encoding/pem skip the first PEM block.
-func toUTF8(b []byte) ([]byte, error) {
-	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
-	return text, err
-}
 
 // pemBlocks returns all PEM blocks in b.
 func pemBlocks(b []byte) (all []*pem.Block) {

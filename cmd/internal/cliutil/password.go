@@ -8,9 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"github.com/multiraftd/multiraftd/internal/textfile"
 )
 
 // passwordBytesMax limits the size of a password file, so that a large file named by mistake is not
@@ -42,7 +40,7 @@ func ReadPasswordFile(file string) (string, error) {
 }
 
 func parsePassword(file string, b []byte) (string, error) {
-	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
+	text, err := textfile.Decode(b)
 	if err != nil || !utf8.Valid(text) {
 		return "", fmt.Errorf("password file %s is not UTF-8 text", file)
 	}

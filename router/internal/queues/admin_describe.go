@@ -3,9 +3,9 @@ package queues
 import (
 	"context"
 	"maps"
-	"sync"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -97,17 +97,9 @@ func (s *Admin) describe(ctx context.Context, name string) (*multiraftv1.Describ
 	retryCtx, stopRetries := withPartOfDeadline(ctx, request.StatusTimeout)
 	defer stopRetries()
 
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, partitionQueriesMax)
-	for i, p := range resp.GetPartitions() {
-		slots <- struct{}{}
-		wg.Go(func() {
-			resp.Partitions[i] = s.describePartition(ctx, retryCtx, name, p)
-			<-slots
-		})
-	}
-
-	wg.Wait()
+	parallel.ForEach(partitionQueriesMax, len(resp.GetPartitions()), func(i int) {
+		resp.Partitions[i] = s.describePartition(ctx, retryCtx, name, resp.GetPartitions()[i])
+	})
 	return resp, nil
 }
 

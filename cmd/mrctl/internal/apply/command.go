@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 )
 
 const (
@@ -152,8 +153,8 @@ func (c *command) attemptUntilDone(ctx context.Context, file *File) (*Report, er
 			c.warn("retrying: " + message)
 			lastMessage = message
 		}
-		if err := sleep(ctx, retryInterval); err != nil {
-			return report, err
+		if !sleep.For(ctx, retryInterval) {
+			return report, ctx.Err()
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/sleep"
 )
 
 const (
@@ -77,8 +79,8 @@ func (l *lease) acquire(ctx context.Context, waitMax time.Duration, onWait func(
 		}
 
 		onWait()
-		if err := sleep(ctx, leasePollInterval+mathrand.N(leasePollInterval)); err != nil {
-			return err
+		if !sleep.For(ctx, leasePollInterval+mathrand.N(leasePollInterval)) {
+			return ctx.Err()
 		}
 	}
 }
@@ -169,13 +171,4 @@ func (l *lease) release(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseReleaseTimeout)
 	defer cancel()
 	return l.log.put(ctx, keyValue{key: l.key})
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

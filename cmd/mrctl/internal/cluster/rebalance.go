@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -87,9 +88,9 @@ type moveTotals struct {
 	Bytes uint64 `json:"bytes"`
 }
 
-func (t moveTotals) String() string { return fmt.Sprintf("%d (%s)", t.Count, formatMegabytes(t.Bytes)) }
-
-func formatMegabytes(bytes uint64) string { return fmt.Sprintf("%.1f MB", float64(bytes)/1e6) }
+func (t moveTotals) String() string {
+	return fmt.Sprintf("%d (%s)", t.Count, units.FormatRoundedSize(float64(t.Bytes)))
+}
 
 type automaticMoves struct {
 	moveTotals
@@ -195,7 +196,7 @@ func (a automaticMoves) writeRows(w io.Writer, state string) {
 	listed := a.Moves[:min(len(a.Moves), rebalanceTextRowsMax)]
 	for _, m := range listed {
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%s\t%s\t%s\n", m.Topic, m.Partition, m.SourceNodeID, m.TargetNodeID,
-			formatMegabytes(m.Bytes), m.Reason, state)
+			units.FormatRoundedSize(float64(m.Bytes)), m.Reason, state)
 	}
 	if more := int(a.Count) - len(listed); more > 0 {
 		fmt.Fprintf(w, "and %d more %s\n", more, state)

@@ -39,16 +39,13 @@ func FormatRetentionTime(millis int64) string {
 
 // FormatSize formats a size so that ParseSize accepts it.
 func FormatSize(bytes int64) string {
-	switch {
-	case bytes == 0:
+	if bytes == 0 {
 		return Unlimited
-	case bytes%(1<<30) == 0:
-		return fmt.Sprintf("%dGiB", bytes>>30)
-	case bytes%(1<<20) == 0:
-		return fmt.Sprintf("%dMiB", bytes>>20)
-	case bytes%(1<<10) == 0:
-		return fmt.Sprintf("%dKiB", bytes>>10)
-	default:
-		return fmt.Sprintf("%d", bytes)
 	}
+
+	number, unit, _ := strings.Cut(units.FormatSize(bytes), " ")
+	if strings.HasPrefix(unit, "byte") {
+		return number
+	}
+	return number + unit
 }

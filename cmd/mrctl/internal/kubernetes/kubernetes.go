@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -77,8 +78,8 @@ func newWaitCommand(o *cli.Options) *cobra.Command {
 					reported = err.Error()
 					fmt.Fprintf(o.Stderr, "waiting for the cluster: %s\n", reported)
 				}
-				if err := sleep(cmd.Context(), pollInterval); err != nil {
-					return err
+				if !sleep.For(cmd.Context(), pollInterval) {
+					return cmd.Context().Err()
 				}
 			}
 		},
@@ -98,13 +99,4 @@ func checkAvailable(status *multiraftv1.ClusterStatusResponse, nodes int) error 
 		return fmt.Errorf("%d of %d nodes have joined", joined, nodes)
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

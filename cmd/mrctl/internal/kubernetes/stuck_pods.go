@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 )
 
 const (
@@ -69,8 +70,8 @@ broken. The command exits without a change as soon as one pod is ready.`,
 				if done || err != nil {
 					return err
 				}
-				if err := sleep(cmd.Context(), pollInterval); err != nil {
-					return err
+				if !sleep.For(cmd.Context(), pollInterval) {
+					return cmd.Context().Err()
 				}
 			}
 		},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+	"golang.org/x/time/rate"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
@@ -317,6 +318,17 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 	return nil
 }
 
+// rateBurstSeconds is how much of the rate may pass at once. It covers the delay of a timer, but
+// does not make up for a stall such as a leader election.
+const rateBurstSeconds = 0.02
+
+func newRateLimiter(perSecond float64) *rate.Limiter {
+	if perSecond <= 0 {
+		return rate.NewLimiter(rate.Inf, 0)
+	}
+	return rate.NewLimiter(rate.Limit(perSecond), 1+int(min(perSecond*rateBurstSeconds, 1e6)))
+}
+
 // appendStdin appends each line of stdin as a record. It returns an error if it stops before the
 // end of the input. If it stops because a batch failed, however, it returns nil, because ackTracker
 // already holds the error of that batch.
@@ -375,7 +387,7 @@ func appendInterruptedError(ctx context.Context) error {
 }
 
 func (a *appendOptions) appendLines(
-	ctx context.Context, p *client.Producer, in *stdinRecordReader, limiter *rateLimiter,
+	ctx context.Context, p *client.Producer, in *stdinRecordReader, limiter *rate.Limiter,
 ) error {
 	for {
 		record, err := a.nextRecord(in)
@@ -385,7 +397,7 @@ func (a *appendOptions) appendLines(
 		if err != nil {
 			return err
 		}
-		if err := limiter.wait(ctx); err != nil {
+		if err := limiter.Wait(ctx); err != nil {
 			return appendInterruptedError(ctx)
 		}
 

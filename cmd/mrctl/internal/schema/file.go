@@ -13,11 +13,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/textfile"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -67,8 +65,8 @@ func readText(r io.Reader) (string, error) {
 		return "", fmt.Errorf("the schema exceeds the limit of %d MiB", schema.TextBytesMax>>20)
 	}
 
-	// The decoder replaces invalid input with U+FFFD.
-	text, _, err := transform.Bytes(unicode.BOMOverride(unicode.UTF8.NewDecoder()), raw)
+	// RuneError matches invalid UTF-8, and what the decoder makes of invalid UTF-16.
+	text, err := textfile.Decode(raw)
 	if err != nil || bytes.ContainsRune(text, 0) || !utf8.Valid(raw) && bytes.ContainsRune(text, utf8.RuneError) {
 		return "", errors.New("the file is neither UTF-8 nor UTF-16 with a byte order mark; save it as UTF-8")
 	}

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
@@ -39,21 +39,6 @@ func withRequestTimeout(ctx context.Context, millis int32) (context.Context, con
 	return context.WithTimeout(ctx, min(adminTimeoutMax, time.Duration(max(0, millis))*time.Millisecond))
 }
 
-// forEachConcurrently calls f for 0 to n-1, at most concurrentChangesMax at a time, and waits for
-// all calls to return.
-func forEachConcurrently(n int, f func(i int)) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, concurrentChangesMax)
-	for i := range n {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			f(i)
-		})
-	}
-	wg.Wait()
-}
-
 // partitionChange is the leader election or reassignment that a request asks for on one partition.
 // errorCode and errorMessage point to the response fields that receive the result.
 type partitionChange struct {
@@ -71,7 +56,7 @@ func changePartitions(ctx context.Context, timeoutMillis int32, changes []partit
 	defer cancel()
 
 	slices.SortStableFunc(changes, compareByPartition)
-	forEachConcurrently(len(changes), func(first int) {
+	parallel.ForEach(concurrentChangesMax, len(changes), func(first int) {
 		if first > 0 && compareByPartition(changes[first-1], changes[first]) == 0 {
 			// Skip a change that repeats the previous change's partition. The goroutine that
 			// handles the partition's first change applies all of them in order.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -63,7 +64,7 @@ func changeTopics(
 	ctx, cancel := withRequestTimeout(ctx, timeoutMillis)
 	defer cancel()
 
-	forEachConcurrently(len(errs), func(i int) {
+	parallel.ForEach(concurrentChangesMax, len(errs), func(i int) {
 		if errs[i] == nil {
 			errs[i] = mapAdminError(ctx.Err())
 		}

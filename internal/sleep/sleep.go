@@ -1,0 +1,24 @@
+package sleep
+
+import (
+	"context"
+	"time"
+)
+
+// For waits for d, and reports whether ctx is still active afterwards.
+func For(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+
+	select {
+	case <-t.C:
+		// If the process was paused, the deadline may have passed although ctx is not done yet. A
+		// retry would fail at once, and its timeout error would hide the cause of the failure.
+		if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+			<-ctx.Done()
+		}
+	case <-ctx.Done():
+	}
+
+	return ctx.Err() == nil
+}
