@@ -18,7 +18,7 @@ type memoryBudget struct {
 	// receiveBufferBytesMax limits the memory that each listener uses for incoming messages while
 	// it receives or decompresses them.
 	receiveBufferBytesMax  int
-	unreadResponseBytesMax int // limit on responses that clients have not read yet
+	responseBufferBytesMax int // limit on responses that clients have not read yet
 	// peerSendQueueBytes limits the send queue for one peer. Messages other than AppendEntries may
 	// exceed the limit by 25%.
 	peerSendQueueBytes int
@@ -61,7 +61,7 @@ func memoryBudgetFor(bytes int64) memoryBudget {
 		nodeInFlightBytesMax:      part(256<<20, 32<<20),
 		partitionInFlightBytesMax: part(64<<20, 16<<20),
 		receiveBufferBytesMax:     part(128<<20, 40<<20),
-		unreadResponseBytesMax:    part(64<<20, 20<<20),
+		responseBufferBytesMax:    part(64<<20, 20<<20),
 		peerSendQueueBytes:        part(64<<20, 16<<20),
 		memtableBytes:             part(64<<20, 8<<20),
 		blockCacheBytes:           part(64<<20, 4<<20),

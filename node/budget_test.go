@@ -24,13 +24,13 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 	for _, size := range []int64{256, 512, 1024, 2047} {
 		b := memoryBudgetFor(size * mib)
 		if b.partitionInFlightBytesMax < appendBytesMax || b.nodeInFlightBytesMax < b.partitionInFlightBytesMax ||
-			b.unreadResponseBytesMax/2 < appendBytesMax || b.peerSendQueueBytes < frame.EnvelopeBytesMax ||
+			b.responseBufferBytesMax/2 < appendBytesMax || b.peerSendQueueBytes < frame.EnvelopeBytesMax ||
 			b.receiveBufferBytesMax/2 < frame.FrameBytesMax() {
 			t.Errorf("memoryBudgetFor(%d MiB) = %+v, want every buffer to fit the largest message", size, b)
 		}
 
 		// The reads of queue workers can use as much memory as the response buffer.
-		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + 2*b.unreadResponseBytesMax +
+		held := b.nodeInFlightBytesMax + 2*b.receiveBufferBytesMax + 2*b.responseBufferBytesMax +
 			2*b.peerSendQueueBytes*5/4 + 4*b.memtableBytes + b.blockCacheBytes + b.sharedEntryCacheBytes
 		if most := int(max(size, 400)) * mib * 7 / 10; held > most {
 			t.Errorf("buffers of memoryBudgetFor(%d MiB) total %d MiB, want at most %d", size, held/mib, most/mib)

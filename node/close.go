@@ -90,7 +90,8 @@ func (n *Node) closeServers() (err error) {
 	if n.grpcServer != nil {
 		n.grpcServer.Close()
 	}
-	if n.grpcServices != nil {
+	if n.broker != nil {
+		n.broker.Close()
 		n.grpcServices.Close()
 	}
 	if n.kafkaServer != nil {

@@ -52,7 +52,7 @@ func (p *httpHandlers) requireNodeStarted(page http.HandlerFunc) http.HandlerFun
 }
 
 func (p *httpHandlers) serveRaftGroupList(w http.ResponseWriter, r *http.Request) {
-	all := p.grpcServices.Replicas(r.Context())
+	all := p.broker.StatusReporter.LocalReplicaStatuses(r.Context())
 	writeTextOrJSON(w, r, &multiraftv1.DescribeGroupResponse{Replicas: all}, func(t io.Writer) {
 		fmt.Fprintln(t, "GROUP\tHOLDS\tROLE\tLEADER\tTERM\tLAST\tCOMMIT\tAPPLIED\tMAILBOX\tQUIET\tLAGGING\tFAILURE")
 		for _, st := range all {
@@ -72,7 +72,7 @@ func (p *httpHandlers) serveRaftGroupDetail(w http.ResponseWriter, r *http.Reque
 		return
 	}
 
-	st := p.grpcServices.Replica(r.Context(), raftcore.GroupID(id))
+	st := p.broker.StatusReporter.LocalReplicaStatus(r.Context(), raftcore.GroupID(id))
 	if st == nil {
 		http.Error(w, fmt.Sprintf("Raft group %d has no replica on node %d", id, p.self.NodeID), http.StatusNotFound)
 		return

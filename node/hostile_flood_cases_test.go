@@ -317,7 +317,7 @@ func floodSlowReaders(l *inProcessCluster, atPeak func()) {
 	defer endMore()
 
 	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool {
-		return l.Nodes[1].grpcServices.HeldBytes() > 24<<20
+		return l.Nodes[1].broker.ResponseBuffer.Usage().ReservedBytes > 24<<20
 	})
 	atPeak()
 
@@ -367,7 +367,7 @@ func floodAppendsWithoutReading(l *inProcessCluster, atPeak func()) {
 	})
 
 	testkit.Eventually(l.t, "the node buffers over 24 MiB for clients", func() bool {
-		return l.Nodes[1].grpcServices.HeldBytes() > 24<<20
+		return l.Nodes[1].broker.ResponseBuffer.Usage().ReservedBytes > 24<<20
 	})
 	atPeak()
 }

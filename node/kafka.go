@@ -9,7 +9,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka"
 )
 
@@ -18,8 +18,8 @@ import (
 const defaultKafkaConnectionsMax = 4096
 
 func (c *Config) validateKafka(reportProblem func(string, ...any)) {
-	if n := len(c.KafkaAddrs); n > api.KafkaAddrsMax {
-		reportProblem("--kafka-addr lists %d addresses: the maximum is %d", n, api.KafkaAddrsMax)
+	if n := len(c.KafkaAddrs); n > broker.KafkaAddrsMax {
+		reportProblem("--kafka-addr lists %d addresses: the maximum is %d", n, broker.KafkaAddrsMax)
 	}
 
 	if n := len(c.AdvertiseKafka); n > 0 && n != len(c.KafkaAddrs) {
@@ -162,7 +162,7 @@ func (n *Node) newKafkaServer() *kafka.Server {
 	}
 
 	return kafka.NewServer(kafka.Config{
-		Broker:                n.grpcServices.Direct(n.memoryBudget.receiveBufferBytesMax),
+		Broker:                n.broker.NewDirect(n.memoryBudget.receiveBufferBytesMax),
 		TLS:                   n.certs.client,
 		AutoCreateTopics:      !n.cfg.KafkaNoAutoCreate,
 		DataDir:               n.cfg.DataDir,

@@ -141,7 +141,7 @@ func (f *nodeMetrics) collectMetrics() []*metric {
 
 	rackCounters := new(broker.RackCounters)
 	if f.actorsStarted.Load() {
-		rackCounters = f.grpcServices.RackCounters()
+		rackCounters = &f.broker.Reader.RackCounters
 	}
 
 	s.addCounterSource(rackCounters)

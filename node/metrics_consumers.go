@@ -1,6 +1,6 @@
 package node
 
-import "github.com/multiraftd/multiraftd/router/api"
+import "github.com/multiraftd/multiraftd/router/broker"
 
 // consumerLagSeriesMax limits the (consumer group, topic) pairs that have lag metrics. The first
 // pairs in name order are exported, so that the set of series is stable. "mrctl consumer describe"
@@ -10,12 +10,12 @@ const consumerLagSeriesMax = 1000
 var consumerLagLabels = []string{"consumer_group", "topic"}
 
 // consumerLagGauge builds a gauge with one series per consumer group and topic.
-func consumerLagGauge(value func(l *api.TopicLag) float64) func(*scrapeSnapshot, emitSeriesFunc) {
+func consumerLagGauge(value func(l *broker.TopicLag) float64) func(*scrapeSnapshot, emitSeriesFunc) {
 	return func(s *scrapeSnapshot, f emitSeriesFunc) {
 		if s.routingTable == nil {
 			return
 		}
-		all, _ := s.nodeMetrics.grpcServices.ConsumerLag()
+		all, _ := s.nodeMetrics.broker.ConsumerGroups.ConsumerLag()
 		for i := range all[:min(len(all), consumerLagSeriesMax)] {
 			f(value(&all[i]), all[i].Group, all[i].Topic)
 		}
@@ -27,7 +27,7 @@ func consumerLagGauge(value func(l *api.TopicLag) float64) func(*scrapeSnapshot,
 //
 //   - The consumer groups that have series beyond the limit consumerLagSeriesMax.
 //   - The unmeasured parameter: the number of consumer groups whose lag has not been measured.
-func countGroupsMissingLagMetrics(all []api.TopicLag, unmeasured int) int {
+func countGroupsMissingLagMetrics(all []broker.TopicLag, unmeasured int) int {
 	last := ""
 	for _, l := range all[min(len(all), consumerLagSeriesMax):] {
 		if l.Group != last {

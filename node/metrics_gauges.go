@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
-	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -55,7 +55,7 @@ type scrapeSnapshot struct {
 	racks                       metadata.RackLayout
 	rackDependentRaftGroupCount int
 	rebalanceStatus             rebalance.Status // zero unless this node leads the metadata Raft group
-	queueReport                 api.QueueReport
+	queueReport                 broker.QueueReport
 
 	mirrorStatus *multiraftv1.ListMirrorsResponse // nil unless this node leads the metadata Raft group
 }
@@ -74,8 +74,8 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 	}
 
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
-	s.mirrorStatus = f.grpcServices.MirrorStatus()
-	s.queueReport = f.grpcServices.QueueReport()
+	s.mirrorStatus = f.broker.Mirrors.LocalStatus()
+	s.queueReport = f.broker.QueueAdmin.LocalReport()
 	s.racks = metadata.NewRackLayout(s.routingTable.Meta.Nodes())
 	if status := f.core.RebalanceStatus(); status != nil {
 		s.rebalanceStatus = *status
@@ -328,7 +328,10 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 	},
 	{"held_for_clients_bytes",
 		"Bytes of records and responses that this node holds in memory while they wait to be sent to clients.",
-		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.nodeMetrics.grpcServices.HeldBytes()) })},
+		nil,
+		nodeGauge(func(s *scrapeSnapshot) float64 {
+			return float64(s.nodeMetrics.broker.ResponseBuffer.Usage().ReservedBytes)
+		})},
 	{"mailbox_messages",
 		"Messages waiting to be processed, summed over the input queues (mailboxes) of all replicas on this node.",
 		nil, nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.mailboxMessageCount) })},
@@ -389,21 +392,21 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 		"Highest lag of the consumer group on any partition of the topic, in records, up to the last stable offset. " +
 			"Reported by the consumer group's coordinator.",
 		consumerLagLabels,
-		consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.Records) }),
+		consumerLagGauge(func(l *broker.TopicLag) float64 { return float64(l.Records) }),
 	},
 	{
 		"consumer_lag_seconds",
 		"Consumer lag in seconds: the age of the oldest record in the topic that the consumer group has not yet " +
 			"committed; 0 if there is no lag below the last stable offset. Updated every 10 s.",
 		consumerLagLabels,
-		consumerLagGauge(func(l *api.TopicLag) float64 { return l.Age.Seconds() }),
+		consumerLagGauge(func(l *broker.TopicLag) float64 { return l.Age.Seconds() }),
 	},
 	{"consumer_lag_with_open_transactions_records",
 		"Total lag in records: like multiraft_consumer_lag_records, but up to the high watermark.",
-		consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return float64(l.TotalRecords) })},
+		consumerLagLabels, consumerLagGauge(func(l *broker.TopicLag) float64 { return float64(l.TotalRecords) })},
 	{"consumer_lag_with_open_transactions_seconds",
 		"Total lag in seconds: like multiraft_consumer_lag_seconds, but up to the high watermark.",
-		consumerLagLabels, consumerLagGauge(func(l *api.TopicLag) float64 { return l.TotalAge.Seconds() })},
+		consumerLagLabels, consumerLagGauge(func(l *broker.TopicLag) float64 { return l.TotalAge.Seconds() })},
 	{
 		"consumer_groups_without_lag",
 		"Consumer groups whose multiraft_consumer_lag_* metrics are missing or incomplete because this node, " +
@@ -411,7 +414,7 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 			"active consumer groups first. It exports at most 1,000 series per lag metric, in name order.",
 		nil,
 		nodeGauge(func(s *scrapeSnapshot) float64 {
-			return float64(countGroupsMissingLagMetrics(s.nodeMetrics.grpcServices.ConsumerLag()))
+			return float64(countGroupsMissingLagMetrics(s.nodeMetrics.broker.ConsumerGroups.ConsumerLag()))
 		}),
 	},
 
@@ -454,12 +457,12 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 }, mirrorGauges, queueGauges)
 
 func inFlightAppends(n *nodeMetrics) int64 {
-	items, _ := n.grpcServices.Admitted()
+	items, _ := n.broker.Admission.InFlight()
 	return items
 }
 
 func inFlightAppendBytes(n *nodeMetrics) int64 {
-	_, bytes := n.grpcServices.Admitted()
+	_, bytes := n.broker.Admission.InFlight()
 	return bytes
 }
 

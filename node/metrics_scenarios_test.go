@@ -547,7 +547,7 @@ func (m *metricsFixture) closeWithStalledDisk() {
 		_, _ = m.client.AppendOnce(ctx, "last", 0, client.Record{Value: []byte("x")})
 	})
 	testkit.Eventually(m.t, "the append is admitted", func() bool {
-		items, _ := m.Nodes[1].grpcServices.Admitted()
+		items, _ := m.Nodes[1].broker.Admission.InFlight()
 		return items > 0 && h.Board.Load().Last > 2
 	})
 

@@ -29,6 +29,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/kafka"
 	"github.com/multiraftd/multiraftd/router/tokens"
@@ -101,6 +102,7 @@ type sharedNodeState struct {
 	passwordVerifier   *access.Passwords
 	auditLog           *auditLog // nil if the audit log is disabled
 	quotas             *access.Quotas
+	broker             *broker.Broker
 	grpcServices       *api.Services
 	schemaRegistry     *registryapi.Service
 	httpAPIOnce        sync.Once
@@ -449,7 +451,7 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 
 	n.core = Assemble(n.self, n.actorDependencies())
 	n.security.initAccessControl()
-	n.grpcServices = api.NewServices(n.grpcServicesConfig())
+	n.startBroker()
 	n.schemaRegistry = registryapi.New(n.schemaRegistryConfig())
 	n.backgroundLoopCtx, n.stopBackgroundLoops = context.WithCancel(context.Background())
 	n.peerFrameLimiter = newInboundFrameLimiter(n.backgroundLoopCtx, n.core, func(id uint64) bool {

@@ -78,7 +78,7 @@ func (f *registryFixture) awaitLeader() (leader raftcore.NodeID) {
 	testkit.Eventually(f.t, "the registry's topic has a leader", func() bool {
 		topic, _ := f.Nodes[1].core.Table().Meta.TopicByName(registry.Topic)
 		group := raftcore.GroupID(topic.GetPartitions()[0].GetGroupId())
-		leader = raftcore.NodeID(f.Nodes[1].grpcServices.Replica(f.t.Context(), group).GetLeader())
+		leader = raftcore.NodeID(f.Nodes[1].broker.StatusReporter.LocalReplicaStatus(f.t.Context(), group).GetLeader())
 		return leader != 0
 	})
 	return leader

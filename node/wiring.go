@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/kafka"
 	"github.com/multiraftd/multiraftd/transport"
@@ -115,39 +116,54 @@ func (h *sharedNodeState) setIdentity(id store.Node) {
 	h.advertisedIdentity = id
 }
 
-func (n *Node) grpcServicesConfig() api.ServicesConfig {
-	return api.ServicesConfig{
-		Core:              n.core,
-		Cluster:           n.self.Cluster,
-		Recovery:          n.self.Recovery,
-		Start:             n.self.Start,
-		InKubernetes:      n.cfg.InKubernetes,
-		BootID:            n.self.BootID,
-		Counters:          &n.counters.router,
-		Logger:            n.cfg.Logger,
-		RecordBytesMax:    n.cfg.RecordBytesMax,
-		BatchBytesMax:     appendBytesMax,
-		ElectionTimeout:   n.cfg.ElectionTimeout,
-		AdmittedBytesMax:  int64(n.memoryBudget.nodeInFlightBytesMax),
-		PartitionBytesMax: int64(n.memoryBudget.partitionInFlightBytesMax),
-		OutflowBytesMax:   n.memoryBudget.unreadResponseBytesMax,
-		Failed:            n.done,
-		Space:             &n.diskSpace,
-		TLS:               n.certs.client,
-		KafkaAddrs:        n.cfg.AdvertiseKafka,
-		KafkaOpen:         n.isKafkaReady,
-		RegistryNotes:     func() []*multiraftv1.HealthReason { return n.schemaRegistry.HealthNotes() },
-		RegistryOwnsTopic: func(id uint64) bool { return n.schemaRegistry.OwnsTopic(id) },
-		LagInterval:       n.cfg.LagInterval,
-		Gate:              n.authorizer,
-		Passwords:         n.passwordVerifier,
-		Quotas:            n.quotas,
-		Proven:            n.certProvesNodeID,
-		TakesPlaintext:    n.cfg.TLSOptional,
-		Login:             n.cfg.basicAuthHeader(),
-		Tracing:           api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
-		Dial:              n.cfg.Dial,
-	}
+// startBroker constructs the broker, and its gRPC adapter. The Kafka adapter starts later.
+func (n *Node) startBroker() {
+	forwarder := api.NewForwarder(api.Config{
+		Core:      n.core,
+		Cluster:   n.self.Cluster,
+		Recovery:  n.self.Recovery,
+		Start:     n.self.Start,
+		BootID:    n.self.BootID,
+		Counters:  &n.counters.router,
+		Logger:    n.cfg.Logger,
+		Gate:      n.authorizer,
+		Passwords: n.passwordVerifier,
+		Tracing:   api.TracingConfig{Tracer: n.tracer, Headers: n.tracer.Samples(), Traces: n.tracer},
+		Login:     n.cfg.basicAuthHeader(),
+		TLS:       n.certs.client,
+		Proven:    n.certProvesNodeID,
+		Dial:      n.cfg.Dial,
+	})
+
+	n.broker = broker.New(broker.Config{
+		Backend:                   n.core,
+		RemoteCaller:              forwarder,
+		Counters:                  &n.counters.router,
+		AccessGate:                n.authorizer,
+		Quotas:                    n.quotas,
+		DiskSpace:                 &n.diskSpace,
+		ReplicasFailed:            n.done,
+		Tracer:                    n.tracer,
+		TraceFromRecordHeaders:    n.tracer.Samples(),
+		ClusterID:                 n.self.Cluster,
+		DisasterRecoveryNumber:    n.self.Recovery,
+		NodeStartNumber:           n.self.Start,
+		InKubernetes:              n.cfg.InKubernetes,
+		AcceptsPlaintext:          n.cfg.TLSOptional,
+		HasNodeCert:               n.certProvesNodeID,
+		KafkaAddrs:                n.cfg.AdvertiseKafka,
+		KafkaListenerOpen:         n.isKafkaReady,
+		RegistryNotes:             func() []*multiraftv1.HealthReason { return n.schemaRegistry.HealthNotes() },
+		RegistryOwnsTopic:         func(id uint64) bool { return n.schemaRegistry.OwnsTopic(id) },
+		RecordBytesMax:            n.cfg.RecordBytesMax,
+		BatchBytesMax:             appendBytesMax,
+		NodeInFlightBytesMax:      int64(n.memoryBudget.nodeInFlightBytesMax),
+		PartitionInFlightBytesMax: int64(n.memoryBudget.partitionInFlightBytesMax),
+		ResponseBufferBytesMax:    n.memoryBudget.responseBufferBytesMax,
+		ElectionTimeout:           n.cfg.ElectionTimeout,
+		LagMeasurementInterval:    n.cfg.LagInterval,
+	})
+	n.grpcServices = api.NewAdapter(n.broker, forwarder)
 }
 
 func (n *Node) grpcServerConfig() api.ServerConfig {

@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 released programs call the deprecated methods
+
 package router_test
 
 import (

@@ -48,7 +48,7 @@ type nodeConn struct {
 
 var errConnsClosed = errors.New("cannot call another node: this node is shutting down and has closed its connections")
 
-func newConnPool(cfg *ServicesConfig) *connPool {
+func newConnPool(cfg *Config) *connPool {
 	c := &connPool{byNode: map[raftcore.NodeID]nodeConn{}, tlsFiles: cfg.TLS, dial: cfg.Dial, hasNodeCert: cfg.Proven}
 	if c.dial == nil {
 		c.dial = dial.TCP
@@ -125,7 +125,7 @@ func (c *connPool) dialOptions() []grpc.DialOption {
 }
 
 // connect returns an established connection to node n. If it fails, no request has been sent.
-func (r *forwarder) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
+func (r *Forwarder) connect(ctx context.Context, n raftcore.NodeID) (*grpc.ClientConn, error) {
 	rec, ok := r.cfg.Core.Table().Meta.Node(n)
 	if !ok {
 		return nil, rpcErrorf(reason.NoLeader, "the address of node %d is not known yet", n)

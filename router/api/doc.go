@@ -5,12 +5,11 @@
 //	Server           listens on a client address and enforces the limits of package guard
 //	Services         implements the services of package multiraft.v1
 //	authInterceptor  authenticates each call and checks its ACLs (serve_auth.go)
-//	forwarder        forwards calls to other nodes, for the broker and for Append and Read streams
+//	Forwarder        forwards calls to other nodes, for the broker and for Append and Read streams
 //	Peers            handles the Raft RPCs that the transport receives from other nodes
 //
-// [Services] creates and closes the node's broker, because programs that assemble a node with
-// package router construct only Services. The Kafka protocol server gets the same broker from
-// [Services.Direct].
+// A node constructs the broker with a [Forwarder], and passes both to [NewAdapter]. [NewServices]
+// does all that for programs that assemble a node with package router.
 //
 // # Cluster identity
 //
@@ -20,7 +19,7 @@
 //
 // # Goroutines
 //
-//   - NewServices starts the broker's goroutines, which run until Close.
+//   - Only NewServices starts the broker's goroutines, which then run until Close.
 //   - Server.Start accepts connections until Close. gRPC adds goroutines per connection and call.
 //   - An Append call has a reader goroutine, which exits shortly after the handler returns. It also
 //     has a sender and a receiver per node that it forwards to, which exit before the handler

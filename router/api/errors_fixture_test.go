@@ -36,7 +36,7 @@ func newErrorFixture(t *testing.T) *rpcErrorFixture {
 	r := &rpcErrorFixture{testNode: n, ctx: testkit.Context(t)}
 	r.topicID = n.createTopic(r.ctx, "t", 1, 1)
 	n.appendValues(r.ctx, r.topicID, 0, "v")
-	r.closedServices = NewServices(*n.services.cfg)
+	r.closedServices = NewServices(n.servicesConfig)
 	r.closedServices.Close()
 	return r
 }

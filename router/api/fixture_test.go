@@ -52,6 +52,7 @@ type testNode struct {
 	peerLink         *transport.InprocEndpoint
 	interceptingCore *interceptingCore
 	services         *Services
+	servicesConfig   ServicesConfig
 	server           *Server
 	addr             string
 	routerCounters   dispatch.Counters
@@ -263,7 +264,7 @@ func (c *testCluster) startNode(
 	to.core.Store(n.core)
 	n.peerLink.SetSnapshotReceiver(SnapshotChunkReceiver{n.core})
 	n.interceptingCore = &interceptingCore{Core: n.core}
-	n.services = NewServices(ServicesConfig{
+	n.servicesConfig = ServicesConfig{
 		Core:            n.interceptingCore,
 		Cluster:         "test",
 		Start:           1,
@@ -278,7 +279,8 @@ func (c *testCluster) startNode(
 			Meta:   func() *metadata.State { return n.core.Table().Meta },
 			Admins: []string{"User:root"},
 		}),
-	})
+	}
+	n.services = NewServices(n.servicesConfig)
 
 	n.server = NewServer(lis, ServerConfig{}, n.services)
 	n.server.Start()

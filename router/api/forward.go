@@ -24,12 +24,16 @@ const (
 	noForwardKey = "multiraft-no-forward"
 )
 
-// forwarder forwards gRPC calls to the client listeners of other nodes. It implements
+// Forwarder forwards gRPC calls to the client listeners of other nodes. It implements
 // [broker.RemoteCaller].
-type forwarder struct {
-	cfg   *ServicesConfig
+type Forwarder struct {
+	cfg   *Config
 	conns *connPool
 }
+
+// NewForwarder returns the Forwarder for a broker and for NewAdapter. The Logger, Gate and Passwords of
+// cfg are required.
+func NewForwarder(cfg Config) *Forwarder { return &Forwarder{cfg: &cfg, conns: newConnPool(&cfg)} }
 
 // methodByRequestType maps each request message to the full name of the RPC that takes it. No two
 // RPCs share a request message, which buf lint enforces.
@@ -42,7 +46,7 @@ var methodByRequestType = func() map[protoreflect.FullName]string {
 }()
 
 // Call implements broker.RemoteCaller.
-func (r *forwarder) Call(
+func (r *Forwarder) Call(
 	ctx context.Context,
 	n raftcore.NodeID,
 	o broker.RequestOrigin,
@@ -56,7 +60,7 @@ func (r *forwarder) Call(
 }
 
 // LastConnectFailed implements broker.RemoteCaller.
-func (r *forwarder) LastConnectFailed(n raftcore.NodeID) bool { return r.conns.isUnreachable(n) }
+func (r *Forwarder) LastConnectFailed(n raftcore.NodeID) bool { return r.conns.isUnreachable(n) }
 
 // withRequestOrigin copies a gRPC call's forwarding metadata into the context, for the broker to
 // read: how often the call has been forwarded, and whether forwarding is forbidden.
@@ -90,7 +94,7 @@ func requestOriginOf(ctx context.Context) broker.RequestOrigin {
 // outgoingContext returns the context for forwarding a call to another node. It always includes
 // this node's cluster ID, because a node of another cluster may have taken over the destination
 // address.
-func (r *forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin) context.Context {
+func (r *Forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin) context.Context {
 	md := metadata.Pairs(hopCountKey, strconv.Itoa(o.ForwardedHops+1), clusterIDMetadataKey, r.cfg.Cluster)
 	// Forward the original client's identity. If the caller is a node, no identity is needed,
 	// because nodes have every permission.
@@ -110,7 +114,7 @@ func (r *forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 }
 
 // callNode connects to node n and runs call. Any error that it returns is an *rpcError.
-func (r *forwarder) callNode(
+func (r *Forwarder) callNode(
 	ctx context.Context,
 	o broker.RequestOrigin,
 	n raftcore.NodeID,

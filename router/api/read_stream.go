@@ -61,7 +61,7 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 type readSink struct {
 	*flow.BufferReservation
 	ctx          context.Context // the call's context, which identifies its connection
-	forwarder    *forwarder
+	forwarder    *Forwarder
 	grpcStream   readServerStream
 	lastResponse *multiraftv1.ReadResponse // the last response sent, without its batches
 	// unreadResponseBytes is the response buffer space reserved for the last response sent.

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/consumergroups"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
+	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/internal/transactions"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -49,6 +50,12 @@ type (
 	StatusReporter = inspect.StatusReporter
 	// Survey is the result of a status query to all nodes.
 	Survey = inspect.Survey
+	// TopicLag is the lag of a consumer group in one topic.
+	TopicLag = lag.TopicLag
+	// QueueReport holds the state and the health of the queue partitions that a node leads.
+	QueueReport = health.QueueReport
+	// QueuePartition is one partition of a QueueReport.
+	QueuePartition = health.QueuePartition
 	// Backend is the part of dispatch.Core that the broker uses.
 	Backend = request.Backend
 	// Config holds the dependencies and settings of a [Broker].

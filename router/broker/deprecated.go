@@ -36,3 +36,18 @@ func (d *Direct) Await(ctx context.Context, offsets []Awaited) {
 	case <-d.Stopping():
 	}
 }
+
+// Bounds is like Offsets, but returns only the log start offset and the high watermark.
+//
+// Deprecated: Use Offsets.
+func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err error) {
+	o, err := l.Offsets(ctx)
+	return o.LogStart, o.HighWatermark, err
+}
+
+// Append is AppendWithOptions without options.
+//
+// Deprecated: Use AppendWithOptions.
+func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
+	return l.AppendWithOptions(ctx, batch, AppendOptions{})
+}

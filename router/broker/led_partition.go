@@ -233,12 +233,6 @@ func (l *Led) Offsets(ctx context.Context) (Offsets, error) {
 	return Offsets{b.LogStart, b.LastStableOffset, b.HighWatermark}, request.ClientError(l.reader.deps.Backend, err)
 }
 
-// Bounds is like Offsets, but returns only the log start offset and the high watermark.
-func (l *Led) Bounds(ctx context.Context) (start, high raftcore.Offset, err error) {
-	o, err := l.Offsets(ctx)
-	return o.LogStart, o.HighWatermark, err
-}
-
 // newCursor returns a cursor for reading the partition. It fails until the leader has applied an
 // entry from its own term, because only then has it applied all entries of earlier terms.
 func (l *Led) newCursor(ctx context.Context) (*readCursor, error) {

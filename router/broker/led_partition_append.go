@@ -32,14 +32,9 @@ type AppendOptions struct {
 	Transaction *transaction.Writer
 }
 
-// Append submits a batch and does not wait for its commit. It blocks only while the node is
+// AppendWithOptions submits a batch and does not wait for its commit. It blocks only while the node is
 // overloaded. Appends to one partition are stored in call order. The caller must not use batch
 // afterward.
-func (l *Led) Append(ctx context.Context, batch []byte) (*Appending, error) {
-	return l.AppendWithOptions(ctx, batch, AppendOptions{})
-}
-
-// AppendWithOptions is like Append, with options.
 func (l *Led) AppendWithOptions(ctx context.Context, batch []byte, opts AppendOptions) (*Appending, error) {
 	g := l.appender.newAppendGroup(time.Time{})
 	a, err := g.Append(ctx, l, batch, opts)

@@ -23,25 +23,6 @@ func (d *Direct) TopicProperties(c *metav1.TopicConfig, replicas uint32) setting
 	return topicValidationProperties(d.deps, c, replicas)
 }
 
-// CreateTopic creates a topic and waits until its partitions have leaders or ctx is about to
-// expire. config holds the retention limits, and settings holds the Kafka topic configs.
-func (d *Direct) CreateTopic(
-	ctx context.Context,
-	name string,
-	partitions, replicas uint32,
-	config *metav1.TopicConfig,
-	settings []*metav1.TopicSetting,
-) error {
-	_, err := d.CreateTopicFromSpec(ctx, TopicSpec{
-		Name:              name,
-		Partitions:        partitions,
-		ReplicationFactor: replicas,
-		Retention:         config,
-		Settings:          settings,
-	})
-	return err
-}
-
 // TopicSpec describes a topic to create.
 type TopicSpec struct {
 	Name                          string
@@ -156,14 +137,9 @@ func (d *Direct) DeleteTopic(ctx context.Context, topicID uint64) error {
 	return nil
 }
 
-// AddPartitions increases a topic's partition count and waits until the new partitions have leaders
-// or ctx is about to expire. It fails with reason.InvalidArgument if the topic already has that many
-// partitions.
-func (d *Direct) AddPartitions(ctx context.Context, t *metav1.Topic, partitions uint32) error {
-	return d.AddAssignedPartitions(ctx, t, partitions, nil)
-}
-
-// AddAssignedPartitions is like AddPartitions, but places the new partitions on the given nodes.
+// AddAssignedPartitions increases a topic's partition count and waits until the new partitions have
+// leaders or ctx is about to expire. It fails with reason.InvalidArgument if the topic already has
+// that many partitions. all, if not nil, lists the nodes of the new partitions.
 func (d *Direct) AddAssignedPartitions(ctx context.Context, t *metav1.Topic, partitions uint32, all Assignments) error {
 	resp, err := d.admin.Topics.AddPartitions(ctx, &multiraftv1.AddPartitionsRequest{
 		Topic:       &multiraftv1.AddPartitionsRequest_TopicId{TopicId: t.GetTopicId()},

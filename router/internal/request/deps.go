@@ -37,8 +37,8 @@ type Backend interface {
 	Raise(raftcore.Version)
 }
 
-// Config holds the dependencies and settings of a broker. See router.ServicesConfig for the
-// documentation of most fields.
+// Config holds the dependencies and settings of a broker. router.ServicesConfig documents
+// most fields, under their released names.
 type Config struct {
 	Backend        Backend
 	RemoteCaller   RemoteCaller // sends requests to other nodes
