@@ -90,9 +90,8 @@ func (n *Node) closeServers() (err error) {
 	if n.grpcServer != nil {
 		n.grpcServer.Close()
 	}
-	if n.broker != nil {
-		n.broker.Close()
-		n.grpcServices.Close()
+	if n.grpcServices != nil {
+		n.grpcServices.Close() // also closes the broker
 	}
 	if n.kafkaServer != nil {
 		n.kafkaServer.Close()

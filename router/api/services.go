@@ -54,9 +54,7 @@ type serviceDeps struct {
 	cfg       *Config
 	broker    *broker.Broker
 	forwarder *Forwarder
-	// ownsBroker is set by NewServices, whose callers have no other way to close the broker.
-	ownsBroker bool
-	closeOnce  sync.Once
+	closeOnce sync.Once
 }
 
 // callBroker runs a broker operation for a unary call and converts its error to a gRPC status.
@@ -79,21 +77,18 @@ type unimplementedServers struct {
 	multiraftv1.UnimplementedQueueServiceServer
 }
 
-// NewAdapter returns the services for a broker whose RemoteCaller is f. The caller must close the
-// broker, and then the services.
+// NewAdapter returns the services for a broker whose RemoteCaller is f. Closing them also closes the
+// broker.
 func NewAdapter(b *broker.Broker, f *Forwarder) *Services {
 	s := &serviceDeps{cfg: f.cfg, broker: b, forwarder: f}
 	return &Services{serviceDeps: s, logService: &logService{serviceDeps: s}}
 }
 
-// Close closes the connections to other nodes. For services from NewServices, it first rejects new
-// calls and waits briefly for the calls in flight. Calls that remain fail with OUTCOME_UNKNOWN.
-// Close is idempotent.
+// Close rejects new calls, waits briefly for the calls in flight, and then closes the connections to
+// other nodes. Calls that remain fail with OUTCOME_UNKNOWN. Close is idempotent.
 func (s *serviceDeps) Close() {
 	s.closeOnce.Do(func() {
-		if s.ownsBroker {
-			s.broker.Close()
-		}
+		s.broker.Close() // the calls in flight still need the connections
 		s.forwarder.conns.close()
 	})
 }

@@ -139,7 +139,5 @@ func NewServices(cfg ServicesConfig) *Services {
 		LagMeasurementInterval:    cfg.LagInterval,
 	})
 
-	s := NewAdapter(b, forwarder)
-	s.ownsBroker = true
-	return s
+	return NewAdapter(b, forwarder)
 }
