@@ -29,7 +29,7 @@ func TestConsumerResetMovesOffsets(t *testing.T) {
 			{"--to 4 --partition 1 --dry-run", "t 1 5 4", ""},
 			{"--to 4 --partition 1", "t 1 5 4", ""},
 			{"--to 2", "t 0 0 0 t 1 4 3", "t/0: offset 2 is out of range (log start 0, log end 0); using offset 0"},
-			{"--to @" + now.Add(time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 3 5", ""},
+			{"--to @" + now.Add(time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 3 5", "is in the future"},
 			{"--to @" + now.Add(-time.Hour).Format(time.RFC3339), "t 0 0 0 t 1 5 3", ""},
 			{"--to +1 --partition 1", "t 1 3 4", ""},
 			{"--to +0 --partition 1", "t 1 4 4", ""},
@@ -108,7 +108,7 @@ func TestConsumerResetValidatesFlags(t *testing.T) {
 		"g --topic t --to soon":                 `invalid --to value "soon"`,
 		"g --topic t --to +9223372036854775808": "the number is too large",
 		"g --topic t --to +1.5":                 "write +100 or -100",
-		"g --topic t --to @noon":                `invalid time "@noon"`,
+		"g --topic t --to @noon":                `invalid time "noon"`,
 		"g --topic t --to end --partition -1":   "--partition -1 is not a valid",
 	} {
 		r := c.run(nil, append([]string{"consumer", "reset"}, strings.Fields(args)...)...)

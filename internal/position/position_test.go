@@ -22,7 +22,7 @@ func TestParse(t *testing.T) {
 		{"+5", nil, Position{Signed, 5}},
 		{"-100", nil, Position{Signed, -100}},
 		{"15m", nil, ago(15 * time.Minute)},
-		{"@-1d", nil, ago(24 * time.Hour)},
+		{"@1d", nil, ago(24 * time.Hour)},
 		{"@2026-01-31T12:00:00Z", east, ago(0)},
 		{"2026-01-31 12:00", time.UTC, ago(0)},
 		{"2026-01-31 12:00", east, ago(time.Hour)},

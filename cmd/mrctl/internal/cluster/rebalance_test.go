@@ -29,9 +29,9 @@ func TestRebalanceTextTruncatesLongLists(t *testing.T) {
 	var out strings.Builder
 	newRebalanceStatus(resp).writeText(&out)
 	for _, want := range []string{
-		"Planned moves:\t5000 (7000.0 MB)\n",
+		"Planned moves:\t5000 (6.5 GiB)\n",
 		" p/19 and 1980 more\n",
-		"t\t19\t1\t4\t1.4 MB\treplica_count\tplanned\nand 4980 more planned\n",
+		"t\t19\t1\t4\t1.3 MiB\treplica_count\tplanned\nand 4980 more planned\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("writeText() output lacks %q:\n%s", want, &out)
