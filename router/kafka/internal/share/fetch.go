@@ -20,6 +20,8 @@ const (
 	responseCopies = 2
 	// recordLimitMode is the ShareAcquireMode of a client that needs MaxRecords to be strict.
 	recordLimitMode = 1
+	// renewingWaitMax bounds how long an empty fetch delays the consumer's next renewal.
+	renewingWaitMax = 100 * time.Millisecond
 )
 
 // StartFetch starts a ShareFetch request without blocking. The returned function waits for records
@@ -160,6 +162,13 @@ func (r *sessionRequest) fetch(ctx context.Context, req *kmsg.ShareFetchRequest)
 		ReleaseMemory: func() { r.conn.ShrinkResponse(0) },
 	}
 
+	if r.conn.FetchesFromAllNodes() && r.session.guard.isRenewing(time.Now(), r.lockDuration()) {
+		select {
+		case <-time.After(min(request.Wait, renewingWaitMax)):
+		case <-ctx.Done():
+		}
+		return nil
+	}
 	if r.conn.FetchesFromAllNodes() && !request.PollsOneNode && r.hasPartitionsElsewhere(partitions) {
 		return r.fetchInTurn(ctx, request)
 	}

@@ -36,6 +36,7 @@ type prefetchGuard struct {
 	// extension grows with each missed invitation, so that a distant consumer does not starve.
 	extension time.Duration
 	isQuick   bool
+	renewedAt time.Time // zero unless the last acknowledgements included a renewal
 }
 
 // begin registers a fetch, and returns the partitions that may deliver to it without a turn. A consumer
@@ -51,7 +52,10 @@ func (g *prefetchGuard) begin(now time.Time, quickMax time.Duration) (invited []
 	switch window := firstInvitation + g.extension; {
 	case g.invitedAt.IsZero():
 	case now.Sub(g.invitedAt) <= window:
-		invited, g.extension = append(invited, g.invitedTo), 0
+		invited, g.extension = append(invited, g.invitedTo), g.extension/2
+		if !g.isQuick {
+			g.extension = 0
+		}
 	default:
 		g.extension += window / 2
 	}
@@ -70,6 +74,24 @@ func (g *prefetchGuard) deliver(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.deliveredAt = now
+}
+
+func (g *prefetchGuard) acknowledge(now time.Time, hasRenewal bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.renewedAt = time.Time{}
+	if hasRenewal {
+		g.renewedAt = now
+	}
+}
+
+// isRenewing reports whether the consumer still holds a renewed lock. Java's consumer keeps fetching
+// then, but only buffers the records.
+func (g *prefetchGuard) isRenewing(now time.Time, lock time.Duration) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.renewedAt.IsZero() && now.Sub(g.renewedAt) < lock
 }
 
 // turnDelay returns the time until the turn of a node, which is one of count. The first node changes
@@ -95,13 +117,16 @@ func (r *sessionRequest) hasPartitionsElsewhere(partitions []broker.SharePartiti
 	return total > len(partitions)
 }
 
+func (r *sessionRequest) lockDuration() time.Duration {
+	return time.Duration(r.groupConfig(r.session.group).LockMillis) * time.Millisecond
+}
+
 // fetchInTurn is Queues.Fetch under the session's prefetchGuard.
 func (r *sessionRequest) fetchInTurn(
 	ctx context.Context, request broker.ShareFetchRequest,
 ) (fetched []broker.ShareFetched) {
 	nodes := r.broker.Table().Meta.Nodes()
-	lock := time.Duration(r.groupConfig(request.Group).LockMillis) * time.Millisecond
-	invited, isQuick := r.session.guard.begin(time.Now(), lock/time.Duration(2*len(nodes)))
+	invited, isQuick := r.session.guard.begin(time.Now(), r.lockDuration()/time.Duration(2*len(nodes)))
 
 	if len(invited) > 0 && slices.Contains(request.Partitions, invited[0]) {
 		immediate := request

@@ -73,3 +73,18 @@ func TestPrefetchGuard(t *testing.T) {
 		}
 	}
 }
+
+func TestPrefetchGuardKnowsRenewingConsumer(t *testing.T) {
+	var g prefetchGuard
+	now := time.Now()
+
+	g.acknowledge(now, true)
+	if !g.isRenewing(now.Add(time.Second), time.Minute) || g.isRenewing(now.Add(time.Minute), time.Minute) {
+		t.Error("isRenewing() must be true for exactly one lock after a renewal")
+	}
+
+	g.acknowledge(now, false)
+	if g.isRenewing(now, time.Minute) {
+		t.Error("isRenewing() = true after the final acknowledgement")
+	}
+}

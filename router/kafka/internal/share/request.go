@@ -147,6 +147,7 @@ func (r *sessionRequest) proposeAcknowledgements(ctx context.Context, epoch int3
 			continue
 		}
 
+		r.session.guard.acknowledge(time.Now(), allowsRenewal)
 		result.awaitCommit = r.broker.Queues().StartAcknowledge(r.session.group, r.session.owner, partition, acks)
 	}
 
