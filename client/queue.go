@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -135,6 +136,7 @@ func (q Queues) RetryDead(ctx context.Context, req *multiraftv1.RetryDeadRecords
 
 // Redrive appends the dead letters of a queue to their original topics, and returns the totals, also
 // after an error. A later call skips these letters, but a failure during a call can append some twice.
+// MayRepeat in the totals bounds their number.
 //
 // Every reader of a topic gets the new records. Without force, Redrive fails with [InvalidArgument] if
 // that includes another queue.
@@ -143,8 +145,15 @@ func (q Queues) Redrive(
 ) (*multiraftv1.RedriveDeadLettersResponse, error) {
 	return queuecontrol.RedriveAll(queue, force,
 		func(req *multiraftv1.RedriveDeadLettersRequest) (*multiraftv1.RedriveDeadLettersResponse, error) {
-			return callQueueService(ctx, q, "redrive the dead letters of queue "+queue,
+			callCtx, cancel := context.WithTimeout(ctx, queuecontrol.RedriveStallMax)
+			defer cancel()
+
+			resp, err := callQueueService(callCtx, q, "redrive the dead letters of queue "+queue,
 				multiraftv1.QueueServiceClient.RedriveDeadLetters, req)
+			if errors.Is(err, OutcomeUnknown) && callCtx.Err() == nil {
+				return nil, queuecontrol.ErrResponseLost
+			}
+			return resp, err
 		})
 }
 
@@ -183,7 +192,8 @@ func callQueueService[Req, Resp any](
 		timeout += time.Duration(receive.GetWaitMs()) * time.Millisecond
 	}
 
-	if _, ok := any(req).(*multiraftv1.RedriveDeadLettersRequest); ok {
+	_, isRedrive := any(req).(*multiraftv1.RedriveDeadLettersRequest)
+	if isRedrive {
 		timeout *= 4 // the node makes several calls
 	}
 
@@ -191,7 +201,7 @@ func callQueueService[Req, Resp any](
 	err = q.rpc.callWithRetries(ctx, unaryRequest{
 		operationName:   op,
 		attemptTimeout:  timeout,
-		atMostOnce:      isReset && reset.GetTimeMs() == -1,
+		atMostOnce:      isRedrive || isReset && reset.GetTimeMs() == -1,
 		changesState:    true,
 		waitsForCluster: q.waitsForCluster,
 		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {

@@ -6,11 +6,13 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -89,6 +91,39 @@ func TestQueueRedrivesEachDeadLetterOnce(t *testing.T) {
 		must(t, errors.Join(err, resp.Body.Close()))
 		if !strings.Contains(string(body), `"redriven":1,`) || q.state().GetHighWatermark() != 2*jobs+1 {
 			t.Errorf("POST redrive = %s and left %v, want one more job", body, q.state())
+		}
+	})
+}
+
+func TestQueueRedriveRepeatsNothingAcrossPlannedStops(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		const jobs = 1500
+
+		cluster, q := startJobCluster(t, 3)
+		q.create(1, 3)
+		q.createReplicatedDeadLetterTopic(3)
+		q.configureMissingDeadLetterTopic()
+
+		for node := range 3 {
+			q.produce(jobs)
+			q.rejectAll(jobs)
+
+			var stop sync.WaitGroup
+			stop.Go(func() {
+				firstCopies := &multiraftv1.ReceiveRequest{Group: "q", Peek: true, WaitMs: 60_000}
+				if _, err := q.Queues().Receive(q.ctx, firstCopies); err != nil {
+					t.Error(err)
+				}
+				cluster.Stop(raftcore.NodeID(node + 1))
+			})
+			total, err := q.Queues().Redrive(q.ctx, "q", false)
+			stop.Wait()
+			cluster.Start(raftcore.NodeID(node + 1))
+
+			if got := q.state().GetWaiting(); err != nil || got != jobs || total.GetRedriven() != jobs {
+				t.Fatalf("Redrive() while %d stops = %v, %v with %d copies, want %d", node+1, total, err, got, jobs)
+			}
+			must(t, q.Queues().Reset(q.ctx, &multiraftv1.ResetQueueRequest{Group: "q", Topic: "jobs", TimeMs: -1}))
 		}
 	})
 }

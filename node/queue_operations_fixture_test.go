@@ -161,11 +161,13 @@ func (q *jobQueue) purgeTopic(name string) {
 	must(q, err)
 }
 
-func (q *jobQueue) createDeadLetterTopic() {
+func (q *jobQueue) createDeadLetterTopic() { q.createReplicatedDeadLetterTopic(1) }
+
+func (q *jobQueue) createReplicatedDeadLetterTopic(replicas uint32) {
 	q.Helper()
 	settings := map[string]string{"errors.deadletterqueue.group.enable": "true"}
 	_, _, err := q.CreateTopicOf(q.ctx, [client.RequestIDBytes]byte{1},
-		client.NewTopic{Name: "dead", Partitions: 1, Replicas: 1, Settings: settings})
+		client.NewTopic{Name: "dead", Partitions: 1, Replicas: replicas, Settings: settings})
 	must(q, err)
 }
 

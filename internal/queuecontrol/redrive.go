@@ -1,6 +1,8 @@
 package queuecontrol
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -11,11 +13,14 @@ import (
 const (
 	// RedriveRecordsMax is the number of dead letters that one call can examine.
 	RedriveRecordsMax = 1000
-	// redriveStallMax exceeds the duration of the locks that a failed node leaves.
-	redriveStallMax = 45 * time.Second
+	// RedriveStallMax exceeds the duration of the locks that a failed node leaves.
+	RedriveStallMax = 45 * time.Second
 
 	trackingPrefix = "__redrive."
 )
+
+// ErrResponseLost tells RedriveAll that a call may have appended letters.
+var ErrResponseLost = errors.New("the response was lost")
 
 // RedriveCounts is the JSON form of a redrive's result.
 type RedriveCounts struct {
@@ -24,11 +29,14 @@ type RedriveCounts struct {
 	Failed    int64 `json:"failed"`
 	Remaining int64 `json:"remaining"`
 	InPlace   int64 `json:"in_place"`
+	MayRepeat int64 `json:"may_repeat"`
 }
 
 // NewRedriveCounts converts a response.
 func NewRedriveCounts(r *multiraftv1.RedriveDeadLettersResponse) RedriveCounts {
-	return RedriveCounts{r.GetRedriven(), r.GetSkipped(), r.GetFailed(), r.GetRemaining(), r.GetInPlace()}
+	return RedriveCounts{
+		r.GetRedriven(), r.GetSkipped(), r.GetFailed(), r.GetRemaining(), r.GetInPlace(), r.GetMayRepeat(),
+	}
 }
 
 // TrackingQueue returns the name of the queue that stores the progress in one dead-letter topic.
@@ -52,8 +60,12 @@ func RedriveAll(
 	req := &multiraftv1.RedriveDeadLettersRequest{Group: queue, Force: force, RetryFailed: true}
 	left := int64(-1)
 
-	for progressAt := time.Now(); time.Since(progressAt) < redriveStallMax; {
+	for progressAt := time.Now(); time.Since(progressAt) < RedriveStallMax; {
 		resp, err := call(req)
+		if errors.Is(err, ErrResponseLost) {
+			total.MayRepeat += int64(cmp.Or(req.GetMaxRecords(), RedriveRecordsMax))
+			continue
+		}
 		if err != nil {
 			return total, err
 		}
@@ -61,6 +73,7 @@ func RedriveAll(
 		total.Redriven += resp.GetRedriven()
 		total.Skipped += resp.GetSkipped()
 		total.Failed += resp.GetFailed()
+		total.MayRepeat += resp.GetMayRepeat()
 		total.Remaining = resp.GetRemaining()
 
 		req.RetryFailed = false
@@ -80,6 +93,6 @@ func RedriveAll(
 		}
 	}
 
-	return total, fmt.Errorf("%d dead letters were not available for %v; see mrctl cluster health", left,
-		redriveStallMax)
+	return total, fmt.Errorf("the redrive made no progress for %v; see mrctl cluster health, and then repeat it",
+		RedriveStallMax)
 }

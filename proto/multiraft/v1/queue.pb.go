@@ -1871,6 +1871,8 @@ type RedriveDeadLettersResponse struct {
 	InPlace int64 `protobuf:"varint,5,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`
 	// Name of the queue that stores the progress.
 	TrackingQueue string `protobuf:"bytes,6,opt,name=tracking_queue,json=trackingQueue,proto3" json:"tracking_queue,omitempty"`
+	// Dead letters that a failure may cause to be appended twice.
+	MayRepeat     int64 `protobuf:"varint,7,opt,name=may_repeat,json=mayRepeat,proto3" json:"may_repeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1945,6 +1947,13 @@ func (x *RedriveDeadLettersResponse) GetTrackingQueue() string {
 		return x.TrackingQueue
 	}
 	return ""
+}
+
+func (x *RedriveDeadLettersResponse) GetMayRepeat() int64 {
+	if x != nil {
+		return x.MayRepeat
+	}
+	return 0
 }
 
 // ReceiveRequest asks for records of any partition of a queue.
@@ -2480,14 +2489,16 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\vmax_records\x18\x02 \x01(\rR\n" +
 	"maxRecords\x12\x14\n" +
 	"\x05force\x18\x03 \x01(\bR\x05force\x12!\n" +
-	"\fretry_failed\x18\x04 \x01(\bR\vretryFailed\"\xca\x01\n" +
+	"\fretry_failed\x18\x04 \x01(\bR\vretryFailed\"\xe9\x01\n" +
 	"\x1aRedriveDeadLettersResponse\x12\x1a\n" +
 	"\bredriven\x18\x01 \x01(\x03R\bredriven\x12\x18\n" +
 	"\askipped\x18\x02 \x01(\x03R\askipped\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x03R\x06failed\x12\x1c\n" +
 	"\tremaining\x18\x04 \x01(\x03R\tremaining\x12\x19\n" +
 	"\bin_place\x18\x05 \x01(\x03R\ainPlace\x12%\n" +
-	"\x0etracking_queue\x18\x06 \x01(\tR\rtrackingQueue\"\xb2\x01\n" +
+	"\x0etracking_queue\x18\x06 \x01(\tR\rtrackingQueue\x12\x1d\n" +
+	"\n" +
+	"may_repeat\x18\a \x01(\x03R\tmayRepeat\"\xb2\x01\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1f\n" +
 	"\vmax_records\x18\x02 \x01(\rR\n" +

@@ -74,7 +74,12 @@ func (s *Service) Acknowledge(
 		return nil, err
 	}
 	defer s.deps.CallTracker.EndCall()
+	return s.acknowledge(ctx, req)
+}
 
+func (s *Service) acknowledge(
+	ctx context.Context, req *multiraftv1.AcknowledgeRequest,
+) (*multiraftv1.AcknowledgeResponse, error) {
 	if err := s.validateAcknowledge(req); err != nil {
 		return nil, err
 	}

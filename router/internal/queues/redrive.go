@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+	"github.com/multiraftd/multiraftd/internal/sleep"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -23,6 +25,9 @@ import (
 const (
 	redriveWaitMillis          = 1000
 	redriveAcknowledgementsMax = 64 // concurrent ones
+	redriveRetryDelay          = 50 * time.Millisecond
+
+	acceptLetter = multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_ACCEPT
 )
 
 // redrive receives dead letters of g from its redrive queue, and appends them to their topics. The
@@ -51,15 +56,12 @@ func (s *Service) redrive(
 		err = r.checkNoOtherQueue()
 	}
 	if err == nil {
-		err = request.ClientError(s.deps.Backend, r.appendCopies(ctx))
+		err = r.appendCopies(ctx)
 	}
 
-	ackErr := r.acknowledge(asNode)
-	if err != nil && r.counts.GetRedriven() == 0 {
-		return nil, err // after some progress, the next call meets the error again
-	}
-	if ackErr != nil {
-		return nil, reason.Errorf(reason.NoLeader, "some dead letters may be redriven twice: %v", ackErr)
+	r.acknowledge(asNode)
+	if err != nil && r.counts.GetRedriven()+r.counts.GetMayRepeat() == 0 {
+		return nil, err // otherwise, the next call meets the error again
 	}
 	return &r.counts, nil
 }
@@ -90,7 +92,7 @@ func (r *redrive) add(letter *multiraftv1.QueueRecord) {
 	r.acks = append(r.acks, ack)
 
 	if origin["group"] != r.group.GetName() {
-		ack.Action = multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_ACCEPT
+		ack.Action = acceptLetter
 		r.counts.Skipped++
 		return
 	}
@@ -151,7 +153,7 @@ func (r *redrive) report(index int64, refusal error) {
 		return
 	}
 
-	ack.Action = multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_ACCEPT
+	ack.Action = acceptLetter
 	r.counts.Redriven++
 }
 
@@ -176,21 +178,51 @@ func (r *redrive) checkNoOtherQueue() error {
 
 func (r *redrive) appendCopies(ctx context.Context) error {
 	for p, records := range r.copies { // the order does not matter
-		if err := r.service.appendEach(ctx, r.topicOf(p), uint32(p.Number), records, r.report); err != nil {
-			return err
+		err := r.service.appendEach(ctx, r.topicOf(p), uint32(p.Number), records, r.report)
+		if err == nil {
+			continue
 		}
+
+		err = request.ClientError(r.service.deps.Backend, err)
+		if why := reason.FromError(err); why == reason.OutcomeUnknown || why == reason.ReplicaFailed {
+			r.counts.MayRepeat += int64(len(records))
+		}
+		return err
 	}
 	return nil
 }
 
-func (r *redrive) acknowledge(ctx context.Context) error {
+// acknowledge stores the progress. If that fails, the letter is delivered again.
+func (r *redrive) acknowledge(ctx context.Context) {
+	ctx, cancel := request.WithDefaultTimeout(ctx)
+	defer cancel()
+
 	var calls errgroup.Group
+	var unsaved atomic.Int64
 	calls.SetLimit(redriveAcknowledgementsMax)
 	for _, ack := range r.acks {
 		calls.Go(func() error {
-			_, err := r.service.Acknowledge(ctx, ack)
-			return err
+			if r.acknowledgeWithRetries(ctx, ack) != nil && ack.GetAction() == acceptLetter {
+				unsaved.Add(1)
+			}
+			return nil
 		})
 	}
-	return calls.Wait()
+
+	_ = calls.Wait() // no call returns an error
+	r.counts.MayRepeat += unsaved.Load()
+}
+
+// acknowledgeWithRetries outlasts a planned change of leader, also while this node is stopping.
+func (r *redrive) acknowledgeWithRetries(ctx context.Context, ack *multiraftv1.AcknowledgeRequest) error {
+	for {
+		_, err := r.service.acknowledge(ctx, ack)
+		switch reason.FromError(err) {
+		case reason.Stopping, reason.NoLeader, reason.NotLeader, reason.Overloaded, reason.OutcomeUnknown:
+			if r.service.deps.CallTracker.DrainEndedCtx.Err() == nil && sleep.For(ctx, redriveRetryDelay) {
+				continue
+			}
+		}
+		return err
+	}
 }

@@ -43,6 +43,13 @@ For dead records that are still in place, use "mrctl queue retry".`,
 
 func redrive(ctx context.Context, o *cli.Options, c *client.Client, queue string, force bool) error {
 	total, err := c.Queues().Redrive(ctx, queue, force)
+	if ctx.Err() != nil {
+		err = errors.New("interrupted; run the command again to continue")
+	}
+	if total.GetMayRepeat() > 0 {
+		fmt.Fprintf(o.Stderr, "mrctl: warning: after a failure, up to %d jobs may be appended twice, or be missing "+
+			"from the count\n", total.GetMayRepeat())
+	}
 	if err != nil && queuecontrol.CountExamined(total) == 0 {
 		return err
 	}
