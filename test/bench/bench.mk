@@ -1,0 +1,15 @@
+# Included by the top-level Makefile. Paths are relative to the project's root.
+
+##@ Benchmarks
+
+.PHONY: bench test-bench
+
+NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions mirror,$(CASE))
+bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) $(if $(filter mirror,$(CASE)),bin/kafka/mirror4.3) $(if $(filter queues,$(CASE)),bin/queues/ShareProbe.class) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
+	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
+	@go build -o bin/bench ./test/bench
+	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)
+
+test-bench: build deps bin/kafka/server ## test the benchmark tools, with one short run against Apache Kafka
+	cd test/tools/powercut && go test -count=1 ./...
+	BENCH_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m $(ARGS) ./test/bench/...

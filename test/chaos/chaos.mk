@@ -1,0 +1,19 @@
+# Included by the top-level Makefile. Paths are relative to the project's root.
+
+##@ Failures of real processes
+
+.PHONY: power-cut chaos
+
+chaos: build ## run failure scenarios on real processes (50 minutes; ARGS='-h', or ARGS='rolling groups')
+	@go build -o bin/ ./test/chaos ./test/chaos/flood
+	@go -C test/tools/powercut build -o ../../../bin/powercut .
+	@exec bin/chaos $(ARGS)
+
+ROUNDS ?= 20
+
+# Runs in its own mount namespace. Otherwise a namespace that another process creates during the run
+# would inherit the test disk's mount and prevent unmounting it.
+power-cut: build deps bin/kafka/server ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 20 minutes or more; ROUNDS=20)
+	@test/tools/need unshare=util-linux
+	go -C test/tools/powercut build -o ../../../bin/powercut .
+	@exec unshare --mount bin/powercut -rounds $(ROUNDS) $(ARGS)

@@ -1,0 +1,129 @@
+package ci
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const projectRoot = "../.."
+
+// checkout is a git repository with the project's scripts and some trivial jobs.
+type checkout struct {
+	*testing.T
+	dir string
+}
+
+func newCheckout(t *testing.T, jobs string) checkout {
+	c := checkout{t, t.TempDir()}
+	for _, script := range []string{".ci/run", ".ci/release-check"} {
+		c.write(script, readFile(t, filepath.Join(projectRoot, script)))
+	}
+
+	c.write(".ci/jobs", jobs)
+	c.write("test/tools/need", "#!/bin/sh\n")
+	c.write(".gitignore", "bin\n")
+	c.write("Makefile", `
+ok: ; @mkdir -p bin; echo run >>bin/runs
+fail: ; @test -e bin/fixed
+lack: ; @echo "missing: a tool"; false
+edit: ; @echo >>.gitignore
+interrupt: ; @test -e bin/fixed || kill -TERM 0
+`)
+	c.want("git init -q && git add . && git -c user.name=a -c user.email=a@example.com commit -qm a", 0)
+	return c
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+func (c checkout) write(name, text string) {
+	c.Helper()
+	path := filepath.Join(c.dir, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755)); err != nil {
+		c.Fatal(err)
+	}
+}
+
+// want runs a command in a process group of its own, and checks its exit code and lines of its output.
+func (c checkout) want(command string, exitCode int, linePatterns ...string) {
+	c.Helper()
+	cmd := exec.Command("setsid", "bash", "-c", command)
+	cmd.Dir = c.dir
+
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != exitCode {
+		c.Fatalf("%s = %v, want exit code %d:\n%s", command, err, exitCode, out)
+	}
+	for _, pattern := range linePatterns {
+		if !regexp.MustCompile("(?m)^" + pattern).Match(out) {
+			c.Errorf("%s printed no line like %q:\n%s", command, pattern, out)
+		}
+	}
+}
+
+func TestRunReportsEachJob(t *testing.T) {
+	c := newCheckout(t, "a everyday - ok\nb both no-such-tool ok\nc release - fail\n")
+
+	c.want(".ci/run", 0, "ci: a: passed", "ci: b: not run: needs no-such-tool")
+	c.want(".ci/run b", 3, "ci: b: not run")
+	c.want(".ci/run c b a", 1, "ci: c: FAILED", "ci: a: passed")
+	c.want(".ci/run a d", 2, "ci: there is no job named d")
+	c.want("wc -l <bin/runs", 0, "2$")
+}
+
+func TestReleaseCheckContinuesAfterInterruption(t *testing.T) {
+	c := newCheckout(t, "a both - ok\nb release - interrupt\nc release - ok\nd everyday - fail\n")
+
+	c.want(".ci/release-check", 130, "a +passed", "interrupted")
+	c.want("touch bin/fixed; .ci/release-check", 0, "a +passed", "b +passed", "c +passed")
+	c.want("wc -l <bin/runs", 0, "2$")
+
+	// Results of other source code do not count.
+	c.want("touch new.go; .ci/release-check a", 1, "a +passed", "b +not run", "c +not run")
+}
+
+func TestReleaseCheckPassesOnlyWhatPassed(t *testing.T) {
+	c := newCheckout(t, "a release no-such-tool ok\nb release - lack\nc release - fail\n")
+
+	c.want(".ci/release-check", 1, "a +not run: needs", "b +not run: missing: a tool", "c +FAILED")
+	c.want("touch bin/fixed; .ci/release-check", 1, "c +FAILED")
+	c.want(".ci/release-check c", 1, "c +FLAKY")
+
+	c.write(".ci/jobs", "a release - edit\n")
+	c.want(".ci/release-check", 1, "a +not run: the source changed")
+}
+
+func TestReleaseJobsCoverEverySuite(t *testing.T) {
+	var released []string
+	for line := range strings.Lines(readFile(t, projectRoot+"/.ci/jobs")) {
+		if f := strings.Fields(line); len(f) > 3 && (f[1] == "release" || f[1] == "both") {
+			released = append(released, f[3:]...)
+		}
+	}
+
+	help, err := exec.Command("make", "-C", projectRoot, "help").Output()
+	targets := regexp.MustCompile(`(?m)^  make (\S+)`).FindAllStringSubmatch(string(help), -1)
+	if err != nil || len(targets) == 0 {
+		t.Fatalf("make help = %q, %v, want a list of targets", help, err)
+	}
+
+	notSuites := strings.Fields("help build run gen gen-kubernetes jaeger clean bench dist release-check")
+	partsOfOthers := strings.Fields("test-upgrade-newest test-mirrormaker")
+	for _, target := range targets {
+		if !slices.Contains(slices.Concat(released, notSuites, partsOfOthers), target[1]) {
+			t.Errorf("no release job in .ci/jobs runs make %s", target[1])
+		}
+	}
+}

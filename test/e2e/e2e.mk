@@ -1,0 +1,40 @@
+# Included by the top-level Makefile. Paths are relative to the project's root.
+
+##@ End-to-end tests
+
+.PHONY: test-jaeger test-s3 test-console jaeger demo
+
+jaeger: deps bin/jaeger ## run Jaeger on loopback: OTLP on port 4317, query API on 16686 (the first build takes minutes)
+	@echo "multiraftd start ... --otlp-endpoint http://127.0.0.1:4317; then mrctl trace ID --jaeger http://127.0.0.1:16686"
+	@exec bin/jaeger --collector.otlp.grpc.host-port 127.0.0.1:4317 --collector.otlp.http.host-port 127.0.0.1:4318 \
+		--collector.grpc-server.host-port 127.0.0.1:14250 --collector.http-server.host-port 127.0.0.1:14268 \
+		--query.http-server.host-port 127.0.0.1:16686 --query.grpc-server.host-port 127.0.0.1:16685 --admin.http.host-port 127.0.0.1:14269
+
+# Builds Jaeger with its query API but without its web UI, which the Go module does not include.
+# GONOSUMDB skips Go's checksum database for two module prefixes, because the database lacks some
+# versions that Jaeger needs. test/tools/jaeger/go.sum still has the checksums of all modules.
+bin/jaeger: test/tools/jaeger/go.mod test/tools/jaeger/go.sum
+	@mkdir -p bin
+	GONOSUMDB='go.opentelemetry.io/*,github.com/open-telemetry/*' \
+		go -C test/tools/jaeger build $(UNOPTIMIZED) -o ../../../bin/jaeger github.com/jaegertracing/jaeger/cmd/all-in-one
+
+test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
+	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/e2e/jaeger $(ARGS)
+
+test-s3: build deps bin/seaweedfs ## back up a cluster under load to a real object store while both are stopped and killed
+	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/e2e/objectstore $(ARGS)
+
+# SeaweedFS is an S3-compatible object store in a single binary. micromamba fetches it, using only
+# the conda-forge channel.
+bin/seaweedfs:
+	@command -v micromamba >/dev/null || { echo "missing: micromamba, to fetch SeaweedFS with (https://mamba.readthedocs.io)" >&2; exit 1; }
+	micromamba create -q -y -p $(CURDIR)/$@ --override-channels -c conda-forge seaweedfs
+
+test-console: build deps ## test the web console in headless Chromium (PICTURES=DIR saves screenshots; SHORT=1 for 300 topics, not 10,000)
+	@test/tools/need chromium=chromium
+	$(if $(PICTURES),@mkdir -p $(PICTURES))
+	CONSOLE_TEST_BIN=$(CURDIR)/bin CONSOLE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 15m -v $(if $(SHORT),-short) ./test/e2e/console $(ARGS)
+
+demo: build ## append text while leaders are killed with -9, and verify it (3 minutes; ARGS='-lines 200000 -kills 3')
+	@go build -o bin/demo ./test/e2e/demo
+	@exec bin/demo $(ARGS)

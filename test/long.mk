@@ -1,0 +1,42 @@
+# Included by the top-level Makefile. Paths are relative to the project's root.
+
+##@ Long tests
+
+.PHONY: test-long test-race test-real-time hostile fuzz
+
+# These packages start no goroutines (test/layers enforces that for raftcore), or only wait for
+# other programs. The race detector would find nothing there and triple the time.
+SEQUENTIAL := ./proto/... ./test/sim/history \
+	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /share /transaction /acl) \
+	$(addprefix ./test/,compat/programs e2e/protocol kafka/diff layers testkit/ports) \
+	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,fsync grpc harness)
+CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")
+# For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
+# instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
+# third of their time on that mapping.
+RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 30m
+
+test-long: SEED := $(shell date +%s)
+test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (20 minutes; SEED=N repeats a run)
+	@echo "seed $(SEED): repeat this run with make test-long SEED=$(SEED)"
+	@test/tools/fuzz 2s fresh
+	@$(MAKE) --no-print-directory sim SEED= ARGS= SEEDS=200 FROM=$(SEED)
+	TEST_LONG=1 TEST_SEED=$(SEED) $(TEST) $(ARGS) $(SEQUENTIAL)
+	TEST_LONG=1 TEST_SEED=$(SEED) TEST_REAL_TIME=1 $(RACE) -parallel 4 $(ARGS) $(CONCURRENT)
+
+# With the race detector, even an idle test cluster uses a sixth of a CPU. With more than four tests
+# at a time, a brief slowdown of a two-CPU machine makes tests time out.
+test-race: cc ## run the unit and cluster tests of the concurrent packages with the race detector; needs a C compiler
+	$(RACE) -parallel 2 $(ARGS) ./node/... ./router/... ./actors/... ./internal/... ./mirror/... ./registry/... ./transport/... ./client/... ./raftcore/store/...
+
+# Pebble cannot run on the fake clock, so the snapshot and compaction tests use it only on the real one.
+test-real-time: ## run the cluster tests of package node on the real clock, with TCP and Pebble
+	TEST_REAL_TIME=1 $(TEST) -parallel 4 $(ARGS) ./node
+
+fuzz: deps ## run every fuzz target for TIME (default 30s)
+	@test/tools/fuzz $(TIME)
+
+# Runs without the race detector, whose own overhead would dominate the measurements.
+# `make test-long` runs smaller floods with the race detector.
+hostile: ## flood a cluster at full size and check its memory use (ARGS='-run TestFloods/pings')
+	TEST_LONG=1 HOSTILE_FULL=1 go test -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node

@@ -1,0 +1,18 @@
+# Included by the top-level Makefile. Paths are relative to the project's root.
+
+##@ Simulator
+
+.PHONY: sim sim-selftest
+
+SEEDS ?= 1000
+FROM ?= 1
+SEED ?=
+V ?=
+
+sim: ## simulate clusters with faults (SEEDS=1000 FROM=1), or trace one seed (SEED=17 V=1)
+	@mkdir -p bin && go build -o bin/mrsim ./test/sim
+	@exec bin/mrsim $(if $(SEED),-seed $(SEED) $(if $(V),-v),-seeds $(SEEDS) -from $(FROM)) $(ARGS)
+
+sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (25 minutes; SEEDS=2000)
+	@mkdir -p bin && go build -o bin/mrsim ./test/sim
+	@exec bin/mrsim -selftest -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
