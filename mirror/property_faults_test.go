@@ -15,7 +15,8 @@ import (
 func TestPromotionTestFindsFaults(t *testing.T) {
 	testkit.SkipUnlessLong(t, "compiles the package once per safeguard")
 	for _, m := range []struct{ name, file, from, to, want string }{
-		{"source beyond the cut", "safety/assess.go", "if later > 0 {", "if later < 0 {", "the cut is"},
+		{"source beyond the cut", "../internal/safety/assess.go",
+			"if later > 0 {", "if later < 0 {", "the cut is"},
 		{"compacted difference", "compare.go", "if p.needsMatch && (", "if false && (", "reads"},
 		{"stale settings", "inspect.go", "t.settingsChange = wanted.changeFrom(", "_ = wanted.changeFrom(",
 			"the settings are"},

@@ -373,7 +373,7 @@ func TestPermissionRemediesWork(t *testing.T) {
 }
 
 func TestEveryRemedyHasCase(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), "safety/remedy.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "../internal/safety/remedy.go", nil, 0)
 	testkit.Must(t, err)
 
 	// TestPermissionRemediesWork and TestHiddenCoordinatorRemediesWork run these.

@@ -10,6 +10,9 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/dashboard"
 )
 
+//lint:ignore SA1019 the dashboards have the classic format, which every Grafana version imports
+type classicDashboard = dashboard.Dashboard
+
 func TestDashboardsMatchGrafanaSchema(t *testing.T) {
 	plugins.RegisterDefaultPlugins()
 	files, err := filepath.Glob("../../../deploy/grafana/dashboards/*.json")
@@ -21,7 +24,7 @@ func TestDashboardsMatchGrafanaSchema(t *testing.T) {
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		must(t, err)
-		var d dashboard.Dashboard
+		var d classicDashboard
 
 		// On success, UnmarshalJSONStrict returns an empty error list instead of nil.
 		if err := d.UnmarshalJSONStrict(text); err != nil && err.Error() != "" {
@@ -30,7 +33,7 @@ func TestDashboardsMatchGrafanaSchema(t *testing.T) {
 		if err := d.Validate(); err != nil {
 			t.Errorf("validating %s failed: %v", file, err)
 		}
-		if err := new(dashboard.Dashboard).UnmarshalJSONStrict(
+		if err := new(classicDashboard).UnmarshalJSONStrict(
 			bytes.Replace(text, []byte(`"gridPos"`), []byte(`"gridPlace"`), 1)); err == nil || err.Error() == "" {
 			t.Errorf("UnmarshalJSONStrict(%s with a misspelled key) succeeded, want an error", file)
 		}
