@@ -2,7 +2,7 @@
 
 ##@ Simulator
 
-.PHONY: sim sim-selftest
+.PHONY: sim sim-selftest test-mutations
 
 SEEDS ?= 1000
 FROM ?= 1
@@ -16,3 +16,6 @@ sim: ## simulate clusters with faults (SEEDS=1000 FROM=1), or trace one seed (SE
 sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (25 minutes; SEEDS=2000)
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
 	@exec bin/mrsim -selftest -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
+
+test-mutations: ## check that the quick tests find every mutation in test/sim/planted/broker (1 minute)
+	TEST_LONG=1 $(TEST) -v ./test/sim/planted

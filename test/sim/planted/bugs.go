@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,7 +17,7 @@ import (
 // ErrNoMutations means that this binary was built without the mutations (deliberate bugs).
 var ErrNoMutations = errors.New("no bug is planted in this binary: make sim-selftest builds one")
 
-//go:embed *.bug
+//go:embed *.bug broker/*.bug
 var bugFiles embed.FS
 
 // Bug is a mutation: a deliberate bug in the product's source, parsed from a .bug file.
@@ -26,23 +28,25 @@ type Bug struct {
 
 type sourceReplacement struct{ file, original, replacement string }
 
-// Bugs returns all mutations (deliberate bugs) from the embedded .bug files, sorted by name.
-func Bugs() ([]Bug, error) {
-	names, err := bugFiles.ReadDir(".")
+// Bugs returns the mutations (deliberate bugs) that the simulator must detect, sorted by name.
+func Bugs() ([]Bug, error) { return readBugs(".") }
+
+func readBugs(dir string) ([]Bug, error) {
+	names, err := fs.Glob(bugFiles, path.Join(dir, "*.bug"))
 	if err != nil {
 		return nil, err
 	}
 
 	var all []Bug
 	for _, n := range names {
-		data, err := bugFiles.ReadFile(n.Name())
+		data, err := bugFiles.ReadFile(n)
 		if err != nil {
 			return nil, err
 		}
 
-		b, err := parseBug(strings.TrimSuffix(n.Name(), ".bug"), string(data))
+		b, err := parseBug(strings.TrimSuffix(path.Base(n), ".bug"), string(data))
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", n.Name(), err)
+			return nil, fmt.Errorf("%s: %w", n, err)
 		}
 		all = append(all, b)
 	}
@@ -88,6 +92,17 @@ func parseBug(name, text string) (Bug, error) {
 	return b, nil
 }
 
+// mutatedSwitch replaces clean.go. The environment variable is for test binaries, which cannot call
+// Activate.
+const mutatedSwitch = `package planted
+
+import "os"
+
+const mutationsCompiledIn = true
+
+func init() { activeMutation = os.Getenv("TEST_MUTATION") }
+`
+
 // WriteBuildOverlay writes mutated copies of the source files under root into dir. It returns the
 // path of the JSON file for go build -overlay, or an error if a mutation does not match the source.
 func WriteBuildOverlay(root, dir string, bugs []Bug) (string, error) {
@@ -100,7 +115,7 @@ func WriteBuildOverlay(root, dir string, bugs []Bug) (string, error) {
 		}
 	}
 
-	sources["test/sim/planted/clean.go"] = "package planted\n\nconst mutationsCompiledIn = true\n"
+	sources["test/sim/planted/clean.go"] = mutatedSwitch
 	replace := map[string]string{}
 	for i, file := range slices.Sorted(keysOf(sources)) {
 		text := sources[file]
@@ -120,8 +135,8 @@ func WriteBuildOverlay(root, dir string, bugs []Bug) (string, error) {
 		return "", err
 	}
 
-	path := filepath.Join(dir, "overlay.json")
-	return path, os.WriteFile(path, data, 0o600)
+	overlay := filepath.Join(dir, "overlay.json")
+	return overlay, os.WriteFile(overlay, data, 0o600)
 }
 
 func keysOf(m map[string]string) func(func(string) bool) {
