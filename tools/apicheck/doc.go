@@ -6,6 +6,9 @@
 // their aliases, fields, parameters and results into the other packages of the module, and compares
 // every member that a program can reach that way.
 //
+// A member that no release has must be listed in the file additions, so that the API grows only on
+// purpose. The flag -accept rewrites that file.
+//
 // To record a release, run this in a checkout of that release, and copy proto/image.binpb to DIR:
 //
 //	apicheck -record DIR

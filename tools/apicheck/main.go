@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"go/types"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,15 +24,16 @@ var publicPatterns = []string{"./client/...", "./node/...", "./proto/...", "./ro
 
 func main() {
 	recordDir := flag.String("record", "", "write the current API to this directory instead of checking it")
+	accepts := flag.Bool("accept", false, "list the current additions to the API in "+additionsFile)
 	flag.Parse()
 
-	if err := run(*recordDir); err != nil {
+	if err := run(*recordDir, *accepts); err != nil {
 		fmt.Fprintln(os.Stderr, "apicheck:", err)
 		os.Exit(1)
 	}
 }
 
-func run(recordDir string) error {
+func run(recordDir string, accepts bool) error {
 	public, err := loadPublicPackages()
 	if err != nil {
 		return err
@@ -40,7 +42,7 @@ func run(recordDir string) error {
 	if recordDir != "" {
 		return writeRelease(recordDir, public)
 	}
-	return checkReleases(public)
+	return checkReleases(public, accepts)
 }
 
 // loadPublicPackages omits the generated protobuf packages, because buf checks their schema.
@@ -58,7 +60,7 @@ func loadPublicPackages() ([]*packages.Package, error) {
 	}), nil
 }
 
-func checkReleases(public []*packages.Package) error {
+func checkReleases(public []*packages.Package, accepts bool) error {
 	allowedText, err := os.ReadFile(filepath.Join(releasesDir, "allowed"))
 	if err != nil {
 		return err
@@ -75,6 +77,8 @@ func checkReleases(public []*packages.Package) error {
 		current[p.PkgPath] = p.Types
 	}
 
+	unreleased := findMembers(slices.Collect(maps.Values(current)))
+
 	var all []error
 	for _, release := range entries {
 		if !release.IsDir() {
@@ -86,6 +90,10 @@ func checkReleases(public []*packages.Package) error {
 			return err
 		}
 
+		for name := range findMembers(released) { // the order does not matter
+			delete(unreleased, name)
+		}
+
 		changes := slices.DeleteFunc(findBreakingChanges(released, current), func(change string) bool {
 			return slices.ContainsFunc(allowed, func(prefix string) bool { return strings.HasPrefix(change, prefix) })
 		})
@@ -95,7 +103,7 @@ func checkReleases(public []*packages.Package) error {
 		}
 	}
 
-	return errors.Join(all...)
+	return errors.Join(append(all, checkAdditions(unreleased, accepts))...)
 }
 
 // findBreakingChanges compares the public packages of a release with the current ones, which are
