@@ -22,6 +22,7 @@ type Client struct {
 	mu            sync.Mutex // guards rpcClient.connsByAddr and unaryAppender.topicCache
 	rpcClient     rpcClient
 	unaryAppender unaryAppender
+	peekTurns     peekTurns
 
 	rack                 string // rack or availability zone from OpenInRack; empty if none
 	hasLoggedUnknownRack atomic.Bool

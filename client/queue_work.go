@@ -108,13 +108,14 @@ func (c *Client) WorkWith(ctx context.Context, queue string, cfg WorkConfig, han
 	}
 
 	w := &worker{
-		queues:  Queues{rpc: &c.rpcClient, waitsForCluster: true},
-		queue:   queue,
-		cfg:     cfg,
-		handler: handler,
-		logger:  c.cfg.Logger,
-		slots:   make(chan struct{}, cfg.Parallel),
-		running: map[jobKey]*delivery{},
+		queues:    Queues{rpc: &c.rpcClient, waitsForCluster: true},
+		peekTurns: &c.peekTurns,
+		queue:     queue,
+		cfg:       cfg,
+		handler:   handler,
+		logger:    c.cfg.Logger,
+		slots:     make(chan struct{}, cfg.Parallel),
+		running:   map[jobKey]*delivery{},
 	}
 	return w.run(ctx)
 }
@@ -134,12 +135,13 @@ func (c *Client) discoverNodes(ctx context.Context, queue string) error {
 // worker is the state of one WorkWith call. It receives only as many records as it can start, so no
 // record waits behind a slow job.
 type worker struct {
-	queues  Queues
-	queue   string
-	cfg     WorkConfig
-	handler JobHandler
-	logger  *slog.Logger
-	slots   chan struct{} // holds one element per job that is not yet acknowledged
+	queues    Queues
+	peekTurns *peekTurns
+	queue     string
+	cfg       WorkConfig
+	handler   JobHandler
+	logger    *slog.Logger
+	slots     chan struct{} // holds one element per job that is not yet acknowledged
 
 	// These contexts end in this order during a shutdown.
 	active, handling, acknowledging context.Context
@@ -236,8 +238,10 @@ func (w *worker) awaitRecord() {
 	}
 
 	req := &multiraftv1.ReceiveRequest{Group: w.queue, Peek: true, WaitMs: uint32(peekWait.Milliseconds())}
-	_, err := w.queues.Receive(w.active, req)
-	w.lacksPeek = errors.Is(err, InvalidArgument)
+	w.peekTurns.run(w.active, w.queue, func() {
+		_, err := w.queues.Receive(w.active, req)
+		w.lacksPeek = errors.Is(err, InvalidArgument)
+	})
 }
 
 func (w *worker) warnAboutRecreatedTopics(topics []string) {
