@@ -318,7 +318,7 @@ func TestQueueWithoutWorkersFindsDelayedJob(t *testing.T) {
 	})
 }
 
-func TestQueueWithoutWorkersSkipsTransactionMarker(t *testing.T) {
+func TestPausedQueueSkipsTransactionMarker(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 1)
 		q.create(1, 1)
@@ -330,7 +330,9 @@ func TestQueueWithoutWorkersSkipsTransactionMarker(t *testing.T) {
 		}))
 		transactor.Close()
 
-		must(t, q.acknowledge(q.receive(1)[0], acceptJob))
+		job := q.receive(1)[0]
+		q.alter(&multiraftv1.AlterQueueRequest{Settings: map[string]string{"share.delivery.paused": "true"}})
+		must(t, q.acknowledge(job, acceptJob))
 		testkit.AdvanceClock(t, 5*time.Second)
 		if state := q.state(); state.GetHighWatermark() != 2 || state.GetWaiting() != 0 {
 			t.Errorf("state = %v, want a record and a marker, and nothing waiting", state)

@@ -56,7 +56,7 @@ const (
 // pick selects at most the given number of available offsets. Each fetch starts at the source after
 // the last one that delivered, so that none can starve.
 func (g *groupLeader) pick(r *Reserve, nowMillis, wanted int64) Reservation {
-	if g.settings().IsPaused {
+	if g.settings().IsPaused && !r.IsProbe {
 		return Reservation{}
 	}
 

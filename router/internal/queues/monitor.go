@@ -223,7 +223,7 @@ func (m *monitor) probeIfUnattended(
 	}
 
 	res, err := query(ctx, m.service, t, func(reply func(share.Reservation, error)) share.Request {
-		return &share.Reserve{Owner: m.service.NewOwner(), RecordsMax: 1, PrefersNew: true, Reply: reply}
+		return &share.Reserve{Owner: m.service.NewOwner(), RecordsMax: 1, PrefersNew: true, IsProbe: true, Reply: reply}
 	})
 	if err != nil || len(res.Deliveries) == 0 {
 		return last.probed
