@@ -31,9 +31,11 @@ func newCheckout(t *testing.T, jobs string) checkout {
 	c.write("Makefile", `
 ok: ; @mkdir -p bin; echo run >>bin/runs
 fail: ; @test -e bin/fixed
-lack: ; @echo "missing: a tool"; false
-edit: ; @echo >>.gitignore
-interrupt: ; @test -e bin/fixed || kill -TERM 0
+lack: ; @echo tool >"$$MISSING_TOOLS_FILE"; false
+edit: ; @touch new.go
+crash: ; @touch crash.txt; false
+whole: ; @test -z "$(SHORT)$(ARGS)"
+interrupt: ; @test -e bin/fixed || { kill -TERM $$(cat bin/pid); exec sleep 600; }
 `)
 	c.want("git init -q && git add . && git -c user.name=a -c user.email=a@example.com commit -qm a", 0)
 	return c
@@ -86,7 +88,8 @@ func TestRunReportsEachJob(t *testing.T) {
 func TestReleaseCheckContinuesAfterInterruption(t *testing.T) {
 	c := newCheckout(t, "a both - ok\nb release - interrupt\nc release - ok\nd everyday - fail\n")
 
-	c.want(".ci/release-check", 130, "a +passed", "interrupted")
+	c.want("mkdir bin; echo $$ >bin/pid; exec .ci/release-check", 130, "a +passed", "interrupted")
+	c.want("flock -w 60 bin/release-check/lock true", 0) // the job has ended too
 	c.want("touch bin/fixed; .ci/release-check", 0, "a +passed", "b +passed", "c +passed")
 	c.want("wc -l <bin/runs", 0, "2$")
 
@@ -95,14 +98,26 @@ func TestReleaseCheckContinuesAfterInterruption(t *testing.T) {
 }
 
 func TestReleaseCheckPassesOnlyWhatPassed(t *testing.T) {
-	c := newCheckout(t, "a release no-such-tool ok\nb release - lack\nc release - fail\n")
+	c := newCheckout(t, "a both no-such-tool ok\nb release - lack\nc release - fail\n")
 
-	c.want(".ci/release-check", 1, "a +not run: needs", "b +not run: missing: a tool", "c +FAILED")
+	c.want(".ci/release-check", 1, "a +not run: needs", "b +not run: needs tool", "c +FAILED")
 	c.want("touch bin/fixed; .ci/release-check", 1, "c +FAILED")
 	c.want(".ci/release-check c", 1, "c +FLAKY")
 
-	c.write(".ci/jobs", "a release - edit\n")
-	c.want(".ci/release-check", 1, "a +not run: the source changed")
+	c.write(".ci/jobs", "a both - edit\nb both - ok\n")
+	c.want(".ci/release-check", 1, "a +not run: the source changed", "b +not run$", "new.go")
+
+	c.write(".ci/jobs", "a both - crash\n")
+	c.want(".ci/release-check", 1, "a +FAILED", "crash.txt")
+
+	c.write(".ci/jobs", "a both - whole\n")
+	c.want("SHORT=1 ARGS=-run=Nothing .ci/release-check", 0, "a +passed")
+
+	for _, jobs := range []string{"", "a both - ok\nb relase - ok\n", "a both -\n"} {
+		c.write(".ci/jobs", jobs)
+		c.want(".ci/release-check", 2, "ci: .ci/jobs has")
+		c.want(".ci/run", 2, "ci: .ci/jobs has")
+	}
 }
 
 func TestReleaseJobsCoverEverySuite(t *testing.T) {
