@@ -105,6 +105,7 @@ func TestConsumerResetValidatesFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"g --to end":                            "--topic",
 		"g --topic t":                           "--to",
+		"g --topic t --to 0m":                   `invalid --to value "0m"`,
 		"g --topic t --to soon":                 `invalid --to value "soon"`,
 		"g --topic t --to +9223372036854775808": "the number is too large",
 		"g --topic t --to +1.5":                 "write +100 or -100",

@@ -17,7 +17,8 @@ var (
 )
 
 // ParseTime parses a date or time in RFC 3339 or a similar format, with an optional leading "@". A
-// value without a time zone is interpreted in loc, and is an error if loc is nil.
+// value without a time zone is interpreted in loc, and is an error if loc is nil. The only
+// abbreviations are UTC, GMT and those of loc.
 func ParseTime(s string, loc *time.Location) (time.Time, error) {
 	text := strings.ToUpper(strings.TrimPrefix(strings.TrimSpace(s), "@"))
 	if len(text) > 10 && text[10] == ' ' {
@@ -25,11 +26,16 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 	}
 
 	for _, layout := range layoutsWithZone {
-		t, err := time.Parse(layout, text)
+		t, err := time.ParseInLocation(layout, text, cmp.Or(loc, time.UTC))
 		if err != nil {
 			continue
 		}
-		if name, offset := t.Zone(); offset == 0 && name != "" && name != "UTC" && name != "GMT" {
+
+		name, offset := t.Zone()
+		if strings.HasPrefix(name, "GMT") && len(name) > len("GMT") {
+			return t.Add(-time.Duration(offset) * time.Second), nil // Go attaches the offset, but does not apply it
+		}
+		if offset == 0 && name != "" && name != "UTC" && name != "GMT" {
 			return time.Time{}, fmt.Errorf(
 				"ambiguous time zone %s in %q: use a UTC offset such as +02:00, or Z for UTC", name, s)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,7 +40,8 @@ partition. The consumer group must have no members, so stop its consumers first.
 The reset applies immediately, and mrctl prints the previous and the new offsets. To
 undo a reset, pass the previous offset to --to. With --to @TIME, the consumer group
 resumes at the first record at or after TIME. With a duration, such as --to 15m, the
-group resumes from 15 minutes ago.
+group resumes from 15 minutes ago. A future time skips all records, so mrctl warns, and
+asks for confirmation on a terminal.
 
 A number with a sign is relative to each partition's committed offset: --to +5 skips
 five records, and --to -5 reads five records again. A partition without a committed
@@ -61,8 +63,11 @@ includes all of those.`,
 
 			var err error
 			r.target, err = flagvalue.ParseResetTarget(r.targetPositionFlag)
+			if err != nil && !strings.ContainsAny(r.targetPositionFlag, "@:") {
+				err = fmt.Errorf("%w; to move by a number of records, write +100 or -100", err)
+			}
 			if err != nil {
-				return cli.UsageError(fmt.Errorf("%w; to move by a number of records, write +100 or -100", err))
+				return cli.UsageError(err)
 			}
 			if err := r.confirmFutureTime(cmd); err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/position"
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 // NormalizeReadPosition normalizes the value of --from or --to. It trims and lowercases the value,
@@ -29,7 +30,10 @@ func ParseResetTarget(s string) (position.Position, error) { return parsePositio
 
 func parsePosition(flagName, s string) (position.Position, error) {
 	p, err := position.Parse(s, time.Now(), time.Local)
-	if errors.Is(err, position.ErrUnknownForm) {
+
+	// A script that computes a duration must not skip all records by accident.
+	ago, notDuration := units.ParseDuration(strings.TrimPrefix(strings.TrimSpace(s), "@"))
+	if errors.Is(err, position.ErrUnknownForm) || p.Kind == position.Time && notDuration == nil && ago == 0 {
 		return p, unknownPositionError(flagName, s)
 	}
 	if err != nil {
