@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -197,6 +198,17 @@ func (a topicAdminPages) confirmSettingForm(
 	return f, nil
 }
 
+// needsConfirmation reports whether a change must include the topic's name. The forms always ask
+// for it, but earlier releases accept a direct POST of some settings without it.
+func needsConfirmation(r *http.Request, setting string) bool {
+	switch setting {
+	case compaction.SettingMaxLagMs, compaction.SettingMinDirtyRatio, compaction.SettingSegmentMs,
+		compaction.SettingSegmentBytes:
+		return r.URL.Query().Has("reviewed")
+	}
+	return settings.CanDeleteRecords(setting)
+}
+
 // previewSetting validates a change as the cluster will, and returns the topic after the change.
 func (a topicAdminPages) previewSetting(
 	v *visitor, t *metav1.Topic, change *multiraftv1.TopicSetting,
@@ -254,7 +266,7 @@ func (a topicAdminPages) editSetting(r *http.Request, v *visitor) (string, error
 		return confirmSettingURL(r, t, change), err
 	}
 
-	if settings.CanDeleteRecords(change.GetName()) {
+	if needsConfirmation(r, change.GetName()) {
 		if err := checkConfirmation(r, t.GetName()); err != nil {
 			return "", err
 		}
