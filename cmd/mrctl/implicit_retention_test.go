@@ -66,6 +66,13 @@ func (f *nodeFixture) retention(topic string) (millis, size int64) {
 	return d.GetRetentionMs(), d.GetRetentionBytes()
 }
 
+func (f *nodeFixture) isCompacting(topic string) bool {
+	f.Helper()
+	d, err := f.client.Describe(f.Context(), topic, false)
+	testkit.Must(f, err)
+	return d.GetCompacting()
+}
+
 // For every combination of a topic's history and a change, mrctl must ask about exactly the limits
 // that the cluster then lowers.
 func TestAlterPredictsImplicitRetention(t *testing.T) {
@@ -101,6 +108,7 @@ var warnedLimitPattern = regexp.MustCompile(`from \S+ to (\S+),|\[(y/N)\]`)
 
 func (f *nodeFixture) checkRetentionWarnings(history, change string) {
 	oldMillis, oldSize := f.retention("t")
+	wasCompacting := f.isCompacting("t")
 	result := f.runInteractively(strings.NewReader("y\n"), "topic alter t "+change)
 	millis, size := f.retention("t")
 
@@ -115,7 +123,7 @@ func (f *nodeFixture) checkRetentionWarnings(history, change string) {
 	if size > 0 && size != oldSize {
 		want = append(want, flagvalue.FormatSize(size))
 	}
-	if len(want) > 0 {
+	if len(want) > 0 || !wasCompacting && f.isCompacting("t") {
 		want = append(want, "y/N")
 	}
 

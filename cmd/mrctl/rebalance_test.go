@@ -93,7 +93,7 @@ func TestRebalanceCommands(t *testing.T) {
 		f.awaitOutput("cluster health",
 			cli.ExitCheckFailed, "1 partition.* would stop if rack a fails.* wait while the replicas are moved")
 		f.awaitOutput("cluster rebalance",
-			cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 0.0 MB rack planned`)
+			cli.ExitOK, `Rebalancing: on State: moves start in .* t 0 [12] 4 [0-9]+ B rack planned`)
 		f.awaitMetric("groups_rack_dependent")
 		f.awaitMetric(`rebalance_moves{state="planned"}`)
 		f.awaitMetric(`rebalance_bytes{state="planned"}`)

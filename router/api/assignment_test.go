@@ -34,6 +34,7 @@ func TestAssignmentVersionAndConcurrency(t *testing.T) {
 		}
 
 		raise(raftcore.Version8)
+		//lint:ignore SA1019 the released method must keep working
 		must(t, brokers[0].CreateTopic(ctx, "grown", 1, 1, nil, nil))
 		topic, err := brokers[0].Topic("grown")
 		must(t, err)

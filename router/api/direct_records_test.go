@@ -20,6 +20,7 @@ func (n *testNode) awaitPartitionLeadership(ctx context.Context) *broker.Led {
 	retryWhileRetriable(n.t, func() (err error) {
 		l, err = n.services.Direct(0).Led("t", 0)
 		if err == nil {
+			//lint:ignore SA1019 the released method must keep working
 			_, _, err = l.Bounds(ctx)
 		}
 		return err
@@ -36,6 +37,7 @@ func appendWithTimestamps(ctx context.Context, t *testing.T, l *broker.Led, mill
 
 	b, err := recordbatch.Encode(nil, recordbatch.None, records)
 	must(t, err)
+	//lint:ignore SA1019 the released method must keep working
 	a, err := l.Append(ctx, b)
 	must(t, err)
 	_, err = a.Wait(ctx)

@@ -69,9 +69,10 @@ records beyond the new limit. mrctl does not ask for confirmation. If you raise 
 retention limit, the new limit is in effect when the command returns.
 
 Changing cleanup.policy to compact or compact,delete turns on compaction, which
-permanently removes records that have a later record with the same key. A topic that got
-the policy compact from an earlier release keeps all records until you run the command
-with --compaction on.
+permanently removes records that have a later record with the same key. On a terminal,
+mrctl asks for confirmation, unless you pass --compaction. A topic that got the policy
+compact from an earlier release keeps all records until you run the command with
+--compaction on.
 
 Adding delete to cleanup.policy applies the topic's stored retention limits, or Kafka's
 default of 7 days. Resetting retention.ms also applies that default. mrctl warns about
