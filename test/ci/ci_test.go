@@ -142,3 +142,19 @@ func TestReleaseJobsCoverEverySuite(t *testing.T) {
 		}
 	}
 }
+
+// go test passes if -run matches nothing.
+func TestJobsSelectExistingTests(t *testing.T) {
+	recipes := readFile(t, projectRoot+"/test/compat/compat.mk")
+	for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(
+		readFile(t, projectRoot+"/.ci/jobs")+recipes, -1) {
+		if err := exec.Command("grep", "-rq", "--include=*_test.go", "^func "+name+"(", "..").Run(); err != nil {
+			t.Errorf("a job selects %s, which is not under test/: %v", name, err)
+		}
+	}
+
+	releases := regexp.MustCompile(`(?m)^(v\d+) := `).FindAllStringSubmatch(recipes, -1)
+	if newest := releases[len(releases)-1][1]; !strings.Contains(recipes, "/^"+newest+"$$'") {
+		t.Errorf("test-upgrade-newest does not select %s", newest)
+	}
+}
