@@ -32,7 +32,7 @@ func (n *Node) close() error {
 	}
 
 	if n.httpServer != nil {
-		errs = append(errs, n.httpServer.Close())
+		errs = append(errs, n.closeHTTPServer())
 	}
 	if n.meterProvider != nil {
 		errs = append(errs, n.meterProvider.Shutdown(context.Background()))
@@ -65,6 +65,19 @@ func (n *Node) close() error {
 		errs = append(errs, n.kv.Close())
 	}
 	return errors.Join(append(errs, n.closeListeners())...)
+}
+
+// httpDrainTimeout is how long HTTP requests in flight may continue. Streams use all of it.
+const httpDrainTimeout = time.Second
+
+func (n *Node) closeHTTPServer() error {
+	ctx, cancel := context.WithTimeout(context.Background(), httpDrainTimeout)
+	defer cancel()
+
+	if err := n.httpServer.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return n.httpServer.Close()
 }
 
 // failedStorageCloseTimeout bounds how long Close waits, after a storage failure, for
