@@ -240,3 +240,16 @@ func TestCanStopAgreesWithStoppingNode(t *testing.T) {
 		}
 	})
 }
+
+func TestAlterAsksBeforeResettingCompactionDelay(t *testing.T) {
+	testkit.Integration(t)
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		f := startNodeFixture(t)
+		f.mustRun("", "topic create t --config cleanup.policy=compact --config min.compaction.lag.ms=60000")
+
+		r := f.runInteractively(strings.NewReader("n\n"), "topic alter t --reset-config min.compaction.lag.ms")
+		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "from 60000 to 0") {
+			t.Errorf("declined reset = %+v, want a warning and ExitFailed", r)
+		}
+	})
+}

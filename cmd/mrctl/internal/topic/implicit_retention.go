@@ -30,8 +30,8 @@ type implicitRetentionCheck struct {
 // confirm warns about the limits that the change is expected to introduce. It returns an error if
 // the user declines them. The time that the user takes does not count toward --timeout.
 func (r *implicitRetentionCheck) confirm(o *cli.Options, cmd *cobra.Command) error {
-	if !r.sets(metadata.SettingCleanupPolicy) && !r.resets(metadata.SettingCleanupPolicy) &&
-		!r.resets(settings.RetentionMs) {
+	if !r.sets(metadata.SettingCleanupPolicy) &&
+		!slices.ContainsFunc(r.change.ResetSettings, settings.CanDeleteRecords) {
 		return nil
 	}
 
@@ -81,6 +81,7 @@ func (r *implicitRetentionCheck) warn(stderr io.Writer, after *metav1.TopicConfi
 
 	for _, d := range settings.FindDeletions(r.before, after) {
 		from, to := metadata.ParseRetentionLimit(d.From), metadata.ParseRetentionLimit(d.To)
+		isLimit := d.Setting == settings.RetentionMs || d.Setting == settings.RetentionBytes
 		switch {
 		case slices.Contains(r.warned, d):
 			continue
@@ -91,8 +92,12 @@ func (r *implicitRetentionCheck) warn(stderr io.Writer, after *metav1.TopicConfi
 			fmt.Fprintf(stderr, format, "retention size", r.topic, flagvalue.FormatSize(from),
 				flagvalue.FormatSize(to), "--retention-bytes SIZE or --retention-bytes unlimited")
 		case d.Setting == metadata.SettingCleanupPolicy && r.change.Compacting == nil:
-			fmt.Fprintf(stderr, "mrctl: warning: this change turns on compaction of topic %s, which permanently "+
+			fmt.Fprintf(stderr, "mrctl: warning: this change can turn on compaction of topic %s, which permanently "+
 				"deletes all but the latest record of each key. To choose, pass --compaction on or off\n", r.topic)
+		case d.Setting != metadata.SettingCleanupPolicy && !isLimit && r.resets(d.Setting):
+			fmt.Fprintf(stderr, "mrctl: warning: this change lowers %s of topic %s from %s to %s, so compaction "+
+				"deletes records sooner. To choose the value, pass it with --config\n", d.Setting, r.topic, d.From,
+				d.To)
 		default:
 			continue
 		}
