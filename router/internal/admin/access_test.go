@@ -13,6 +13,15 @@ import (
 
 func TestAuthorizationLocksOutNobodyWhoEnablesIt(t *testing.T) {
 	brokertest.Run(t, brokertest.Options{}, func(t *testing.T, f *brokertest.Fixture) {
+		// Another administrator can log in, so only the caller would be locked out.
+		key := make([]byte, 32)
+		f.Must(f.AccessAdmin.CreateUser(t.Context(), &multiraftv1.CreateUserRequest{
+			Name: brokertest.Admin,
+			Keys: []*multiraftv1.PasswordKeys{
+				{Mechanism: "SCRAM-SHA-256", Salt: key, Iterations: 4096, StoredKey: key, ServerKey: key},
+			},
+		}))
+
 		on := &multiraftv1.SetAuthorizationRequest{On: true}
 		f.Want(reason.NotAllowed)(f.AccessAdmin.SetAuthorization(f.As("operator"), on))
 
