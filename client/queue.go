@@ -145,12 +145,16 @@ func (q Queues) Redrive(
 ) (*multiraftv1.RedriveDeadLettersResponse, error) {
 	return queuecontrol.RedriveAll(queue, force,
 		func(req *multiraftv1.RedriveDeadLettersRequest) (*multiraftv1.RedriveDeadLettersResponse, error) {
+			if err := ctx.Err(); err != nil {
+				return nil, err
+			}
+
 			callCtx, cancel := context.WithTimeout(ctx, queuecontrol.RedriveStallMax)
 			defer cancel()
 
 			resp, err := callQueueService(callCtx, q, "redrive the dead letters of queue "+queue,
 				multiraftv1.QueueServiceClient.RedriveDeadLetters, req)
-			if errors.Is(err, OutcomeUnknown) && callCtx.Err() == nil {
+			if errors.Is(err, OutcomeUnknown) {
 				return nil, queuecontrol.ErrResponseLost
 			}
 			return resp, err

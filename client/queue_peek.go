@@ -16,13 +16,14 @@ type peekTurns struct {
 }
 
 type peekTurn struct {
-	held    chan struct{}
-	workers int // that hold or await the turn
+	held, failed chan struct{}
+	workers      int // that hold or await the turn
 }
 
 // run calls peek in the worker's turn. If too many queues have idle workers, it returns immediately, so
-// that the worker polls.
-func (p *peekTurns) run(ctx context.Context, queue string, peek func()) {
+// that the worker polls. If a peek fails, the waiting workers return too, and meet the error
+// themselves.
+func (p *peekTurns) run(ctx context.Context, queue string, peek func() error) {
 	turn := p.join(queue)
 	if turn == nil {
 		return
@@ -31,8 +32,12 @@ func (p *peekTurns) run(ctx context.Context, queue string, peek func()) {
 
 	select {
 	case turn.held <- struct{}{}:
-		peek()
+		if peek() != nil && ctx.Err() == nil {
+			close(turn.failed) // the turn stays held, so nobody closes this again
+			return
+		}
 		<-turn.held
+	case <-turn.failed:
 	case <-ctx.Done():
 	}
 }
@@ -48,7 +53,7 @@ func (p *peekTurns) join(queue string) *peekTurn {
 		if len(p.byQueue) == peeksMax {
 			return nil
 		}
-		p.byQueue[queue] = &peekTurn{held: make(chan struct{}, 1)}
+		p.byQueue[queue] = &peekTurn{held: make(chan struct{}, 1), failed: make(chan struct{})}
 	}
 
 	p.byQueue[queue].workers++

@@ -19,9 +19,10 @@ func TestIdleWorkersHoldFewStreams(t *testing.T) {
 
 			for i := range 2000 {
 				workers.Go(func() {
-					turns.run(t.Context(), fmt.Sprint(i%queues), func() {
+					turns.run(t.Context(), fmt.Sprint(i%queues), func() error {
 						peeks.Add(1)
 						<-idle.Done()
+						return UnknownQueue
 					})
 				})
 			}
@@ -33,8 +34,9 @@ func TestIdleWorkersHoldFewStreams(t *testing.T) {
 
 			wake()
 			workers.Wait()
-			if len(turns.byQueue) > 0 {
-				t.Errorf("%d turns are left after all workers have woken", len(turns.byQueue))
+			if len(turns.byQueue) > 0 || peeks.Load() != want {
+				t.Errorf("after the peeks failed: %d turns and %d peeks, want 0 and %d", len(turns.byQueue),
+					peeks.Load(), want)
 			}
 		})
 	}

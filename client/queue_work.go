@@ -238,9 +238,10 @@ func (w *worker) awaitRecord() {
 	}
 
 	req := &multiraftv1.ReceiveRequest{Group: w.queue, Peek: true, WaitMs: uint32(peekWait.Milliseconds())}
-	w.peekTurns.run(w.active, w.queue, func() {
+	w.peekTurns.run(w.active, w.queue, func() error {
 		_, err := w.queues.Receive(w.active, req)
 		w.lacksPeek = errors.Is(err, InvalidArgument)
+		return err
 	})
 }
 

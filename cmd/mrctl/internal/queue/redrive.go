@@ -47,8 +47,9 @@ func redrive(ctx context.Context, o *cli.Options, c *client.Client, queue string
 		err = errors.New("interrupted; run the command again to continue")
 	}
 	if total.GetMayRepeat() > 0 {
-		fmt.Fprintf(o.Stderr, "mrctl: warning: after a failure, up to %d jobs may be appended twice, or be missing "+
-			"from the count\n", total.GetMayRepeat())
+		fmt.Fprintf(o.Stderr,
+			"mrctl: warning: after an interruption, up to %d jobs may be appended twice, or be missing "+
+				"from the count\n", total.GetMayRepeat())
 	}
 	if err != nil && queuecontrol.CountExamined(total) == 0 {
 		return err
