@@ -31,15 +31,18 @@ func (n *Node) close() error {
 		}
 	}
 
-	if n.httpServer != nil {
-		errs = append(errs, n.closeHTTPServer())
-	}
+	// The broker drains meanwhile, which ends the HTTP server's long polls and streams.
+	httpEnded := make(chan error, 1)
+	go func() { httpEnded <- n.closeHTTPServer() }()
+
 	if n.meterProvider != nil {
 		errs = append(errs, n.meterProvider.Shutdown(context.Background()))
 	}
 
 	ended := make(chan error, 1)
 	go func() { ended <- errors.Join(n.closeServers(), n.stopActors()) }()
+	errs = append(errs, <-httpEnded)
+
 	var storage *StorageError
 	if errors.As(n.Err(), &storage) {
 		// Wait with a timeout, because the Raft log writer or a request handler may be blocked
@@ -67,10 +70,14 @@ func (n *Node) close() error {
 	return errors.Join(append(errs, n.closeListeners())...)
 }
 
-// httpDrainTimeout is how long HTTP requests in flight may continue. Streams use all of it.
+// httpDrainTimeout is how long HTTP requests in flight may continue.
 const httpDrainTimeout = time.Second
 
 func (n *Node) closeHTTPServer() error {
+	if n.httpServer == nil {
+		return nil
+	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), httpDrainTimeout)
 	defer cancel()
 
