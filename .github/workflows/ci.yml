@@ -30,7 +30,6 @@ jobs:
         job: ${{ fromJSON(needs.list.outputs.jobs) }}
     container:
       image: golang:1.26-bookworm
-      options: --privileged # for network namespaces
     env:
       # The checkout belongs to another user than the container's root.
       GIT_CONFIG_COUNT: 1
