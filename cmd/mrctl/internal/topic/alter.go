@@ -77,7 +77,8 @@ compact from an earlier release keeps all records until you run the command with
 Adding delete to cleanup.policy applies the topic's stored retention limits, or Kafka's
 default of 7 days. Resetting retention.ms also applies that default. mrctl warns about
 such a limit, and asks for confirmation on a terminal. To avoid the question, choose the
-limit with --retention or --retention-bytes.
+limit with --retention or --retention-bytes. mrctl also asks if a reset lowers a
+compaction delay, such as delete.retention.ms.
 
 The partition count can only increase. Adding partitions changes which partition a key
 maps to, so per-key ordering is not preserved across the change. Producers start using

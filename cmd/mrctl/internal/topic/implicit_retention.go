@@ -96,7 +96,7 @@ func (r *implicitRetentionCheck) warn(stderr io.Writer, after *metav1.TopicConfi
 				"deletes all but the latest record of each key. To choose, pass --compaction on or off\n", r.topic)
 		case d.Setting != metadata.SettingCleanupPolicy && !isLimit && r.resets(d.Setting):
 			fmt.Fprintf(stderr, "mrctl: warning: this change lowers %s of topic %s from %s to %s, so compaction "+
-				"deletes records sooner. To choose the value, pass it with --config\n", d.Setting, r.topic, d.From,
+				"deletes records sooner. To choose the value, use --config instead\n", d.Setting, r.topic, d.From,
 				d.To)
 		default:
 			continue
