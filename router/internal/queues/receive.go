@@ -21,6 +21,8 @@ const (
 	// peekWaitMax is the interval at which a waiting Receive checks its ACLs again, and looks for
 	// new partitions and nodes.
 	peekWaitMax = 2 * time.Second
+	// roundAlignment makes the rounds of many waiting calls end together, so that the process wakes rarely.
+	roundAlignment = 250 * time.Millisecond
 	// nodeTimeout limits a call to another node, in addition to the call's wait time.
 	nodeTimeout      = 5 * time.Second
 	readQuotaWaitMax = 3 * time.Second
@@ -52,7 +54,8 @@ func (s *Service) Receive(ctx context.Context, req *multiraftv1.ReceiveRequest) 
 
 	deadline := time.Now().Add(wait)
 	for isFirst := true; ; isFirst = false {
-		resp, err := s.receiveRound(ctx, req, max(0, min(time.Until(deadline), peekWaitMax)), isFirst)
+		round := time.Until(time.Now().Add(peekWaitMax).Truncate(roundAlignment))
+		resp, err := s.receiveRound(ctx, req, max(0, min(time.Until(deadline), round)), isFirst)
 		switch {
 		case err != nil:
 			return nil, request.ClientError(s.deps.Backend, err)
