@@ -78,11 +78,20 @@ func (c checkout) want(command string, exitCode int, linePatterns ...string) {
 func TestRunReportsEachJob(t *testing.T) {
 	c := newCheckout(t, "a everyday - ok\nb both no-such-tool ok\nc release - fail\n")
 
-	c.want(".ci/run", 0, "ci: a: passed", "ci: b: not run: needs no-such-tool")
+	c.want(".ci/run", 3, "ci: a: passed", "ci: b: not run: needs no-such-tool")
 	c.want(".ci/run b", 3, "ci: b: not run")
 	c.want(".ci/run c b a", 1, "ci: c: FAILED", "ci: a: passed")
 	c.want(".ci/run a d", 2, "ci: there is no job named d")
 	c.want("wc -l <bin/runs", 0, "2$")
+}
+
+func TestRunFetchesHistory(t *testing.T) {
+	c := newCheckout(t, "a everyday history ok\n")
+	c.want("git -c user.name=a -c user.email=a@example.com commit -qm b --allow-empty", 0)
+
+	c.want(`git clone -q --depth 1 "file://$PWD" copy && copy/.ci/run && git -C copy rev-list --count HEAD`, 0,
+		"ci: a: passed", "2$")
+	c.want("rm -rf copy/.git; copy/.ci/run", 3, "ci: a: not run: needs the git history")
 }
 
 func TestReleaseCheckContinuesAfterInterruption(t *testing.T) {
