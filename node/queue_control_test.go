@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -124,6 +125,67 @@ func TestQueueWorkerChoosesDelayAndReason(t *testing.T) {
 		must(t, err)
 		if r := state.GetRanges(); len(r) != 1 || r[0].GetReason() != "the job was rejected: <b>no address" {
 			t.Errorf("ranges = %v, want one with the first line of the error", r)
+		}
+	})
+}
+
+func TestQueueRestoreKeepsDelaysAndReasons(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		q.produce(2)
+		for _, req := range []*multiraftv1.AcknowledgeRequest{
+			{Action: rejectJob, Reason: "no address"},
+			{Action: releaseJob, DelayMs: new((24 * time.Hour).Milliseconds())},
+		} {
+			req.Group, req.Receipt = "q", q.receive(1)[0].GetReceipt()
+			_, err := q.Queues().AcknowledgeWith(q.ctx, req)
+			must(t, err)
+		}
+
+		ranges := func() []*multiraftv1.QueueRange {
+			state, err := q.Queues().DescribePartition(q.ctx, "q", q.state().GetTopicId(), 0)
+			must(t, err)
+			return state.GetRanges()
+		}
+
+		want := ranges()
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 8)}
+		q.purgeTopic("jobs")
+		must(t, q.Queues().Delete(q.ctx, "q"))
+		q.restore(options, "")
+
+		q.wantNoJobFor(5 * time.Second)
+		if got := ranges(); len(got) != 2 || got[0].GetReason() != "no address" ||
+			got[1].GetRetryMs() != want[1].GetRetryMs() || !got[1].GetIsScheduled() {
+			t.Errorf("restored ranges = %v, want %v", got, want)
+		}
+	})
+}
+
+func TestQueueRestoreKeepsApprovalOfDeadLetters(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		q.createDeadLetterTopic()
+		q.alter(&multiraftv1.AlterQueueRequest{
+			Settings: map[string]string{share.ConfigDeadLetterTopic: "dead", share.ConfigDeadLetterContents: "true"},
+		})
+		_, _, err := q.CreateTopic(q.ctx, "later", 1, 1)
+		must(t, err)
+		q.alter(&multiraftv1.AlterQueueRequest{AddTopics: []string{"later"}})
+
+		options := backup.RestoreOptions{Dir: q.backUp(backup.Options{}, 8), Topics: []string{"jobs", "later"}}
+		q.purgeTopic("jobs")
+		q.purgeTopic("later")
+		must(t, q.Queues().Delete(q.ctx, "q"))
+		q.restore(options, "")
+
+		queues, err := q.Queues().List(q.ctx)
+		must(t, err)
+		if topics := queues[0].GetTopics(); len(topics) != 2 ||
+			topics[0].GetDeadLettersUnapproved() || !topics[1].GetDeadLettersUnapproved() {
+			t.Errorf("restored topics = %v, want only the later one unapproved", topics)
 		}
 	})
 }

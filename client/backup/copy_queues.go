@@ -59,7 +59,12 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 		defer cancel()
 
 		resp, err := b.client.Queues().DescribePartition(ctx, q.GetGroup(), t.GetTopicId(), uint32(i))
-		partitions[i] = QueuePartition{uint32(i), resp.GetPartition().GetEndOffset(), encodeRanges(resp.GetRanges())}
+		partitions[i] = QueuePartition{
+			Partition: uint32(i),
+			End:       resp.GetPartition().GetEndOffset(),
+			Ranges:    encodeRanges(resp.GetRanges()),
+			Details:   encodeDetails(resp.GetRanges()),
+		}
 		b.progress.progressEventCount.Add(1)
 		return err
 	})
@@ -73,10 +78,10 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 		return err
 	}
 
-	saved := Queue{Name: q.GetGroup(), Settings: q.GetSettings(), Partitions: partitions}
-	saved.ConsumersOnly = slices.ContainsFunc(q.GetTopics(), func(read *multiraftv1.QueueTopic) bool {
-		return read.GetTopicId() == t.GetTopicId() && read.GetConsumersOnly()
-	})
+	saved := Queue{
+		Name: q.GetGroup(), Settings: q.GetSettings(), Partitions: partitions,
+		ConsumersOnly: t.GetConsumersOnly(), DeadLettersUnapproved: t.GetDeadLettersUnapproved(),
+	}
 	b.queuesByTopic[t.GetTopicId()] = append(b.queuesByTopic[t.GetTopicId()], saved)
 	return nil
 }
@@ -84,10 +89,14 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 // limitAndReviewQueues applies the size limit to the finished manifest m, and reports what it
 // lacks.
 func (b *backupRun) limitAndReviewQueues(m *Manifest) {
-	names := m.limitQueueRanges(queueRangeBytesMax)
+	names, withoutDetails := m.limitQueueRanges(queueRangeBytesMax)
 	if len(names) > 0 {
 		b.addWarning("the delivery state exceeds %d MiB, so in the oldest restore points these queues deliver every "+
 			"job again from their first unfinished or dead record: %s", queueRangeBytesMax>>20, formatNames(names))
+	}
+	if len(withoutDetails) > 0 {
+		b.addWarning("the delivery state exceeds %d MiB, so in the oldest restore points these queues lack the delays "+
+			"that workers chose, and the reasons of failures: %s", queueRangeBytesMax>>20, formatNames(withoutDetails))
 	}
 
 	if b.result.Holdback != nil && len(b.queuesByTopic) > 0 {

@@ -33,7 +33,8 @@ const (
 	//   - 6: batches of the timestamp type LogAppendTime, ACLs for CIDR ranges, the setting that
 	//     requires authentication, compacted topics, and gaps between offsets
 	//   - 7: queues
-	//   - 8: topics that only the Kafka consumers of a queue read
+	//   - 8: topics that only the Kafka consumers of a queue read, unapproved dead letters, chosen
+	//     delays, and reasons of failures
 	latestFormatVersion = 8
 
 	topicDirPrefix     = "topic-"
@@ -169,7 +170,7 @@ type Segment struct {
 // requiredFormatVersion returns the lowest format version that can represent m.
 func (m *Manifest) requiredFormatVersion() int {
 	for _, t := range m.topicsWithQueues() {
-		if slices.ContainsFunc(t.Queues, func(q Queue) bool { return q.ConsumersOnly }) {
+		if slices.ContainsFunc(t.Queues, Queue.needsFormatVersion8) {
 			return 8
 		}
 	}

@@ -3,7 +3,7 @@ package backup
 import (
 	"encoding/binary"
 	"errors"
-	"math"
+	"iter"
 	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -17,8 +17,6 @@ const (
 	queueRangeBytesMax = 16 << 20
 )
 
-var errInvalidRanges = errors.New("the end offset or the unfinished ranges are invalid")
-
 // Queue is a queue (share group) with its delivery state in one topic.
 type Queue struct {
 	Name string `json:"name"`
@@ -29,6 +27,8 @@ type Queue struct {
 	Partitions []QueuePartition `json:"partitions"`
 	// ConsumersOnly means that only Kafka consumers receive the records of this topic.
 	ConsumersOnly bool `json:"consumers_only,omitempty"`
+	// DeadLettersUnapproved means that the topic was added after the dead-letter topic was chosen.
+	DeadLettersUnapproved bool `json:"dead_letters_unapproved,omitempty"`
 }
 
 // QueuePartition is the delivery state of a queue in one partition. It can extend beyond the
@@ -39,6 +39,13 @@ type QueuePartition struct {
 	End int64 `json:"end_offset"`
 	// Ranges encodes the unfinished and dead records. See docs/internals/backup-format.md.
 	Ranges []byte `json:"unfinished_ranges"`
+	// Details encodes the chosen due times and the reasons of failures of those ranges.
+	Details []byte `json:"range_details,omitempty"`
+}
+
+func (q Queue) needsFormatVersion8() bool {
+	return q.ConsumersOnly || q.DeadLettersUnapproved ||
+		slices.ContainsFunc(q.Partitions, func(p QueuePartition) bool { return len(p.Details) > 0 })
 }
 
 // QueueNames returns the sorted names of the queues in m.Topics. For a backup with restore points,
@@ -72,73 +79,54 @@ func (m *Manifest) topicsWithQueues() (all []*Topic) {
 }
 
 // limitQueueRanges keeps at most bytesMax of ranges, and prefers the newest restore points. The
-// other partitions resume at their first unfinished or dead record. It returns the affected queues.
-func (m *Manifest) limitQueueRanges(bytesMax int) (names []string) {
+// other partitions resume at their first unfinished or dead record. Details get the remaining space.
+// It returns the queues that have lost ranges, and those that have lost only details.
+func (m *Manifest) limitQueueRanges(bytesMax int) (withoutRanges, withoutDetails []string) {
 	for _, t := range m.topicsWithQueues() {
 		t.Queues = slices.Clone(t.Queues) // restore points share the entries of unselected topics
 		for i := range t.Queues {
-			q := &t.Queues[i]
-			q.Partitions = slices.Clone(q.Partitions)
-			for j, p := range q.Partitions {
-				if len(p.Ranges) <= bytesMax {
-					bytesMax -= len(p.Ranges)
-					continue
-				}
+			t.Queues[i].Partitions = slices.Clone(t.Queues[i].Partitions)
+		}
+	}
 
-				first, _ := binary.Uvarint(p.Ranges)
-				q.Partitions[j] = QueuePartition{Partition: p.Partition, End: int64(first)}
-				names = append(names, q.Name)
+	fits := func(encoded []byte) bool {
+		if len(encoded) > bytesMax {
+			return false
+		}
+		bytesMax -= len(encoded)
+		return true
+	}
+
+	for name, p := range m.queuePartitions() {
+		if !fits(p.Ranges) {
+			first, _ := binary.Uvarint(p.Ranges)
+			*p = QueuePartition{Partition: p.Partition, End: int64(first)}
+			withoutRanges = append(withoutRanges, name)
+		}
+	}
+	for name, p := range m.queuePartitions() {
+		if !fits(p.Details) {
+			p.Details = nil
+			withoutDetails = append(withoutDetails, name)
+		}
+	}
+	return dedupeNames(withoutRanges), dedupeNames(withoutDetails)
+}
+
+// queuePartitions yields the partitions of all queues with the queue's name, newest restore point
+// first.
+func (m *Manifest) queuePartitions() iter.Seq2[string, *QueuePartition] {
+	return func(yield func(string, *QueuePartition) bool) {
+		for _, t := range m.topicsWithQueues() {
+			for _, q := range t.Queues {
+				for i := range q.Partitions {
+					if !yield(q.Name, &q.Partitions[i]) {
+						return
+					}
+				}
 			}
 		}
 	}
-	return dedupeNames(names)
-}
-
-// encodeRanges writes four varints per range. It omits the retry time, so a restore ends a backoff.
-func encodeRanges(ranges []*multiraftv1.QueueRange) (b []byte) {
-	var previousEnd int64
-	for _, r := range ranges {
-		b = binary.AppendUvarint(b, uint64(r.GetFirstOffset()-previousEnd))
-		b = binary.AppendUvarint(b, uint64(r.GetEndOffset()-r.GetFirstOffset()))
-		b = binary.AppendUvarint(b, uint64(r.GetAttempts()))
-		b = binary.AppendUvarint(b, uint64(r.GetCause()))
-		previousEnd = r.GetEndOffset()
-	}
-	return b
-}
-
-// decodeRanges calls visit for each range, in ascending order.
-func (p *QueuePartition) decodeRanges(visit func(span offsetSpan, attempts uint32, cause multiraftv1.DeadCause)) error {
-	rest := p.Ranges
-	isValid := p.End >= 0
-	next := func(limit int64) int64 {
-		value, n := binary.Uvarint(rest)
-		if n <= 0 || value > uint64(limit) {
-			isValid = false
-			return 0
-		}
-
-		rest = rest[n:]
-		return int64(value)
-	}
-
-	var span offsetSpan
-	for isValid && len(rest) > 0 {
-		span.first = span.end + next(p.End-span.end)
-		span.end = span.first + next(p.End-span.first)
-		attempts := next(math.MaxInt16)
-		cause := next(int64(multiraftv1.DeadCause_DEAD_CAUSE_EXHAUSTED))
-
-		isValid = isValid && span.first < span.end
-		if isValid {
-			visit(span, uint32(attempts), multiraftv1.DeadCause(cause))
-		}
-	}
-
-	if !isValid {
-		return errInvalidRanges
-	}
-	return nil
 }
 
 // offsetSpan is the half-open range [first, end).
@@ -152,7 +140,7 @@ func (t *Topic) checkQueues() error {
 		}
 
 		for j, p := range q.Partitions {
-			err := p.decodeRanges(func(offsetSpan, uint32, multiraftv1.DeadCause) {})
+			err := p.decodeRanges(func(*multiraftv1.QueueRange) {})
 			if int(p.Partition) != j {
 				err = errors.New("the partitions are out of order")
 			}

@@ -58,6 +58,9 @@ func TestManifestRejectsInvalidQueues(t *testing.T) {
 		{End: 5, Ranges: []byte{0, 0, 0, 0}},
 		{End: 5, Ranges: []byte{3, 3, 0, 0}},
 		{End: 5, Ranges: []byte{0, 1, 0, 3}},
+		{End: 5, Details: []byte{0, 0}},
+		{End: 5, Ranges: []byte{0, 1, 0, 1}, Details: []byte{0, 2, 'a'}},
+		{End: 5, Ranges: []byte{0, 1, 0, 1}, Details: []byte{0, 1, 0xff}},
 	} {
 		wantError(t, manifestWithQueues(Queue{Name: "q", Partitions: []QueuePartition{p}}).validate(), ErrDamaged)
 	}
@@ -67,11 +70,24 @@ func TestQueueRangeLimitKeepsNewestPoint(t *testing.T) {
 	shared := []Queue{exampleQueue("q")}
 	m := &Manifest{Points: []Point{{Topics: []Topic{{Queues: shared}}}, {Topics: []Topic{{Queues: shared}}}}}
 
-	names := m.limitQueueRanges(len(shared[0].Partitions[0].Ranges))
+	names, _ := m.limitQueueRanges(len(shared[0].Partitions[0].Ranges))
 	got := slices.Concat(m.Points[0].Topics[0].Queues, m.Points[1].Topics[0].Queues)
 	want := []Queue{{Name: "q", Partitions: []QueuePartition{{End: 2}}}, exampleQueue("q")}
 	if !slices.Equal(names, []string{"q"}) || !reflect.DeepEqual(got, want) {
 		t.Errorf("limitQueueRanges() = %q and left %v, want q and %v", names, got, want)
+	}
+}
+
+func TestQueueRangeLimitDropsDetailsFirst(t *testing.T) {
+	detailed := exampleQueue("a")
+	detailed.Partitions[0].Details = []byte{0, 0, 0, 1, 'x'}
+	m := manifestWithQueues(detailed, exampleQueue("b"))
+
+	withoutRanges, withoutDetails := m.limitQueueRanges(2 * len(detailed.Partitions[0].Ranges))
+	if want := []Queue{exampleQueue("a"), exampleQueue("b")}; len(withoutRanges) > 0 ||
+		!slices.Equal(withoutDetails, []string{"a"}) || !reflect.DeepEqual(m.Topics[0].Queues, want) {
+		t.Errorf("limitQueueRanges() = %q, %q and left %v, want %v", withoutRanges, withoutDetails,
+			m.Topics[0].Queues, want)
 	}
 }
 
@@ -101,11 +117,12 @@ func TestRestoreSkipsQueuesOnOldCluster(t *testing.T) {
 }
 
 func FuzzQueueRanges(f *testing.F) {
-	f.Add(int64(30), exampleQueue("q").Partitions[0].Ranges)
-	f.Fuzz(func(t *testing.T, end int64, encoded []byte) {
+	f.Add(int64(30), exampleQueue("q").Partitions[0].Ranges, []byte{7, 0, 0, 1, 'x'})
+	f.Fuzz(func(t *testing.T, end int64, encoded, details []byte) {
 		var previous offsetSpan
-		p := QueuePartition{End: end, Ranges: encoded}
-		err := p.decodeRanges(func(span offsetSpan, _ uint32, _ multiraftv1.DeadCause) {
+		p := QueuePartition{End: end, Ranges: encoded, Details: details}
+		err := p.decodeRanges(func(r *multiraftv1.QueueRange) {
+			span := offsetSpan{r.GetFirstOffset(), r.GetEndOffset()}
 			if span.first < previous.end || span.end <= span.first || span.end > end {
 				t.Fatalf("decodeRanges() visits %v after %v, want ascending ranges below %d", span, previous, end)
 			}

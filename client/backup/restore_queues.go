@@ -107,6 +107,12 @@ func (s *queueRestorer) checkClusterVersion(q Queue) error {
 			queueControlClusterVersion, client.UpgradeIncomplete)
 	}
 
+	hasDetails := func(p QueuePartition) bool { return len(p.Details) > 0 }
+	if s.targetVersion < queueControlClusterVersion && slices.ContainsFunc(q.Partitions, hasDetails) {
+		s.options.Note(fmt.Sprintf("queue %q is restored without delays and reasons of failures, which require "+
+			"cluster version %d", q.Name, queueControlClusterVersion))
+	}
+
 	if _, exists := s.existing[q.Name]; !exists && queuecontrol.IsPaused(q.Settings) {
 		s.options.Note(fmt.Sprintf("queue %q is restored as paused; to continue, run %s", q.Name,
 			quote.Command("mrctl queue resume %s", q.Name)))
@@ -185,10 +191,10 @@ func (s *queueRestorer) clampDeliveryState(
 			Partition: log.Partition,
 			EndOffset: clamp(saved.End),
 		}
-		err := saved.decodeRanges(func(span offsetSpan, attempts uint32, cause multiraftv1.DeadCause) {
-			if first, end := clamp(span.first), clamp(span.end); first < end {
-				state.Ranges = append(state.Ranges,
-					&multiraftv1.QueueRange{FirstOffset: first, EndOffset: end, Attempts: attempts, Cause: cause})
+		err := saved.decodeRanges(func(r *multiraftv1.QueueRange) {
+			r.FirstOffset, r.EndOffset = clamp(r.GetFirstOffset()), clamp(r.GetEndOffset())
+			if r.GetFirstOffset() < r.GetEndOffset() {
+				state.Ranges = append(state.Ranges, r)
 			}
 		})
 		if err != nil {
@@ -225,9 +231,13 @@ func (s *queueRestorer) addTopicIfMissing(
 	ctx, cancel := withTimeout(ctx, s.options.Timeout)
 	defer cancel()
 
-	return s.client.Queues().Reset(ctx, &multiraftv1.ResetQueueRequest{
+	reset := &multiraftv1.ResetQueueRequest{
 		Group: q.Name, Topic: topic.As, Offsets: offsets, ConsumersOnly: q.ConsumersOnly, IsFromRestore: true,
-	})
+	}
+	if !q.DeadLettersUnapproved {
+		reset.ApprovedDeadLetterTopic = q.Settings[deadLetterTopicConfig]
+	}
+	return s.client.Queues().Reset(ctx, reset)
 }
 
 func firstUnfinishedOrDead(state *multiraftv1.RestoreQueuePartitionRequest) int64 {

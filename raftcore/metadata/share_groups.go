@@ -73,6 +73,13 @@ func (g *ShareGroup) IsConsumersOnly(topicID uint64) bool {
 	return g.StoredSubscription(topicID).GetConsumersOnly()
 }
 
+// MustCheckDeadLetterReaders reports whether the dead letters of a topic may be written only while all
+// readers of the dead-letter topic may read that topic too.
+func (g *ShareGroup) MustCheckDeadLetterReaders(topicID uint64) bool {
+	return g.Config.DeadLetterTopic != "" && g.Config.DeadLetterHasContents &&
+		g.StoredSubscription(topicID).GetDeadLettersUnapproved()
+}
+
 // ReceiptKey returns the secret that authenticates receipts for a topic, or nil if the group does
 // not read the topic.
 func (g *ShareGroup) ReceiptKey(topicID uint64) []byte {

@@ -54,7 +54,7 @@ const (
 
 func appendRangeState(dst []byte, r *Range) []byte {
 	flags := uint64(r.Cause)
-	if r.isScheduled {
+	if r.IsScheduled {
 		flags |= scheduledFlag
 	}
 
@@ -71,7 +71,7 @@ func (d *decoder) rangeState(r *Range) {
 
 	flags := d.atMost(causeMask | scheduledFlag | failureFlag)
 	r.Cause = Cause(flags & causeMask)
-	r.isScheduled = flags&scheduledFlag != 0
+	r.IsScheduled = flags&scheduledFlag != 0
 	d.isMalformed = d.isMalformed || r.Cause > Exhausted
 	if flags&failureFlag != 0 {
 		r.failedBy = d.uint64()

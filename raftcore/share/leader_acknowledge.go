@@ -119,7 +119,7 @@ func (g *groupLeader) changeFor(h *hold, action Action, f Failure, nowMillis int
 		c.Reason = CleanReason(f.Reason)
 	case c.Cause == NotDead && f.DelayMillis != nil:
 		c.RetryMillis = max(0, nowMillis+*f.DelayMillis)
-		c.isScheduled = *f.DelayMillis > 0
+		c.IsScheduled = *f.DelayMillis > 0
 	}
 	return c
 }

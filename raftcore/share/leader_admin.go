@@ -65,11 +65,17 @@ func (r *RetryDead) serve(g *groupLeader) {
 func (r *Restore) serve(g *groupLeader) {
 	var changes []change
 	end := raftcore.Offset(0)
+	deadRanges := g.state.dead.len()
 	for _, saved := range r.Ranges {
 		if saved.First < end || saved.Len() == 0 || saved.End > r.End || saved.Cause > Exhausted ||
 			saved.Attempts < 0 || saved.Attempts > attemptsStoredMax || saved.RetryMillis < 0 {
 			r.Fail(ErrInvalidRequest)
 			return
+		}
+
+		saved = g.withValidDetails(saved, deadRanges)
+		if saved.Cause != NotDead {
+			deadRanges++
 		}
 
 		changes = append(changes, changeOf(opSkip, Span{end, saved.First}), change{op: opExpire, Range: saved})
@@ -84,6 +90,20 @@ func (r *Restore) serve(g *groupLeader) {
 	changes = slices.DeleteFunc(changes, func(c change) bool { return c.Len() == 0 })
 
 	g.writeAndNotify(changes, r.Reply)
+}
+
+// withValidDetails applies the limits of reasons and chosen delays to a restored range.
+func (g *groupLeader) withValidDetails(r Range, deadRanges int) Range {
+	r.IsScheduled = r.IsScheduled && r.Cause == NotDead && g.host.HasQueueControl()
+	if r.IsScheduled {
+		r.RetryMillis = min(r.RetryMillis, max(0, g.host.WallMillis()+DelayMillisMax))
+	}
+
+	r.Reason = CleanReason(r.Reason)
+	if r.Cause == NotDead || deadRanges >= rangesWithReasonMax || !g.host.HasQueueControl() {
+		r.Reason = ""
+	}
+	return r
 }
 
 func (r *ListDead) serve(g *groupLeader) {

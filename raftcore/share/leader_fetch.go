@@ -235,7 +235,7 @@ func (g *groupLeader) schedule(delays []Delay) {
 			}
 
 			for free := range g.holds.free(r.Span) {
-				scheduled := Range{Span: free, RetryMillis: d.DueMillis, isScheduled: true}
+				scheduled := Range{Span: free, RetryMillis: d.DueMillis, IsScheduled: true}
 				changes = appendChange(changes, change{op: opExpire, Range: scheduled})
 			}
 		}

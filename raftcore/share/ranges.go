@@ -53,9 +53,9 @@ type Range struct {
 	RetryMillis int64 // earliest time of the next attempt, in Unix milliseconds
 	Cause       Cause
 	Reason      string // why the last attempt of a dead record failed
+	// IsScheduled means that a producer or a worker chose RetryMillis, so no backoff limit applies.
+	IsScheduled bool
 
-	// isScheduled means that a producer or a worker chose RetryMillis, so no backoff limit applies.
-	isScheduled bool
 	// fence is the Raft index of the latest acknowledgement or retry. Older locks have ended.
 	fence raftcore.Index
 	// failedBy is the Ticket.id of the latest failure that a worker reported, or 0 if it is unknown.

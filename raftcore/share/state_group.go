@@ -28,7 +28,7 @@ type groupState struct {
 	totals Totals
 
 	unfinished, dead rangeSet
-	// Each unfinished range is in one of these, according to Range.isScheduled.
+	// Each unfinished range is in one of these, according to Range.IsScheduled.
 	retries, scheduled timeline
 
 	handover handover
@@ -54,7 +54,7 @@ func (g *groupState) apply(c *change, at raftcore.Index, b *store.Batch) {
 
 	case opSkip, opSkipAndCount:
 		for _, r := range g.takeUnfinished(c.Span, b) {
-			if r.Attempts > 0 || c.op == opSkipAndCount && (r.fence > 0 || r.isScheduled) {
+			if r.Attempts > 0 || c.op == opSkipAndCount && (r.fence > 0 || r.IsScheduled) {
 				g.totals.Deleted += r.Len()
 			}
 		}
@@ -186,10 +186,10 @@ func (g *groupState) ranges(span Span) []Range {
 func (g *groupState) findOldest() (unscheduled raftcore.Offset, dueMillis int64) {
 	unscheduled = g.end
 	g.unfinished.visit(everyOffset, func(r Range) bool {
-		if !r.isScheduled {
+		if !r.IsScheduled {
 			unscheduled = r.First
 		}
-		return r.isScheduled
+		return r.IsScheduled
 	})
 
 	due, _, _ := g.scheduled.Min()
@@ -199,7 +199,7 @@ func (g *groupState) findOldest() (unscheduled raftcore.Offset, dueMillis int64)
 func (g *groupState) timelines() []timeline { return []timeline{g.retries, g.scheduled} }
 
 func (g *groupState) timelineOf(r Range) timeline {
-	if r.isScheduled {
+	if r.IsScheduled {
 		return g.scheduled
 	}
 	return g.retries

@@ -66,7 +66,7 @@ func FuzzCommand(fuzz *testing.F) {
 	for op := range opLast + 1 {
 		var e commandEncoder
 		e.add(&change{op: opFail, subscription: 7, Range: Range{
-			Span: Span{5, 20}, RetryMillis: 9, Cause: Cause(op % 2), Reason: "why", isScheduled: op%3 == 0,
+			Span: Span{5, 20}, RetryMillis: 9, Cause: Cause(op % 2), Reason: "why", IsScheduled: op%3 == 0,
 		}})
 		e.add(&change{op: op, subscription: 7, epoch: 2, Range: Range{Span: Span{10, 15}}})
 		fuzz.Add(e.body)

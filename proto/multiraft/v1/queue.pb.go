@@ -236,8 +236,11 @@ type QueueTopic struct {
 	ConsumersOnly bool `protobuf:"varint,4,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
 	// True if the latest reset in this topic had is_from_restore.
 	IsFromRestore bool `protobuf:"varint,5,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// True if the topic was added after the dead-letter topic was chosen. Its dead letters are then
+	// written only while all readers of the dead-letter topic may read this topic too.
+	DeadLettersUnapproved bool `protobuf:"varint,6,opt,name=dead_letters_unapproved,json=deadLettersUnapproved,proto3" json:"dead_letters_unapproved,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *QueueTopic) Reset() {
@@ -301,6 +304,13 @@ func (x *QueueTopic) GetConsumersOnly() bool {
 func (x *QueueTopic) GetIsFromRestore() bool {
 	if x != nil {
 		return x.IsFromRestore
+	}
+	return false
+}
+
+func (x *QueueTopic) GetDeadLettersUnapproved() bool {
+	if x != nil {
+		return x.DeadLettersUnapproved
 	}
 	return false
 }
@@ -681,8 +691,11 @@ type ResetQueueRequest struct {
 	ConsumersOnly bool `protobuf:"varint,5,opt,name=consumers_only,json=consumersOnly,proto3" json:"consumers_only,omitempty"`
 	// Marks the reset as the start of a restore, which a repeated restore may continue.
 	IsFromRestore bool `protobuf:"varint,6,opt,name=is_from_restore,json=isFromRestore,proto3" json:"is_from_restore,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// If the reset adds the topic, and the queue has this dead-letter topic, the topic's dead letters
+	// are approved. The caller needs the permissions to choose that dead-letter topic.
+	ApprovedDeadLetterTopic string `protobuf:"bytes,7,opt,name=approved_dead_letter_topic,json=approvedDeadLetterTopic,proto3" json:"approved_dead_letter_topic,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *ResetQueueRequest) Reset() {
@@ -755,6 +768,13 @@ func (x *ResetQueueRequest) GetIsFromRestore() bool {
 		return x.IsFromRestore
 	}
 	return false
+}
+
+func (x *ResetQueueRequest) GetApprovedDeadLetterTopic() string {
+	if x != nil {
+		return x.ApprovedDeadLetterTopic
+	}
+	return ""
 }
 
 // ResetQueueResponse has no fields.
@@ -1338,8 +1358,10 @@ type QueueRange struct {
 	RetryMs int64 `protobuf:"varint,4,opt,name=retry_ms,json=retryMs,proto3" json:"retry_ms,omitempty"`
 	// Set if the records are dead.
 	Cause DeadCause `protobuf:"varint,5,opt,name=cause,proto3,enum=multiraft.v1.DeadCause" json:"cause,omitempty"`
-	// Why the last attempt of the dead records failed, if that is known. A restore ignores it.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Why the last attempt of the dead records failed, if that is known.
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// True if a producer or a worker has chosen retry_ms, so that the maximum backoff does not apply.
+	IsScheduled   bool `protobuf:"varint,7,opt,name=is_scheduled,json=isScheduled,proto3" json:"is_scheduled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1414,6 +1436,13 @@ func (x *QueueRange) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *QueueRange) GetIsScheduled() bool {
+	if x != nil {
+		return x.IsScheduled
+	}
+	return false
 }
 
 // DescribeQueuePartitionRequest names one partition of a queue.
@@ -2359,7 +2388,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe2\x01\n" +
 	"\n" +
 	"QueueTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
@@ -2368,7 +2397,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"partitions\x18\x03 \x01(\rR\n" +
 	"partitions\x12%\n" +
 	"\x0econsumers_only\x18\x04 \x01(\bR\rconsumersOnly\x12&\n" +
-	"\x0fis_from_restore\x18\x05 \x01(\bR\risFromRestore\"\xcb\x01\n" +
+	"\x0fis_from_restore\x18\x05 \x01(\bR\risFromRestore\x126\n" +
+	"\x17dead_letters_unapproved\x18\x06 \x01(\bR\x15deadLettersUnapproved\"\xcb\x01\n" +
 	"\x12CreateQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12J\n" +
@@ -2396,14 +2426,15 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x15SubscribeQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\"\x18\n" +
-	"\x16SubscribeQueueResponse\"\xab\x02\n" +
+	"\x16SubscribeQueueResponse\"\xe8\x02\n" +
 	"\x11ResetQueueRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12F\n" +
 	"\aoffsets\x18\x03 \x03(\v2,.multiraft.v1.ResetQueueRequest.OffsetsEntryR\aoffsets\x12\x17\n" +
 	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12%\n" +
 	"\x0econsumers_only\x18\x05 \x01(\bR\rconsumersOnly\x12&\n" +
-	"\x0fis_from_restore\x18\x06 \x01(\bR\risFromRestore\x1a:\n" +
+	"\x0fis_from_restore\x18\x06 \x01(\bR\risFromRestore\x12;\n" +
+	"\x1aapproved_dead_letter_topic\x18\a \x01(\tR\x17approvedDeadLetterTopic\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x14\n" +
@@ -2449,7 +2480,7 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\x04term\x18\x15 \x01(\x04R\x04term\x12*\n" +
 	"\x11first_dead_offset\x18\x16 \x01(\x03R\x0ffirstDeadOffset\x12$\n" +
 	"\x0eat_range_limit\x18\x17 \x01(\bR\fatRangeLimit\x12\x15\n" +
-	"\x06due_ms\x18\x18 \x01(\x03R\x05dueMs\"\xcc\x01\n" +
+	"\x06due_ms\x18\x18 \x01(\x03R\x05dueMs\"\xef\x01\n" +
 	"\n" +
 	"QueueRange\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x03R\vfirstOffset\x12\x1d\n" +
@@ -2458,7 +2489,8 @@ const file_multiraft_v1_queue_proto_rawDesc = "" +
 	"\battempts\x18\x03 \x01(\rR\battempts\x12\x19\n" +
 	"\bretry_ms\x18\x04 \x01(\x03R\aretryMs\x12-\n" +
 	"\x05cause\x18\x05 \x01(\x0e2\x17.multiraft.v1.DeadCauseR\x05cause\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\x8f\x01\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
+	"\fis_scheduled\x18\a \x01(\bR\visScheduled\"\x8f\x01\n" +
 	"\x1dDescribeQueuePartitionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +

@@ -102,6 +102,17 @@ func newApproval(meta *metadata.State, c *metav1.AlterShareGroup) *metav1.DeadLe
 	return approval
 }
 
+// approvesDeadLetters reports whether a reset names the dead-letter topic of g, and the caller may
+// copy the records of the reset's topic there.
+func (s *Admin) approvesDeadLetters(
+	ctx context.Context, req *multiraftv1.ResetQueueRequest, g *metadata.ShareGroup,
+) bool {
+	gate, topic := s.deps.Config.AccessGate, req.GetApprovedDeadLetterTopic()
+	return topic != "" && topic == g.Config.DeadLetterTopic &&
+		gate.Allows(ctx, acl.Write, acl.Resource{Kind: acl.Topic, Name: topic}) &&
+		gate.Allows(ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: req.GetTopic()})
+}
+
 // checkDeadLetterPath rejects a change after which dead letters cannot be written. A consumer is not
 // kept from working for that reason.
 func checkDeadLetterPath(meta *metadata.State, a alteration, c *metav1.AlterShareGroup) error {

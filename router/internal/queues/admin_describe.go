@@ -137,6 +137,8 @@ func queueToAPI(meta *metadata.State, g *metadata.ShareGroup) *multiraftv1.Queue
 			Name: t.GetName(), TopicId: t.GetTopicId(), Partitions: uint32(len(t.GetPartitions())),
 			ConsumersOnly: g.IsConsumersOnly(t.GetTopicId()),
 			IsFromRestore: g.StoredSubscription(t.GetTopicId()).GetIsFromRestore(),
+
+			DeadLettersUnapproved: g.MustCheckDeadLetterReaders(t.GetTopicId()),
 		})
 	}
 	return q

@@ -75,6 +75,9 @@ func (s *Admin) newResetCommand(
 	mayAlter := s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Group, Name: g.GetName()})
 	subscription.ConsumersOnly = g.IsConsumersOnly(subscription.GetTopicId()) ||
 		req.GetConsumersOnly() && s.hasQueueControl() || !mayAlter && s.hasOtherWorkers(table.Meta, g.GetName())
+	if mayAlter && s.approvesDeadLetters(ctx, req, g) {
+		subscription.DeadLettersUnapproved = false
+	}
 
 	c := &metav1.ResetShareGroup{
 		Name:      req.GetGroup(),

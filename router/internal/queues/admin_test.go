@@ -86,3 +86,39 @@ func TestInvalidChangeCreatesNoQueue(t *testing.T) {
 		}
 	})
 }
+
+func TestResetApprovesDeadLettersOnlyWithPermission(t *testing.T) {
+	brokertest.Run(t, brokertest.Options{}, func(t *testing.T, f *brokertest.Fixture) {
+		f.CreateTopic("dlq.emails", "errors.deadletterqueue.group.enable", "true")
+		f.Must(f.QueueAdmin.CreateQueue(t.Context(), &multiraftv1.CreateQueueRequest{
+			Group: "mailer", Settings: map[string]string{
+				"errors.deadletterqueue.topic.name": "dlq.emails", "errors.deadletterqueue.copy.record.enable": "true",
+			},
+		}))
+
+		ids := map[string]uint64{}
+		for _, name := range []string{"unwritable", "unreadable", "unnamed", "approved"} {
+			ids[name] = f.CreateTopic(name)
+			if name != "unreadable" {
+				f.Allow("operator", acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
+			}
+		}
+		f.Allow("operator", acl.AlterConfigs, mailer)
+		f.EnableAuthorization()
+
+		add := func(topic, deadLetters string) {
+			f.Must(f.QueueAdmin.ResetQueue(f.As("operator"),
+				&multiraftv1.ResetQueueRequest{Group: "mailer", Topic: topic, ApprovedDeadLetterTopic: deadLetters}))
+			if g,
+				_ := f.Meta().ShareGroup("mailer"); g.MustCheckDeadLetterReaders(ids[topic]) != (topic != "approved") {
+				t.Errorf("queue = %v after adding topic %s, want only the last topic approved", g, topic)
+			}
+		}
+
+		add("unwritable", "dlq.emails")
+		f.Allow("operator", acl.Write, acl.Resource{Kind: acl.Topic, Name: "dlq.emails"})
+		add("unreadable", "dlq.emails")
+		add("unnamed", "")
+		add("approved", "dlq.emails")
+	})
+}

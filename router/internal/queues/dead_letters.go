@@ -84,8 +84,7 @@ func (w *deadLetterWriter) run(ctx context.Context) (err error) {
 // chosen the dead-letter topic for them.
 func (w *deadLetterWriter) checkReaders() error {
 	t, name := w.target, w.topic.GetName()
-	if !t.subscription.Settings.DeadLetterHasContents ||
-		!t.group.StoredSubscription(t.TopicID).GetDeadLettersUnapproved() ||
+	if !t.group.MustCheckDeadLetterReaders(t.TopicID) ||
 		!w.service.deps.Config.AccessGate.ExposesTopic(t.topic.GetName(), name) {
 		return nil
 	}

@@ -138,6 +138,7 @@ func (s *Service) describe(
 			RetryMs:     r.RetryMillis,
 			Cause:       multiraftv1.DeadCause(r.Cause),
 			Reason:      r.Reason,
+			IsScheduled: r.IsScheduled,
 		})
 	}
 	return resp, err
@@ -189,6 +190,8 @@ func rangesFromProto(saved []*multiraftv1.QueueRange) (ranges []share.Range, err
 			Attempts:    int(r.GetAttempts()),
 			RetryMillis: r.GetRetryMs(),
 			Cause:       share.Cause(r.GetCause()),
+			Reason:      r.GetReason(),
+			IsScheduled: r.GetIsScheduled(),
 		})
 	}
 	return ranges, nil

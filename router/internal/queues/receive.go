@@ -21,7 +21,8 @@ const (
 	// peekWaitMax is the interval at which a waiting Receive checks its ACLs again, and looks for
 	// new partitions and nodes.
 	peekWaitMax = 2 * time.Second
-	// roundAlignment makes the rounds of many waiting calls end together, so that the process wakes rarely.
+	// roundAlignment makes the rounds of many waiting calls end together, so that the process wakes
+	// rarely.
 	roundAlignment = 250 * time.Millisecond
 	// nodeTimeout limits a call to another node, in addition to the call's wait time.
 	nodeTimeout      = 5 * time.Second
