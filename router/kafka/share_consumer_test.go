@@ -35,6 +35,7 @@ func TestShareConsumerRequests(t *testing.T) {
 			{"SessionEnd", testShareSessionEnd},
 			{"Waits", testShareWaits},
 			{"FranzGo", testShareFranzGo},
+			{"Buffered", testShareBufferedRecords}, // last, because it outlasts the cluster's context
 		} {
 			c.createFilledQueue(step.name, 10)
 			testkit.Step(t, step.name, func(t *testing.T) { step.run(t, c, step.name) })
@@ -150,6 +151,35 @@ func testShareSessionEnd(t *testing.T, c *cluster, queue string) {
 
 	s = c.dialShareConsumer(t, queue, "last")
 	s.expect(s.fetchRequest(10), "[2-2#5 sent=1]")
+}
+
+// Java's consumer fetches without acknowledgements while it renews a lock on another node.
+func testShareBufferedRecords(t *testing.T, c *cluster, queue string) {
+	const lock = 30 * time.Second
+	s := c.dialShareConsumer(t, queue, "a")
+	s.roundTrip(1, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "apache-kafka-java"})
+	must(t, s.SetDeadline(time.Now().Add(20*lock)))
+	pollFor := func(locks int) {
+		for range 2 * locks {
+			s.expect(s.fetchRequest(10), "")
+			testkit.AdvanceClock(t, lock/2)
+		}
+	}
+
+	s.expect(s.fetchRequest(10), "[0-9#1 sent=10]")
+	c.produceRecords(queue, 1)
+	pollFor(3)
+	s.expect(s.fetchRequest(10, ackBatch(0, 4, ackAccept)), "[]")
+	pollFor(3)
+	s.expect(s.fetchRequest(10, ackBatch(5, 9, ackAccept)), "[10-10#1 sent=1]")
+
+	// After ten locks, the record goes back to the queue without losing its attempt.
+	pollFor(10)
+	s.expect(s.fetchRequest(10), "[10-10#1 sent=1]")
+
+	// The lock of a consumer that has stopped polling expires.
+	testkit.AdvanceClock(t, 2*lock)
+	s.expectEventually(func() kmsg.Request { return s.fetchRequest(10) }, "[10-10#2 sent=1]")
 }
 
 // None of these fetches may use its whole wait.

@@ -20,6 +20,8 @@ const (
 	responseCopies = 2
 	// recordLimitMode is the ShareAcquireMode of a client that needs MaxRecords to be strict.
 	recordLimitMode = 1
+	// renewalVersion is the first version of ShareFetch whose clients can renew locks.
+	renewalVersion = 2
 	// renewingWaitMax bounds how long an empty fetch delays the consumer's next renewal.
 	renewingWaitMax = 100 * time.Millisecond
 )
@@ -39,6 +41,8 @@ func (h *Handler) StartFetch(
 	r.proposeAcknowledgements(ctx, req.ShareSessionEpoch, req.IsRenewAck)
 
 	return func(ctx context.Context) kmsg.Response {
+		r.hasBuffered = r.keepBufferedLocks(ctx)
+
 		// A consumer that renews locks is still busy, so it gets no records and must not wait.
 		if !req.IsRenewAck && req.MaxRecords > 0 {
 			throttleTime := r.fetchWithinQuota(ctx, req)
@@ -103,7 +107,12 @@ func (r *sessionRequest) fetchWithinQuota(ctx context.Context, req *kmsg.ShareFe
 	}
 
 	recordBytes := 0
-	for _, fetched := range r.fetch(ctx, req) {
+	all := r.fetch(ctx, req)
+	if !r.hasBuffered && req.Version >= renewalVersion && r.conn.FetchesFromAllNodes() {
+		r.session.buffered.deliver(time.Now(), all)
+	}
+
+	for _, fetched := range all {
 		key := partitionKey{r.metadataLookup.TopicUUID(fetched.TopicID), fetched.Number}
 		result := r.result(key)
 		result.fetchErr = partitionError(fetched.Err)
@@ -162,7 +171,7 @@ func (r *sessionRequest) fetch(ctx context.Context, req *kmsg.ShareFetchRequest)
 		ReleaseMemory: func() { r.conn.ShrinkResponse(0) },
 	}
 
-	if r.conn.FetchesFromAllNodes() && r.session.guard.isRenewing(time.Now(), r.lockDuration()) {
+	if r.hasBuffered || r.conn.FetchesFromAllNodes() && r.session.guard.isRenewing(time.Now(), r.lockDuration()) {
 		select {
 		case <-time.After(min(request.Wait, renewingWaitMax)):
 		case <-ctx.Done():

@@ -48,11 +48,12 @@ type sessionRequest struct {
 	accessState access.State // from before the request was authorized
 	// results has an entry for each partition in the response. The Java client reports a failure
 	// unless that includes every acknowledged partition.
-	results  map[partitionKey]*partitionResult
-	topics   map[[16]byte]topicLookup
-	leaders  []kmsg.ShareFetchResponseNodeEndpoint // the nodes that the response's leader hints name
-	messages handler.MessageLimiter
-	withheld *broker.SharePartition // see prefetchGuard
+	results     map[partitionKey]*partitionResult
+	topics      map[[16]byte]topicLookup
+	leaders     []kmsg.ShareFetchResponseNodeEndpoint // the nodes that the response's leader hints name
+	messages    handler.MessageLimiter
+	withheld    *broker.SharePartition // see prefetchGuard
+	hasBuffered bool                   // see bufferedRecords
 }
 
 type partitionResult struct {
@@ -148,6 +149,7 @@ func (r *sessionRequest) proposeAcknowledgements(ctx context.Context, epoch int3
 		}
 
 		r.session.guard.acknowledge(time.Now(), allowsRenewal)
+		r.session.buffered.acknowledge(partition, acks)
 		result.awaitCommit = r.broker.Queues().StartAcknowledge(r.session.group, r.session.owner, partition, acks)
 	}
 

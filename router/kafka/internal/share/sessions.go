@@ -58,7 +58,9 @@ type session struct {
 	owner  share.Owner
 	ctx    context.Context // canceled when the session ends
 	cancel context.CancelFunc
-	guard  prefetchGuard
+
+	guard    prefetchGuard
+	buffered bufferedRecords
 
 	// Sessions.mu guards the fields below.
 	expectedEpoch int32
