@@ -42,8 +42,10 @@ func TestQueueWorkersLeavePartitionsQuiesced(t *testing.T) {
 			})
 		}
 
+		// The controller balances the leaders of a new topic after a minute, which wakes their partitions.
+		testkit.AdvanceClock(t, 2*time.Minute)
+
 		// A woken replica stays awake for longer than the interval of these checks.
-		testkit.AdvanceClock(t, 30*time.Second)
 		for start := time.Now(); time.Since(start) < 70*time.Second; testkit.AdvanceClock(t, 250*time.Millisecond) {
 			for id, n := range cluster.Nodes {
 				for _, p := range topic.GetPartitions() {
