@@ -42,7 +42,8 @@ func TestQueueWorkersLeavePartitionsQuiesced(t *testing.T) {
 			})
 		}
 
-		// The controller balances the leaders of a new topic after a minute, which wakes their partitions.
+		// The controller balances the leaders of a new topic after a minute, which wakes their
+		// partitions.
 		testkit.AdvanceClock(t, 2*time.Minute)
 
 		// A woken replica stays awake for longer than the interval of these checks.
