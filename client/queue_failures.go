@@ -11,13 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 )
 
-const (
-	// failuresBeforePause is the number of consecutive failed jobs after which a worker slows down.
-	failuresBeforePause = 5
-	firstFailurePause   = 100 * time.Millisecond
-	// reasonBytesSent is more than the cluster keeps.
-	reasonBytesSent = 1 << 10
-)
+// reasonBytesSent is more than the cluster keeps.
+const reasonBytesSent = 1 << 10
 
 // RetryAfter returns an error with which a [JobHandler] fails its attempt, and chooses the time until
 // the next one, instead of the queue's backoff. The limit is 365 days. Before cluster version 10, the
@@ -50,12 +45,10 @@ func reasonOf(err error) string {
 	return strings.ToValidUTF8(line[:min(len(line), reasonBytesSent)], "\uFFFD")
 }
 
-// failureStreak slows down a worker whose jobs keep failing. Such a worker is always free, so it would
-// otherwise take most attempts of all records.
+// failureStreak applies a queuecontrol.Slowdown to the concurrent jobs of a worker.
 type failureStreak struct {
 	mu       sync.Mutex
-	failures int
-	pause    time.Duration
+	slowdown queuecontrol.Slowdown
 	ended    chan struct{} // closed by the next success; nil until the worker slows down
 }
 
@@ -64,8 +57,7 @@ func (s *failureStreak) addFailure() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.failures++
-	if s.failures != failuresBeforePause {
+	if !s.slowdown.AddFailure() {
 		return false
 	}
 
@@ -83,7 +75,7 @@ func (s *failureStreak) end() (wasSlow bool) {
 		close(s.ended)
 	}
 
-	s.failures, s.pause, s.ended = 0, 0, nil
+	s.slowdown, s.ended = queuecontrol.Slowdown{}, nil
 	return wasSlow
 }
 
@@ -91,11 +83,7 @@ func (s *failureStreak) end() (wasSlow bool) {
 // success or stop ends the pause.
 func (s *failureStreak) wait(stop <-chan struct{}, limit time.Duration) (isSlow bool) {
 	s.mu.Lock()
-	ended := s.ended
-	if ended != nil {
-		s.pause = min(max(2*s.pause, firstFailurePause), limit)
-	}
-	pause := s.pause
+	ended, pause := s.ended, s.slowdown.NextPause(limit)
 	s.mu.Unlock()
 
 	if ended == nil {

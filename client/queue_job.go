@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -127,7 +128,7 @@ func (w *worker) fillAcknowledgement(req *multiraftv1.AcknowledgeRequest, job Jo
 		req.DelayMs = chosenDelayMillis(result)
 		if req.DelayMs == nil && w.cfg.FailurePauseMax > 0 && w.failures.addFailure() {
 			w.logger.Warn("multiraftd: the worker slows down until a job succeeds", "queue", w.queue,
-				"failures", failuresBeforePause)
+				"failures", queuecontrol.FailuresBeforeSlowdown)
 		}
 	}
 }

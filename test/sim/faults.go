@@ -167,6 +167,7 @@ var faultNames = [numFaultKinds]string{
 	"idle periods of share fetches checked", "workers closed by a poison record", "locks used at the next leader",
 	"fetches of a broken worker", "fetches in an outage", "fetches of a prefetching worker", "stray subscriptions",
 	"fetches at the limit of ranges", "retries before a new record", "locks renewed after a planned transfer",
+	"fetches of a worker that has slowed down", "dead letters withheld from readers",
 }
 
 func (k faultKind) String() string { return faultNames[k] }

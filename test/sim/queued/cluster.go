@@ -84,5 +84,7 @@ const (
 	FetchedAtRangeLimit
 	NewRecordPassedOver
 	LeadershipHandedOver
+	WorkerSlowedDown
+	DeadLettersWithheld
 	EventKindCount
 )

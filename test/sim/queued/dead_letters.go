@@ -16,6 +16,11 @@ func (r replica) listDead() {
 	if r.subscription.Settings.DeadLetterTopic == "" {
 		return
 	}
+	if r.withholdsDeadLetters() {
+		r.CountEvent(DeadLettersWithheld)
+		return
+	}
+	r.checkReaders()
 
 	request := &share.ListDead{RecordsMax: 1 + r.rnd.Int64N(10)}
 	request.Reply = func(ticket share.Ticket, dead []share.Range, err error) {

@@ -4,7 +4,7 @@
 // share, and accept, release, reject or renew them, or stall or crash. Half of the fetches use a
 // session, and the others use receipts. Some workers are broken, prefetch or close, and all can have
 // an outage. A stray consumer subscribes to another topic. An operator resets, retries, deletes and
-// creates queues.
+// creates queues, and changes who may read the dead letters.
 //
 // The checks use only responses and the nodes' stores, so they continue after a disaster recovery.
 // They see each response on its node, even if the network then loses it. The control flow of

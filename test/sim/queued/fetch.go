@@ -13,11 +13,12 @@ import (
 
 // workLoop never stops, so that the Raft groups must quiesce despite empty fetches.
 func (w *Workload) workLoop(t target, kind workerKind) {
-	w.runOnReplica(w.Leader(t.group), t, func(r replica) { r.reserve(kind) })
+	w.runOnReplica(w.Leader(t.group), t, func(r replica) { r.reserve(kind, nil) })
 	w.afterUpTo(400*time.Millisecond, func() { w.workLoop(t, kind) })
 }
 
-func (r replica) reserve(kind workerKind) {
+// reserve starts a fetch. paced is nil unless the worker slows down.
+func (r replica) reserve(kind workerKind, paced *pacedWorker) {
 	if r.isDraining {
 		kind = ordinary
 	}
@@ -29,19 +30,22 @@ func (r replica) reserve(kind workerKind) {
 		HasReceipts:     !r.closesOnPoison && kind != prefetching && r.rnd.IntN(2) == 0,
 		PrefersNew:      kind == broken || r.rnd.IntN(8) == 0,
 	}
+	if paced != nil {
+		request.PrefersNew = paced.slowdown.IsActive()
+	}
 
 	check := r.startPickCheck()
 	request.Reply = func(res share.Reservation, err error) {
 		isServed := r.receive(request, err)
 		if isServed && len(res.Deliveries) > 0 {
 			check.run(request, &res)
-			r.runOn(r.node, func(Node) { r.readAndSettle(request, res, kind) })
+			r.runOn(r.node, func(Node) { r.readAndSettle(request, res, kind, paced) })
 		}
 	}
 	r.send(request)
 }
 
-func (r replica) readAndSettle(reserve *share.Reserve, res share.Reservation, kind workerKind) {
+func (r replica) readAndSettle(reserve *share.Reserve, res share.Reservation, kind workerKind, paced *pacedWorker) {
 	c := r.collect(res.Deliveries)
 	for _, empty := range c.Empty {
 		r.inEpochOf(res.Ticket).recordHold(empty)
@@ -68,6 +72,9 @@ func (r replica) readAndSettle(reserve *share.Reserve, res share.Reservation, ki
 		f.checkSize(reserve)
 		f.checkFailingWorker(reserve)
 		f.work(kind)
+		if paced != nil && len(f.deliveries) > 0 {
+			paced.recordFailures(len(f.deliveries), r.NowMillis())
+		}
 	}
 	r.runOn(r.node, func(Node) { r.send(request) })
 }

@@ -56,7 +56,10 @@ func (w *Workload) createQueueLoop(name string) {
 			SubscriptionId: id,
 			ReceiptKey:     fmt.Appendf(nil, "%016x", id),
 			StartMs:        w.randomStartMillis(),
+
+			DeadLettersUnapproved: n.Version().Has(raftcore.FeatureQueueControl) && w.rnd.IntN(2) == 0,
 		}}
+		w.unapproved[id] = w.neverApproves && c.GetSubscribe()[0].GetDeadLettersUnapproved()
 
 		w.maybeElectStaleLeader()
 		w.proposeMetadata(n, &metav1.Command{Command: &metav1.Command_AlterShareGroup{AlterShareGroup: c}}, func() {})
@@ -76,6 +79,7 @@ func (w *Workload) randomSettings() map[string]string {
 	oneOf := func(values ...string) string { return values[w.rnd.IntN(len(values))] }
 	return map[string]string{
 		share.ConfigDeadLetterTopic:        oneOf("", "dead-letters"),
+		share.ConfigDeadLetterContents:     "true",
 		"share.delivery.count.limit":       oneOf("1", "2", "3", "4"),
 		"share.isolation.level":            oneOf("read_committed", "read_uncommitted"),
 		"share.partition.max.record.locks": oneOf("5", "20", "2000"),

@@ -24,6 +24,10 @@ func (w *Workload) subscribeStray(n Node, queue string) {
 // approveDeadLetters proposes the command of a user who may not read the other topic, and has not
 // seen its subscription yet.
 func (w *Workload) approveDeadLetters(n Node, queue string) {
+	if w.neverApproves {
+		return
+	}
+
 	approval := &metav1.DeadLetterApproval{TopicIds: []uint64{w.Topic.GetTopicId()}}
 	w.alterInVersion10(n, &metav1.AlterShareGroup{Name: queue, Approval: approval}, func() {})
 }

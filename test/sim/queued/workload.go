@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
@@ -48,6 +49,11 @@ type Workload struct {
 	deletableUpTo   map[string]uint64
 	retriedSpans    map[target][]share.Span // the offsets that may have been revived
 	pendingRequests []*pendingRequest
+
+	readers *acl.Rules // the ACLs of the topic and of the dead-letter topic
+	// If neverApproves is set, unapproved holds the IDs of the subscriptions that stay unapproved.
+	neverApproves bool
+	unapproved    map[uint64]bool
 }
 
 // target is one partition of one queue.
@@ -69,6 +75,8 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 		deletableUpTo:  map[string]uint64{},
 		retriedSpans:   map[target][]share.Span{},
 		ledgers:        map[ledgerKey]*ledger{},
+		neverApproves:  rnd.IntN(2) == 0,
+		unapproved:     map[uint64]bool{},
 	}
 
 	if rnd.IntN(4) == 0 {
@@ -93,6 +101,9 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 		if kind := workerKind(rnd.IntN(4)); (kind == broken || kind == prefetching) && !w.closesOnPoison {
 			w.workLoop(t, kind)
 		}
+		if rnd.IntN(6) == 0 && !w.closesOnPoison {
+			w.pacedWorkLoop(t, new(pacedWorker))
+		}
 		w.writeDeadLettersLoop(t)
 	}
 
@@ -102,6 +113,7 @@ func StartWorkload(c Cluster, rnd *rand.Rand, r Resources) *Workload {
 
 	w.produceLoop()
 	w.operateLoop()
+	w.changeReadersLoop()
 	w.probeVersionLoop()
 	w.checkStoresLoop()
 	w.checkWakeupsLoop()
