@@ -160,6 +160,9 @@ const (
 	// FeatureSpaceAccounting stores a summary of each journal segment, and the deletions that are not
 	// yet counted against the summaries. An earlier build would let them go stale.
 	FeatureSpaceAccounting = Feature(Version10)
+	// FeatureSealedFiles moves old log entries and offset index rows into sorted, immutable files. An
+	// earlier build would not find them. It relies on FeatureSpaceAccounting, and starts with it.
+	FeatureSealedFiles = FeatureSpaceAccounting
 	// FeatureResumableSnapshots lets a replica keep a partly received snapshot across leader changes
 	// and restarts. An earlier build expects every transfer to contain the whole snapshot.
 	FeatureResumableSnapshots = Feature(Version10)

@@ -15,7 +15,7 @@ import (
 // first key byte after the partition's key prefix, and identifies the type of the stored value.
 const (
 	stateKeySpace              = 0
-	offsetIndexKeySpace        = 1
+	offsetIndexKeySpace        = store.RowKeySpace
 	producerSessionKeySpace    = 2
 	timeIndexKeySpace          = 3
 	packKeySpace               = 4

@@ -36,9 +36,9 @@ func (v *journaledView) spansBetween(after, hi []byte) iter.Seq[journal.ValueSpa
 
 		keys := 0
 		// The list is only a hint, and reading the keys reports any error.
-		_ = v.View.Scan(append(bytes.Clone(after), 0), hi, false, func(_, value []byte) bool {
+		_ = v.index.Scan(append(bytes.Clone(after), 0), hi, false, func(_, value []byte) bool {
 			keys++
-			s, ok := decodeJournalPointer(value)
+			s, ok := journal.ParsePointer(value)
 			return (!ok || yield(s)) && keys < readAheadKeysMax
 		})
 	}

@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"hash/crc32"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 var entryCursorTable = crc32.MakeTable(crc32.Castagnoli)
@@ -53,12 +55,12 @@ func ReadEntryRange(v View, ref EntryRef, from, to EntryCursor) ([]byte, error) 
 // tryReadRange reads and verifies a part of a journal value. It discards errors, because the caller
 // then reads the whole value, which returns the error and reports any corruption for repair.
 func (v *journaledView) tryReadRange(key []byte, from, to EntryCursor) (data []byte, ok bool) {
-	pointer, err := v.View.Get(key)
+	pointer, err := v.index.Get(key)
 	if err != nil {
 		return nil, false
 	}
 
-	span, ok := decodeJournalPointer(pointer)
+	span, ok := journal.ParsePointer(pointer)
 	if !ok {
 		return nil, false
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
 
 // JournalIndex is the key-value store in which a JournaledKV keeps its keys, with pointers to the
@@ -33,7 +35,7 @@ type JournalIndex interface {
 // indexBuffer). As with any KV, a view can show data that is not yet durable.
 //
 // JournaledKV starts no goroutine. Its owner must call WriteSyncMarker when it is idle, and Flush,
-// CollectGarbage, DeleteDroppedSegments and Scrub periodically.
+// CollectGarbage, DeleteDroppedSegments, Seal and Scrub periodically.
 type JournaledKV struct {
 	index     indexBuffer
 	journal   *journal.Journal
@@ -49,18 +51,21 @@ type JournaledKV struct {
 	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool
 
-	// writeMu serializes commits and the writes of garbage collection. It guards the next four
+	// writeMu serializes commits and the writes of garbage collection. It guards the next five
 	// fields.
 	writeMu              sync.Mutex
+	placement            valuePlacement
 	encoder              frameEncoder
 	indexBatchBuilder    indexBatchBuilder
 	bytesSinceIndexFlush uint64
-	watchedCopies        []valueCopy // see rewrite
+	watch                keyWatch // see checkThenWrite
 
-	rewriteMu sync.Mutex  // serializes the users of watchedCopies; commits do not need it
+	rewriteMu sync.Mutex  // serializes the users of watch; commits do not need it
 	stepBytes int         // size of one read or write of maintenance
 	isClosing atomic.Bool // makes maintenance stop at its next step
 	ledger    spaceLedger
+	runs      *runindex.Index
+	sealing   sealingState
 
 	deleteCommitCount atomic.Uint64
 	lastGCScan        gcScanResult // only the goroutine that calls CollectGarbage may use it
@@ -75,8 +80,13 @@ type JournalOptions struct {
 	// started; 0 means 64 MiB.
 	SegmentDir   journal.FS
 	SegmentBytes int64
+	// SealedDir is the directory of the sealed files. It may be nil if Seal is never called.
+	SealedDir  journal.FS
+	SealLimits sealer.Limits
+	// DirectoryCacheBytes limits the memory for the directories of sealed runs; 0 means 8 MiB.
+	DirectoryCacheBytes int
 	// LargeValueBytesMin is the smallest value that is kept in the journal instead of the index; 0
-	// means 512 bytes. Lowering it makes the index smaller and reads slower.
+	// means 512 bytes. From raftcore.FeatureSealedFiles, log entries are kept there at any size.
 	LargeValueBytesMin int
 	// OnFatal is called once, with the first write or fsync failure. Counters receives the store's
 	// metrics. Both may be nil.
@@ -105,16 +115,21 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 		k.counters = new(Counters)
 	}
 
-	k.encoder.largeValueBytesMin = cmp.Or(o.LargeValueBytesMin, journalValueBytesMin)
-	k.indexBatchBuilder.largeValueBytesMin = k.encoder.largeValueBytesMin
+	k.placement.largeValueBytesMin = cmp.Or(o.LargeValueBytesMin, journalValueBytesMin)
+	k.encoder.placement, k.indexBatchBuilder.placement = &k.placement, &k.placement
 	from, err := LoadReplayPosition(index)
 	if err == nil {
-		err = k.withIndexView(k.loadMaintenanceState)
+		err = k.withIndexView(func(v View) error { return errors.Join(k.loadMaintenanceState(v), k.loadSealer(v, &o)) })
 	}
 	if err == nil {
-		k.journal, err = journal.Open(
-			journal.Options{FS: o.SegmentDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail},
-			from, k.replayFrame)
+		k.journal, err = journal.Open(journal.Options{
+			FS: o.SegmentDir, SealedFS: o.SealedDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail,
+		}, from, k.replayFrame)
+	}
+	if err == nil {
+		if err = k.sealing.Start(k.journal); err != nil {
+			err = errors.Join(err, k.journal.Close())
+		}
 	}
 
 	if err == nil {
@@ -139,6 +154,7 @@ func (k *JournaledKV) loadMaintenanceState(index View) error {
 	k.ledger.index = &k.index
 	err := errors.Join(k.ledger.load(index), k.scrubCursor.load(index))
 	k.indexBatchBuilder.recorder.isEnabled = k.ledger.isStarted.Load()
+	k.placement.journalsAllEntries = k.ledger.isStarted.Load()
 	return err
 }
 
@@ -166,12 +182,12 @@ func (k *JournaledKV) View() (View, error) {
 // index view, so that garbage collection cannot delete a value that the view points to.
 func (k *JournaledKV) newView() (*journaledView, error) {
 	pin := k.journal.Pin()
-	v, err := k.index.View()
+	v, err := k.newIndexView()
 	if err != nil {
 		k.journal.Unpin(pin)
 		return nil, err
 	}
-	return &journaledView{View: v, kv: k, segmentPin: pin}, nil
+	return &journaledView{index: v, kv: k, segmentPin: pin}, nil
 }
 
 // Commit implements KV.
@@ -186,7 +202,7 @@ func (k *JournaledKV) Commit(b *Batch, sync bool) error {
 		err = k.appendAndMaybeSync(b, sync)
 		k.writeMu.Unlock()
 		if sync {
-			timer.Stop()
+			timer.Stop(b.Bytes())
 		}
 	}
 
@@ -217,7 +233,7 @@ func (k *JournaledKV) appendToJournalAndIndex(b *Batch) error {
 	}
 
 	k.encoder.releaseBuffers()
-	markSupersededCopies(k.watchedCopies, b)
+	k.watch.markChanges(b)
 	k.indexBatchBuilder.buildFromCommit(b, spans, k.journal.EndPosition())
 	k.bytesSinceIndexFlush += uint64(min(b.Bytes(), k.indexBatchBuilder.batch.Bytes()+journal.ReplayReadBufferBytes))
 	if err := k.index.bufferCommit(&k.indexBatchBuilder.batch); err != nil {

@@ -8,16 +8,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-const (
-	// journalValueBytesMin is the default minimum size of a value that is kept in the journal
-	// instead of the index.
-	journalValueBytesMin = 512
-	// journalPointerTag is the first byte of an index value that is a pointer into the journal. A
-	// real value that starts with this byte would look like a pointer, so it is always kept in the
-	// journal, however small it is.
-	journalPointerTag   = 0xff
-	journalPointerBytes = 1 + 8 + 4 + 4
-)
+// journalValueBytesMin is the default minimum size of a value that is kept in the journal instead of
+// the index.
+const journalValueBytesMin = 512
 
 // replayPositionKey is the index key that stores the journal position at which crash recovery
 // starts to replay. It is the prefix of all internal keys, which View.Scan skips.
@@ -46,17 +39,25 @@ func takeNextValueSpan(spans []journal.ValueSpan, uncached bool) (journal.ValueS
 	return spans[0], spans[1:]
 }
 
-func isStoredInJournal(op *Op, bytesMin int) bool {
+// valuePlacement decides which values stay in the journal.
+type valuePlacement struct {
+	largeValueBytesMin int
+	// journalsAllEntries keeps records out of the index, where one corrupt block fails the node.
+	journalsAllEntries bool
+}
+
+func (p *valuePlacement) isInJournal(op *Op) bool {
 	size := len(op.Head) + len(op.Value)
-	return size >= bytesMin || len(op.Head) > 0 && op.Head[0] == journalPointerTag ||
-		len(op.Head) == 0 && size > 0 && op.Value[0] == journalPointerTag
+	return size >= p.largeValueBytesMin || size > 0 && p.journalsAllEntries && isLogEntryKey(op.Key) ||
+		len(op.Head) > 0 && op.Head[0] == journal.PointerTag ||
+		len(op.Head) == 0 && size > 0 && op.Value[0] == journal.PointerTag
 }
 
 // frameEncoder encodes a batch as a journal frame. Each operation is encoded as its kind, its key
 // and its value (the end key, for a range deletion). Large values are collected separately, for the
 // frame body.
 type frameEncoder struct {
-	largeValueBytesMin  int // minimum size of a value that is kept in the journal
+	placement           *valuePlacement
 	encodedOps          []byte
 	largeValues         []journal.Value
 	uncachedLargeValues []journal.Value
@@ -68,7 +69,7 @@ func (e *frameEncoder) encode(b *Batch) ([]byte, []journal.Value) {
 	e.uncachedLargeValues = e.uncachedLargeValues[:0]
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
-		if op.Kind == Set && isStoredInJournal(op, e.largeValueBytesMin) {
+		if op.Kind == Set && e.placement.isInJournal(op) {
 			e.addLargeValue(op)
 			continue
 		}
@@ -109,15 +110,15 @@ const reusedOpsBufferBytesMax = 1 << 20
 // values in the journal. It replaces each large value with a pointer into the journal. It also
 // records the journal position at which crash recovery must start to replay.
 type indexBatchBuilder struct {
-	largeValueBytesMin int
-	batch              Batch
-	encodedPointers    []byte
-	recorder           ledgerRecorder
+	placement       *valuePlacement
+	batch           Batch
+	encodedPointers []byte
+	recorder        ledgerRecorder
 }
 
 func (p *indexBatchBuilder) reset(valueCount int) {
 	p.batch.Reset()
-	if need := valueCount*journalPointerBytes + 8; cap(p.encodedPointers) < need {
+	if need := valueCount*journal.PointerBytes + 8; cap(p.encodedPointers) < need {
 		p.encodedPointers = make([]byte, 0, need+need/2)
 	}
 	// The capacity reserved above must be enough for the whole batch, because the batch holds
@@ -129,7 +130,7 @@ func (p *indexBatchBuilder) buildFromCommit(b *Batch, spans []journal.ValueSpan,
 	p.reset(len(spans))
 	for i := range b.Ops() {
 		op := &b.Ops()[i]
-		if op.Kind == Set && isStoredInJournal(op, p.largeValueBytesMin) {
+		if op.Kind == Set && p.placement.isInJournal(op) {
 			spans = p.addJournalPointer(op.Key, spans, op.Cold)
 			continue
 		}
@@ -177,10 +178,7 @@ func (p *indexBatchBuilder) addJournalPointer(
 ) []journal.ValueSpan {
 	s, left := takeNextValueSpan(spans, uncached)
 	from := len(p.encodedPointers)
-	p.encodedPointers = append(p.encodedPointers, journalPointerTag)
-	p.encodedPointers = binary.BigEndian.AppendUint64(p.encodedPointers, uint64(s.Position))
-	p.encodedPointers = binary.BigEndian.AppendUint32(p.encodedPointers, s.Length)
-	p.encodedPointers = binary.BigEndian.AppendUint32(p.encodedPointers, s.Checksum)
+	p.encodedPointers = s.AppendPointer(p.encodedPointers)
 	p.batch.Set(key, p.encodedPointers[from:len(p.encodedPointers):len(p.encodedPointers)])
 	return left
 }
@@ -189,19 +187,6 @@ func (p *indexBatchBuilder) setReplayPosition(end journal.Position) {
 	from := len(p.encodedPointers)
 	p.encodedPointers = binary.BigEndian.AppendUint64(p.encodedPointers, uint64(end))
 	p.batch.Set(replayPositionKey, p.encodedPointers[from:])
-}
-
-// decodeJournalPointer returns the journal span that an index value points to, or false if the
-// value is stored inline.
-func decodeJournalPointer(value []byte) (journal.ValueSpan, bool) {
-	if len(value) != journalPointerBytes || value[0] != journalPointerTag {
-		return journal.ValueSpan{}, false
-	}
-	return journal.ValueSpan{
-		Position: journal.Position(binary.BigEndian.Uint64(value[1:])),
-		Length:   binary.BigEndian.Uint32(value[9:]),
-		Checksum: binary.BigEndian.Uint32(value[13:]),
-	}, true
 }
 
 // LoadReplayPosition returns the journal position at which replay must start. The index already

@@ -38,6 +38,7 @@ func (k *JournaledKV) UnflushedBytes() uint64 {
 func (k *JournaledKV) Flush() error {
 	k.writeMu.Lock()
 	k.bytesSinceIndexFlush = 0
+	editCount := k.sealing.editCount.Load()
 	k.writeMu.Unlock()
 
 	if err := k.syncJournal(); err != nil {
@@ -46,6 +47,8 @@ func (k *JournaledKV) Flush() error {
 	if err := k.index.Flush(); err != nil {
 		return k.markFailed("flush the journal index: %w", err)
 	}
+
+	k.sealing.flushedEditCount.Store(editCount) // a concurrent Flush can lower it, which is harmless
 	return nil
 }
 
@@ -111,7 +114,7 @@ func (k *JournaledKV) CollectGarbage(proceed func(bytes int) bool) error {
 	return k.freeSegments(scan, proceed)
 }
 
-func (k *JournaledKV) gcJob() maintenanceJob { return maintenanceJob{k, k.gcPriority} }
+func (k *JournaledKV) gcJob() maintenanceJob { return maintenanceJob{kv: k, priority: k.gcPriority} }
 
 // convertToLedger starts the ledger if possible, and continues to add the older values to it.
 func (k *JournaledKV) convertToLedger(stepsMax int) error {
@@ -150,6 +153,7 @@ func (k *JournaledKV) startLedgerIfAllowed() error {
 	}
 
 	k.indexBatchBuilder.recorder.isEnabled = true
+	k.placement.journalsAllEntries = true
 	return k.ledger.commitState(new(Batch), state)
 }
 
@@ -160,6 +164,13 @@ func (k *JournaledKV) startLedgerIfAllowed() error {
 // groups, and merging two such tables rewrites a whole level of the index.
 func (k *JournaledKV) beginGCScan() (gcScanResult, error) {
 	scan := gcScanResult{deleteCommitCount: k.deleteCommitCount.Load()}
+	k.sealing.copiedBytes.Store(0)
+	if k.ledger.isStarted.Load() {
+		if err := k.sealing.ApplyDeletions(k.gcJob().run); err != nil {
+			return scan, k.failUnlessClosed("apply deletions to the sealed files", err)
+		}
+	}
+
 	end, err := k.advanceReplayPosition()
 	if err != nil {
 		return scan, err
@@ -209,9 +220,17 @@ func (k *JournaledKV) freeSegments(scan gcScanResult, proceed func(bytes int) bo
 		k.diskSpace.SetGarbageBytes(uint64(scan.garbageBytes))
 	}
 
+	dead, deadSealed := splitSealed(dead)
+	toCopy, sealedToCopy := splitSealed(toCopy)
 	err := k.dropDeadSegments(dead)
 	if err == nil {
+		err = k.dropUnusedSealedFiles(deadSealed)
+	}
+	if err == nil {
 		err = k.relocateSegments(toCopy, proceed)
+	}
+	if err == nil {
+		err = k.rewriteSealedFiles(sealedToCopy, proceed)
 	}
 	if err == nil && k.ledger.isComplete.Load() {
 		err = k.ledger.deleteUnusedSummaries(k.gcJob(), k.journal.HasSegment)
@@ -219,6 +238,12 @@ func (k *JournaledKV) freeSegments(scan gcScanResult, proceed func(bytes int) bo
 
 	k.lastGCScan.journalBytes = k.journal.Bytes()
 	return k.failUnlessClosed("free the disk space of old Raft log segment files", err)
+}
+
+// splitSealed divides ascending segment numbers into those of journal segments and of sealed files.
+func splitSealed(ids []uint32) (segments, sealedFiles []uint32) {
+	n, _ := slices.BinarySearch(ids, journal.FirstSealedFile)
+	return ids[:n], ids[n:]
 }
 
 // dropDeadSegments drops segments in which no live bytes were counted. A scan of the whole index
@@ -309,8 +334,18 @@ func (k *JournaledKV) vacateSegments(segments []uint32, live map[uint32][]valueR
 }
 
 // dropSegments drops segments to which the index no longer points. It fsyncs the journal first,
-// because a crash could otherwise undo the commits that removed the last pointers.
+// because a crash could otherwise undo the commits that removed the last pointers. If the Sealer may
+// have removed them, it flushes the index too.
 func (k *JournaledKV) dropSegments(segments ...uint32) error {
+	k.writeMu.Lock()
+	hasUnflushedEdits := k.sealing.editCount.Load() != k.sealing.flushedEditCount.Load()
+	k.writeMu.Unlock()
+
+	if len(segments) > 0 && hasUnflushedEdits {
+		if err := k.Flush(); err != nil {
+			return err
+		}
+	}
 	if err := k.syncJournal(); err != nil {
 		return err
 	}

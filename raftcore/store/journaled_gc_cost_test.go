@@ -152,7 +152,7 @@ func writeOldEntries(t testing.TB, kv KV, g raftcore.GroupID, thousands int) {
 	for i := range thousands {
 		b := new(Batch)
 		for n := range 1000 {
-			b.Set(entryKeyOf(g, 1000*i+n), []byte{journalPointerTag, byte(i), byte(n)})
+			b.Set(entryKeyOf(g, 1000*i+n), []byte{journal.PointerTag, byte(i), byte(n)})
 		}
 		must(t, kv.Commit(b, false))
 	}

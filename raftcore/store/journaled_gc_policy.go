@@ -76,14 +76,20 @@ func (k *JournaledKV) gcPriority() diskbudget.Priority {
 	return diskbudget.Normal
 }
 
-// findReclaimableSegments finds the journal segments that garbage collection can free. The dead
+// findReclaimableSegments finds the segments and sealed files that can be freed. The dead
 // segments hold no live values. Those in toCopy can be freed once their live values are copied.
 // Both lists are in ascending order.
 func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy []uint32) {
 	var candidates []journal.SegmentInfo
-	for _, s := range k.journal.Segments() {
+	files := k.journal.Segments()
+	for _, u := range k.sealing.Usage() {
+		files = append(files, journal.SegmentInfo{ID: u.File, SizeBytes: u.TotalBytes})
+		scan.liveBytesBySegment[u.File] = u.LiveBytes
+	}
+
+	for _, s := range files {
 		switch live := scan.liveBytesBySegment[s.ID]; {
-		case s.ID >= scan.activeSegment:
+		case s.ID >= scan.activeSegment && !journal.IsSealed(s.ID):
 		case live == 0:
 			dead = append(dead, s.ID)
 		case s.SizeBytes-live > s.SizeBytes/lastResortGarbageDivisor:
@@ -160,6 +166,9 @@ func (k *JournaledKV) chooseSegmentsToCopy(scan *gcScanResult, candidates []jour
 func (k *JournaledKV) NeedsGarbageCollection() bool {
 	garbageMax, _ := k.gcLimits()
 	if k.lastGCScan.garbageBytes > garbageMax && k.fruitlessGCScans < fruitlessGCScansMax {
+		return true
+	}
+	if k.sealing.copiedBytes.Load() > garbageMax { // sealing waits until its sources are freed
 		return true
 	}
 

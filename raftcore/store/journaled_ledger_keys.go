@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
 // The kinds of internal index keys. Each follows replayPositionKey, which hides it from views.
@@ -19,6 +20,7 @@ const (
 	internalKindOtherValue      byte = 'O' // then the key of a journal value other than a log entry; no value
 	internalKindSegmentUsage    byte = 'C' // then a segment; holds the segmentUsage of that segment
 	internalKindScrubCursor     byte = 'V' // holds a scrubCursor
+	// Packages runindex and sealer use R, D, N and F.
 
 	internalKeyPrefixBytes = 3
 	segmentKeyBytes        = internalKeyPrefixBytes + 4
@@ -49,15 +51,19 @@ func isLogEntryKey(key []byte) bool {
 	return len(key) == entryKeyBytes && key[0] == keySpaceData && key[dataKeyBytes-1] == keyKindEntry
 }
 
-// eachPointer calls f for each key of the block whose value is in the journal.
-func (b keyBlock) eachPointer(index View, f func(key []byte, s journal.ValueSpan)) error {
+func (b keyBlock) keys() keyRange {
 	last := []byte(b)
 	if isLogEntryKey(last) {
 		last[len(last)-1] |= entriesPerKeyBlock - 1
 	}
+	return keyRange{[]byte(b), keySuccessor(last)}
+}
 
-	return scanSmallValues(index, []byte(b), keySuccessor(last), func(key, value []byte) bool {
-		if s, ok := decodeJournalPointer(value); ok && len(key) == len(b) {
+// eachPointer calls f for each key of the block whose value is in the journal.
+func (b keyBlock) eachPointer(index View, f func(key []byte, s journal.ValueSpan)) error {
+	r := b.keys()
+	return scanSmallValues(index, r.lo, r.hi, func(key, value []byte) bool {
+		if s, ok := journal.ParsePointer(value); ok && len(key) == len(b) {
 			f(key, s)
 		}
 		return true
@@ -158,6 +164,7 @@ func decodeLedgerState(value []byte) (ledgerState, error) {
 // nothing, and replay derives the same keys from the commit's frame.
 type ledgerRecorder struct {
 	isEnabled        bool
+	runs             *runindex.Index
 	segment          uint32
 	summarizedBlocks map[keyBlock]bool // the blocks that are known to be in the summary of segment
 	blockBuf         []byte
@@ -178,15 +185,21 @@ func (r *ledgerRecorder) record(b *Batch, frameEnd journal.Position) {
 	for i := range ops {
 		switch op := &ops[i]; {
 		case op.Kind == DeleteRange:
-			b.Set(pendingDeletionKey(frameEnd, i), encodePendingDeletion(keyRange{op.Key, op.Value}))
-		case op.Kind == Delete && isLogEntryKey(op.Key):
-			b.Set(pendingDeletionKey(frameEnd, i), encodePendingDeletion(keyRange{op.Key, keySuccessor(op.Key)}))
+			r.recordDeletion(b, keyRange{op.Key, op.Value}, pendingDeletionKey(frameEnd, i))
+		case op.Kind == Delete && (sealedLayout{}).SeriesOf(op.Key) != nil:
+			r.recordDeletion(b, keyRange{op.Key, keySuccessor(op.Key)}, pendingDeletionKey(frameEnd, i))
 		case op.Kind == Set:
-			if _, isPointer := decodeJournalPointer(op.Value); isPointer {
+			if _, isPointer := journal.ParsePointer(op.Value); isPointer {
 				r.summarize(b, op.Key)
 			}
 		}
 	}
+}
+
+// recordDeletion adds one pending deletion for the segments, and one for the sealed runs.
+func (r *ledgerRecorder) recordDeletion(b *Batch, deleted keyRange, key []byte) {
+	b.Set(key, encodePendingDeletion(deleted))
+	r.runs.RecordDeletion(b, runindex.Range{Lo: deleted.lo, Hi: deleted.hi}, key[internalKeyPrefixBytes:])
 }
 
 func (r *ledgerRecorder) summarize(b *Batch, key []byte) {

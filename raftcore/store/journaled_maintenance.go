@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
 
 const (
@@ -32,6 +33,7 @@ var indexStepCost = diskbudget.Cost{Ops: 2}
 type maintenanceJob struct {
 	kv       *JournaledKV
 	priority func() diskbudget.Priority
+	pace     sealer.Pace // replaces run, unless it is nil
 }
 
 func maintenanceStepBytes(segmentBytes int64) int {
@@ -43,6 +45,9 @@ func (j maintenanceJob) blocksPerStep() int { return max(2, j.keysPerStep()/(2*e
 
 // run runs one step. It returns ErrClosed if the store is about to be closed.
 func (j maintenanceJob) run(cost diskbudget.Cost, step func() error) error {
+	if j.pace != nil {
+		return j.pace(cost, step)
+	}
 	if j.kv.isClosing.Load() {
 		return ErrClosed
 	}
@@ -83,8 +88,16 @@ type valueRef struct {
 func (r valueRef) end() journal.Position { return r.span.Position + journal.Position(r.span.Length) }
 
 // isLive reports whether the index still points to the value.
-func (r valueRef) isLive(index View) (bool, error) {
+func (r valueRef) isLive(v *indexView) (bool, error) {
+	index := v.plain
+	if journal.IsSealed(r.span.Position.Segment()) {
+		index = v
+	}
+
 	s, ok, err := loadJournalPointer(index, r.key)
+	if _, isReported := errors.AsType[*CorruptionError](err); isReported {
+		return false, nil // the directory of its run is corrupt
+	}
 	return ok && s == r.span, err
 }
 
@@ -94,7 +107,7 @@ func loadJournalPointer(index View, key []byte) (s journal.ValueSpan, ok bool, e
 		return s, false, nil
 	}
 
-	s, ok = decodeJournalPointer(value)
+	s, ok = journal.ParsePointer(value)
 	return s, ok, err
 }
 
@@ -207,7 +220,7 @@ func scanPointers(v View, lo []byte, keysMax int, f func(key []byte, s journal.V
 		}
 
 		keysMax--
-		if s, ok := decodeJournalPointer(value); ok {
+		if s, ok := journal.ParsePointer(value); ok {
 			f(key, s)
 		}
 		return true
@@ -223,7 +236,7 @@ type smallValueScanner interface {
 
 func scanSmallValues(v View, lo, hi []byte, f func(key, value []byte) bool) error {
 	if s, ok := v.(smallValueScanner); ok {
-		return s.scanSmallValues(lo, hi, journalPointerBytes, f)
+		return s.scanSmallValues(lo, hi, journal.PointerBytes, f)
 	}
 	return v.Scan(lo, hi, false, f)
 }
@@ -326,7 +339,7 @@ func (j maintenanceJob) readIfLive(ref valueRef) (value []byte, err error) {
 			return err
 		}
 
-		isLive, err := ref.isLive(v.View)
+		isLive, err := ref.isLive(v.index)
 		if err != nil || !isLive {
 			return closeView(v, err)
 		}

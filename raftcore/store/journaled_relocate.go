@@ -3,6 +3,9 @@ package store
 import (
 	"bytes"
 	"slices"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
 // relocateSortStepsMax limits the values that relocation holds in memory and sorts by key, to 8 MiB.
@@ -11,8 +14,7 @@ const relocateSortStepsMax = 32
 // valueCopy is an intact copy of a journal value, which is about to be written again.
 type valueCopy struct {
 	valueRef
-	value        []byte
-	isSuperseded bool // a commit has changed the key; guarded by writeMu
+	value []byte
 }
 
 // relocate copies values, which must be in file order, to the end of the journal. It leaves a corrupt
@@ -57,6 +59,9 @@ func (j maintenanceJob) writeSortedCopies(copies []valueCopy) error {
 		}
 
 		err := j.transfer(size, func() error {
+			j.kv.rewriteMu.Lock()
+			defer j.kv.rewriteMu.Unlock()
+
 			_, err := j.kv.rewrite(copies[:n])
 			return err
 		})
@@ -69,61 +74,42 @@ func (j maintenanceJob) writeSortedCopies(copies []valueCopy) error {
 }
 
 // rewrite durably writes the copies whose originals are still live, and returns their number. The
-// copies must be sorted by key.
-//
-// It must not read the index under writeMu, so it checks in two overlapping parts. The index shows the
-// changes before its view was taken, and commits mark the copies whose keys they change.
+// copies must be sorted by key, and the caller must hold rewriteMu.
 func (k *JournaledKV) rewrite(copies []valueCopy) (int, error) {
-	k.rewriteMu.Lock()
-	defer k.rewriteMu.Unlock()
-
-	k.writeMu.Lock()
-	k.watchedCopies = copies
-	k.writeMu.Unlock()
+	keys := make([]runindex.Range, len(copies))
+	for i, c := range copies {
+		keys[i] = runindex.RangeOfKey(c.key)
+	}
 
 	wasLive := make([]bool, len(copies))
-	err := k.withIndexView(func(v View) (err error) {
-		for i := 0; i < len(copies) && err == nil; i++ {
-			wasLive[i], err = copies[i].isLive(v)
-		}
-		return err
-	})
-
-	k.writeMu.Lock()
-	k.watchedCopies = nil
 	b := new(Batch)
-	for i, c := range copies {
-		if wasLive[i] && !c.isSuperseded {
-			b.Set(c.key, c.value)
+	err := k.checkThenWrite(keys, func() error {
+		return k.withPinnedIndex(func(v *indexView) (err error) {
+			for i := 0; i < len(copies) && err == nil; i++ {
+				wasLive[i], err = copies[i].isLive(v)
+			}
+			return err
+		})
+	}, func(isChanged []bool) error {
+		for i, c := range copies {
+			if wasLive[i] && !isChanged[i] {
+				b.Set(c.key, c.value)
+			}
 		}
-	}
-	if err == nil {
-		err = k.appendToJournalAndIndex(b)
-	}
-	k.writeMu.Unlock()
-
+		return k.appendToJournalAndIndex(b)
+	})
 	if err != nil {
 		return 0, err
 	}
 	return len(b.Ops()), k.syncJournal()
 }
 
-// markSupersededCopies marks the copies, which are sorted by key, whose keys b changes.
-func markSupersededCopies(copies []valueCopy, b *Batch) {
-	if len(copies) == 0 {
-		return
+func (k *JournaledKV) withPinnedIndex(read func(*indexView) error) error {
+	v, err := k.newView()
+	if err != nil {
+		return err
 	}
-
-	compare := func(c valueCopy, key []byte) int { return bytes.Compare(c.key, key) }
-	for _, op := range b.Ops() {
-		i, isEqual := slices.BinarySearchFunc(copies, op.Key, compare)
-		if op.Kind != DeleteRange && isEqual {
-			copies[i].isSuperseded = true
-		}
-		for ; op.Kind == DeleteRange && i < len(copies) && compare(copies[i], op.Value) < 0; i++ {
-			copies[i].isSuperseded = true
-		}
-	}
+	return closeView(v, read(v.index))
 }
 
 // Restore implements ValueRestorer. It writes the intact value to the end of the journal.
@@ -135,9 +121,12 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 		return false, err
 	}
 
+	k.rewriteMu.Lock()
+	defer k.rewriteMu.Unlock()
+
 	ref := valueRef{key: key}
 	inJournal := false
-	err := k.withIndexView(func(v View) (err error) {
+	err := k.withPinnedIndex(func(v *indexView) (err error) {
 		ref.span, inJournal, err = loadJournalPointer(v, key)
 		return err
 	})
@@ -151,10 +140,12 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 
 // IsWriteLocked reports whether a commit would have to wait. It lets a single-threaded simulation
 // check that nothing is read from the disk meanwhile.
-func (k *JournaledKV) IsWriteLocked() bool {
-	if !k.writeMu.TryLock() {
+func (k *JournaledKV) IsWriteLocked() bool { return isLocked(&k.writeMu) }
+
+func isLocked(mu *sync.Mutex) bool {
+	if !mu.TryLock() {
 		return true
 	}
-	k.writeMu.Unlock()
+	mu.Unlock()
 	return false
 }

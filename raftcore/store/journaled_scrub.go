@@ -21,7 +21,7 @@ const (
 type scrubCursor struct {
 	nextFrame journal.Position
 	// lastSegment ends the pass, which would never end if it followed a fast-growing journal. It is
-	// 0 between passes.
+	// 0 between passes. The sealed files follow the journal, with a limit of their own.
 	lastSegment uint32
 	nextKey     []byte // the index has its own pass
 }
@@ -77,7 +77,7 @@ func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error
 // reports corrupt live values to the OnCorruption callback. Each call resumes where the previous one
 // stopped, and the next Flush makes that position durable. Only one goroutine at a time may call it.
 func (k *JournaledKV) Scrub(bytesMax int) error {
-	job := maintenanceJob{k, func() diskbudget.Priority { return diskbudget.Idle }}
+	job := maintenanceJob{kv: k, priority: func() diskbudget.Priority { return diskbudget.Idle }}
 	before := k.scrubCursor.encode()
 	err := k.scrubCursor.scrubJournal(job, bytesMax)
 	if err == nil {
@@ -94,15 +94,26 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 }
 
 func (c *scrubCursor) scrubJournal(job maintenanceJob, bytesLeft int) error {
-	files := job.kv.journal
+	files, sealing := job.kv.journal, &job.kv.sealing
 	if c.lastSegment == 0 {
 		c.lastSegment = files.EndPosition().Segment()
+	}
+
+	if journal.IsSealed(c.lastSegment) {
+		next, err := sealing.scrubber.Scrub(job.run, c.nextFrame, c.lastSegment, bytesLeft)
+		if c.nextFrame = next; next == 0 {
+			c.lastSegment = 0
+		}
+		return err
 	}
 
 	for bytesLeft > 0 {
 		s, ok := files.FirstSegmentFrom(c.nextFrame.Segment())
 		if !ok || s.ID > c.lastSegment {
 			c.nextFrame, c.lastSegment = 0, 0
+			if last := sealing.LastFile(); last >= journal.FirstSealedFile {
+				c.nextFrame, c.lastSegment = journal.PositionAt(journal.FirstSealedFile, 0), last
+			}
 			return nil
 		}
 
@@ -152,7 +163,7 @@ func (c *scrubCursor) scrubIndex(job maintenanceJob, bytesLeft int) error {
 			}
 
 			bytesLeft -= max(len(key)+len(value), scrubCostPerKeyBytesMin)
-			s, isPointer := decodeJournalPointer(value)
+			s, isPointer := journal.ParsePointer(value)
 			if isPointer && !segment.Contains(s) {
 				segment, _ = job.kv.journal.FirstSegmentFrom(s.Position.Segment())
 			}

@@ -263,9 +263,9 @@ func TestScrubFindsCorruptValues(t *testing.T) {
 
 	v := viewOf(t, r.kv)
 	for _, g := range []raftcore.GroupID{3, 17} {
-		value, err := v.(*journaledView).View.Get(generationDataKey(g, 1, keyKindEntry))
+		value, err := v.(*journaledView).index.Get(generationDataKey(g, 1, keyKindEntry))
 		must(t, err)
-		s, _ := decodeJournalPointer(value)
+		s, _ := journal.ParsePointer(value)
 		must(t, r.fs.FlipBit(journal.SegmentFileName(s.Position.Segment()), s.Position.Offset()+500, 2))
 	}
 

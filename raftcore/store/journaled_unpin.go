@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
 const (
@@ -15,16 +18,20 @@ const (
 	unpinStepValuesMax = 256
 )
 
-// journalUnpinner lets a view of one key prefix stay open without keeping any journal file on disk.
-// It copies the prefix's few large values into memory, after which the index is enough.
+// journalUnpinner lets a view of one key prefix stay open without keeping other data on disk.
+// It copies the prefix's few large values into memory, and retains the files with its sealed rows.
 type journalUnpinner struct {
 	nextKey, endKey []byte
+	runs            runindex.Range // those whose files are not retained yet
 	values          map[string][]byte
 	valueBytes      int
 }
 
 func newJournalUnpinner(prefix []byte) journalUnpinner {
-	return journalUnpinner{nextKey: prefix, endKey: prefixUpperBound(prefix), values: map[string][]byte{}}
+	end := prefixUpperBound(prefix)
+	return journalUnpinner{
+		nextKey: prefix, endKey: end, runs: runindex.Range{Lo: prefix, Hi: end}, values: map[string][]byte{},
+	}
 }
 
 // step copies further values. It returns the view to read and close in place of v, even on error.
@@ -34,16 +41,20 @@ func (u *journalUnpinner) step(v View) (View, error) {
 		return v, nil
 	}
 
+	if err := u.retainFiles(journaled); err != nil || !u.runs.IsEmpty() {
+		return v, err
+	}
+
 	keys, values, isDone := 0, 0, true
 	var fault error
-	err := journaled.View.Scan(u.nextKey, u.endKey, false, func(key, value []byte) bool {
+	err := journaled.index.plain.Scan(u.nextKey, u.endKey, false, func(key, value []byte) bool {
 		if keys == unpinStepKeysMax || values == unpinStepValuesMax || u.valueBytes > unpinnedValueBytesMax {
 			u.nextKey, isDone = bytes.Clone(key), false
 			return false
 		}
 
 		keys++
-		if span, ok := decodeJournalPointer(value); ok {
+		if span, ok := journal.ParsePointer(value); ok {
 			values++
 			u.valueBytes += int(span.Length)
 			u.values[string(key)], fault = journaled.Get(key)
@@ -55,7 +66,19 @@ func (u *journalUnpinner) step(v View) (View, error) {
 	}
 
 	journaled.kv.journal.Unpin(journaled.segmentPin)
-	return &unpinnedView{journaled.View, u.values}, nil
+	return &unpinnedView{journaled.index, u.values}, nil
+}
+
+func (u *journalUnpinner) retainFiles(v *journaledView) error {
+	index := v.index
+	runs, err := v.kv.runs.TakeRuns(index.plain, &u.runs, unpinStepKeysMax)
+	for _, run := range runs {
+		if n := len(index.retained); n == 0 || index.retained[n-1] != run.File() {
+			v.kv.journal.Retain(run.File())
+			index.retained, index.release = append(index.retained, run.File()), v.kv.journal.Release
+		}
+	}
+	return err
 }
 
 // unpinnedView is a view of the index, with the journal values that a journalUnpinner has copied.
@@ -65,7 +88,7 @@ type unpinnedView struct {
 }
 
 func (v *unpinnedView) resolve(key, indexValue []byte) ([]byte, error) {
-	if _, isPointer := decodeJournalPointer(indexValue); !isPointer {
+	if _, isPointer := journal.ParsePointer(indexValue); !isPointer {
 		return indexValue, nil
 	}
 

@@ -7,9 +7,10 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// journaledView reads keys and small values from the index, and large values from the journal.
+// journaledView reads keys and small values from the index, and large values from the journal
+// and the sealed files.
 type journaledView struct {
-	View
+	index        *indexView
 	kv           *JournaledKV
 	segmentPin   *journal.SegmentPin
 	scanValueBuf []byte                  // reused by Scan for values read from the journal
@@ -23,11 +24,11 @@ type journaledView struct {
 
 // Get implements View.
 func (v *journaledView) Get(key []byte) ([]byte, error) {
-	value, err := v.View.Get(key)
+	value, err := v.index.Get(key)
 	if err != nil {
 		return nil, err
 	}
-	if s, ok := decodeJournalPointer(value); ok {
+	if s, ok := journal.ParsePointer(value); ok {
 		return v.readJournalValue(nil, key, s, nil)
 	}
 	return value, nil
@@ -39,11 +40,11 @@ func (v *journaledView) AppendValue(dst, key []byte) ([]byte, error) {
 		return v.readJournalValue(dst, key, s, v.prefetchEnd)
 	}
 
-	value, err := v.View.Get(key)
+	value, err := v.index.Get(key)
 	if err != nil {
 		return dst, err
 	}
-	if s, ok := decodeJournalPointer(value); ok {
+	if s, ok := journal.ParsePointer(value); ok {
 		return v.readJournalValue(dst, key, s, nil)
 	}
 	return append(dst, value...), nil
@@ -57,12 +58,12 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 	}
 
 	var fault error
-	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
+	err := v.index.Scan(lo, hi, reverse, func(key, value []byte) bool {
 		if bytes.HasPrefix(key, replayPositionKey) {
 			return true
 		}
 
-		if s, ok := decodeJournalPointer(value); ok {
+		if s, ok := journal.ParsePointer(value); ok {
 			v.scanValueBuf, fault = v.readJournalValue(v.scanValueBuf[:0], key, s, readAheadEnd)
 			if fault != nil {
 				return false
@@ -80,11 +81,23 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 func (v *journaledView) prefetch(lo, hi []byte, bytesMax int) error {
 	v.prefetchedSpans = map[string]journal.ValueSpan{}
 	v.prefetchEnd = hi
-	return v.View.Scan(lo, hi, false, func(key, value []byte) bool {
-		if s, ok := decodeJournalPointer(value); ok {
-			if v.budgeted == nil {
-				v.kv.journal.Prefetch(s)
+
+	var adjacent journal.ValueSpan // values that one request loads
+	load := func() {
+		if v.budgeted == nil && adjacent.Length > 0 {
+			v.kv.journal.Prefetch(adjacent)
+		}
+	}
+	defer load()
+
+	return v.index.Scan(lo, hi, false, func(key, value []byte) bool {
+		if s, ok := journal.ParsePointer(value); ok {
+			if s.Position != adjacent.Position+journal.Position(adjacent.Length) {
+				load()
+				adjacent = journal.ValueSpan{Position: s.Position}
 			}
+
+			adjacent.Length += s.Length
 			v.prefetchedSpans[string(key)] = s
 			bytesMax -= int(s.Length)
 		}
@@ -115,12 +128,12 @@ func (v *journaledView) RetainsDiskSpace() bool { return v.kv.journal.BlocksDele
 
 // firstOrLastKey implements firstOrLastKeyFinder.
 func (v *journaledView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
-	return findFirstOrLastKey(v.View, lo, hi, reverse)
+	return v.index.firstOrLastKey(lo, hi, reverse)
 }
 
 // Close implements View.
 func (v *journaledView) Close() error {
 	v.kv.journal.Unpin(v.segmentPin)
 	v.scanValueBuf = nil
-	return v.View.Close()
+	return v.index.Close()
 }

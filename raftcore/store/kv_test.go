@@ -342,7 +342,7 @@ func drawRandomValue(t *rapid.T) string {
 	case 0:
 		return strings.Repeat(value, journalValueBytesMin/2)
 	case 1:
-		return string([]byte{journalPointerTag}) + value
+		return string([]byte{journal.PointerTag}) + value
 	}
 	return value
 }

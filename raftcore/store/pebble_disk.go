@@ -5,10 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
+
+// directoryCacheDivisor relates the cache for the directories of sealed runs to that of the index.
+const directoryCacheDivisor = 4
 
 // journaledPebble is an on-disk JournaledKV that uses Pebble as its index. It runs the store's
 // periodic maintenance in the background (pebble_maintenance.go).
@@ -17,6 +21,10 @@ type journaledPebble struct {
 	index           *pebbleKV
 	stopMaintenance context.CancelFunc
 	maintenanceDone chan struct{}
+	logf            func(format string, args ...any)
+
+	sealingOptions *SealingOptions // nil if the store does not seal
+	schedule       sealSchedule
 }
 
 func openJournaledPebble(o PebbleOptions) (*journaledPebble, error) {
@@ -24,7 +32,7 @@ func openJournaledPebble(o PebbleOptions) (*journaledPebble, error) {
 	if err != nil {
 		return nil, err
 	}
-	return startMaintenance(k, index), nil
+	return startMaintenance(k, index, o), nil
 }
 
 // openIndexAndJournal opens the Pebble index and the journal. It does not start background
@@ -57,6 +65,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	}
 
 	segments := &segmentFS{FS: o.FS, dir: o.JournalDir, counters: o.Counters}
+	sealedFiles := newSealedFS(o)
 	err = segments.createDirDurably()
 	if err == nil {
 		var k *JournaledKV
@@ -69,15 +78,23 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 
 		k, err = OpenJournaled(index, JournalOptions{
 			SegmentDir:   segments,
+			SealedDir:    sealedFiles,
 			SegmentBytes: o.SegmentBytes,
 			OnFatal:      onFatal,
 			Counters:     o.Counters,
 			OnTornTail:   onCut,
 			DiskSpace:    o.DiskSpace,
 			Budget:       diskbudget.New(),
+
+			DirectoryCacheBytes: int(o.CacheBytes / directoryCacheDivisor),
 		})
 		if err == nil {
-			k.hasOtherLinks = segments.hasOtherLinks
+			k.hasOtherLinks = func(id uint32) bool {
+				if journal.IsSealed(id) {
+					return sealedFiles.hasOtherLinks(id)
+				}
+				return segments.hasOtherLinks(id)
+			}
 			opened.Store(k)
 			return k, index, nil
 		}
@@ -86,9 +103,14 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, index.Close()))
 }
 
-func startMaintenance(k *JournaledKV, index *pebbleKV) *journaledPebble {
+func startMaintenance(k *JournaledKV, index *pebbleKV, o PebbleOptions) *journaledPebble {
 	ctx, end := context.WithCancel(context.Background())
 	p := &journaledPebble{JournaledKV: k, index: index, stopMaintenance: end, maintenanceDone: make(chan struct{})}
+	p.logf, p.sealingOptions, p.schedule.openedAt = o.Logf, o.Sealing, time.Now()
+	if p.logf == nil {
+		p.logf = func(string, ...any) {}
+	}
+
 	go func() {
 		defer close(p.maintenanceDone)
 		p.runMaintenance(ctx)
@@ -107,7 +129,7 @@ func (p *journaledPebble) Close() error {
 	return p.JournaledKV.Close()
 }
 
-// DiskBytes returns the disk usage of the index and the journal.
+// DiskBytes returns the disk usage of the index, the journal and the sealed files.
 func (p *journaledPebble) DiskBytes() uint64 { return p.index.DiskBytes() + uint64(p.journal.Bytes()) }
 
 // Progress implements ProgressReporter.

@@ -14,9 +14,11 @@ import (
 // vfs.FS. The vfs.FS may be the real disk or in memory.
 type segmentFS struct {
 	vfs.FS
-	dir         string
-	counters    *Counters
-	directIOBuf []byte // buffer for O_DIRECT writes; used only by the goroutine that appends
+	dir      string
+	counters *Counters
+	// omitsFsyncLatency is for files whose fsyncs no client waits for.
+	omitsFsyncLatency bool
+	directIOBuf       []byte // buffer for O_DIRECT writes; used only by the goroutine that appends
 }
 
 // createDirDurably creates the directory and fsyncs its parent, so that it survives a power loss.
@@ -103,7 +105,9 @@ func totalLength(parts [][]byte) (sum int64) {
 func (f *segmentFile) Sync() error {
 	began := time.Now()
 	err := f.SyncData()
-	f.fs.counters.FsyncLatency.Observe(time.Since(began).Nanoseconds())
+	if !f.fs.omitsFsyncLatency {
+		f.fs.counters.FsyncLatency.Observe(time.Since(began).Nanoseconds())
+	}
 	return err
 }
 

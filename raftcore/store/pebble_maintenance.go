@@ -29,11 +29,14 @@ const (
 )
 
 // runMaintenance performs periodic maintenance until ctx is canceled or the store fails. Garbage
-// collection and the scrub wait for the disk budget, so each has its own goroutine.
+// collection, sealing and the scrub wait for the disk budget, so each has its own goroutine.
 func (p *journaledPebble) runMaintenance(ctx context.Context) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { repeatMaintenance(ctx, p.newGCTask()) })
 	tasks.Go(func() { repeatMaintenance(ctx, p.newScrubTask()) })
+	if p.sealingOptions != nil {
+		tasks.Go(func() { repeatMaintenance(ctx, p.newSealTask(ctx)) })
+	}
 	repeatMaintenance(ctx, p.newFlushTask())
 	tasks.Wait()
 }
@@ -58,6 +61,10 @@ func repeatMaintenance(ctx context.Context, task func() error) {
 func (p *journaledPebble) newFlushTask() func() error {
 	last := p.journal.EndPosition()
 	return func() error {
+		if p.sealingOptions != nil {
+			p.updateSealSchedule()
+		}
+
 		err := p.DeleteDroppedSegments()
 		if err == nil && p.journal.EndPosition() == last {
 			err = p.WriteSyncMarker()

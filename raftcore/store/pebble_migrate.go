@@ -224,3 +224,11 @@ func (m *journalMigratingKV) DiskBytes() uint64 { return m.currentKV().DiskBytes
 
 // Progress implements ProgressReporter.
 func (m *journalMigratingKV) Progress() uint64 { return m.currentKV().Progress() }
+
+// SealingStatus implements SealingReporter.
+func (m *journalMigratingKV) SealingStatus() SealingStatus {
+	if k, ok := m.currentKV().(SealingReporter); ok {
+		return k.SealingStatus()
+	}
+	return SealingStatus{}
+}

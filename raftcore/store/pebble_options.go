@@ -44,6 +44,9 @@ type PebbleOptions struct {
 	SegmentBytes int64
 	// DiskSpace, if not nil, makes the journal's garbage collection adapt to the free disk space.
 	DiskSpace DiskSpace
+	// Sealing, if not nil, makes the store seal old values. Its sealed files are in the directory
+	// SealedDirName next to JournalDir, which is created with the first one.
+	Sealing *SealingOptions
 
 	reclaimDelay time.Duration // delay before a deleted range is compacted; 0 means 20 s
 	// syncJournal, if set, makes this Pebble store the index of a journal. Pebble's own WAL is then

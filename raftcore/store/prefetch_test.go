@@ -1,7 +1,6 @@
 package store
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -75,8 +74,8 @@ func TestPrefetchedValuesNeedNoSecondLookup(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, v.Close()) }()
 
-	index := &lookupCountingView{View: v.View}
-	v.View = index
+	index := &lookupCountingView{View: v.index.plain}
+	v.index.plain = index
 	must(t, v.prefetch([]byte("a"), []byte("d"), 1<<20))
 
 	for _, c := range cases {
@@ -120,8 +119,11 @@ func TestPrefetchEntriesCoversLaterReads(t *testing.T) {
 			must(t, err)
 		}
 
-		if len(fs.prefetched) != c.wantEntries || !slices.Equal(fs.prefetched, fs.read) {
-			t.Errorf("limit of %d bytes: prefetched %v, want the %d ranges that were read, %v",
+		// The entries are adjacent, so one request loads them.
+		want := fs.read[0]
+		want.length *= int64(c.wantEntries)
+		if len(fs.read) != c.wantEntries || len(fs.prefetched) != 1 || fs.prefetched[0] != want {
+			t.Errorf("limit of %d bytes: prefetched %v, want one range with the %d that were read, %v",
 				c.bytesMax, fs.prefetched, c.wantEntries, fs.read)
 		}
 	}

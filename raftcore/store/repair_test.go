@@ -17,10 +17,10 @@ func newStoreWithCorruptEntry(t *testing.T) (*journaledFixture, EntryRef) {
 	createLogForSnapshot(t, r.kv, 5, 5, 1, 600)
 	ref := EntryRef{testGroup, firstKeyGeneration, 3}
 	v := viewOf(t, r.kv)
-	pointer, err := v.(*journaledView).View.Get(ref.key())
+	pointer, err := v.(*journaledView).index.Get(ref.key())
 	must(t, err)
 
-	s, _ := decodeJournalPointer(pointer)
+	s, _ := journal.ParsePointer(pointer)
 	must(t, r.fs.FlipBit(journal.SegmentFileName(s.Position.Segment()), s.Position.Offset()+100, 2))
 	_, err = v.Get(ref.key())
 	if got, ok := AsCorruptionError(testGroup, err).CorruptEntryRef(); !ok || got != ref {

@@ -5,11 +5,16 @@ import (
 	"errors"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
 // sizeScanBytesMax limits how much of the index is read to measure a key range. It is enough for
 // about 200,000 log entries.
 const sizeScanBytesMax = 8 << 20
+
+// runKeyScanBytes is what a sealed run counts towards sizeScanBytesMax. It includes the gap before it.
+const runKeyScanBytes = 256
 
 // StoredSize is the total size of some keys and their values.
 type StoredSize struct {
@@ -18,21 +23,35 @@ type StoredSize struct {
 	Partial bool
 }
 
-// addRange adds the keys in [lo, hi). It reads no value from the journal.
-func (s *StoredSize) addRange(v View, lo, hi []byte) error {
+// addRange adds the keys in [lo, hi). It reads only the index.
+func (s *StoredSize) addRange(v View, lo, hi []byte) (err error) {
 	journaled, hasJournal := v.(*journaledView)
 	if hasJournal {
-		v = journaled.View
+		v = journaled.index.plain
 	}
 
 	scannedBytes := 0
-	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
-		scannedBytes += len(key) + len(value)
-		if span, ok := decodeJournalPointer(value); ok && hasJournal {
-			s.Bytes += uint64(span.Length)
-		}
-		return scannedBytes < sizeScanBytesMax
-	})
+	addPlain := func(r runindex.Range) (bool, error) {
+		err := v.Scan(r.Lo, r.Hi, false, func(key, value []byte) bool {
+			scannedBytes += len(key) + len(value)
+			if span, ok := journal.ParsePointer(value); ok && hasJournal {
+				s.Bytes += uint64(span.Length)
+			}
+			return scannedBytes < sizeScanBytesMax
+		})
+		return scannedBytes < sizeScanBytesMax, err
+	}
+	addRun := func(run runindex.Run) (bool, error) {
+		s.Bytes += uint64(run.Bytes)
+		scannedBytes += runKeyScanBytes
+		return scannedBytes < sizeScanBytesMax, nil
+	}
+
+	if whole := (runindex.Range{Lo: lo, Hi: hi}); hasJournal {
+		err = journaled.index.runs.Walk(whole, false, runindex.Visitor{Plain: addPlain, Sealed: addRun})
+	} else {
+		_, err = addPlain(whole)
+	}
 
 	s.Bytes += uint64(scannedBytes)
 	s.Partial = s.Partial || err != nil || scannedBytes >= sizeScanBytesMax

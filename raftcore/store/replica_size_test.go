@@ -13,9 +13,9 @@ func TestSnapshotSizeReadsNoValues(t *testing.T) {
 	l := createLogForSnapshot(t, r.kv, 31, 21, 1, 10_000)
 
 	v := viewOf(t, r.kv)
-	pointer, err := v.(*journaledView).View.Get(l.entryKeyAt(5))
+	pointer, err := v.(*journaledView).index.Get(l.entryKeyAt(5))
 	must(t, err)
-	span, _ := decodeJournalPointer(pointer)
+	span, _ := journal.ParsePointer(pointer)
 	must(t, r.fs.FlipBit(journal.SegmentFileName(span.Position.Segment()), 50_000, 3))
 
 	s, err := OpenSnapshot(v, testGroup)

@@ -46,7 +46,7 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	}
 	if r.Violation == "" && seedRunsJournalScenario(seed) {
 		if _, err := journaled.Run(seed); err != nil {
-			r.Violation = "journal garbage collection: " + err.Error()
+			r.Violation = "store maintenance: " + err.Error()
 		}
 	}
 

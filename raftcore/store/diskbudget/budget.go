@@ -30,7 +30,7 @@ const (
 	Urgent   Priority = iota // restores a quorum or frees a full disk
 	Normal                   // catch-up, replica moves, garbage collection and compaction
 	Consumer                 // reads of uncached records for clients
-	Idle                     // the scrub
+	Idle                     // sealing and the scrub
 	priorityCount
 )
 
@@ -59,6 +59,7 @@ type Budget struct {
 	commitUnits int // size of the largest recent commit
 	committedAt time.Time
 	syncLatency latencyTracker
+	saturation  saturationTracker
 }
 
 type stepQueue struct {

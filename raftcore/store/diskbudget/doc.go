@@ -1,5 +1,5 @@
 // Package diskbudget limits the disk work that competes with client writes: catch-up, replica moves,
-// garbage collection, compaction, the scrub, and consumers of uncached records.
+// garbage collection, compaction, sealing, the scrub, and consumers of uncached records.
 //
 // An fsync waits for the requests that are ahead of it in the disk's queue, so a Budget limits the
 // work in flight instead of its rate. The limit is a window, which grows while steps finish quickly

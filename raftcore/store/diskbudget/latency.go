@@ -65,8 +65,8 @@ func (b *Budget) StartSync() SyncTimer {
 	return SyncTimer{b, time.Now()}
 }
 
-// Stop reports that the commit is durable.
-func (t SyncTimer) Stop() {
+// Stop reports that a commit of the given size is durable.
+func (t SyncTimer) Stop(bytes int) {
 	if t.budget == nil {
 		return
 	}
@@ -75,4 +75,5 @@ func (t SyncTimer) Stop() {
 	defer t.budget.mu.Unlock()
 
 	t.budget.syncLatency.add(time.Since(t.began))
+	t.budget.saturation.add(bytes, time.Since(t.began))
 }

@@ -23,7 +23,7 @@ func TestBudgetPausesWhileCommitsAreSlow(t *testing.T) {
 				for range 50 {
 					timer := b.StartSync()
 					<-time.After(latency)
-					timer.Stop()
+					timer.Stop(0)
 				}
 			}
 			<-time.After(c.idle)

@@ -2,7 +2,7 @@
 // of its values. A value is written once, fsynced together with everything appended before it, and
 // read in place.
 //
-//	Append(ops, values) ──▶ │ frame │ frame │ frame │ seal │   00000007.seg
+//	Append(ops, values) ──▶ │ frame │ frame │ frame │ end │    00000007.seg
 //	        │               │ frame │ frame │ …                00000008.seg (active)
 //	        └─ ValueSpan of each value
 //
@@ -19,7 +19,7 @@
 // SkipPageCache values at the end of a frame bypasses the page cache if the File supports that
 // (cold.go).
 //
-// Invariant: a segment ends with a special frame, the seal, and is fsynced before the next segment
+// Invariant: a segment ends with a special end frame, and is fsynced before the next segment
 // receives a frame.
 //
 // Invariant: the synced position in a frame was durable before the frame was written. Invalid data

@@ -9,7 +9,7 @@ const (
 	frameMagic       = 0x316a726d // "mrj1" in little-endian ASCII
 	frameHeaderBytes = 4 + 4 + 4 + 4 + 8 + 8
 	valueHeaderBytes = 4 + 4
-	// Special value count that marks a seal, the frame that ends a segment.
+	// Special value count that marks the frame that ends a segment.
 	segmentEndValueCount = 1<<32 - 1
 )
 

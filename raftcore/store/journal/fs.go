@@ -12,6 +12,12 @@ type FS interface {
 	SyncDir() error
 }
 
+// ReadOnlyOpener is an FS that can open a file without creating it.
+type ReadOnlyOpener interface {
+	// OpenForReading returns fs.ErrNotExist if the file is missing.
+	OpenForReading(name string) (File, error)
+}
+
 // File is an open segment file.
 type File interface {
 	// At the end of the file, ReadAt returns the available bytes and io.EOF.

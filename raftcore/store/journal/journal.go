@@ -32,6 +32,8 @@ const (
 // Options configure Open.
 type Options struct {
 	FS FS
+	// SealedFS is the directory of the sealed files. It may be nil if there are none.
+	SealedFS FS
 	// SegmentBytes is the size at which a new segment is started; 0 means 64 MiB. Disk space is
 	// reclaimed one segment at a time.
 	SegmentBytes int64
@@ -206,8 +208,8 @@ func (j *Journal) markFailed(err error) error {
 	return j.failure
 }
 
-// sealSegment appends the frame that ends the current segment, and fsyncs it.
-func (j *Journal) sealSegment() error {
+// endSegment appends the frame that ends the current segment, and fsyncs it.
+func (j *Journal) endSegment() error {
 	synced := j.SyncedPosition()
 	j.frameBuffers = append(j.frameBuffers[:0], appendSegmentEndFrame(nil, j.EndPosition(), synced))
 	if err := j.writeFrame(j.writeOffset+frameHeaderBytes, 0); err != nil {
@@ -217,7 +219,7 @@ func (j *Journal) sealSegment() error {
 }
 
 func (j *Journal) rotateSegment() error {
-	if err := j.sealSegment(); err != nil {
+	if err := j.endSegment(); err != nil {
 		return err
 	}
 	next := j.currentSegment.id + 1
@@ -225,7 +227,7 @@ func (j *Journal) rotateSegment() error {
 	return j.startSegment(next)
 }
 
-// startSegment creates segment id and makes it current. All earlier segments must be sealed and
+// startSegment creates segment id and makes it current. All earlier segments must be ended and
 // synced.
 func (j *Journal) startSegment(id uint32) error {
 	s, err := j.createSegment(id)
@@ -243,7 +245,7 @@ func (j *Journal) startSegment(id uint32) error {
 	j.endPosition.Store(uint64(PositionAt(id, 0)))
 	j.syncedPosition.Store(uint64(PositionAt(id, 0)))
 
-	// No sync marker is needed yet, because the previous segment was sealed and fsynced.
+	// No sync marker is needed yet, because the previous segment was ended and fsynced.
 	j.positionAtLastSyncMarker = PositionAt(id, 0)
 	return nil
 }
@@ -316,7 +318,7 @@ func (j *Journal) readAtPosition(b []byte, at Position) error {
 func (j *Journal) Close() error {
 	err := j.loadFailure()
 	if err == nil {
-		err = j.sealSegment()
+		err = j.endSegment()
 	}
 	j.releaseSegment(j.currentSegment)
 	return errors.Join(err, j.closeAllFiles())

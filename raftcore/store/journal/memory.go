@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 )
 
@@ -70,20 +72,16 @@ func (m *MemFS) Crash(keep func(write uint64, bytes int) int) *MemFS {
 	after.writeCount = m.writeCount
 
 	// Visit the files in a fixed order, because the keep callback may draw random numbers.
-	for id := uint32(1); len(after.files) < len(m.syncedFiles); id++ {
-		f := m.syncedFiles[SegmentFileName(id)]
-		if f == nil {
-			continue
-		}
-
+	for _, name := range slices.Sorted(maps.Keys(m.syncedFiles)) {
+		f := m.syncedFiles[name]
 		kept := &memoryFile{dir: after, syncedData: bytes.Clone(f.syncedData)}
 		for _, w := range f.unsyncedWrites {
 			kept.syncedData = overwriteAt(kept.syncedData, w.data[:keep(w.sequenceNumber, len(w.data))], w.offset)
 		}
 
 		kept.data = bytes.Clone(kept.syncedData)
-		after.files[SegmentFileName(id)] = kept
-		after.syncedFiles[SegmentFileName(id)] = kept
+		after.files[name] = kept
+		after.syncedFiles[name] = kept
 	}
 
 	return after

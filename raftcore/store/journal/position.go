@@ -50,7 +50,12 @@ type Value struct {
 func (v Value) size() int { return len(v.Header) + len(v.Data) }
 
 // SegmentFileName returns the name of a segment's file.
-func SegmentFileName(segment uint32) string { return fmt.Sprintf("%08d.seg", segment) }
+func SegmentFileName(segment uint32) string {
+	if IsSealed(segment) {
+		return fmt.Sprintf("%08d%s", segment&^sealedBit, sealedExtension)
+	}
+	return fmt.Sprintf("%08d.seg", segment)
+}
 
 // MatchesLengthAndChecksum reports whether value has the length and checksum recorded in s.
 func (s ValueSpan) MatchesLengthAndChecksum(value []byte) bool {

@@ -15,9 +15,15 @@ const ReplayReadBufferBytes = 64 << 10
 // replay callback, in order, and then begins a new segment. start must be 0 or a position returned
 // by Journal.EndPosition. After ErrDamaged or ErrForeignDirectory, the journal must not be used.
 func Open(o Options, start Position, replay func(*Frame) error) (*Journal, error) {
-	j := &Journal{segmentRegistry: newSegmentRegistry(o.FS), segmentBytes: o.SegmentBytes, onTornTail: o.OnTornTail}
+	j := &Journal{
+		segmentRegistry: newSegmentRegistry(o.FS, o.SealedFS), segmentBytes: o.SegmentBytes, onTornTail: o.OnTornTail,
+	}
 	if j.segmentBytes == 0 {
 		j.segmentBytes = segmentBytesDefault
+	}
+
+	if err := j.discoverSealedFiles(); err != nil {
+		return nil, err
 	}
 
 	next, err := j.replayFrames(start, replay)
@@ -61,7 +67,7 @@ func (j *Journal) replayFrames(start Position, replay func(*Frame) error) (next 
 }
 
 // replaySegment replays one segment from position start. Every segment but the last must end with a
-// seal (an end-of-segment frame). If the last segment has no seal, replaySegment writes one after
+// end frame. If the last segment has none, replaySegment writes one after
 // its last valid frame.
 func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame) error) error {
 	s, err := j.acquireSegment(start.Segment())
@@ -79,7 +85,7 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 		}
 	}
 
-	end, isSealed, err := r.walkFrames(start, func(f *Frame) (bool, error) {
+	end, hasEndFrame, err := r.walkFrames(start, func(f *Frame) (bool, error) {
 		if isLast && f.EndPosition > synced {
 			if whole, err := j.valueChecksumsMatch(f); !whole || err != nil {
 				return false, err
@@ -88,7 +94,7 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 		return true, replay(f)
 	})
 	switch {
-	case err != nil || isSealed:
+	case err != nil || hasEndFrame:
 		return err
 	case !isLast:
 		return fmt.Errorf("%w: Raft log segment file %s is corrupt at byte %d (a later segment exists, "+
@@ -190,7 +196,7 @@ func (r *segmentReader) readFrame(at Position) (*Frame, error) {
 // frame, at an invalid header, or when f returns false.
 func (r *segmentReader) walkFrames(
 	start Position, f func(*Frame) (bool, error),
-) (end Position, isSealed bool, err error) {
+) (end Position, hasEndFrame bool, err error) {
 	for at := start; ; {
 		frame, err := r.readFrame(at)
 		if err != nil || frame == nil || frame.endsSegment {
@@ -221,7 +227,7 @@ func (r *segmentReader) findSyncedPosition(file File, start Position) (synced Po
 	}
 
 	synced = start
-	end, isSealed, err := r.walkFrames(PositionAt(r.segmentID, 0), func(f *Frame) (bool, error) {
+	end, hasEndFrame, err := r.walkFrames(PositionAt(r.segmentID, 0), func(f *Frame) (bool, error) {
 		synced = max(synced, f.syncedPosition)
 		return true, nil
 	})
@@ -231,7 +237,7 @@ func (r *segmentReader) findSyncedPosition(file File, start Position) (synced Po
 	case end < start:
 		return 0, fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d",
 			ErrDamaged, SegmentFileName(r.segmentID), start.Offset(), end.Offset())
-	case isSealed:
+	case hasEndFrame:
 		return synced, nil
 	}
 

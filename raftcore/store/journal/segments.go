@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +30,8 @@ type segment struct {
 // segmentRegistry tracks the segment files of a journal, their open descriptors and the pins on
 // them. Every read needs its lock, so it opens, closes and lists files outside the lock.
 type segmentRegistry struct {
-	fs FS
+	fs, sealedFS       FS
+	sealedBytesWritten atomic.Int64
 
 	mu   sync.Mutex
 	byID map[uint32]*segment
@@ -40,9 +42,12 @@ type segmentRegistry struct {
 	openSegments list.List // the segments whose file is open, most recently used first
 	growing      *segment  // the segment that was created last
 	closedBytes  int64     // size of all other segments
-	droppedBytes int64     // size of the segments that are dropped but not yet deleted
+	droppedBytes int64     // see DroppedBytes
 	oldestPin    *SegmentPin
 	newestPin    *SegmentPin
+
+	retainCounts map[uint32]int // see Retain
+	unpinned     []uint32       // dropped segments that wait only for Release
 }
 
 // SegmentPin keeps segment files readable, even if Drop is called for them after the pin was taken.
@@ -55,10 +60,11 @@ type SegmentPin struct {
 	newerPin        *SegmentPin
 }
 
-func newSegmentRegistry(fs FS) segmentRegistry {
+func newSegmentRegistry(dir, sealedDir FS) segmentRegistry {
 	first := new(SegmentPin)
 	return segmentRegistry{
-		fs: fs, byID: map[uint32]*segment{}, growing: new(segment), oldestPin: first, newestPin: first,
+		fs: dir, sealedFS: sealedDir, byID: map[uint32]*segment{}, growing: new(segment),
+		oldestPin: first, newestPin: first, retainCounts: map[uint32]int{},
 	}
 }
 
@@ -120,7 +126,7 @@ func (s *segmentRegistry) acquireSegment(id uint32) (*segment, error) {
 		return found, nil
 	}
 
-	file, err := s.fs.Open(SegmentFileName(id))
+	file, err := s.openFile(id)
 	if err == nil {
 		err = closeFiles(s.attachFile(found, file))
 	}
@@ -131,7 +137,23 @@ func (s *segmentRegistry) acquireSegment(id uint32) (*segment, error) {
 	return found, nil
 }
 
+func (s *segmentRegistry) openFile(id uint32) (File, error) {
+	dir, canOnlyRead := s.dirOf(id).(ReadOnlyOpener)
+	if !canOnlyRead || !IsSealed(id) {
+		return s.dirOf(id).Open(SegmentFileName(id))
+	}
+
+	file, err := dir.OpenForReading(SegmentFileName(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, missingSegmentError(id)
+	}
+	return file, err
+}
+
 func missingSegmentError(id uint32) error {
+	if IsSealed(id) {
+		return fmt.Errorf("%w: sealed file %s is missing", ErrDamaged, SegmentFileName(id))
+	}
 	return fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, SegmentFileName(id))
 }
 
@@ -213,7 +235,7 @@ func (s SegmentInfo) Contains(v ValueSpan) bool {
 	return v.Position.Segment() == s.ID && v.Position.Offset()+int64(v.Length) <= s.SizeBytes
 }
 
-// Segments returns the segments that have not been dropped, in ascending order.
+// Segments returns the segments that have not been dropped, in ascending order, without sealed files.
 func (s *segmentRegistry) Segments() []SegmentInfo {
 	ordered := s.orderedSegments()
 	infos := make([]SegmentInfo, 0, len(ordered))
@@ -250,14 +272,15 @@ func (s *segmentRegistry) HasSegment(id uint32) bool {
 	return s.byID[id] != nil && !s.byID[id].isDropped.Load()
 }
 
-// Bytes returns the total size of the segments, including dropped ones that are not yet deleted.
+// Bytes returns the total size of the segments and sealed files, including dropped ones that are not
+// yet deleted.
 func (s *segmentRegistry) Bytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.closedBytes + s.growing.sizeBytes.Load()
 }
 
-// DroppedBytes returns the size of the segments that are dropped but not yet deleted.
+// DroppedBytes returns the size of the dropped segments that a pin may still keep on the disk.
 func (s *segmentRegistry) DroppedBytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -324,7 +347,9 @@ func (s *segmentRegistry) DeleteDropped() error {
 	ids, files := s.unregisterDroppedSegments()
 	err := closeFiles(files...)
 	for i := 0; i < len(ids) && err == nil; i++ {
-		err = s.fs.Remove(SegmentFileName(ids[i]))
+		if err = s.dirOf(ids[i]).Remove(SegmentFileName(ids[i])); errors.Is(err, fs.ErrNotExist) {
+			err = nil // no value in the file was needed any more
+		}
 	}
 	return err
 }
@@ -336,14 +361,23 @@ func (s *segmentRegistry) unregisterDroppedSegments() (ids []uint32, files []Fil
 	defer s.mu.Unlock()
 
 	for ; s.oldestPin.holderCount == 0 && s.oldestPin.newerPin != nil; s.oldestPin = s.oldestPin.newerPin {
-		ids = append(ids, s.oldestPin.droppedSegments...)
+		for _, id := range s.oldestPin.droppedSegments {
+			s.unpinned = append(s.unpinned, id)
+			s.droppedBytes -= s.byID[id].sizeBytes.Load()
+		}
 	}
+
+	s.unpinned = slices.DeleteFunc(s.unpinned, func(id uint32) bool {
+		if s.retainCounts[id] == 0 {
+			ids = append(ids, id)
+		}
+		return s.retainCounts[id] == 0
+	})
 
 	for _, id := range ids {
 		seg := s.byID[id]
 		files = append(files, s.detachFile(seg))
 		s.closedBytes -= seg.sizeBytes.Load()
-		s.droppedBytes -= seg.sizeBytes.Load()
 		delete(s.byID, id)
 	}
 	return ids, files

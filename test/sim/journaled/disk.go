@@ -1,12 +1,17 @@
 package journaled
 
 import (
+	"bytes"
+	"cmp"
+	"io/fs"
+	"syscall"
+
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // observedIndex, observedView, observedDir and observedFile pass control to the scenario after each
-// read and each deletion of a file.
+// read, each deletion of a file, and each write of a sealed file.
 type observedIndex struct {
 	store.MemIndex
 	sc *scenario
@@ -34,18 +39,31 @@ func (v observedView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte
 
 type observedDir struct {
 	*journal.MemFS
-	sc *scenario
+	sc       *scenario
+	isSealed bool
 }
 
 func (d observedDir) Open(name string) (journal.File, error) {
 	f, err := d.MemFS.Open(name)
-	return observedFile{f, d.sc}, err
+	return observedFile{f, d.sc, d.isSealed}, err
+}
+
+// OpenForReading fails for a removed file, as the real directory does.
+func (d observedDir) OpenForReading(name string) (journal.File, error) {
+	sizes, err := d.List()
+	if _, exists := sizes[name]; !exists {
+		return nil, cmp.Or(err, fs.ErrNotExist)
+	}
+	return d.Open(name)
 }
 
 // Remove is durable immediately for half of the files.
 func (d observedDir) Remove(name string) error {
 	defer d.sc.afterDiskAccess(1)
 	d.sc.counts.RemovedSegments++
+	if d.isSealed {
+		d.sc.counts.SealedFiles++
+	}
 
 	err := d.MemFS.Remove(name)
 	if err == nil && d.sc.rnd.IntN(2) == 0 {
@@ -56,7 +74,28 @@ func (d observedDir) Remove(name string) error {
 
 type observedFile struct {
 	journal.File
-	sc *scenario
+	sc       *scenario
+	isSealed bool
+}
+
+// WriteParts sometimes fails for a sealed file, or silently stores something else.
+func (f observedFile) WriteParts(parts [][]byte, at int64) error {
+	if !f.isSealed {
+		return f.File.WriteParts(parts, at)
+	}
+
+	defer f.sc.afterDiskAccess(2)
+	if rnd := f.sc.rnd; f.sc.isInterruptible && rnd.IntN(30) == 0 {
+		f.sc.counts.WriteFaults++
+		if rnd.IntN(2) == 0 {
+			return syscall.ENOSPC
+		}
+
+		data := bytes.Join(parts, nil)
+		data[rnd.IntN(len(data))] ^= 1
+		parts = [][]byte{data}
+	}
+	return f.File.WriteParts(parts, at)
 }
 
 func (f observedFile) ReadAt(p []byte, at int64) (int, error) {

@@ -1,7 +1,9 @@
-// Package journaled tests the garbage collection of one store.JournaledKV against a store.MemKV.
+// Package journaled tests the garbage collection and sealing of one store.JournaledKV against a
+// store.MemKV.
 //
-// A simulated cluster runs each collection without interruption. Here, commits, index flushes and
-// crashes also happen inside a collection, whenever it reads or deletes something. The workload
-// reuses keys, holds views and upgrades the storage format. Some seeds erase the counts of live
-// bytes, which must cost no data.
+// A simulated cluster runs each collection and round without interruption. Here, commits, index
+// flushes, crashes and the other maintenance also happen inside them, whenever they access the
+// disk. The workload reuses keys, holds views and upgrades the storage format. Writes of sealed
+// files fail, and their bits flip. Some seeds erase the counts of live bytes, which must cost no
+// data.
 package journaled

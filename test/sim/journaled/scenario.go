@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
 
 const (
@@ -19,6 +20,7 @@ const (
 // Counts holds how often the events of a scenario happened.
 type Counts struct {
 	RemovedSegments, CopiedSegments, CommitsInMaintenance, CrashesInMaintenance int
+	SealedFiles, NestedRounds, WriteFaults, RepairedEntries, ReplacedLogs       int
 }
 
 type scenario struct {
@@ -27,16 +29,19 @@ type scenario struct {
 	counts    Counts
 	violation error
 
-	files *journal.MemFS
-	index *store.MemKV
-	kv    *store.JournaledKV // nil from a crash until the restart
-	model *store.MemKV
+	sealLimits sealer.Limits
+
+	files, sealedFiles *journal.MemFS
+	index              *store.MemKV
+	kv                 *store.JournaledKV // nil from a crash until the restart
+	model              *store.MemKV
 	// unsyncedEnds holds the journal position after each commit that the model has not synced.
 	unsyncedEnds []journal.Position
 
 	heldView, heldModelView store.View
 
 	isInterruptible, erasesCounts bool
+	isSealing, isCollecting       bool
 }
 
 // Run runs the scenario for a seed, and returns the first violation.
@@ -44,7 +49,9 @@ func Run(seed uint64) (Counts, error) {
 	rnd := rand.New(rand.NewPCG(seed, 41))
 	sc := &scenario{
 		rnd:          rnd,
-		workload:     workload{rnd: rnd},
+		workload:     workload{rnd: rnd, gapOdds: 1 << rnd.IntN(6), deletionOdds: 1 << rnd.IntN(3)},
+		sealLimits:   randomSealLimits(rnd),
+		sealedFiles:  journal.NewMemFS(),
 		files:        journal.NewMemFS(),
 		index:        store.NewMem(),
 		model:        store.NewMem(),
@@ -94,14 +101,21 @@ func (sc *scenario) runRandomAction() {
 		sc.releaseView()
 	case n < 13:
 		sc.runInterrupted(func() error { return sc.kv.Scrub(1 + sc.rnd.IntN(4*segmentBytes)) })
-	case n < 33:
+	case n < 14:
+		sc.corruptSealedFile()
+	case n < 26:
 		sc.runInterrupted(sc.collectGarbage)
+	case n < 40:
+		sc.runInterrupted(sc.seal)
 	default:
 		sc.commit(sc.workload.nextBatch(), sc.rnd.IntN(3) == 0)
 	}
 }
 
 func (sc *scenario) collectGarbage() error {
+	sc.isCollecting = true
+	defer func() { sc.isCollecting = false }()
+
 	return sc.kv.CollectGarbage(func(int) bool {
 		sc.counts.CopiedSegments++
 		return sc.rnd.IntN(8) > 0
@@ -138,6 +152,8 @@ func (sc *scenario) afterDiskAccess(odds int) {
 		sc.crash()
 	case 1, 2, 3:
 		sc.check(sc.kv.Flush())
+	case 4, 5, 6:
+		sc.runOtherMaintenance()
 	default:
 		sc.counts.CommitsInMaintenance++
 		sc.commit(sc.workload.nextBatch(), false)
@@ -163,18 +179,22 @@ func (sc *scenario) commit(b *store.Batch, sync bool) {
 func (sc *scenario) crash() {
 	sc.kv, sc.heldView = nil, nil
 	sc.index = sc.index.Crash(nil)
-	sc.files = sc.files.Crash(func(_ uint64, bytes int) int { return min(bytes, sc.rnd.IntN(2*bytes+1)) })
+	keep := func(_ uint64, bytes int) int { return min(bytes, sc.rnd.IntN(2*bytes+1)) }
+	sc.files, sc.sealedFiles = sc.files.Crash(keep), sc.sealedFiles.Crash(keep)
 }
 
 func (sc *scenario) restart() {
 	if sc.erasesCounts {
 		b := new(store.Batch)
 		b.DeleteRange([]byte(segmentUsagePrefix), []byte(segmentUsagePrefix+"\xff"))
+		sc.eraseFileCounts(b)
 		sc.check(sc.index.Commit(b, true))
 	}
 
 	kv, err := store.OpenJournaled(observedIndex{store.MemIndex{MemKV: sc.index}, sc}, store.JournalOptions{
-		SegmentDir: observedDir{sc.files, sc}, SegmentBytes: segmentBytes, LargeValueBytesMin: largeValueBytesMin,
+		SegmentDir: observedDir{sc.files, sc,
+			false}, SegmentBytes: segmentBytes, LargeValueBytesMin: largeValueBytesMin,
+		SealedDir: observedDir{sc.sealedFiles, sc, true}, SealLimits: sc.sealLimits, DirectoryCacheBytes: 2 << 10,
 	})
 	if !sc.check(err) {
 		return

@@ -1,0 +1,149 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A sealed file has a segment number with sealedBit, so that a ValueSpan can locate its values. It
+// shares the pins and the limit of open files with the segments, but has its own directory.
+const (
+	sealedBit       = 1 << 31
+	sealedExtension = ".sealed"
+)
+
+// FirstSealedFile is the lowest segment number of a sealed file.
+const FirstSealedFile uint32 = sealedBit + 1
+
+// IsSealed reports whether a segment number is that of a sealed file.
+func IsSealed(segment uint32) bool { return segment&sealedBit != 0 }
+
+func (s *segmentRegistry) dirOf(id uint32) FS {
+	if IsSealed(id) {
+		return s.sealedFS
+	}
+	return s.fs
+}
+
+func (s *segmentRegistry) discoverSealedFiles() error {
+	if s.sealedFS == nil {
+		return nil
+	}
+
+	files, err := s.sealedFS.List()
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		number, err := strconv.ParseUint(strings.TrimSuffix(name, sealedExtension), 10, 31)
+		id := sealedBit | uint32(number)
+		if err != nil || SegmentFileName(id) != name {
+			return fmt.Errorf("%w: file %q is not a sealed file", ErrForeignDirectory, name)
+		}
+		s.growSealedFile(id, files[name])
+	}
+	return err
+}
+
+func (s *segmentRegistry) growSealedFile(id uint32, bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.byID[id] == nil {
+		s.byID[id] = &segment{id: id}
+	}
+	s.byID[id].sizeBytes.Add(bytes)
+	s.closedBytes += bytes
+}
+
+// SealedFiles returns the numbers of the sealed files that have not been dropped, in ascending order.
+func (s *segmentRegistry) SealedFiles() (ids []uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for id, seg := range s.byID { // map order does not matter: ids is sorted below
+		if IsSealed(id) && !seg.isDropped.Load() {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// SealedBytesWritten returns the bytes that were written to sealed files since Open.
+func (s *segmentRegistry) SealedBytesWritten() int64 { return s.sealedBytesWritten.Load() }
+
+// SizeOf returns the size of a segment or sealed file, or 0 if it does not exist.
+func (s *segmentRegistry) SizeOf(id uint32) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if seg := s.byID[id]; seg != nil {
+		return seg.sizeBytes.Load()
+	}
+	return 0
+}
+
+// Retain keeps one file readable until Release, as Pin does for all. The caller must hold a pin.
+func (s *segmentRegistry) Retain(id uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retainCounts[id]++
+}
+
+// Release undoes one call of Retain.
+func (s *segmentRegistry) Release(id uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.retainCounts[id]--
+	if s.retainCounts[id] == 0 {
+		delete(s.retainCounts, id)
+	}
+}
+
+// SealedFile is a sealed file that is being written. Its errors do not affect the journal.
+type SealedFile struct {
+	registry *segmentRegistry
+	id       uint32
+	file     File
+	bytes    int64
+}
+
+// CreateSealedFile creates a file with an unused number. After a failure to write it, the caller must
+// call Close and Drop.
+func (s *segmentRegistry) CreateSealedFile(id uint32) (*SealedFile, error) {
+	file, err := s.sealedFS.Open(SegmentFileName(id))
+	if err != nil {
+		return nil, err
+	}
+
+	s.growSealedFile(id, 0)
+	return &SealedFile{registry: s, id: id, file: file}, nil
+}
+
+// Append writes and fsyncs data, so that the fsync of a client's write never has much else to write.
+func (f *SealedFile) Append(data []byte) error {
+	if err := f.file.WriteParts([][]byte{data}, f.bytes); err != nil {
+		return err
+	}
+
+	f.bytes += int64(len(data))
+	f.registry.sealedBytesWritten.Add(int64(len(data)))
+	f.registry.growSealedFile(f.id, int64(len(data)))
+	return f.file.Sync()
+}
+
+// Finish makes the file's name durable. It evicts the file from the page cache, so that a verification
+// reads the disk.
+func (f *SealedFile) Finish() error {
+	err := f.registry.sealedFS.SyncDir()
+	if cached, ok := f.file.(CacheDropper); ok {
+		err = errors.Join(err, cached.DropCache())
+	}
+	return err
+}
+
+// Close ends the writing.
+func (f *SealedFile) Close() error { return f.file.Close() }

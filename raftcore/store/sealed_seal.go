@@ -1,0 +1,183 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"sync/atomic"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
+)
+
+const (
+	directoryCacheBytes = 8 << 20
+	// A round starts only with room for this many segments, and ends when there is none for one.
+	sealingRoomSegments = 3
+	// Sealing waits while views keep more than this many dropped segments on the disk.
+	pinnedSegmentsMax = 16
+	// Hard links do not matter while the store is at most this many times the tolerated garbage.
+	linkedGarbageFactor = 4
+)
+
+// ErrNoRoomToSeal means that sealing waits for disk space.
+var ErrNoRoomToSeal = errors.New("the disk has too little free space for a sealed file")
+
+// sealingState is the part of a JournaledKV that connects it with its Sealer.
+type sealingState struct {
+	*sealer.Sealer
+	scrubber sealer.Scrubber // used only by Scrub
+
+	// The Sealer's edits bypass the journal. Those up to flushedEditCount are durable.
+	editCount, flushedEditCount atomic.Uint64
+	// copiedBytes is the growth of the sealed files since garbage collection last began.
+	copiedBytes atomic.Int64
+	// rewriteErr is the result of the last rewrite of sparse files, unless that has failed the store.
+	rewriteErr atomic.Pointer[error]
+}
+
+// loadSealer must run before replay, so that replayed deletions reach the runs.
+func (k *JournaledKV) loadSealer(index View, o *JournalOptions) (err error) {
+	k.runs = runindex.New(runindex.Options{
+		Layout:     sealedLayout{},
+		Read:       func(s journal.ValueSpan) ([]byte, error) { return k.journal.ReadValueForMaintenance(nil, s) },
+		Report:     k.reportIfCorrupt,
+		CacheBytes: cmp.Or(o.DirectoryCacheBytes, directoryCacheBytes),
+	})
+	k.indexBatchBuilder.recorder.runs = k.runs
+
+	limits := o.SealLimits
+	limits.FileBytes = cmp.Or(limits.FileBytes, int(o.SegmentBytes))
+	k.sealing.Sealer, err = sealer.Load(index, sealer.Options{
+		Store: sealerStore{k}, Runs: k.runs, EditLock: &k.rewriteMu, Limits: limits,
+	})
+	k.sealing.scrubber.Sealer = k.sealing.Sealer
+	return err
+}
+
+// SealOptions are the conditions of one call of Seal.
+type SealOptions struct {
+	// LastSegment is the newest journal segment that is old enough to be sealed.
+	LastSegment uint32
+	// MayConvert allows sealing the entries that an earlier release has left in the index.
+	MayConvert bool
+	// BeforeStep is called before each step, without any lock or view. It may wait. An error that it
+	// returns ends the round, and must wrap ErrSealingStopped. It may be nil.
+	BeforeStep func() error
+	// IsShortLived reports whether retention will soon delete a Raft group's entries. It may be nil.
+	IsShortLived func(raftcore.GroupID) bool
+}
+
+// ErrSealingStopped is for SealOptions.BeforeStep.
+var ErrSealingStopped = errors.New("sealing was stopped")
+
+// Seal moves some old values into sealed files (package sealer), and reports whether it found any
+// work. It does nothing until the storage format allows that. The store stays usable after
+// ErrNoRoomToSeal, ErrSealingStopped and sealer.ErrAbandoned.
+//
+// One goroutine at a time may call Seal. CollectGarbage frees the sources, and may run concurrently.
+func (k *JournaledKV) Seal(o SealOptions) (hasWorked bool, err error) {
+	garbageMax, roomBytes := k.gcLimits()
+	fileBytes := int64(k.sealing.Limits.FileBytes)
+	switch {
+	case !k.ledger.isComplete.Load():
+		return false, nil
+	case k.sealing.copiedBytes.Load() > garbageMax || k.journal.DroppedBytes() > pinnedSegmentsMax*fileBytes:
+		return false, nil
+	case roomBytes < sealingRoomSegments*fileBytes:
+		return false, ErrNoRoomToSeal
+	}
+
+	job := maintenanceJob{kv: k, priority: func() diskbudget.Priority { return diskbudget.Idle }}
+	pace := func(cost diskbudget.Cost, step func() error) error {
+		if o.BeforeStep != nil {
+			if err := o.BeforeStep(); err != nil {
+				return err
+			}
+		}
+		if _, roomBytes := k.gcLimits(); roomBytes < fileBytes {
+			return ErrNoRoomToSeal
+		}
+		return job.run(cost, step)
+	}
+
+	// A copy of a file with another link frees nothing.
+	hasSpaceForLinks := k.journal.Bytes()/linkedGarbageFactor <= garbageMax
+	written := k.journal.SealedBytesWritten()
+	hasWorked, err = k.sealing.Seal(sealer.Round{
+		Pace: pace, LastSegment: o.LastSegment, MayConvert: o.MayConvert, RoomBytes: roomBytes,
+		SkipsFile: func(id uint32) bool { return !hasSpaceForLinks && k.hasOtherLinks != nil && k.hasOtherLinks(id) },
+		SkipsSeries: func(series string) bool {
+			g, _, _ := RaftGroupOfKey([]byte(series))
+			return o.IsShortLived != nil && o.IsShortLived(g)
+		},
+	})
+
+	k.sealing.copiedBytes.Add(k.journal.SealedBytesWritten() - written)
+	if isSealingSetback(err) {
+		return false, err
+	}
+	return hasWorked, k.failUnlessClosed("seal old Raft log entries", err)
+}
+
+func isSealingSetback(err error) bool {
+	return errors.Is(err, sealer.ErrAbandoned) || errors.Is(err, ErrNoRoomToSeal) || errors.Is(err, ErrSealingStopped)
+}
+
+// rewriteSealedFiles copies the live runs out of a few files at a time, and then drops them.
+func (k *JournaledKV) rewriteSealedFiles(toCopy []uint32, proceed func(bytes int) bool) error {
+	k.sealing.rewriteErr.Store(nil)
+	for len(toCopy) > 0 {
+		written := k.journal.SealedBytesWritten()
+		n, err := k.sealing.Rewrite(k.gcJob().run, toCopy)
+		if errors.Is(err, sealer.ErrAbandoned) {
+			k.sealing.rewriteErr.Store(&err) // the next collection tries again
+			return nil
+		}
+
+		if err == nil {
+			err = k.dropUnusedSealedFiles(toCopy[:n])
+		}
+		if err != nil {
+			return err
+		}
+
+		toCopy = toCopy[n:]
+		if !proceed(int(k.journal.SealedBytesWritten() - written)) {
+			k.lastGCScan.hasBacklog = true
+			break
+		}
+	}
+	return nil
+}
+
+func (k *JournaledKV) dropUnusedSealedFiles(candidates []uint32) error {
+	var unused, present []uint32
+	for _, id := range candidates {
+		isUnused, err := k.sealing.IsUnused(k.gcJob().run, id)
+		if err != nil {
+			return err
+		}
+
+		if isUnused {
+			unused = append(unused, id)
+		}
+		if isUnused && k.journal.HasSegment(id) { // a crash can undo Forget
+			present = append(present, id)
+		}
+	}
+
+	if len(unused) == 0 {
+		return nil
+	}
+	if err := k.dropSegments(present...); err != nil {
+		return err
+	}
+	return k.sealing.Forget(unused)
+}
+
+// IsEditing reports whether maintenance holds the lock for its writes. It lets a single-threaded
+// simulation choose the moments at which other maintenance can run.
+func (k *JournaledKV) IsEditing() bool { return isLocked(&k.rewriteMu) }
