@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
@@ -124,18 +125,22 @@ func (k *JournaledKV) Restore(key, value []byte) (bool, error) {
 	k.rewriteMu.Lock()
 	defer k.rewriteMu.Unlock()
 
-	ref := valueRef{key: key}
-	inJournal := false
-	err := k.withPinnedIndex(func(v *indexView) (err error) {
-		ref.span, inJournal, err = loadJournalPointer(v, key)
-		return err
-	})
-	if err != nil || !inJournal || !ref.span.MatchesLengthAndChecksum(value) {
+	span, err := k.Locate(key)
+	if err != nil || span.Position == 0 || !span.MatchesLengthAndChecksum(value) {
 		return false, err
 	}
 
-	written, err := k.rewrite([]valueCopy{{valueRef: ref, value: value}})
+	written, err := k.rewrite([]valueCopy{{valueRef: valueRef{key, span}, value: value}})
 	return err == nil && written > 0, err
+}
+
+// Locate returns the place of a value in the journal or in a sealed file, or the zero ValueSpan.
+func (k *JournaledKV) Locate(key []byte) (s journal.ValueSpan, err error) {
+	err = k.withPinnedIndex(func(v *indexView) (err error) {
+		s, _, err = loadJournalPointer(v, key)
+		return err
+	})
+	return s, err
 }
 
 // IsWriteLocked reports whether a commit would have to wait. It lets a single-threaded simulation

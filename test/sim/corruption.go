@@ -200,7 +200,8 @@ func (cr *corruptionInjector) applyCorruption(n *node, leader *actors.Status, c 
 		key := entryKey(g, s.KeyGeneration, i)
 		if (c.mayStopReplica || i <= s.AppliedIndex) && n.corruptValues.hasIntactEntry(n.memStore.SyncedView(), key) &&
 			n.corruptValues.hasIntactEntry(live, key) && cr.isIntactOnOtherVoter(n, leader, i) {
-			n.corruptValues.byKey[key] = corruptValue{c.unrepairable}
+			isOnDisk := !c.unrepairable && n.up && n.journaledDisk != nil && n.journaledDisk.corruptIfSealed(key)
+			n.corruptValues.byKey[key] = corruptValue{c.unrepairable, isOnDisk}
 			hit++
 		}
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -64,7 +65,7 @@ func (d *disk) View() (store.View, error) {
 	}
 
 	v, err := d.node.diskView()
-	if err == nil && len(d.node.corruptValues.byKey) > 0 {
+	if err == nil && d.node.corruptValues.needsView() {
 		v = &corruptView{v, d.node}
 	}
 	if err != nil || d.readsUntilError == 0 {
@@ -201,10 +202,8 @@ func (d *disk) healthy() bool {
 // Both stores must have the same contents after every restart.
 
 // seedEnablesJournal decides whether the simulated disks store Raft entries in journal files.
-// Simulations of a rolling upgrade never do, because they start with a version that has no journal.
-func seedEnablesJournal(seed uint64, u *rollingUpgrade) bool {
-	return u.rnd == nil && rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0
-}
+// In a rolling upgrade, the journal must write nothing that the older version could not read.
+func seedEnablesJournal(seed uint64) bool { return rand.New(rand.NewPCG(seed, 15)).IntN(3) > 0 }
 
 // The journal is the set of append-only files that hold Raft entries. These sizes are small, so
 // that a simulation creates many segment files and stores even short values in the journal.
@@ -220,8 +219,10 @@ type journaledDisk struct {
 	node       *node
 	rnd        *rand.Rand // a separate random stream for this disk
 	fileSystem *journal.MemFS
-	indexStore *store.MemKV
-	kv         *store.JournaledKV
+	// The writes of sealedFiles are not ordered with those of the journal.
+	sealedFiles *journal.MemFS
+	indexStore  *store.MemKV
+	kv          *store.JournaledKV
 	// fileWriteCountByCommit and journalEndByCommit each have one element per unsynced commit.
 	// fileWriteCountByCommit holds the total number of file writes after that commit.
 	// journalEndByCommit holds the journal position at which the commit ends.
@@ -241,11 +242,12 @@ func (n *node) openJournal() {
 	j := n.journaledDisk
 	if j == nil {
 		j = &journaledDisk{
-			sim:        n.sim,
-			node:       n,
-			rnd:        rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)),
-			fileSystem: journal.NewMemFS(),
-			indexStore: store.NewMem(),
+			sim:         n.sim,
+			node:        n,
+			rnd:         rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)),
+			fileSystem:  journal.NewMemFS(),
+			sealedFiles: journal.NewMemFS(),
+			indexStore:  store.NewMem(),
 		}
 
 		j.open()
@@ -266,7 +268,7 @@ func (n *node) openJournal() {
 	}
 
 	j.crashed = false
-	if !slices.EqualFunc(dumpKV(n.sim, j.kv), dumpKV(n.sim, n.memStore), bytes.Equal) {
+	if !slices.EqualFunc(n.dumpIntact(j.kv), n.dumpIntact(n.memStore), bytes.Equal) {
 		n.sim.failf("journal", "node %d starts with something else than what was committed", n.id)
 	}
 }
@@ -274,13 +276,21 @@ func (n *node) openJournal() {
 func (j *journaledDisk) open() {
 	kv, err := store.OpenJournaled(meteredIndex{store.MemIndex{MemKV: j.indexStore}, j.node}, store.JournalOptions{
 		SegmentDir: j.fileSystem, SegmentBytes: journalSegmentBytes, LargeValueBytesMin: journaledValueBytesMin,
-		DiskSpace: j.node.diskSpace,
+		DiskSpace: j.node.diskSpace, SealedDir: j.sealedFiles, SealLimits: simulatedSealLimits,
 	})
 	if err != nil {
 		j.sim.failf("journal", "a journal does not open: %v", err)
 		return
 	}
+
 	j.kv = kv
+	kv.OnCorruption(func(e *store.CorruptionError) {
+		if !j.node.corruptValues.byKey[string(e.Key)].isOnDisk {
+			j.sim.failf("journal", "node %d reports intact key %x as corrupt: %v", j.node.id, e.Key, e)
+		} else if j.node.up && j.node.disk.onCorruption != nil {
+			j.node.disk.onCorruption(e)
+		}
+	})
 }
 
 func (j *journaledDisk) commit(b *store.Batch, sync bool) {
@@ -299,14 +309,16 @@ func (j *journaledDisk) commit(b *store.Batch, sync bool) {
 	}
 }
 
-// runRandomBackgroundTask runs one of the journal's background tasks at random: a flush, a garbage
-// collection, or writing down the position up to which the journal is fsynced.
+// runRandomBackgroundTask runs one of the journal's background tasks at random: a flush, sealing, a
+// garbage collection, or writing down the position up to which the journal is fsynced.
 func (j *journaledDisk) runRandomBackgroundTask() error {
-	switch j.rnd.IntN(4) {
+	switch j.rnd.IntN(6) {
 	case 0:
 		return j.kv.WriteSyncMarker()
 	case 1:
 		return j.kv.Flush()
+	case 2, 3:
+		return j.seal(1 + j.rnd.IntN(4))
 	}
 	return j.kv.CollectGarbage(func(int) bool { return j.rnd.IntN(4) > 0 })
 }
@@ -332,6 +344,7 @@ func (j *journaledDisk) crash(keepCommits int) (kept int) {
 		return j.rnd.IntN(bytes + 1)
 	})
 
+	j.sealedFiles = j.sealedFiles.Crash(func(_ uint64, bytes int) int { return j.rnd.IntN(bytes + 1) })
 	j.indexStore = j.indexStore.Crash(nil)
 	j.open()
 	at, err := store.LoadReplayPosition(j.indexStore)
@@ -369,14 +382,26 @@ func (n *node) commitToDisk(b *store.Batch, sync bool) error {
 	return n.memStore.Commit(b, sync)
 }
 
-// dumpKV returns the contents of kv as alternating keys and values.
-func dumpKV(sim *simulation, kv store.KV) (all [][]byte) {
+// dumpIntact returns the contents of kv as alternating keys and values, without the corrupt ones.
+func (n *node) dumpIntact(kv store.KV) (all [][]byte) {
 	v, err := kv.View()
 	if err != nil {
-		sim.failf("journal", "%v", err)
+		n.sim.failf("journal", "%v", err)
 		return nil
 	}
-	forEachKV(sim, v, func(key, value []byte) { all = append(all, bytes.Clone(key), bytes.Clone(value)) })
+
+	var from []byte
+	for _, end := range append(slices.Sorted(maps.Keys(n.corruptValues.byKey)), "\xff") {
+		err = errors.Join(err, v.Scan(from, []byte(end), false, func(key, value []byte) bool {
+			all = append(all, bytes.Clone(key), bytes.Clone(value))
+			return true
+		}))
+		from = []byte(end + "\x00")
+	}
+
+	if err := errors.Join(err, v.Close()); err != nil {
+		n.sim.failf("journal", "%v", err)
+	}
 	return all
 }
 

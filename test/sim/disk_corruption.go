@@ -18,6 +18,8 @@ type corruptValue struct {
 	// unrepairable makes the read error omit the key, as the error for a corrupt Pebble table does.
 	// Without the key, the node cannot repair the value.
 	unrepairable bool
+	// isOnDisk means that a bit is flipped in a sealed file. Otherwise corruptView fails the reads.
+	isOnDisk bool
 }
 
 var errChecksum = errors.New("injected: a checksum does not match")
@@ -44,6 +46,12 @@ func (d *disk) Restore(key, value []byte) (bool, error) {
 		return false, nil
 	}
 
+	if d.node.corruptValues.byKey[string(key)].isOnDisk {
+		if isRestored, err := d.node.journaledDisk.kv.Restore(key, value); err != nil || !isRestored {
+			d.node.sim.failf("journal", "node %d does not accept the intact value of key %x: %v", d.node.id, key, err)
+		}
+	}
+
 	delete(d.node.corruptValues.byKey, string(key))
 	d.node.sim.recordFault(entryRepaired, "node %d repairs entry %d of group %d",
 		d.node.id, indexOfKey(string(key)), groupOfKey(string(key)))
@@ -66,7 +74,7 @@ type corruptView struct {
 func (v *corruptView) Get(key []byte) ([]byte, error) {
 	value, err := v.View.Get(key)
 	if err == nil {
-		err = v.node.corruptValues.checkIntact(string(key))
+		err = v.checkIntact(string(key))
 	}
 	return value, err
 }
@@ -75,10 +83,17 @@ func (v *corruptView) Get(key []byte) ([]byte, error) {
 func (v *corruptView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
 	var damage error
 	err := v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
-		damage = v.node.corruptValues.checkIntact(string(key))
+		damage = v.checkIntact(string(key))
 		return damage == nil && f(key, value)
 	})
 	return errors.Join(damage, err)
+}
+
+func (v *corruptView) checkIntact(key string) error {
+	if v.node.corruptValues.byKey[key].isOnDisk {
+		v.node.sim.failf("journal", "node %d reads the corrupt value of key %x without an error", v.node.id, key)
+	}
+	return v.node.corruptValues.checkIntact(key)
 }
 
 // entryKey returns the store key of log entry i of Raft group g. Package store defines the key
@@ -152,6 +167,11 @@ func (cv *corruptValueTracker) scrubUntilRepaired(g raftcore.GroupID) {
 // keysOfGroup returns the sorted keys of a Raft group's corrupt values.
 func (cv *corruptValueTracker) keysOfGroup(g raftcore.GroupID) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(cv.byKey)), func(key string) bool { return groupOfKey(key) != g })
+}
+
+// needsView reports whether a corrupt value is intact below corruptView.
+func (cv *corruptValueTracker) needsView() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(cv.byKey)), func(v corruptValue) bool { return !v.isOnDisk })
 }
 
 // clearOverwrittenCorruption clears the corruption of the values that a commit writes or deletes.

@@ -28,7 +28,7 @@ func newVolume(n *node) volume {
 // storeBytes returns the size of the node's store, including the garbage in its journal.
 func (v *volume) storeBytes() uint64 {
 	if j := v.node.journaledDisk; j != nil {
-		return uint64(j.fileSystem.Bytes() + j.indexStore.Bytes())
+		return uint64(j.fileSystem.Bytes() + j.sealedFiles.Bytes() + j.indexStore.Bytes())
 	}
 	return uint64(v.node.memStore.Bytes())
 }
@@ -94,9 +94,10 @@ func (sim *simulation) resizeDisks(resize func(*volume)) {
 const (
 	journalMaintenanceInterval = time.Second
 	journalGCInterval          = 20 * time.Second
+	sealingRoundsPerInterval   = 4
 )
 
-// maintainJournalLoop frees the journal's garbage on the production store's schedule.
+// maintainJournalLoop frees the journal's garbage and seals it on the production store's schedule.
 func (n *node) maintainJournalLoop(incarnation int, lastGCAt time.Duration) {
 	sim := n.sim
 	if !n.stillRunning(incarnation) {
@@ -115,6 +116,9 @@ func (n *node) maintainJournalLoop(incarnation int, lastGCAt time.Duration) {
 	if err == nil && (isDue || kv.NeedsGarbageCollection()) {
 		lastGCAt = sim.eventLoop.now
 		err = kv.CollectGarbage(func(int) bool { return true })
+	}
+	if err == nil {
+		err = n.journaledDisk.seal(sealingRoundsPerInterval)
 	}
 	if err != nil {
 		sim.failf("journal", "%v", err)

@@ -99,6 +99,8 @@ const (
 	diskSpaceReclaimed
 	writePendingAtDrainEnd
 	transactionMessageDelayed
+	valuesSealed
+	sealedEntryCorrupted
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
 	firstMirrorEvent      = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
@@ -138,6 +140,7 @@ var faultNames = [numFaultKinds]string{
 	"compacted partitions read to the end",
 	"backlogs followed by records within the minimum lag", "clusters that reclaimed space on small disks",
 	"writes pending when a drain ended", "transaction messages delayed",
+	"rounds of sealing", "entries corrupted in sealed files",
 	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator",
 	"zombie producers fenced", "producer IDs that ran out of epochs",
 	"requests rejected on an old connection", "aborted records omitted from reads",
