@@ -26,3 +26,16 @@ func (c *Client) NodeStatus(
 	})
 	return resp, err
 }
+
+// SetSealingPaused pauses or resumes the sorting of old records into sealed files, on all nodes.
+// [Client.NodeStatus] reports the state of each node's sealing.
+func (c *Client) SetSealingPaused(ctx context.Context, paused bool) error {
+	return c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "pause or resume sealing",
+		attemptTimeout: rpcAttemptTimeout,
+		call: func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := multiraftv1.NewAdminServiceClient(conn).SetSealing(ctx, &multiraftv1.SetSealingRequest{Paused: paused})
+			return err
+		},
+	})
+}

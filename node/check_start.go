@@ -107,7 +107,8 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	if err := cmp.Or(checkDataDir(c.DataDir), checkNotExcludedByRecovery(c.DataDir),
 		hostcheck.CheckDirWritable(c.DataDir),
 		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, storeDir)),
-		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)), lockErr); err != nil {
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)),
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, store.SealedDirName)), lockErr); err != nil {
 		return isRunning, err
 	}
 

@@ -44,6 +44,7 @@ func isCreatedByFileSystem(name string) bool {
 // *DataError or *StorageError on failure.
 func openStore(
 	cfg Config, b memoryBudget, onFatal func(error), counters *store.Counters, space store.DiskSpace,
+	sealing *store.SealingOptions,
 ) (store.KV, error) {
 	if cfg.KV != nil {
 		return cfg.KV, nil
@@ -62,6 +63,7 @@ func openStore(
 	kv, err := store.Open(store.PebbleOptions{
 		SegmentBytes:  segmentBytes,
 		DiskSpace:     space,
+		Sealing:       sealing,
 		Dir:           filepath.Join(cfg.DataDir, storeDir),
 		JournalDir:    filepath.Join(cfg.DataDir, journalDir),
 		OnFatal:       onFatal,
@@ -140,8 +142,9 @@ func checkDataDir(dir string) error {
 // isAllowedInDataDir reports whether a data directory may contain a file or directory with this
 // name.
 func isAllowedInDataDir(name string) bool {
-	return slices.Contains(
-		[]string{storeDir, journalDir, reserveFileName, clusterVersionFileName, exclusionMarkerFileName}, name) ||
+	return slices.Contains([]string{
+		storeDir, journalDir, store.SealedDirName, reserveFileName, clusterVersionFileName, exclusionMarkerFileName,
+	}, name) ||
 		strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
 }
 

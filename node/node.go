@@ -248,7 +248,7 @@ func (n *Node) openStore(context.Context) (err error) {
 	}
 
 	n.startDiskMonitor()
-	n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store, &n.diskSpace)
+	n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store, &n.diskSpace, n.sealingOptions())
 	if err != nil {
 		return err
 	}

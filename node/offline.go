@@ -32,7 +32,7 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	}
 	if change {
 		cfg := Config{DataDir: dir}
-		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil, nil)
+		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil, nil, nil)
 	}
 
 	kv, err := store.OpenReadOnly(store.PebbleOptions{
@@ -74,7 +74,7 @@ func CopyOffline(dir, name string) (to string, err error) {
 		return to, err
 	}
 
-	for _, part := range []string{storeDir, journalDir} {
+	for _, part := range []string{storeDir, journalDir, store.SealedDirName} {
 		if err := copyFiles(filepath.Join(dir, part), filepath.Join(unfinished, part)); err != nil {
 			return to, err
 		}
@@ -85,8 +85,8 @@ func CopyOffline(dir, name string) (to string, err error) {
 func copyFiles(from, to string) error {
 	names, err := os.ReadDir(from)
 	if errors.Is(err, fs.ErrNotExist) {
-		// There is nothing to copy. This happens for the journal directory (the files of Raft log
-		// entries) if the store has not created it yet.
+		// There is nothing to copy. The store creates the directories of the journal and of the sealed
+		// files only when it needs them.
 		return nil
 	}
 
@@ -111,7 +111,8 @@ func copyFiles(from, to string) error {
 		if n.Name() == storeLockFile || n.IsDir() {
 			continue
 		}
-		immutable := n.Name() != last && slices.Contains([]string{".seg", ".sst", ".blob"}, filepath.Ext(n.Name()))
+		immutable := n.Name() != last &&
+			slices.Contains([]string{".seg", ".sealed", ".sst", ".blob"}, filepath.Ext(n.Name()))
 		if err := copyFile(filepath.Join(from, n.Name()), filepath.Join(to, n.Name()), immutable); err != nil {
 			return err
 		}

@@ -142,6 +142,7 @@ func (n *Node) startBroker() {
 		AccessGate:                n.authorizer,
 		Quotas:                    n.quotas,
 		DiskSpace:                 &n.diskSpace,
+		SealingStatus:             n.sealingStatus,
 		ReplicasFailed:            n.done,
 		Tracer:                    n.tracer,
 		TraceFromRecordHeaders:    n.tracer.Samples(),

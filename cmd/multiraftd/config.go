@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -233,6 +234,15 @@ func (e mergedSettings) applyDurationSettings(cfg *node.Config, bad func(string,
 	if err != nil || cfg.RebalanceAfter <= 0 {
 		bad("%s %q: want a positive duration such as 5m. To turn rebalancing off, run mrctl cluster rebalance --pause",
 			e.flagNameWithSource("rebalance-after"), e.Text("rebalance-after"))
+	}
+
+	if after := e.Text("seal-after"); !strings.EqualFold(strings.TrimSpace(after), "auto") {
+		cfg.SealAfter, err = cliutil.ParseDuration(after)
+		if err != nil || cfg.SealAfter < 0 {
+			bad("%s %q: want auto, or a duration such as 10m. To stop sealing, run mrctl cluster sealing --pause",
+				e.flagNameWithSource("seal-after"), after)
+		}
+		cfg.SealAfter = max(cfg.SealAfter, time.Nanosecond) // 0 would select the default
 	}
 
 	cfg.ElectionTimeout, err = cliutil.ParseDuration(e.Text("election-timeout"))

@@ -69,7 +69,7 @@ var configDocSections = []struct{ title, settings string }{
 	{"Kafka protocol", "kafka-addr advertise-kafka kafka-auto-create"},
 	{"Replication and failover",
 		"election-timeout replace-after rebalance-after snapshot-rate shutdown-wait on-storage-failure"},
-	{"Resource limits", "memory record-bytes-max client-connections-max compaction-rate producer-expiry"},
+	{"Resource limits", "memory record-bytes-max client-connections-max compaction-rate seal-after producer-expiry"},
 	{"Logging and tracing", "log-level log-format otlp-endpoint trace-ratio"},
 	{"TLS",
 		"client-tls-cert client-tls-key client-tls-ca peer-tls-cert peer-tls-key peer-tls-ca tls-optional insecure"},

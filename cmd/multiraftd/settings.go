@@ -103,6 +103,10 @@ var allSettings = []settingDefinition{
 		flagUsage: "how long the running nodes must be unchanged before replicas are moved automatically",
 		docsDescription: "The wait starts again when a node joins, restarts, goes down or comes back. It keeps a " +
 			"rolling restart or an unstable zone from moving data back and forth."},
+	{name: "seal-after", defaultValue: "auto",
+		flagUsage: "how long records stay in the journal before they are sorted into sealed files",
+		docsDescription: "The time counts from the end of a journal segment. `auto` means 10 minutes, or less once " +
+			"the journal has 16 newer segments. See [Sealed files](storage.md#sealed-files)."},
 	{name: "replace-after", defaultValue: "5m0s",
 		flagUsage: "how long a node can be down before its replicas move to other nodes; 0 means never",
 		docsDescription: "With a shorter time, the cluster restores the replication factor sooner, but may copy " +

@@ -281,21 +281,33 @@ func (a *Access) RulesOn(topic string) []acl.Rule {
 }
 
 // alterClusterSettings changes cluster-wide settings.
-func (m *topicCommandHandler) alterClusterSettings(c *metav1.AlterCluster, b *store.Batch) raftcore.Outcome {
+func (m *topicCommandHandler) alterClusterSettings(
+	c *metav1.AlterCluster, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
 	if keep := c.GetKeepDeletedMs(); keep < 0 || keep > UndeletePeriodMillisMax {
 		return refusedOutcome(invalidFieldErrorf("keep_ms",
 			"the undelete period for deleted topics is %d ms, but must be 0 to %d ms",
 			keep, int64(UndeletePeriodMillisMax)))
 	}
 
-	if c.KeepDeletedMs == nil {
+	setsSealing := c.SealingPaused != nil && entryVersion.Has(raftcore.FeatureSealedFiles)
+	if c.KeepDeletedMs == nil && !setsSealing {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 
-	unchanged := m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()
-	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.KeepDeletedMs = c.KeepDeletedMs })
+	unchanged := (c.KeepDeletedMs == nil || m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()) &&
+		(!setsSealing || IsSealingPaused(m.state) == c.GetSealingPaused())
+	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) {
+		s.KeepDeletedMs = cmp.Or(c.KeepDeletedMs, s.KeepDeletedMs)
+		if setsSealing {
+			s.SealingPaused = c.GetSealingPaused()
+		}
+	})
 	return raftcore.Outcome{Unchanged: unchanged}
 }
+
+// IsSealingPaused reports whether an operator has stopped the nodes from sealing old records.
+func IsSealingPaused(s *State) bool { return s.clusterSettings.GetSealingPaused() }
 
 // updateClusterSettings applies change to a copy of the cluster settings and stores the result.
 func (t *machineState) updateClusterSettings(b *store.Batch, change func(*metav1.ClusterSettings)) {

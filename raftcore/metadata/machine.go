@@ -192,7 +192,7 @@ func (m *StateMachine) applyCommandSinceVersion6(
 	case *metav1.Command_DateDeletion:
 		return m.setDeletionTime(c.DateDeletion, b)
 	case *metav1.Command_AlterCluster:
-		return m.alterClusterSettings(c.AlterCluster, b)
+		return m.alterClusterSettings(c.AlterCluster, entryVersion, b)
 	default:
 		return m.applyCommandSinceVersion8(c, entryVersion, b)
 	}

@@ -246,6 +246,13 @@ func (s *Services) SetRebalancing(
 	return callBroker(ctx, req, s.broker.PlacementAdmin.SetRebalancing)
 }
 
+// SetSealing implements AdminService.SetSealing.
+func (s *Services) SetSealing(
+	ctx context.Context, req *multiraftv1.SetSealingRequest,
+) (*multiraftv1.SetSealingResponse, error) {
+	return callBroker(ctx, req, s.broker.NodeAdmin.SetSealing)
+}
+
 // UnpinPartitions implements AdminService.UnpinPartitions.
 func (s *Services) UnpinPartitions(
 	ctx context.Context, req *multiraftv1.UnpinPartitionsRequest,

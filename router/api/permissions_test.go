@@ -188,6 +188,8 @@ func (g *authFixture) permissionCases() []permissionCase {
 			bindUnaryCall(g.adminClient.ListDeletedTopics, &multiraftv1.ListDeletedTopicsRequest{})},
 		{"AdminService.KeepDeletedTopics", []string{"alter-configs cluster"},
 			bindUnaryCall(g.adminClient.KeepDeletedTopics, &multiraftv1.KeepDeletedTopicsRequest{})},
+		{"AdminService.SetSealing", []string{"alter-configs cluster"},
+			bindUnaryCall(g.adminClient.SetSealing, &multiraftv1.SetSealingRequest{})},
 		{"AdminService.ListAutoCreateBlocks", nil,
 			bindUnaryCall(g.adminClient.ListAutoCreateBlocks, &multiraftv1.ListAutoCreateBlocksRequest{})},
 		{"AdminService.BlockAutoCreate", []string{"cluster-action cluster"},

@@ -120,6 +120,8 @@ func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 			"failed drop-corrupt-pack topic:t/0 first_offset=3 last_offset=7"},
 		{&v1.SetRebalancingRequest{}, "done set-rebalancing cluster enabled=false"},
 		{&v1.SetRebalancingRequest{}, "unchanged set-rebalancing cluster enabled=false"},
+		{&v1.SetSealingRequest{Paused: true}, "done set-sealing cluster paused=true"},
+		{&v1.SetSealingRequest{Paused: true}, "unchanged set-sealing cluster paused=true"},
 	}
 }
 

@@ -46,6 +46,7 @@ const (
 	AdminService_TransferLeader_FullMethodName       = "/multiraft.v1.AdminService/TransferLeader"
 	AdminService_DescribeRebalancing_FullMethodName  = "/multiraft.v1.AdminService/DescribeRebalancing"
 	AdminService_SetRebalancing_FullMethodName       = "/multiraft.v1.AdminService/SetRebalancing"
+	AdminService_SetSealing_FullMethodName           = "/multiraft.v1.AdminService/SetSealing"
 	AdminService_UnpinPartitions_FullMethodName      = "/multiraft.v1.AdminService/UnpinPartitions"
 	AdminService_FindCorruptPack_FullMethodName      = "/multiraft.v1.AdminService/FindCorruptPack"
 	AdminService_DropCorruptPack_FullMethodName      = "/multiraft.v1.AdminService/DropCorruptPack"
@@ -174,6 +175,9 @@ type AdminServiceClient interface {
 	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue. Before
 	// cluster version 8, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	SetRebalancing(ctx context.Context, in *SetRebalancingRequest, opts ...grpc.CallOption) (*SetRebalancingResponse, error)
+	// SetSealing pauses or resumes the sorting of old records into sealed files, on all nodes. Before
+	// cluster version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	SetSealing(ctx context.Context, in *SetSealingRequest, opts ...grpc.CallOption) (*SetSealingResponse, error)
 	// UnpinPartitions allows automatic moves of partitions that MovePartition has pinned. The call
 	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
 	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
@@ -449,6 +453,16 @@ func (c *adminServiceClient) SetRebalancing(ctx context.Context, in *SetRebalanc
 	return out, nil
 }
 
+func (c *adminServiceClient) SetSealing(ctx context.Context, in *SetSealingRequest, opts ...grpc.CallOption) (*SetSealingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetSealingResponse)
+	err := c.cc.Invoke(ctx, AdminService_SetSealing_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) UnpinPartitions(ctx context.Context, in *UnpinPartitionsRequest, opts ...grpc.CallOption) (*UnpinPartitionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UnpinPartitionsResponse)
@@ -611,6 +625,9 @@ type AdminServiceServer interface {
 	// SetRebalancing turns automatic replica moves on or off. Moves in progress continue. Before
 	// cluster version 8, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	SetRebalancing(context.Context, *SetRebalancingRequest) (*SetRebalancingResponse, error)
+	// SetSealing pauses or resumes the sorting of old records into sealed files, on all nodes. Before
+	// cluster version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
+	SetSealing(context.Context, *SetSealingRequest) (*SetSealingResponse, error)
 	// UnpinPartitions allows automatic moves of partitions that MovePartition has pinned. The call
 	// succeeds for a partition that is not pinned, so it is safe to retry. Before cluster version 8,
 	// the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
@@ -710,6 +727,9 @@ func (UnimplementedAdminServiceServer) DescribeRebalancing(context.Context, *Des
 }
 func (UnimplementedAdminServiceServer) SetRebalancing(context.Context, *SetRebalancingRequest) (*SetRebalancingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetRebalancing not implemented")
+}
+func (UnimplementedAdminServiceServer) SetSealing(context.Context, *SetSealingRequest) (*SetSealingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetSealing not implemented")
 }
 func (UnimplementedAdminServiceServer) UnpinPartitions(context.Context, *UnpinPartitionsRequest) (*UnpinPartitionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnpinPartitions not implemented")
@@ -1194,6 +1214,24 @@ func _AdminService_SetRebalancing_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_SetSealing_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetSealingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetSealing(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetSealing_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetSealing(ctx, req.(*SetSealingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_UnpinPartitions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UnpinPartitionsRequest)
 	if err := dec(in); err != nil {
@@ -1372,6 +1410,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetRebalancing",
 			Handler:    _AdminService_SetRebalancing_Handler,
+		},
+		{
+			MethodName: "SetSealing",
+			Handler:    _AdminService_SetSealing_Handler,
 		},
 		{
 			MethodName: "UnpinPartitions",

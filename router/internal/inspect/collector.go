@@ -53,6 +53,9 @@ func (s *Collector) nodeStatus(
 	}
 
 	resp.DiskGarbageBytes = s.cfg.DiskSpace.GarbageBytes()
+	if s.cfg.SealingStatus != nil {
+		resp.Sealing = s.cfg.SealingStatus()
+	}
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
 	if meta := s.LocalReplicaStatus(t, raftcore.MetadataGroup); meta != nil {

@@ -265,6 +265,17 @@ var adminService = newService("AdminService", []*RPC{
 			}),
 	},
 	{
+		Name:      "SetSealing",
+		Purpose:   "Pauses or resumes the sealing of old records.",
+		HandledBy: "NodeAdmin",
+		Requires:  []Permission{onCluster(acl.AlterConfigs)},
+		Reasons:   leaderReasons(reason.UpgradeIncomplete),
+		Audit: auditAs("set-sealing", "cluster",
+			func(_ *metadata.State, r *multiraftv1.SetSealingRequest) audit.Action {
+				return actionOn(audit.ClusterTarget).WithDetail("paused", r.GetPaused())
+			}),
+	},
+	{
 		Name:      "UnpinPartitions",
 		Purpose:   "Allows automatic moves of partitions that were moved manually.",
 		HandledBy: "PlacementAdmin",

@@ -2012,6 +2012,8 @@ type AlterCluster struct {
 	// How long deleted topics can be restored, in milliseconds. 0 makes deletions permanent, and
 	// absent means unchanged. The value also applies to topics that are already deleted.
 	KeepDeletedMs *int64 `protobuf:"varint,1,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"`
+	// Whether the nodes stop sealing old records. Absent means unchanged. Since version 10.
+	SealingPaused *bool `protobuf:"varint,2,opt,name=sealing_paused,json=sealingPaused,proto3,oneof" json:"sealing_paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2053,13 +2055,22 @@ func (x *AlterCluster) GetKeepDeletedMs() int64 {
 	return 0
 }
 
+func (x *AlterCluster) GetSealingPaused() bool {
+	if x != nil && x.SealingPaused != nil {
+		return *x.SealingPaused
+	}
+	return false
+}
+
 // ClusterSettings holds the cluster-wide settings. Stored in the state machine since version 6.
 type ClusterSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// See AlterCluster.keep_deleted_ms. Absent if the setting was never changed.
 	KeepDeletedMs *int64 `protobuf:"varint,1,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"`
 	// See SetRebalancing.enabled. Absent if rebalancing has never been on. Since version 8.
-	Rebalancing   *bool `protobuf:"varint,2,opt,name=rebalancing,proto3,oneof" json:"rebalancing,omitempty"`
+	Rebalancing *bool `protobuf:"varint,2,opt,name=rebalancing,proto3,oneof" json:"rebalancing,omitempty"`
+	// See AlterCluster.sealing_paused. Since version 10.
+	SealingPaused bool `protobuf:"varint,3,opt,name=sealing_paused,json=sealingPaused,proto3" json:"sealing_paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2104,6 +2115,13 @@ func (x *ClusterSettings) GetKeepDeletedMs() int64 {
 func (x *ClusterSettings) GetRebalancing() bool {
 	if x != nil && x.Rebalancing != nil {
 		return *x.Rebalancing
+	}
+	return false
+}
+
+func (x *ClusterSettings) GetSealingPaused() bool {
+	if x != nil {
+		return x.SealingPaused
 	}
 	return false
 }
@@ -5576,13 +5594,16 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06blocks\x18\x01 \x03(\v2\".multiraft.meta.v1.AutoCreateBlockR\x06blocks\"9\n" +
 	"\x11UnblockAutoCreate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"O\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\x8e\x01\n" +
 	"\fAlterCluster\x12+\n" +
-	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01B\x12\n" +
-	"\x10_keep_deleted_ms\"\x89\x01\n" +
+	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12*\n" +
+	"\x0esealing_paused\x18\x02 \x01(\bH\x01R\rsealingPaused\x88\x01\x01B\x12\n" +
+	"\x10_keep_deleted_msB\x11\n" +
+	"\x0f_sealing_paused\"\xb0\x01\n" +
 	"\x0fClusterSettings\x12+\n" +
 	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12%\n" +
-	"\vrebalancing\x18\x02 \x01(\bH\x01R\vrebalancing\x88\x01\x01B\x12\n" +
+	"\vrebalancing\x18\x02 \x01(\bH\x01R\vrebalancing\x88\x01\x01\x12%\n" +
+	"\x0esealing_paused\x18\x03 \x01(\bR\rsealingPausedB\x12\n" +
 	"\x10_keep_deleted_msB\x0e\n" +
 	"\f_rebalancing\"\x9c\x01\n" +
 	"\fDeletedTopic\x12.\n" +

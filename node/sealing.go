@@ -1,0 +1,58 @@
+package node
+
+import (
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// shortRetentionMax is the retention time up to which a topic's records are not sealed. They are seldom
+// read from the disk, and would be deleted soon after the copy.
+const shortRetentionMax = 30 * time.Minute
+
+func (n *Node) sealingOptions() *store.SealingOptions {
+	return &store.SealingOptions{
+		After: n.cfg.SealAfter,
+		// Until the actors run, the setting is unknown.
+		IsPaused: func() bool { return !n.actorsStarted.Load() || metadata.IsSealingPaused(n.core.Table().Meta) },
+		IsShortLived: func(g raftcore.GroupID) bool {
+			topic, _, _ := n.core.Table().Meta.Partition(g)
+			millis := topic.GetConfig().GetRetentionMs()
+			return millis > 0 && millis <= shortRetentionMax.Milliseconds()
+		},
+	}
+}
+
+// sealingStatus returns nil if the node does not seal yet.
+func (n *Node) sealingStatus() *multiraftv1.SealingStatus {
+	kv, ok := n.kv.(store.SealingReporter)
+	if !ok || !n.core.Version().Has(raftcore.FeatureSealedFiles) {
+		return nil
+	}
+
+	s := kv.SealingStatus()
+	status := &multiraftv1.SealingStatus{
+		Paused:           metadata.IsSealingPaused(n.core.Table().Meta),
+		Files:            uint64(s.Files),
+		SealedBytes:      uint64(s.LiveBytes),
+		BacklogBytes:     uint64(s.BacklogBytes),
+		Converting:       s.IsConverting,
+		UnconvertedBytes: uint64(s.UnconvertedBytes),
+	}
+	if s.Err != nil {
+		status.Error = s.Err.Error()
+	}
+	return status
+}
+
+// sealingGauge builds a gauge that has no series for an in-memory store.
+func sealingGauge(value func(store.SealingStatus) int64) func(*scrapeSnapshot, emitSeriesFunc) {
+	return func(s *scrapeSnapshot, f emitSeriesFunc) {
+		if kv, ok := s.nodeMetrics.kv.(store.SealingReporter); ok {
+			f(float64(value(kv.SealingStatus())))
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package admin
+
+import (
+	"context"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/request"
+)
+
+// SetSealing pauses or resumes sealing on all nodes.
+func (s *NodeAdmin) SetSealing(
+	ctx context.Context, req *multiraftv1.SetSealingRequest,
+) (*multiraftv1.SetSealingResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := request.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	// The leader may run an earlier release, which lacks this call.
+	if !s.deps.Backend.Version().Has(raftcore.FeatureSealedFiles) {
+		return nil, request.NeedsUpgrade(s.deps.Backend, "sealing", raftcore.FeatureSealedFiles)
+	}
+
+	return request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetSealingResponse, error) {
+			c := &metav1.AlterCluster{SealingPaused: new(req.GetPaused())}
+			_, err := s.deps.Proposer.ProposeCommand(ctx, h,
+				&metav1.Command{Command: &metav1.Command_AlterCluster{AlterCluster: c}})
+			if err != nil {
+				return nil, err
+			}
+
+			awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
+				return metadata.IsSealingPaused(meta) == req.GetPaused()
+			})
+			return new(multiraftv1.SetSealingResponse), nil
+		})
+}

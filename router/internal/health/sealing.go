@@ -1,0 +1,51 @@
+package health
+
+import (
+	"fmt"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// sealingBacklogBytesMax is well above the backlog of a node that keeps up.
+const sealingBacklogBytesMax = 4 << 30
+
+const unsealedEffect = "No record is at risk, but unsealed records are slow to read from the disk"
+
+// sealingNotes reports the nodes whose old records stay unsealed.
+func (c *ClusterView) sealingNotes() []*multiraftv1.HealthReason {
+	var notes FindingList
+	isPaused := metadata.IsSealingPaused(c.meta)
+	backlogBytes := uint64(0)
+
+	for _, n := range c.nodes {
+		id := n.GetNodeId()
+		s := c.statusByNode[raftcore.NodeID(id)].GetSealing()
+		backlogBytes += s.GetBacklogBytes()
+
+		switch {
+		case s.GetError() != "":
+			notes.Add(fmt.Sprintf("node %d cannot seal old records", id), s.GetError()+". "+unsealedEffect,
+				fmt.Sprintf("check the free space and the disk of node %d. The node tries again by itself", id))
+		case isPaused:
+		case s.GetConverting():
+			notes.Add(fmt.Sprintf("node %d is converting its records to sealed files", id),
+				fmt.Sprintf("%d MiB of journal segments remain, and then the records in the index. %s",
+					s.GetUnconvertedBytes()>>20, unsealedEffect),
+				"wait; mrctl cluster sealing shows the progress")
+		case s.GetBacklogBytes() > sealingBacklogBytesMax:
+			notes.Add(fmt.Sprintf("node %d is behind with sealing", id),
+				fmt.Sprintf("%d MiB wait to be sealed, because clients have priority on the disk. %s",
+					s.GetBacklogBytes()>>20, unsealedEffect),
+				"wait for a time with less load. If mrctl cluster sealing shows that the backlog keeps growing, "+
+					"use faster disks, add nodes, or let the producers send larger batches")
+		}
+	}
+
+	if isPaused {
+		notes.Add("sealing is paused", fmt.Sprintf("%d MiB wait to be sealed. %s", backlogBytes>>20, unsealedEffect),
+			"mrctl cluster sealing --resume")
+	}
+	return notes.findingsWithOverflowSummary()
+}
