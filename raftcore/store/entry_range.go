@@ -65,12 +65,7 @@ func (v *journaledView) tryReadRange(key []byte, from, to EntryCursor) (data []b
 		return nil, false
 	}
 
-	read := v.kv.journal.ReadUnverified
-	if v.budgeted != nil {
-		read = v.budgeted.ReadUnverified
-	}
-
 	data = make([]byte, from.BytesUntil(to))
-	err = read(data, span, int(span.Length)-int(from.bytesLeft))
+	err = v.readUnverified(data, span, int(span.Length)-int(from.bytesLeft))
 	return data, err == nil && from.Advance(data) == to
 }

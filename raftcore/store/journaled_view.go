@@ -20,6 +20,8 @@ type journaledView struct {
 	// search the index again. They stay valid because a view never changes.
 	prefetchedSpans map[string]journal.ValueSpan
 	prefetchEnd     []byte // end of the key range of the latest prefetch
+	prefetchBytes   int    // its limit
+	window          sealedWindow
 }
 
 // Get implements View.
@@ -37,6 +39,10 @@ func (v *journaledView) Get(key []byte) ([]byte, error) {
 // AppendValue implements ValueAppender.
 func (v *journaledView) AppendValue(dst, key []byte) ([]byte, error) {
 	if s, ok := v.prefetchedSpans[string(key)]; ok {
+		// A prefetch covers only a part of what its caller wants.
+		if value, ok := v.readSealedAhead(key, s, nil, v.prefetchBytes); ok {
+			return append(dst, value...), nil
+		}
 		return v.readJournalValue(dst, key, s, v.prefetchEnd)
 	}
 
@@ -63,7 +69,14 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 			return true
 		}
 
-		if s, ok := journal.ParsePointer(value); ok {
+		s, isPointer := journal.ParsePointer(value)
+		if isPointer && !reverse {
+			if loaded, ok := v.readSealedAhead(key, s, hi, readAheadBytesMax); ok {
+				v.scanValueBuf = append(v.scanValueBuf[:0], loaded...)
+				return f(key, v.scanValueBuf)
+			}
+		}
+		if isPointer {
 			v.scanValueBuf, fault = v.readJournalValue(v.scanValueBuf[:0], key, s, readAheadEnd)
 			if fault != nil {
 				return false
@@ -80,7 +93,7 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 // within its budget.
 func (v *journaledView) prefetch(lo, hi []byte, bytesMax int) error {
 	v.prefetchedSpans = map[string]journal.ValueSpan{}
-	v.prefetchEnd = hi
+	v.prefetchEnd, v.prefetchBytes = hi, bytesMax
 
 	var adjacent journal.ValueSpan // values that one request loads
 	load := func() {
@@ -116,6 +129,13 @@ func (v *journaledView) readJournalValue(dst, key []byte, s journal.ValueSpan, h
 	return dst, v.kv.reportIfCorrupt(key, s, err)
 }
 
+func (v *journaledView) readUnverified(dst []byte, s journal.ValueSpan, offset int) error {
+	if v.budgeted != nil {
+		return v.budgeted.ReadUnverified(dst, s, offset)
+	}
+	return v.kv.journal.ReadUnverified(dst, s, offset)
+}
+
 // readValueForMaintenance reads a journal value for a checksum scan or for garbage collection. Such
 // reads do not influence whether later writes bypass the page cache.
 func (v *journaledView) readValueForMaintenance(dst, key []byte, s journal.ValueSpan) ([]byte, error) {
@@ -135,5 +155,6 @@ func (v *journaledView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, err
 func (v *journaledView) Close() error {
 	v.kv.journal.Unpin(v.segmentPin)
 	v.scanValueBuf = nil
+	v.window.release()
 	return v.index.Close()
 }

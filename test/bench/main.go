@@ -22,8 +22,10 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/queues"
 	"github.com/multiraftd/multiraftd/test/bench/internal/registry"
 	"github.com/multiraftd/multiraftd/test/bench/internal/restarts"
+	"github.com/multiraftd/multiraftd/test/bench/internal/sealing"
 	"github.com/multiraftd/multiraftd/test/bench/internal/soak"
 	"github.com/multiraftd/multiraftd/test/bench/internal/transactions"
+	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
 )
 
 // cases lists the benchmarks. The first is the default.
@@ -43,11 +45,13 @@ var cases = []struct {
 	{"queues", queues.Run, "Java share consumers with slow and failing jobs, compared with Kafka (4 minutes)"},
 	{"queue-load", queueload.Run, "queues with many idle workers, backlogs, delayed jobs and an outage (9 minutes)"},
 	{"registry", registry.Run, "latency, load time and memory of the schema registry (-short for 500 schemas)"},
+	{"sealing", sealing.Run, "sealed files on a cloud volume, with Kafka's replay (root; 11 minutes)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
 	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
 }
 
 func main() {
+	cloudvolume.ServeIfChild()
 	log.SetFlags(log.Ltime)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:])

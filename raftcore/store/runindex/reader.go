@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealed"
 )
 
@@ -134,6 +135,23 @@ func (r *Reader) Get(key []byte) (value []byte, found bool, err error) {
 		},
 	})
 	return value, found, err
+}
+
+// EndOfValues returns the position after the last value in whole that the first run in whole has, or 0. The
+// run must not be inline.
+func (r *Reader) EndOfValues(whole Range) (end journal.Position, err error) {
+	err = r.Walk(whole, false, Visitor{
+		Plain: func(Range) (bool, error) { return true, nil },
+		Sealed: func(run Run) (bool, error) {
+			d, err := r.Index.directoryOf(run)
+			if err == nil {
+				last := run.SpanOf(d.Between(run.Last, run.Last)[0])
+				end = last.Position + journal.Position(last.Length)
+			}
+			return false, err
+		},
+	})
+	return end, err
 }
 
 func appendIndexValue(dst []byte, run Run, d *sealed.Directory, item sealed.Item) []byte {

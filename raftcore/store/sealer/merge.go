@@ -7,12 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
-const (
-	// mergedRunsMax bounds the memory of a merge, to about 20 MiB.
-	mergedRunsMax = 200_000
-	// mergeWindowDivisor shrinks the reads of a merge, which has a buffer for each file.
-	mergeWindowDivisor = 2
-)
+// mergedRunsMax bounds the memory of a merge, to about 20 MiB.
+const mergedRunsMax = 200_000
 
 // chooseFilesToMerge returns the oldest files of the first level that has enough, and that level.
 func (s *Sealer) chooseFilesToMerge(r Round) (ids []uint32, level int) {
@@ -81,7 +77,6 @@ func (s *Sealer) copyFiles(pace Pace, sources []uint32, level int) error {
 
 		runs = append(runs, live...)
 		readers[id] = s.newFileReader(pace, id)
-		readers[id].windowBytes /= mergeWindowDivisor
 	}
 	if len(runs) == 0 {
 		return nil

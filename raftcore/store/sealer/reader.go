@@ -23,8 +23,6 @@ type fileReader struct {
 	pace Pace
 	id   uint32
 	size int64
-	// windowBytes is the size of a step, unless a value is larger.
-	windowBytes int
 
 	window       []byte
 	windowOffset int64
@@ -34,7 +32,7 @@ type fileReader struct {
 }
 
 func (s *Sealer) newFileReader(pace Pace, id uint32) *fileReader {
-	return &fileReader{Sealer: s, pace: pace, id: id, size: s.journal.SizeOf(id), windowBytes: s.Limits.stepBytes()}
+	return &fileReader{Sealer: s, pace: pace, id: id, size: s.journal.SizeOf(id)}
 }
 
 // read returns bytes that are valid until the next call.
@@ -48,7 +46,7 @@ func (r *fileReader) read(offset int64, length int) ([]byte, error) {
 		return r.window[offset-r.windowOffset:][:length], nil
 	}
 
-	if windowEnd := min(r.size, offset+int64(r.windowBytes)); offset >= r.exactUntil && windowEnd > end {
+	if windowEnd := min(r.size, offset+int64(r.Limits.stepBytes())); offset >= r.exactUntil && windowEnd > end {
 		err := r.fill(offset, int(windowEnd-offset))
 		if err == nil {
 			return r.window[:length], nil

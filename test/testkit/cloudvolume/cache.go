@@ -149,3 +149,15 @@ func ignoreDeleted(err error) error {
 	}
 	return err
 }
+
+// EvictCache writes all files to the volume, and removes them from the page cache.
+func (v *Volume) EvictCache() error {
+	return filepath.WalkDir(v.dir, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			err = withFile(path, func(fd int) error {
+				return errors.Join(unix.Fsync(fd), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED))
+			})
+		}
+		return ignoreDeleted(err)
+	})
+}
