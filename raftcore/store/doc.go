@@ -7,9 +7,9 @@
 //	     KV.Commit(batch, sync)                           KV.View()
 //	        |                                                 |
 //	        +---- JournaledKV, Pebble alone, or MemKV --------+
-//	                |                 |
-//	        journal: large      index: keys, small
-//	        values, synced      values, pointers
+//	                |                 |                   |
+//	        journal: large      index: keys, small  sealed files: old
+//	        values, synced      values, pointers    entries, sorted
 //
 // The code above KV does no I/O of its own: it adds operations to batches, which the caller
 // commits, and reads from views. A Log belongs to its replica's actor. Commits belong to the
@@ -17,7 +17,7 @@
 // View.
 //
 // The package does not acknowledge writes or decide which entries are committed. Only the code in
-// pebble*.go reads a clock. An open store on disk runs five goroutines besides Pebble's own; a
+// pebble*.go reads a clock. An open store on disk runs six goroutines besides Pebble's own; a
 // MemKV runs none.
 //
 // # Key layout
@@ -32,7 +32,7 @@
 //	0 K                         supported cluster version, and since when
 //	0 R                         number of the last recovery from a minority of disks
 //	0 D group                   marker of a corrupt replica
-//	0 J ...                     replay position, space accounting and scrub cursor; not in views
+//	0 J ...                     replay position, space accounting, sealed runs, cursors; not in views
 //	1 group I                   replica identity: replica ID, generation, tombstone
 //	1 group H                   Raft hard state
 //	2 group generation A        applied state: index, hash, ConfState, truncated position
@@ -63,7 +63,7 @@
 //
 // While the cluster version does not allow the journal, the store uses only Pebble and its WAL, so
 // that older builds can open it. Open migrates it later (pebble_migrate.go). Values that are
-// already in Pebble stay there until they are deleted.
+// already in Pebble stay there until they are deleted or sealed.
 //
 // A Pebble directory written by another program is rejected, unmodified, because its comparer has a
 // different name.

@@ -168,7 +168,7 @@ func (k *JournaledKV) NeedsGarbageCollection() bool {
 	if k.lastGCScan.garbageBytes > garbageMax && k.fruitlessGCScans < fruitlessGCScansMax {
 		return true
 	}
-	if k.sealing.copiedBytes.Load() > garbageMax { // sealing waits until its sources are freed
+	if k.sealing.copiedBytes.Load() > garbageMax { // the sources of these copies are garbage now
 		return true
 	}
 

@@ -59,7 +59,8 @@ func (v *journaledView) readSealedAhead(key []byte, s journal.ValueSpan, hi []by
 			return nil, false
 		}
 		v.fillWindow(journal.ValueSpan{
-			Position: s.Position, Length: uint32(min(int(end-s.Position), max(bytesMax, int(s.Length)), readAheadBytesMax)),
+			Position: s.Position, Length: uint32(min(int(end-s.Position), max(bytesMax, int(s.Length)),
+				readAheadBytesMax)),
 		})
 	}
 

@@ -84,7 +84,8 @@ func (k *JournaledKV) Seal(o SealOptions) (hasWorked bool, err error) {
 	switch {
 	case !k.ledger.isComplete.Load():
 		return false, nil
-	case k.sealing.copiedBytes.Load() > garbageMax || k.journal.DroppedBytes() > pinnedSegmentsMax*fileBytes:
+	case k.sealing.copiedBytes.Load() > max(garbageMax, roomBytes/2) ||
+		k.journal.DroppedBytes() > pinnedSegmentsMax*fileBytes:
 		return false, nil
 	case roomBytes < sealingRoomSegments*fileBytes:
 		return false, ErrNoRoomToSeal

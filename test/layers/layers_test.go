@@ -88,7 +88,8 @@ var determinismRules = []determinismRule{
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else",
 	},
 	// The Pebble files are exempt, because they do the real disk I/O.
-	{appliesToPaths: "raftcore/store raftcore/store/journal", exemptFiles: "raftcore/store/pebble*.go",
+	{appliesToPaths: "raftcore/store raftcore/store/journal raftcore/store/runindex " +
+		"raftcore/store/sealed raftcore/store/sealer", exemptFiles: "raftcore/store/pebble*.go",
 		bannedImports: "time os net/... log/... context math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "key layout, log and in-memory store run in the simulator"},

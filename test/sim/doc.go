@@ -21,7 +21,8 @@
 //
 //	time       a heap of events; no time passes while an event runs
 //	order      ready mailboxes run one at a time, in random order
-//	network    transport.InprocNetwork loses, duplicates, delays and reorders real frames, and cuts links
+//        network    transport.InprocNetwork loses, duplicates, delays and reorders real frames, and
+//cuts links
 //	disks      store.MemKV keeps only a random prefix of the unsynced commits in a crash
 //	reads      a small cache; a background job is a coroutine that waits for each uncached read
 //	space      each disk has a capacity, and its use is the real size of the node's store
@@ -98,7 +99,7 @@
 //	                     drain has approved
 //	disk_space_check.go  background work never fills a disk, and dead data is freed; small_disks.go
 //	                     has the scenario
-//	journaled/           journal garbage collection changes no value and reads nothing under the
+//	journaled/           garbage collection and sealing change no value, and read nothing under the
 //	                     write lock, with commits and crashes between its steps
 //	history/             the clients' responses are consistent with the final log
 //

@@ -31,5 +31,5 @@
 // after the first failure, because the kernel may drop the pages of a failed fsync and report
 // success the next time. The package starts no goroutine and reads no clock. It does not decide
 // which values are still needed: the caller drops segments, which stay readable while they are
-// pinned.
+// pinned. It also keeps the sealed files open and pinned (sealed.go), but does not know their format.
 package journal

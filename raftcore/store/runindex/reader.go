@@ -137,8 +137,8 @@ func (r *Reader) Get(key []byte) (value []byte, found bool, err error) {
 	return value, found, err
 }
 
-// EndOfValues returns the position after the last value in whole that the first run in whole has, or 0. The
-// run must not be inline.
+// EndOfValues returns the position after the last value in whole that the first run in whole has,
+// or 0. The run must not be inline.
 func (r *Reader) EndOfValues(whole Range) (end journal.Position, err error) {
 	err = r.Walk(whole, false, Visitor{
 		Plain: func(Range) (bool, error) { return true, nil },

@@ -45,7 +45,8 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// stepBytes is the size of one read or write. Each request of a client's fsync can have to wait for one.
+// stepBytes is the size of one read or write. Each request of a client's fsync can have to wait for
+// one.
 func (l Limits) stepBytes() int { return min(l.RunBytes, 2*diskbudget.StepBytes) }
 
 // stepRuns is the number of runs or key blocks that one step looks up.
