@@ -113,8 +113,8 @@ func (s *Sealer) sealSegment(r Round, segment uint32) error {
 		return err
 	}
 
-	wanted, extents, err := s.surveySegment(r, blocks, segment)
-	if err != nil || len(wanted) == 0 {
+	lastSuffixes, extents, err := s.surveySegment(r, blocks, segment)
+	if err != nil || len(lastSuffixes) == 0 {
 		return err
 	}
 	if err := s.preload(r.Pace, extents); err != nil {
@@ -122,7 +122,8 @@ func (s *Sealer) sealSegment(r Round, segment uint32) error {
 	}
 
 	blocks = slices.DeleteFunc(blocks, func(b runindex.Range) bool {
-		return !wanted[string(s.Runs.Layout.SeriesOf(b.Lo))]
+		_, isWanted := lastSuffixes[string(s.Runs.Layout.SeriesOf(b.Lo))]
+		return !isWanted
 	})
 	p := &packer{
 		pace: r.Pace, source: plainSource{s.Runs, segment}, level: 1,
@@ -132,6 +133,9 @@ func (s *Sealer) sealSegment(r Round, segment uint32) error {
 	var buffer []byte
 	return s.pack(p, func() error {
 		return s.eachPlainValue(r.Pace, blocks, segment, func(v plainValue) (err error) {
+			if v.suffix > lastSuffixes[v.series] { // it belongs between the entries of a later segment
+				return nil
+			}
 			if v.isInIndex() {
 				return p.addEntry(v.series, v.value)
 			}
@@ -157,14 +161,14 @@ func (s *Sealer) sealSegment(r Round, segment uint32) error {
 // extent is a part of a segment.
 type extent struct{ from, to journal.Position }
 
-// surveySegment chooses the series to seal. It also returns the parts of the segment that hold their
-// entries, at most one per step.
+// surveySegment chooses the series to seal, and returns the last entry that each has in the segment.
+// It also returns the parts of the segment that hold those entries, at most one per step.
 func (s *Sealer) surveySegment(
 	r Round, blocks []runindex.Range, segment uint32,
-) (wanted map[string]bool, extents map[int64]extent, err error) {
-	wanted, extents = map[string]bool{}, map[int64]extent{}
+) (lastSuffixes map[string]uint64, extents map[int64]extent, err error) {
+	lastSuffixes, extents = map[string]uint64{}, map[int64]extent{}
 	var spans []journal.ValueSpan // of one series
-	series, totalBytes := "", 0
+	series, totalBytes, last := "", 0, uint64(0)
 
 	endSeries := func() {
 		if len(spans) == 0 || r.SkipsSeries(series) {
@@ -176,7 +180,7 @@ func (s *Sealer) surveySegment(
 			return
 		}
 
-		wanted[series] = true
+		lastSuffixes[series] = last
 		for _, span := range spans {
 			step := span.Position.Offset() / int64(s.Limits.stepBytes())
 			e, ok := extents[step]
@@ -195,12 +199,13 @@ func (s *Sealer) surveySegment(
 		if !v.isInIndex() {
 			spans = append(spans, v.span)
 			totalBytes += int(v.span.Length)
+			last = v.suffix
 		}
 		return nil
 	})
 
 	endSeries()
-	return wanted, extents, err
+	return lastSuffixes, extents, err
 }
 
 // preload reads parts of a segment in file order, so that the page cache serves the reads in key order.
