@@ -80,7 +80,19 @@ func (s *NodeAdmin) FinalizeUpgrade(
 		})
 }
 
+var errBuildNotReported = reason.Errorf(reason.UpgradeIncomplete,
+	"cannot finalize the upgrade: a node has just started and has not reported its build yet; try again in a moment")
+
 func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hosted) (raftcore.Version, error) {
+	// If all nodes have just restarted, the metadata still shows their earlier builds, and no upgrade.
+	isRegistered := s.deps.CallTracker.PollUntil(ctx, func() bool {
+		self, _ := s.deps.Backend.Table().Meta.Node(s.deps.Backend.Node())
+		return self.GetStartNumber() >= s.deps.Config.NodeStartNumber
+	})
+	if !isRegistered {
+		return 0, errBuildNotReported
+	}
+
 	meta := s.deps.Backend.Table().Meta
 	known, behind := meta.KnownByAll()
 	if known <= meta.Version() && len(behind) > 0 {
@@ -99,9 +111,7 @@ func (s *NodeAdmin) finalizeUpgradeAsLeader(ctx context.Context, h *dispatch.Hos
 		return s.deps.Backend.Version() >= known
 	})
 	if !raised {
-		return 0, reason.Errorf(reason.UpgradeIncomplete,
-			"cannot finalize the upgrade: a node has just started and has not reported its build yet; "+
-				"try again in a moment")
+		return 0, errBuildNotReported
 	}
 
 	// Propose the version even if the local metadata already has it. The local metadata may be
