@@ -34,7 +34,8 @@ func (c *Client) SetSealingPaused(ctx context.Context, paused bool) error {
 		operationName:  "pause or resume sealing",
 		attemptTimeout: rpcAttemptTimeout,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {
-			_, err := multiraftv1.NewAdminServiceClient(conn).SetSealing(ctx, &multiraftv1.SetSealingRequest{Paused: paused})
+			_, err := multiraftv1.NewAdminServiceClient(conn).SetSealing(ctx,
+				&multiraftv1.SetSealingRequest{Paused: paused})
 			return err
 		},
 	})

@@ -97,8 +97,8 @@ type Config struct {
 	// automatic replica moves. The wait starts over whenever a node joins, restarts, goes down or
 	// comes back. The default is 5 minutes.
 	RebalanceAfter time.Duration
-	// SealAfter is how long after the end of a journal segment its records are sorted into sealed files.
-	// The default, 0, is 10 minutes, or less once the journal has 16 newer segments.
+	// SealAfter is how long after the end of a journal segment its records are sorted into sealed
+	// files. The default, 0, is 10 minutes, or less once the journal has 16 newer segments.
 	SealAfter time.Duration
 	// Rack is the name of the node's rack or availability zone, in UTF-8. The replicas of a
 	// partition are spread across racks. All nodes with an empty Rack count as one rack.

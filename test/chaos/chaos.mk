@@ -13,7 +13,7 @@ ROUNDS ?= 20
 
 # Runs in its own mount namespace. Otherwise a namespace that another process creates during the run
 # would inherit the test disk's mount and prevent unmounting it.
-power-cut: build deps bin/kafka/server ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 20 minutes or more; ROUNDS=20)
+power-cut: build deps bin/kafka/server bin/v9/multiraftd ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 35 minutes or more; ROUNDS=20)
 	@test/tools/need unshare=util-linux
 	go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec unshare --mount bin/powercut -rounds $(ROUNDS) $(ARGS)

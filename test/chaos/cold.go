@@ -16,6 +16,8 @@ const (
 	coldVolumeBytes    = 8 << 30
 	coldPageCacheBytes = 32 << 20
 	coldNodeMemory     = "256MiB"
+	// coldSealAfter keeps sealing active in every phase.
+	coldSealAfter = "15s"
 	// coldCacheBytes adds the shared entry cache and the block cache of a node with coldNodeMemory.
 	coldCacheBytes = coldPageCacheBytes + (16+4)<<20
 	// coldDataBytesMin is the size of the permanent records before the first phase.
@@ -56,7 +58,7 @@ func runColdScenario(ctx context.Context, st *scenarioEnv) (result string, err e
 		retention: max(time.Second, (st.coldDuration / 10).Round(time.Second)),
 	}
 
-	c.cluster, c.kafkaAddrs, err = st.newKafkaCluster("--memory", coldNodeMemory)
+	c.cluster, c.kafkaAddrs, err = st.newKafkaCluster("--memory", coldNodeMemory, "--seal-after", coldSealAfter)
 	if err != nil {
 		return "", err
 	}
@@ -311,5 +313,14 @@ func (c *coldCluster) verify(ctx context.Context) error {
 	}
 
 	logProgress("all unexpired records are verified")
+	sealed, err := c.sumMetric(ctx, "multiraft_store_sealed_bytes", 1)
+	if err != nil {
+		return err
+	}
+	if sealed == 0 {
+		return errors.New("node 1 has sealed nothing")
+	}
+
+	logProgress("node 1 has %.0f MiB in sealed files", sealed/(1<<20))
 	return c.waitHealthy(ctx)
 }

@@ -3,7 +3,9 @@
 package upgrade
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -65,4 +67,31 @@ func mountSmallDisk(t *testing.T, size string) string {
 	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, 0)) })
 
 	return dir
+}
+
+// The free space is less than the records, so each source must be freed before many more are copied.
+func TestUpgradeSealsOnFullDisk(t *testing.T) {
+	const usedPercent, freeBytes = 85, 1 << 30 / 100 * 15
+	dir := mountSmallDisk(t, "1g")
+	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], dir, 1, 16)
+	c.appendRecords(sealedEntries, 24<<10)
+
+	var disk syscall.Statfs_t
+	c.must(syscall.Statfs(dir, &disk))
+	filler, err := os.Create(filepath.Join(dir, "filler"))
+	c.must(err)
+	c.must(errors.Join(syscall.Fallocate(int(filler.Fd()), 0, 0, int64(disk.Bavail)*disk.Bsize-freeBytes),
+		filler.Close()))
+
+	c.restartToSeal()
+	c.runMrctl("", "cluster", "finalize")
+	c.awaitSealing("converting")
+	c.awaitSealing("current")
+	c.verifyRecords("old")
+
+	_, err = c.Stop(1)
+	c.must(err)
+	if keys := c.countIndexKeys(c.DataDir(1)); keys.InlineEntries > 0 || keys.Total > keys.Entries/4 {
+		t.Errorf("with %d%% of the disk in use, the index has %+v, want few keys and no entries", usedPercent, keys)
+	}
 }

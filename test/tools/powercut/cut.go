@@ -30,6 +30,12 @@ func runPowerCutRound(ctx context.Context, o options, s systemUnderTest) (got re
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
 
+	if s.diskBytes > 0 {
+		if err := disk.ReportSize(s.diskBytes); err != nil {
+			return got, err
+		}
+	}
+
 	layout := clusterLayout{binDir: o.binDir, workDir: dir, dataDir: disk.Dir}
 	if err := layout.allocateAddresses(); err != nil {
 		return got, err
@@ -75,7 +81,12 @@ func runLoadAndCutPower(
 		return got, errors.Join(err, c.kill())
 	}
 
-	l.produceUntilPowerCut(ctx, loadDuration, c.kill)
+	l.produceUntilPowerCut(ctx, loadDuration, func() (err error) {
+		if p, ok := c.(preparer); ok {
+			err = p.prepareCut(starting)
+		}
+		return errors.Join(err, c.kill())
+	})
 	if err := errors.Join(l.err, disk.CutPower()); err != nil {
 		return got, err
 	}

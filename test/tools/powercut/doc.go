@@ -10,6 +10,9 @@
 // namespace: otherwise a namespace created elsewhere during the run would hold the disk and prevent
 // unmounting it.
 //
+// The systems multiraftd-sealing and multiraftd-converting have small journal segments, so that the cut
+// interrupts the sealing and merging of files, or the conversion of an earlier release's data.
+//
 // A record counts as lost if it was acknowledged but is missing, and as duplicated ("Doubled" in
 // the table) if it appears twice. Records that were in flight may or may not appear.
 package main

@@ -37,12 +37,15 @@ func (p *clusterLayout) allocateAddresses() error {
 type systemUnderTest struct {
 	name       string
 	newCluster func(context.Context, clusterLayout) (cluster, error)
+	diskBytes  uint64 // the size that the disk reports, unless it is 0
 }
 
 var systemsUnderTest = []systemUnderTest{
-	{"multiraftd", newMultiraftdCluster},
-	{"kafka-flush", kafkaClusterFactory("min.insync.replicas=2", "log.flush.interval.messages=1")},
-	{"kafka-default", kafkaClusterFactory("min.insync.replicas=2")},
+	{"multiraftd", newMultiraftdCluster, 0},
+	{"multiraftd-sealing", newSealingCluster, smallDiskBytes},
+	{"multiraftd-converting", newConvertingCluster, smallDiskBytes},
+	{"kafka-flush", kafkaClusterFactory("min.insync.replicas=2", "log.flush.interval.messages=1"), 0},
+	{"kafka-default", kafkaClusterFactory("min.insync.replicas=2"), 0},
 }
 
 type multiraftdCluster struct{ *localcluster.Cluster }

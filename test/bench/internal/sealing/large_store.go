@@ -39,7 +39,8 @@ func measureLargeStore(ctx context.Context, o *options, t *harness.Table) error 
 			return err
 		}
 
-		s.bounded, err = createTopic(ctx, n.broker, "bounded", storePartitions, smallValueBytes, "retention.bytes=500000")
+		s.bounded, err = createTopic(ctx, n.broker, "bounded", storePartitions, smallValueBytes,
+			"retention.bytes=500000")
 		if err != nil {
 			return err
 		}

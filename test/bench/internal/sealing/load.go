@@ -24,8 +24,8 @@ const (
 	responseTimeout = 2 * time.Minute
 )
 
-// load sends Produce requests with one batch for each of several partitions. Each connection has its own
-// partitions, which it visits in turn.
+// load sends Produce requests with one batch for each of several partitions. Each connection has
+// its own partitions, which it visits in turn.
 type load struct {
 	broker            string
 	topic             *topic
@@ -85,7 +85,8 @@ func (l load) runConnection(
 
 		reader := bufio.NewReader(conn)
 		for due := range dueTimes {
-			if err := errors.Join(conn.SetReadDeadline(time.Now().Add(responseTimeout)), readResponse(reader)); err != nil {
+			if err := errors.Join(conn.SetReadDeadline(time.Now().Add(responseTimeout)),
+				readResponse(reader)); err != nil {
 				received <- err
 				return
 			}
@@ -149,7 +150,8 @@ func (l load) send(
 
 func (t *topic) appendBatch(dst []byte, partition int, offset int64) []byte {
 	var storage [smallValueBytes]byte
-	r := recordbatch.Record{Value: t.appendValue(storage[:0], partition, offset), TimestampMillis: time.Now().UnixMilli()}
+	r := recordbatch.Record{Value: t.appendValue(storage[:0], partition, offset),
+		TimestampMillis: time.Now().UnixMilli()}
 	dst, err := recordbatch.Encode(dst, recordbatch.None, []recordbatch.Record{r})
 	if err != nil {
 		panic("sealing: encode a batch: " + err.Error())

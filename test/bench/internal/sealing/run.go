@@ -30,7 +30,8 @@ func Run(ctx context.Context, args []string) error {
 	onVolume := []string{"few", "kafka", "many", "large", "saturated"}
 
 	f := harness.NewFlags("sealing", &o.binDir)
-	f.List(&o.cases, "cases", onVolume, "cases to run; large-store is not a default", append(onVolume, "large-store")...)
+	f.List(&o.cases, "cases", onVolume, "cases to run; large-store is not a default",
+		append(onVolume, "large-store")...)
 	f.DurationVar(&o.phase, "phase", 20*time.Second, "duration of a phase without sealing")
 	f.Float64Var(&o.storeGB, "store-gb", 20, "permanent records in the case large-store, in GB")
 	if err := f.Parse(args); err != nil {

@@ -92,8 +92,8 @@ func (t *topic) appendValue(dst []byte, partition int, offset int64) []byte {
 	return append(binary.BigEndian.AppendUint64(dst, id), filler[id*7919%fillerBytes:][:t.valueBytes-8]...)
 }
 
-// replay reads and verifies all records of the partitions in [first, end), and returns the size of their
-// batches.
+// replay reads and verifies all records of the partitions in [first, end), and returns the size of
+// their batches.
 func (t *topic) replay(ctx context.Context, broker string, first, end int) (batchBytes int64, err error) {
 	starts := map[int32]kgo.Offset{}
 	left := int64(0)

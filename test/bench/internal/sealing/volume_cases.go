@@ -68,7 +68,8 @@ func comparePhases(
 	err = n.sealEverything(ctx)
 	after, statsErr := n.volume.Stats()
 	addNumber(t, "Records, MB", l.topic.megabytes())
-	addNumber(t, "Bytes written to the device per byte", float64(after.WrittenBytes-before.WrittenBytes)/1e6/l.topic.megabytes())
+	addNumber(t, "Bytes written to the device per byte",
+		float64(after.WrittenBytes-before.WrittenBytes)/1e6/l.topic.megabytes())
 	return errors.Join(err, statsErr)
 }
 
@@ -111,7 +112,8 @@ func measureSealedData(ctx context.Context, n *node, records *topic, replayed in
 	addNumber(t, "Index keys per MB", float64(keys.Total)/records.megabytes())
 	addNumber(t, "The same without each partition's newest rows", float64(keys.Total-keys.Rows)/records.megabytes())
 	addNumber(t, "Those rows per partition", float64(keys.Rows)/float64(len(records.ends)))
-	return countReads(n.volume, t, "Replay", func() (int64, error) { return replaySome(ctx, n.broker, records, replayed) })
+	return countReads(n.volume, t, "Replay",
+		func() (int64, error) { return replaySome(ctx, n.broker, records, replayed) })
 }
 
 func measureFewPartitions(ctx context.Context, o *options, t *harness.Table) error {
@@ -131,14 +133,16 @@ func measureFewPartitions(ctx context.Context, o *options, t *harness.Table) err
 
 		err = n.Start(2)
 		if err == nil {
-			err = harness.Retry(ctx, func() error { return n.mrctl(ctx, "partition", "move", "records", "2", "--to", "2") })
+			err = harness.Retry(ctx,
+				func() error { return n.mrctl(ctx, "partition", "move", "records", "2", "--to", "2") })
 		}
 		if err != nil {
 			return err
 		}
 
 		return countReads(n.volume, t, "Replica move", func() (int64, error) {
-			return records.ends[0] * records.batchBytes(), n.mrctl(ctx, "partition", "move", "records", "0", "--to", "2")
+			return records.ends[0] * records.batchBytes(), n.mrctl(ctx, "partition", "move", "records", "0", "--to",
+				"2")
 		})
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,6 +44,7 @@ type Disk struct {
 	tracker                         *dirtyTracker
 	stop                            chan struct{} // closed to stop writeBack
 	stopped                         chan struct{}
+	reportedBytes                   atomic.Uint64 // see Process.ReportSize
 }
 
 // Mount creates a disk in the empty directory dir, mounts it on a subdirectory, and returns that
@@ -69,7 +71,7 @@ func (d *Disk) mount() error {
 	}
 
 	root := &fuse.LoopbackRoot{Path: d.liveDir, Dev: uint64(st.Dev)}
-	root.RootNode = newNode(root, d.tracker)
+	root.RootNode = newNode(root, d.tracker, &d.reportedBytes)
 	cached := attrCacheTimeout
 	server, err := fuse.Mount(d.mountPoint, root.RootNode, &fuse.Options{EntryTimeout: &cached, AttrTimeout: &cached,
 		MountOptions: wire.MountOptions{DirectMountStrict: true, FsName: "forgetful", MaxWrite: writeBytesMax}})

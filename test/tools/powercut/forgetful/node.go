@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 
 	fuse "github.com/hanwen/go-fuse/v2/fs"
@@ -15,17 +16,28 @@ import (
 // survives a power cut.
 type node struct {
 	fuse.LoopbackNode
-	tracker *dirtyTracker
+	tracker       *dirtyTracker
+	reportedBytes *atomic.Uint64
 }
 
-func newNode(root *fuse.LoopbackRoot, f *dirtyTracker) *node {
-	return &node{LoopbackNode: fuse.LoopbackNode{RootData: root}, tracker: f}
+func newNode(root *fuse.LoopbackRoot, f *dirtyTracker, reportedBytes *atomic.Uint64) *node {
+	return &node{LoopbackNode: fuse.LoopbackNode{RootData: root}, tracker: f, reportedBytes: reportedBytes}
 }
 
 // WrapChild implements fuse.NodeWrapChilder. It makes every child file and directory use this
 // package's node type instead of a plain LoopbackNode.
 func (n *node) WrapChild(context.Context, fuse.InodeEmbedder) fuse.InodeEmbedder {
-	return newNode(n.RootData, n.tracker)
+	return newNode(n.RootData, n.tracker, n.reportedBytes)
+}
+
+// Statfs implements fuse.NodeStatfser.
+func (n *node) Statfs(ctx context.Context, out *wire.StatfsOut) syscall.Errno {
+	errno := n.LoopbackNode.Statfs(ctx, out)
+	if bytes := n.reportedBytes.Load(); errno == 0 && bytes > 0 {
+		out.Blocks = bytes / uint64(out.Bsize)
+		out.Bfree, out.Bavail = out.Blocks, out.Blocks
+	}
+	return errno
 }
 
 func (n *node) livePath(name string) string {

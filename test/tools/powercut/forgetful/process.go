@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"strconv"
 	"strings"
 )
 
@@ -20,10 +21,17 @@ const (
 	commandIgnoreFsync = "lie"
 	commandFailFsync   = "fail"
 	commandClearFault  = "mend"
+	commandReportSize  = "size " // followed by a number of bytes
 	responseDone       = "done"
 )
 
 func (d *Disk) runCommand(command string) error {
+	if text, ok := strings.CutPrefix(command, commandReportSize); ok {
+		bytes, err := strconv.ParseUint(text, 10, 64)
+		d.reportedBytes.Store(bytes)
+		return err
+	}
+
 	switch command {
 	case commandSync:
 		return d.Sync()
@@ -111,6 +119,11 @@ func (p *Process) readResponse() (string, error) {
 
 // Sync persists all unsynced data, so that it survives CutPower.
 func (p *Process) Sync() error { return p.sendCommand(commandSync) }
+
+// ReportSize makes the disk claim that it has the given size, all of it free.
+func (p *Process) ReportSize(bytes uint64) error {
+	return p.sendCommand(fmt.Sprint(commandReportSize, bytes))
+}
 
 // CutPower discards all unsynced data. The processes that use the disk must have exited first.
 func (p *Process) CutPower() error { return p.sendCommand(commandCutPower) }

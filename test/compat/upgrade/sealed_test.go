@@ -1,0 +1,171 @@
+package upgrade
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
+)
+
+const (
+	// sealedEntries is enough for one run of offset index rows per partition.
+	sealedEntries = 1100
+	sealingWait   = testkit.WaitTimeout(3 * time.Minute)
+)
+
+// sealedCluster has a topic whose partitions hold one record per Raft entry.
+type sealedCluster struct {
+	*upgradeCluster
+	nodes []int
+	lines []string // by partition
+}
+
+func newSealedCluster(t *testing.T, from release, dir string, nodes, partitions int) *sealedCluster {
+	cfg := localcluster.Config{Dir: dir, Nodes: nodes}
+	c := &sealedCluster{upgradeCluster: startOldRelease(t, from, cfg, 6*time.Minute), lines: make([]string, partitions)}
+	for id := range nodes {
+		c.nodes = append(c.nodes, id+1)
+	}
+
+	c.runMrctl("", "topic", "create", "old", "--partitions", fmt.Sprint(partitions), "--replicas", fmt.Sprint(nodes))
+	return c
+}
+
+// appendRecords alternates between records that earlier releases keep in the index and in the journal.
+func (c *sealedCluster) appendRecords(count, largeBytes int) {
+	producer, err := client.Open(client.Config{Addrs: strings.Split(c.ClientAddrsFlagValue(), ",")})
+	c.must(err)
+	defer func() { c.must(producer.Close()) }()
+
+	c.must(parallel.Try(c.ctx, len(c.lines), len(c.lines), func(ctx context.Context, p int) error {
+		var lines strings.Builder
+		for i := range count {
+			value := fmt.Sprintf("%d %d %d %s", p, len(c.lines[p]), i, strings.Repeat("x", i%2*largeBytes))
+			if _, err := producer.AppendOnce(ctx, "old", p, client.Record{Value: []byte(value)}); err != nil {
+				return err
+			}
+			lines.WriteString(value + "\n")
+		}
+
+		c.lines[p] += lines.String()
+		return nil
+	}))
+}
+
+func (c *sealedCluster) verifyRecords(topic string) {
+	c.t.Helper()
+	for p, want := range c.lines {
+		got := c.runMrctl("", "read", topic, "--partition", fmt.Sprint(p), "--from", "start", "--to", "end")
+		if got != want {
+			c.t.Fatalf("partition %d of %s has %d bytes of records, which differ from the %d that were appended",
+				p, topic, len(got), len(want))
+		}
+	}
+}
+
+// restartToSeal ends each node's segment, and starts this build without a delay for sealing.
+func (c *sealedCluster) restartToSeal() {
+	for _, id := range c.nodes {
+		_, err := c.Stop(id)
+		c.must(err)
+		c.SetNodeBinary(id, "")
+		c.SetNodeFlags(id, []string{"--kafka-addr", c.kafkaAddrs[id], "--seal-after", "0"})
+		c.must(c.Start(id))
+		testkit.Eventually(c.t, "the node is ready", func() error {
+			return c.MrctlCommand(c.ctx, "--addr", c.ClientAddr(id), "read", "old", "--from", "end", "--to",
+				"end").Run()
+		}, sealingWait)
+	}
+}
+
+func (c *sealedCluster) awaitSealing(state string) {
+	c.t.Helper()
+	testkit.Eventually(c.t, "the state of sealing is "+state, func() error {
+		var report struct {
+			Nodes []struct {
+				State string
+				Files int
+			}
+		}
+		out := c.runMrctl("", "cluster", "sealing", "-o", "json")
+		c.must(json.Unmarshal([]byte(out), &report))
+
+		for _, n := range report.Nodes {
+			if n.State != state || state == "current" && n.Files == 0 {
+				return errors.New(out)
+			}
+		}
+		return nil
+	}, sealingWait)
+}
+
+func (c *sealedCluster) sealedDir(id int) string {
+	return filepath.Join(c.DataDir(id), store.SealedDirName)
+}
+
+// countIndexKeys takes the directory of a stopped node.
+func (c *sealedCluster) countIndexKeys(dir string) store.IndexKeyCounts {
+	kv, err := store.OpenReadOnly(store.PebbleOptions{
+		Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal"),
+	})
+	c.must(err)
+
+	counts, err := kv.(*store.JournaledKV).CountIndexKeys()
+	c.must(errors.Join(err, kv.Close()))
+	return counts
+}
+
+func TestUpgradeSealsRecordsOfEveryRelease(t *testing.T) {
+	for _, from := range oldReleases {
+		t.Run(from.binDirName(), func(t *testing.T) {
+			t.Parallel()
+			c := newSealedCluster(t, from, t.TempDir(), 3, 4)
+			c.appendRecords(sealedEntries, 2000)
+
+			c.restartToSeal()
+			c.awaitSealing("off")
+			c.appendRecords(10, 2000)
+			c.must(c.WaitHealthy(c.ctx))
+			c.rollingRestart(c.oldBinary, c.nodes...)
+			c.verifyRecords("old")
+			if _, err := os.Stat(c.sealedDir(1)); !errors.Is(err, fs.ErrNotExist) {
+				t.Fatalf("Stat(sealed) before finalizing = %v, want ErrNotExist", err)
+			}
+
+			c.restartToSeal()
+			c.must(c.WaitHealthy(c.ctx))
+			c.runMrctl("", "cluster", "finalize")
+			c.appendRecords(10, 2000)
+			c.awaitSealing("current")
+			c.verifyRecords("old")
+
+			// The conversion continues after a crash, if that has undone any of it.
+			c.must(c.KillAll())
+			c.must(c.StartAll())
+			c.must(c.WaitHealthy(c.ctx))
+			c.verifyRecords("old")
+			c.awaitSealing("current")
+			c.verifyRecords("old")
+
+			for _, id := range c.nodes {
+				_, err := c.Stop(id)
+				c.must(err)
+				if keys := c.countIndexKeys(c.DataDir(id)); keys.InlineEntries > 0 || keys.Total > sealedEntries {
+					t.Errorf("the index of node %d has %+v, want few keys and no entries", id, keys)
+				}
+			}
+		})
+	}
+}
