@@ -7,7 +7,7 @@ import (
 
 // runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
 // disaster recovery, maintenance, transactions, rack failures, small disks, node replacement,
-// latency, mirroring, the schema registry, queues and journal garbage collection.
+// latency, mirroring, the schema registry, queues and the store's maintenance.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
 	if r.Violation == "" && seedRunsDisasterScenario(seed) {
@@ -45,12 +45,18 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 		mergeResult(&r, runQueueScenario(seed, logLine))
 	}
 	if r.Violation == "" && seedRunsJournalScenario(seed) {
-		if _, err := journaled.Run(seed); err != nil {
-			r.Violation = "store maintenance: " + err.Error()
-		}
+		r.Violation = runStoreScenario(seed).Violation
 	}
 
 	r.TraceHash = traceHash
+	return r
+}
+
+func runStoreScenario(seed uint64) sweep.Result {
+	r := sweep.Result{Seed: seed}
+	if _, err := journaled.Run(seed); err != nil {
+		r.Violation = "store maintenance: " + err.Error()
+	}
 	return r
 }
 

@@ -20,6 +20,7 @@ type Options struct {
 	MirrorOnly           bool          // run only the mirror scenario
 	RegistryOnly         bool          // run only the schema registry scenario
 	QueuesOnly           bool          // run only the queue scenario
+	StoreOnly            bool          // run only the scenario of one store
 }
 
 // scenarioFlag returns the flag that selects a single scenario, or "" if all scenarios run.
@@ -31,6 +32,8 @@ func (o Options) scenarioFlag() string {
 		return "-registry"
 	case o.QueuesOnly:
 		return "-queues"
+	case o.StoreOnly:
+		return "-store"
 	}
 	return ""
 }
