@@ -53,8 +53,9 @@ func runSeed(seed uint64, logLine func(string)) sweep.Result {
 }
 
 func runStoreScenario(seed uint64) sweep.Result {
-	r := sweep.Result{Seed: seed}
-	if _, err := journaled.Run(seed); err != nil {
+	counts, err := journaled.Run(seed)
+	r := sweep.Result{Seed: seed, AckedRecords: uint64(counts.SyncedCommits)}
+	if err != nil {
 		r.Violation = "store maintenance: " + err.Error()
 	}
 	return r

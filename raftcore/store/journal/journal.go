@@ -307,7 +307,7 @@ func (j *Journal) readAtPosition(b []byte, at Position) error {
 	case n == len(b):
 		return nil
 	case err == io.EOF:
-		return fmt.Errorf("%w: Raft log segment file %s is truncated: it ends before %v",
+		return fmt.Errorf("%w: Raft log file %s is truncated: it ends before %v",
 			ErrDamaged, SegmentFileName(at.Segment()), at+Position(len(b)))
 	}
 

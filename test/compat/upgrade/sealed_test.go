@@ -169,3 +169,28 @@ func TestUpgradeSealsRecordsOfEveryRelease(t *testing.T) {
 		})
 	}
 }
+
+// The copy of a data directory can be incomplete, and a read error can be temporary.
+func TestOnlyReplicaSurvivesAbsenceOfSealedFile(t *testing.T) {
+	t.Parallel()
+	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], t.TempDir(), 1, 2)
+	c.appendRecords(sealedEntries, 2000)
+	c.restartToSeal()
+	c.runMrctl("", "cluster", "finalize")
+	c.awaitSealing("current")
+
+	files, err := filepath.Glob(filepath.Join(c.sealedDir(1), "*"))
+	c.must(err)
+	for _, file := range files {
+		aside := filepath.Join(t.TempDir(), "file")
+		_, err := c.Stop(1)
+		c.must(errors.Join(err, os.Rename(file, aside), c.Start(1)))
+		testkit.Eventually(t, "the partitions have leaders", func() error {
+			return c.MrctlCommand(c.ctx, "read", "old", "--from", "end", "--to", "end").Run()
+		})
+
+		_, err = c.Stop(1)
+		c.must(errors.Join(err, os.Rename(aside, file), c.Start(1), c.WaitHealthy(c.ctx)))
+		c.verifyRecords("old")
+	}
+}

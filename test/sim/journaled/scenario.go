@@ -21,6 +21,7 @@ const (
 type Counts struct {
 	RemovedSegments, CopiedSegments, CommitsInMaintenance, CrashesInMaintenance int
 	SealedFiles, NestedRounds, WriteFaults, RepairedEntries, ReplacedLogs       int
+	SyncedCommits                                                               int
 }
 
 type scenario struct {
@@ -172,6 +173,7 @@ func (sc *scenario) commit(b *store.Batch, sync bool) {
 
 	sc.unsyncedEnds = append(sc.unsyncedEnds, sc.kv.JournalEndPosition())
 	if sync {
+		sc.counts.SyncedCommits++
 		sc.unsyncedEnds = nil
 	}
 }
