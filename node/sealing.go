@@ -18,10 +18,13 @@ func (n *Node) sealingOptions() *store.SealingOptions {
 		After: n.cfg.SealAfter,
 		// Until the actors run, the setting is unknown.
 		IsPaused: func() bool { return !n.actorsStarted.Load() || metadata.IsSealingPaused(n.core.Table().Meta) },
-		IsShortLived: func(g raftcore.GroupID) bool {
-			topic, _, _ := n.core.Table().Meta.Partition(g)
+		Skips: func(g raftcore.GroupID) bool {
+			// The metadata and the coordinators keep short logs, and nobody replays them.
+			meta := n.core.Table().Meta
+			topic, _, _ := meta.Partition(g)
 			millis := topic.GetConfig().GetRetentionMs()
-			return millis > 0 && millis <= shortRetentionMax.Milliseconds()
+			return g == raftcore.MetadataGroup || topic != nil && topic == meta.Coordinators() ||
+				millis > 0 && millis <= shortRetentionMax.Milliseconds()
 		},
 	}
 }

@@ -47,8 +47,8 @@ func (s *partitionState) checkFirstIndexRow(v store.View, prefix []byte) error {
 
 	first, err := indexRowAt(v, prefix, s.firstIndexedOffset(), s.highWatermark)
 	if c, ok := errors.AsType[*store.CorruptionError](err); ok && c.Key != nil {
-		// The store has reported the sealed run. A replica that fails to open never runs again, although
-		// its other records are readable, and the file may come back.
+		// The store has reported the sealed run. A replica that fails to open never runs again,
+		// although its other records are readable, and the file may come back.
 		return nil
 	}
 	if err != nil {

@@ -96,6 +96,9 @@ type JournalOptions struct {
 	DiskSpace DiskSpace
 	// Budget, if not nil, limits the disk work of maintenance and of background views.
 	Budget *diskbudget.Budget
+	// Logf, if not nil, receives a notice about each damaged sealed file that the store repairs by
+	// itself.
+	Logf func(format string, args ...any)
 	// OnTornTail, if not nil, is called on opening if the journal was not closed cleanly. end is
 	// the position at which its valid frames end.
 	OnTornTail func(end journal.Position)

@@ -220,6 +220,7 @@ func (k *JournaledKV) freeSegments(scan gcScanResult, proceed func(bytes int) bo
 		k.diskSpace.SetGarbageBytes(uint64(scan.garbageBytes))
 	}
 
+	k.sealing.collectionErr.Store(nil)
 	dead, deadSealed := splitSealed(dead)
 	toCopy, sealedToCopy := splitSealed(toCopy)
 	err := k.dropDeadSegments(dead)

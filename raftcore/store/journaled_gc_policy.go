@@ -81,10 +81,14 @@ func (k *JournaledKV) gcPriority() diskbudget.Priority {
 // Both lists are in ascending order.
 func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy []uint32) {
 	var candidates []journal.SegmentInfo
+	var damaged []uint32
 	files := k.journal.Segments()
 	for _, u := range k.sealing.Usage() {
 		files = append(files, journal.SegmentInfo{ID: u.File, SizeBytes: u.TotalBytes})
 		scan.liveBytesBySegment[u.File] = u.LiveBytes
+		if _, roomBytes := k.gcLimits(); u.IsDamaged && u.LiveBytes > 0 && u.LiveBytes <= roomBytes {
+			damaged = append(damaged, u.File)
+		}
 	}
 
 	for _, s := range files {
@@ -117,7 +121,7 @@ func (k *JournaledKV) findReclaimableSegments(scan *gcScanResult) (dead, toCopy 
 
 	scan.hasSparseSegment = scan.hasSparseSegment || scan.garbageBytes > garbageMax
 
-	return dead, toCopy
+	return dead, slices.Compact(slices.Sorted(slices.Values(append(toCopy, damaged...))))
 }
 
 // chooseSegmentsToCopy chooses the sparse segments, and as many others as it takes to bring the

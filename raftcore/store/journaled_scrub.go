@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
 
 // These minimums account for the fixed cost of opening a segment and of an iterator step.
@@ -104,6 +105,10 @@ func (c *scrubCursor) scrubJournal(job maintenanceJob, bytesLeft int) error {
 		if c.nextFrame = next; next == 0 {
 			c.lastSegment = 0
 		}
+		if errors.Is(err, sealer.ErrAbandoned) {
+			sealing.scrubErr.Store(&err)
+			return nil
+		}
 		return err
 	}
 
@@ -111,6 +116,7 @@ func (c *scrubCursor) scrubJournal(job maintenanceJob, bytesLeft int) error {
 		s, ok := files.FirstSegmentFrom(c.nextFrame.Segment())
 		if !ok || s.ID > c.lastSegment {
 			c.nextFrame, c.lastSegment = 0, 0
+			sealing.scrubErr.Store(nil)
 			if last := sealing.LastFile(); last >= journal.FirstSealedFile {
 				c.nextFrame, c.lastSegment = journal.PositionAt(journal.FirstSealedFile, 0), last
 			}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
@@ -83,6 +82,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			OnFatal:      onFatal,
 			Counters:     o.Counters,
 			OnTornTail:   onCut,
+			Logf:         o.Logf,
 			DiskSpace:    o.DiskSpace,
 			Budget:       diskbudget.New(),
 
@@ -106,9 +106,13 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 func startMaintenance(k *JournaledKV, index *pebbleKV, o PebbleOptions) *journaledPebble {
 	ctx, end := context.WithCancel(context.Background())
 	p := &journaledPebble{JournaledKV: k, index: index, stopMaintenance: end, maintenanceDone: make(chan struct{})}
-	p.logf, p.sealingOptions, p.schedule.openedAt = o.Logf, o.Sealing, time.Now()
+	p.logf, p.sealingOptions = o.Logf, o.Sealing
 	if p.logf == nil {
 		p.logf = func(string, ...any) {}
+	}
+	if o.Sealing != nil {
+		p.updateSealSchedule()
+		p.reclaimConvertedValues()
 	}
 
 	go func() {

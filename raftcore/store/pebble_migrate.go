@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
 
 const (
@@ -31,6 +33,10 @@ func Open(o PebbleOptions) (KV, error) {
 	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
+	}
+
+	if err := checkNoPartIsMissing(o, hasJournal); err != nil {
+		return nil, err
 	}
 
 	if hasJournal {
@@ -68,6 +74,19 @@ func Open(o PebbleOptions) (KV, error) {
 	return m, nil
 }
 
+// checkNoPartIsMissing keeps a new, empty store from taking the remains of another for its garbage.
+func checkNoPartIsMissing(o PebbleOptions, hasJournal bool) error {
+	hasSealedFiles, err := newSealedFS(o).hasSegments()
+	if _, statErr := o.FS.Stat(o.Dir); hasJournal && errors.Is(statErr, fs.ErrNotExist) {
+		return fmt.Errorf("%w: there is a journal, but its index %s is missing", ErrDamaged, o.Dir)
+	}
+	if hasSealedFiles && !hasJournal {
+		return fmt.Errorf("%w: there are sealed files, but the journal %s is missing or empty", ErrDamaged,
+			o.JournalDir)
+	}
+	return err
+}
+
 // diskKV is the interface that a node needs from an on-disk store.
 type diskKV interface {
 	KV
@@ -87,6 +106,7 @@ type journalMigratingKV struct {
 	committedBytes    int  // bytes committed since opening; used only by Commit
 	journalAllowed    bool // the storage format version is now firstVersionWithJournal or later
 	migratedToJournal atomic.Bool
+	needsReopen       atomic.Bool // the journal is allowed, but the store is too large to migrate now
 
 	onCorruption func(*CorruptionError) // guarded by mu
 
@@ -131,6 +151,8 @@ func (m *journalMigratingKV) Commit(b *Batch, sync bool) error {
 	if m.journalAllowed && m.wasSmallAtOpen && m.committedBytes < onlineMigrationBytesMax {
 		return m.migrateIfNoViews()
 	}
+
+	m.needsReopen.Store(m.journalAllowed)
 	return nil
 }
 
@@ -230,5 +252,10 @@ func (m *journalMigratingKV) SealingStatus() SealingStatus {
 	if k, ok := m.currentKV().(SealingReporter); ok {
 		return k.SealingStatus()
 	}
-	return SealingStatus{}
+
+	status := SealingStatus{Status: sealer.Status{IsConverting: true, UnconvertedBytes: int64(m.DiskBytes())}}
+	if m.needsReopen.Load() {
+		status.Err = errors.New("the store is from before cluster version 4, and converts only after a restart of the node")
+	}
+	return status
 }

@@ -50,10 +50,12 @@ func (r *diskSpaceReclaimer) trackDeletes(b *Batch) {
 		}
 	}
 
-	if !noted {
-		return
+	if noted {
+		r.wakeUp()
 	}
+}
 
+func (r *diskSpaceReclaimer) wakeUp() {
 	select {
 	case r.wake <- struct{}{}:
 	default:

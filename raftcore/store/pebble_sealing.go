@@ -26,9 +26,9 @@ const (
 type SealingOptions struct {
 	// After is the time from the end of a journal segment until it is sealed; 0 selects a default.
 	After time.Duration
-	// IsPaused and IsShortLived may be nil, and must be safe for concurrent use. See SealOptions.
-	IsPaused     func() bool
-	IsShortLived func(raftcore.GroupID) bool
+	// IsPaused and Skips may be nil, and must be safe for concurrent use. See SealOptions.
+	IsPaused func() bool
+	Skips    func(raftcore.GroupID) bool
 }
 
 // SealingStatus describes the sealing of a store.
@@ -46,13 +46,11 @@ type SealingReporter interface {
 
 // sealSchedule decides which segments are old enough, and holds the latest status.
 type sealSchedule struct {
-	mu       sync.Mutex
-	openedAt time.Time
+	mu sync.Mutex
 	// closings lists, oldest first, when each segment that is not yet old enough was first seen closed.
 	closings    []segmentClosing
 	lastClosed  uint32
 	lastSegment uint32 // see SealOptions.LastSegment
-	mayConvert  bool
 	status      SealingStatus
 	roundErr    error
 }
@@ -79,16 +77,17 @@ func (p *journaledPebble) updateSealSchedule() {
 		s.lastSegment = max(s.lastSegment, s.lastClosed-unsealedSegmentsMax)
 	}
 
-	s.mayConvert = time.Since(s.openedAt) >= after
 	lastSegment := s.lastSegment
 	s.mu.Unlock()
 
-	var status SealingStatus
-	if p.ledger.isComplete.Load() {
-		status.Status = p.sealing.Status(lastSegment)
+	status := SealingStatus{Status: p.sealing.Status(lastSegment), Err: p.journal.RemovalError()}
+	if status.IsConverting {
+		status.UnconvertedBytes += int64(p.index.DiskBytes())
 	}
-	if err := p.sealing.rewriteErr.Load(); err != nil {
-		status.Err = *err
+	for _, err := range []*error{p.sealing.collectionErr.Load(), p.sealing.scrubErr.Load()} {
+		if err != nil {
+			status.Err = *err
+		}
 	}
 
 	s.mu.Lock()
@@ -111,14 +110,14 @@ func (p *journaledPebble) SealingStatus() SealingStatus {
 
 // newSealTask returns a task that runs rounds until there is no work.
 func (p *journaledPebble) newSealTask(ctx context.Context) func() error {
-	o := SealOptions{IsShortLived: p.sealingOptions.IsShortLived,
+	o := SealOptions{Skips: p.sealingOptions.Skips,
 		BeforeStep: func() error { return p.awaitTurnToSeal(ctx) }}
 	s := &p.schedule
 
 	return func() (err error) {
 		for hasWorked := true; hasWorked && err == nil; {
 			s.mu.Lock()
-			o.LastSegment, o.MayConvert = s.lastSegment, s.mayConvert
+			o.LastSegment = s.lastSegment
 			s.mu.Unlock()
 
 			if err = o.BeforeStep(); err == nil {
@@ -155,5 +154,14 @@ func (p *journaledPebble) awaitTurnToSeal(ctx context.Context) error {
 		case !sleep.For(ctx, maintenanceInterval):
 			return ErrClosed
 		}
+	}
+}
+
+// reclaimConvertedValues frees the blob files of a store from before the journal, once their values are
+// sealed. The index forgets in a restart which of its deleted ranges it has yet to compact.
+func (p *journaledPebble) reclaimConvertedValues() {
+	if p.SealingStatus().Files > 0 && p.index.db.Metrics().BlobFiles.Local.LiveSize > 0 {
+		p.index.spaceReclaimer.queueRange(keyRange{[]byte{keySpaceData}, []byte{keySpaceData + 1}})
+		p.index.spaceReclaimer.wakeUp()
 	}
 }

@@ -3,9 +3,11 @@ package store
 import (
 	"cmp"
 	"errors"
+	"math"
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
@@ -34,8 +36,8 @@ type sealingState struct {
 	editCount, flushedEditCount atomic.Uint64
 	// copiedBytes is the growth of the sealed files since garbage collection last began.
 	copiedBytes atomic.Int64
-	// rewriteErr is the result of the last rewrite of sparse files, unless that has failed the store.
-	rewriteErr atomic.Pointer[error]
+	// These hold the sealer.ErrAbandoned of the last collection and of the scrub's last pass, or nil.
+	collectionErr, scrubErr atomic.Pointer[error]
 }
 
 // loadSealer must run before replay, so that replayed deletions reach the runs.
@@ -52,6 +54,11 @@ func (k *JournaledKV) loadSealer(index View, o *JournalOptions) (err error) {
 	limits.FileBytes = cmp.Or(limits.FileBytes, int(o.SegmentBytes))
 	k.sealing.Sealer, err = sealer.Load(index, sealer.Options{
 		Store: sealerStore{k}, Runs: k.runs, EditLock: &k.rewriteMu, Limits: limits,
+		OnDamage: func(file uint32, err error) {
+			if o.Logf != nil {
+				o.Logf("sealed file %s is damaged, and is rewritten: %v", journal.SegmentFileName(file), err)
+			}
+		},
 	})
 	k.sealing.scrubber.Sealer = k.sealing.Sealer
 	return err
@@ -61,13 +68,11 @@ func (k *JournaledKV) loadSealer(index View, o *JournalOptions) (err error) {
 type SealOptions struct {
 	// LastSegment is the newest journal segment that is old enough to be sealed.
 	LastSegment uint32
-	// MayConvert allows sealing the entries that an earlier release has left in the index.
-	MayConvert bool
 	// BeforeStep is called before each step, without any lock or view. It may wait. An error that it
 	// returns ends the round, and must wrap ErrSealingStopped. It may be nil.
 	BeforeStep func() error
-	// IsShortLived reports whether retention will soon delete a Raft group's entries. It may be nil.
-	IsShortLived func(raftcore.GroupID) bool
+	// Skips reports whether a Raft group's entries must stay where they are. It may be nil.
+	Skips func(raftcore.GroupID) bool
 }
 
 // ErrSealingStopped is for SealOptions.BeforeStep.
@@ -79,7 +84,8 @@ var ErrSealingStopped = errors.New("sealing was stopped")
 //
 // One goroutine at a time may call Seal. CollectGarbage frees the sources, and may run concurrently.
 func (k *JournaledKV) Seal(o SealOptions) (hasWorked bool, err error) {
-	garbageMax, roomBytes := k.gcLimits()
+	garbageMax, _ := k.gcLimits()
+	roomBytes := k.sealingRoom()
 	fileBytes := int64(k.sealing.Limits.FileBytes)
 	switch {
 	case !k.ledger.isComplete.Load():
@@ -98,7 +104,7 @@ func (k *JournaledKV) Seal(o SealOptions) (hasWorked bool, err error) {
 				return err
 			}
 		}
-		if _, roomBytes := k.gcLimits(); roomBytes < fileBytes {
+		if k.sealingRoom() < fileBytes {
 			return ErrNoRoomToSeal
 		}
 		return job.run(cost, step)
@@ -108,11 +114,11 @@ func (k *JournaledKV) Seal(o SealOptions) (hasWorked bool, err error) {
 	hasSpaceForLinks := k.journal.Bytes()/linkedGarbageFactor <= garbageMax
 	written := k.journal.SealedBytesWritten()
 	hasWorked, err = k.sealing.Seal(sealer.Round{
-		Pace: pace, LastSegment: o.LastSegment, MayConvert: o.MayConvert, RoomBytes: roomBytes,
+		Pace: pace, LastSegment: o.LastSegment, RoomBytes: roomBytes,
 		SkipsFile: func(id uint32) bool { return !hasSpaceForLinks && k.hasOtherLinks != nil && k.hasOtherLinks(id) },
 		SkipsSeries: func(series string) bool {
 			g, _, _ := RaftGroupOfKey([]byte(series))
-			return o.IsShortLived != nil && o.IsShortLived(g)
+			return o.Skips != nil && o.Skips(g)
 		},
 	})
 
@@ -123,19 +129,34 @@ func (k *JournaledKV) Seal(o SealOptions) (hasWorked bool, err error) {
 	return hasWorked, k.failUnlessClosed("seal old Raft log entries", err)
 }
 
+// sealingRoom is half of the space that background work may use. Unlike garbage collection, sealing
+// frees nothing, so it must not go on when the disk is nearly full.
+func (k *JournaledKV) sealingRoom() int64 {
+	_, roomBytes := k.gcLimits()
+	if roomBytes == math.MaxInt64 {
+		return roomBytes
+	}
+	if k.diskSpace.IsWanted() {
+		return 0
+	}
+
+	free, total := k.diskSpace.Bytes()
+	return min(roomBytes, int64(free-min(free, diskspace.ThresholdsFor(total).Background))/2)
+}
+
 func isSealingSetback(err error) bool {
 	return errors.Is(err, sealer.ErrAbandoned) || errors.Is(err, ErrNoRoomToSeal) || errors.Is(err, ErrSealingStopped)
 }
 
 // rewriteSealedFiles copies the live runs out of a few files at a time, and then drops them.
 func (k *JournaledKV) rewriteSealedFiles(toCopy []uint32, proceed func(bytes int) bool) error {
-	k.sealing.rewriteErr.Store(nil)
 	for len(toCopy) > 0 {
 		written := k.journal.SealedBytesWritten()
 		n, err := k.sealing.Rewrite(k.gcJob().run, toCopy)
 		if errors.Is(err, sealer.ErrAbandoned) {
-			k.sealing.rewriteErr.Store(&err) // the next collection tries again
-			return nil
+			k.postponeCollection(err)
+			toCopy = toCopy[n:]
+			continue
 		}
 
 		if err == nil {
@@ -154,11 +175,19 @@ func (k *JournaledKV) rewriteSealedFiles(toCopy []uint32, proceed func(bytes int
 	return nil
 }
 
+// postponeCollection leaves a sealed file to the next regular collection.
+func (k *JournaledKV) postponeCollection(cause error) {
+	k.sealing.collectionErr.Store(&cause)
+	k.lastGCScan.hasSparseSegment = true
+}
+
 func (k *JournaledKV) dropUnusedSealedFiles(candidates []uint32) error {
 	var unused, present []uint32
 	for _, id := range candidates {
 		isUnused, err := k.sealing.IsUnused(k.gcJob().run, id)
-		if err != nil {
+		if errors.Is(err, sealer.ErrAbandoned) {
+			k.postponeCollection(err)
+		} else if err != nil {
 			return err
 		}
 

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
@@ -12,13 +13,16 @@ type IndexKeyCounts struct {
 	Total int64
 	// Rows counts the keys of RowKeySpace that are not sealed.
 	Rows int64
-	// Entries counts all log entries, and InlineEntries those whose value is in the index.
-	Entries, InlineEntries int64
+	// Entries counts all log entries.
+	Entries int64
+	// InlineEntries counts the entries whose value is in the index, by Raft group.
+	InlineEntries map[raftcore.GroupID]int64
 }
 
 // CountIndexKeys reads the whole index. It is for benchmarks and tests.
 func (k *JournaledKV) CountIndexKeys() (c IndexKeyCounts, err error) {
 	var layout sealedLayout
+	c.InlineEntries = map[raftcore.GroupID]int64{}
 	err = k.withIndexView(func(v View) error {
 		err := v.Scan(nil, keySpaceEnd, false, func(key, value []byte) bool {
 			c.Total++
@@ -28,7 +32,8 @@ func (k *JournaledKV) CountIndexKeys() (c IndexKeyCounts, err error) {
 			if isLogEntryKey(key) {
 				c.Entries++
 				if _, isPointer := journal.ParsePointer(value); !isPointer {
-					c.InlineEntries++
+					g, _, _ := RaftGroupOfKey(key)
+					c.InlineEntries[g]++
 				}
 			}
 			return true

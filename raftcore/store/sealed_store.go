@@ -67,6 +67,8 @@ func (s sealerStore) EntryBlocks(pace sealer.Pace, segment uint32) (blocks []run
 	return blocks, err
 }
 
+func (s sealerStore) Flush() error { return s.kv.Flush() }
+
 func (sealerStore) RowSeriesOf(entries string) string { return rowSeriesOf(entries) }
 
 func (s sealerStore) ReportIfCorrupt(pace sealer.Pace, key []byte, span journal.ValueSpan) error {

@@ -5,6 +5,7 @@
 .PHONY: test-upgrade test-upgrade-newest
 
 test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd bin/v9/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
+	@test/tools/need mkfs.ext4=e2fsprogs
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/compat/upgrade $(ARGS)
 
 test-upgrade-newest: build bin/v9/multiraftd ## do the same from the newest release only (1 minute)

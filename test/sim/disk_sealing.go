@@ -18,7 +18,7 @@ var simulatedSealLimits = sealer.Limits{
 func (j *journaledDisk) seal(rounds int) (err error) {
 	written := j.sealedFiles.WriteCount()
 	for hasWorked := true; hasWorked && rounds > 0 && err == nil; rounds-- {
-		hasWorked, err = j.kv.Seal(store.SealOptions{LastSegment: math.MaxUint32, MayConvert: true})
+		hasWorked, err = j.kv.Seal(store.SealOptions{LastSegment: math.MaxUint32})
 	}
 
 	if j.sealedFiles.WriteCount() > written {

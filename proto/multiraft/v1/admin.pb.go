@@ -4484,7 +4484,7 @@ type SealingStatus struct {
 	BacklogBytes uint64 `protobuf:"varint,4,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
 	// True while the node seals the data that an earlier release has stored.
 	Converting bool `protobuf:"varint,5,opt,name=converting,proto3" json:"converting,omitempty"`
-	// Size of the journal segments that remain to be converted, in bytes.
+	// Size of the journal segments that remain to be converted and of the index, in bytes.
 	UnconvertedBytes uint64 `protobuf:"varint,6,opt,name=unconverted_bytes,json=unconvertedBytes,proto3" json:"unconverted_bytes,omitempty"`
 	// Why sealing cannot continue, or empty.
 	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`

@@ -3,6 +3,7 @@ package journal
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strconv"
@@ -101,6 +102,33 @@ func (s *segmentRegistry) Release(id uint32) {
 	if s.retainCounts[id] == 0 {
 		delete(s.retainCounts, id)
 	}
+}
+
+// removeSealedFiles also tries again to remove the files for which that has failed. Such a failure
+// loses nothing, so it only appears in RemovalError.
+func (s *segmentRegistry) removeSealedFiles(ids []uint32) {
+	s.mu.Lock()
+	ids, s.unremoved = append(ids, s.unremoved...), nil
+	s.mu.Unlock()
+
+	for _, id := range ids {
+		if err := s.sealedFS.Remove(SegmentFileName(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			s.mu.Lock()
+			s.unremoved, s.removalErr = append(s.unremoved, id), err
+			s.mu.Unlock()
+		}
+	}
+}
+
+// RemovalError returns why DeleteDropped has yet to remove a sealed file, or nil.
+func (s *segmentRegistry) RemovalError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if len(s.unremoved) == 0 {
+		return nil
+	}
+	return s.removalErr
 }
 
 // SealedFile is a sealed file that is being written. Its errors do not affect the journal.

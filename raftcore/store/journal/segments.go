@@ -47,7 +47,9 @@ type segmentRegistry struct {
 	newestPin    *SegmentPin
 
 	retainCounts map[uint32]int // see Retain
-	unpinned     []uint32       // dropped segments that wait only for Release
+	unremoved    []uint32       // sealed files whose removal has failed with removalErr
+	removalErr   error
+	unpinned     []uint32 // dropped segments that wait only for Release
 }
 
 // SegmentPin keeps segment files readable, even if Drop is called for them after the pin was taken.
@@ -347,10 +349,12 @@ func (s *segmentRegistry) DeleteDropped() error {
 	ids, files := s.unregisterDroppedSegments()
 	err := closeFiles(files...)
 	for i := 0; i < len(ids) && err == nil; i++ {
-		if err = s.dirOf(ids[i]).Remove(SegmentFileName(ids[i])); errors.Is(err, fs.ErrNotExist) {
-			err = nil // no value in the file was needed any more
+		if !IsSealed(ids[i]) {
+			err = s.fs.Remove(SegmentFileName(ids[i]))
 		}
 	}
+
+	s.removeSealedFiles(slices.DeleteFunc(ids, func(id uint32) bool { return !IsSealed(id) }))
 	return err
 }
 

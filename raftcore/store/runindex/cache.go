@@ -1,6 +1,7 @@
 package runindex
 
 import (
+	"cmp"
 	"container/list"
 	"fmt"
 	"sync"
@@ -60,17 +61,20 @@ func (x *Index) directoryOf(r Run) (*sealed.Directory, error) {
 		return d, nil
 	}
 
-	encoded, err := x.Read(r.Directory)
-	var d *sealed.Directory
-	if err == nil {
-		d, err = x.ParseDirectory(r, encoded)
+	var firstErr error
+	for _, place := range r.Directories() {
+		encoded, err := x.Read(place)
+		var d *sealed.Directory
+		if err == nil {
+			d, err = x.ParseDirectory(r, encoded)
+		}
+		if err == nil {
+			x.cache.add(r.Directory, d)
+			return d, nil
+		}
+		firstErr = cmp.Or(firstErr, err)
 	}
-	if err != nil {
-		return nil, x.Report([]byte(r.Series), r.Directory, err)
-	}
-
-	x.cache.add(r.Directory, d)
-	return d, nil
+	return nil, x.Report([]byte(r.Series), r.Directory, firstErr)
 }
 
 // ParseDirectory decodes the directory of r. It returns journal.ErrDamaged if that is corrupt, or lacks

@@ -3,6 +3,7 @@ package runindex
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealed"
@@ -12,12 +13,21 @@ import (
 type Run struct {
 	Span
 	Directory journal.ValueSpan
+	// CopyOffset is the distance from the directory to its second copy.
+	CopyOffset uint32
 	// Bytes is the size in the file. It is an estimate once the run has been trimmed.
 	Bytes int64
 }
 
 // File returns the segment number of the run's file.
 func (r Run) File() uint32 { return r.Directory.Position.Segment() }
+
+// Directories returns the places of both copies of the directory.
+func (r Run) Directories() [2]journal.ValueSpan {
+	second := r.Directory
+	second.Position += journal.Position(r.CopyOffset)
+	return [...]journal.ValueSpan{r.Directory, second}
+}
 
 // SpanOf locates a value of a run that is not inline.
 func (r Run) SpanOf(item sealed.Item) journal.ValueSpan {
@@ -36,21 +46,22 @@ func (r Run) trimmedTo(s Span) Run {
 
 func (r Run) encode() []byte {
 	return EncodeNumbers(r.Last-r.First, uint64(r.Directory.Position), uint64(r.Directory.Length),
-		uint64(r.Directory.Checksum), uint64(r.Bytes))
+		uint64(r.Directory.Checksum), uint64(r.Bytes), uint64(r.CopyOffset))
 }
 
 // decodeRun takes the last key of the run.
 func decodeRun(key, value []byte) (Run, error) {
-	var n [5]uint64
+	var n [6]uint64
 	rest, ok := DecodeNumbers(value, n[:])
 	if !ok || len(rest) > 0 || len(key) < SuffixBytes || n[0] > SuffixOf(key) ||
-		max(n[2], n[3], n[4]) > math.MaxUint32 || !journal.IsSealed(journal.Position(n[1]).Segment()) {
+		slices.Max(n[2:]) > math.MaxUint32 || !journal.IsSealed(journal.Position(n[1]).Segment()) {
 		return Run{}, fmt.Errorf("%w: cannot decode the index entry of a sealed run", journal.ErrDamaged)
 	}
 
 	return Run{
-		Span:      Span{string(key[:len(key)-SuffixBytes]), SuffixOf(key) - n[0], SuffixOf(key)},
-		Directory: journal.ValueSpan{Position: journal.Position(n[1]), Length: uint32(n[2]), Checksum: uint32(n[3])},
-		Bytes:     int64(n[4]),
+		Span:       Span{string(key[:len(key)-SuffixBytes]), SuffixOf(key) - n[0], SuffixOf(key)},
+		Directory:  journal.ValueSpan{Position: journal.Position(n[1]), Length: uint32(n[2]), Checksum: uint32(n[3])},
+		Bytes:      int64(n[4]),
+		CopyOffset: uint32(n[5]),
 	}, nil
 }

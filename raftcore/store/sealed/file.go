@@ -36,6 +36,12 @@ type RunInfo struct {
 	DirectoryChecksum          uint32
 }
 
+// CopyOffset returns the distance from the directory to its second copy.
+func (r RunInfo) CopyOffset() int64 { return int64(r.DirectoryBytes) + int64(r.ValueBytes) }
+
+// Bytes returns the size of the run.
+func (r RunInfo) Bytes() int64 { return r.CopyOffset() + int64(r.DirectoryBytes) }
+
 // Writer encodes a file into a buffer, which its caller empties. The zero value starts a file.
 type Writer struct {
 	buffer, footer []byte
@@ -48,7 +54,7 @@ func (w *Writer) AddRun(b *RunBuilder) RunInfo {
 	start := len(w.buffer)
 	w.buffer = b.appendDirectory(w.buffer)
 	directory := w.buffer[start:]
-	w.buffer = append(w.buffer, b.values...)
+	w.buffer = append(append(w.buffer, b.values...), directory...)
 
 	r := RunInfo{
 		Series: b.series, First: b.first, Last: b.last,
@@ -148,7 +154,7 @@ func parseFooter(footer []byte, runsEnd int64) ([]RunInfo, error) {
 		r.ValueBytes = uint32(d.atMost(math.MaxUint32))
 
 		runs[i] = r
-		offset += int64(r.DirectoryBytes) + int64(r.ValueBytes)
+		offset += r.Bytes()
 	}
 
 	if !d.isDone() || offset != runsEnd {

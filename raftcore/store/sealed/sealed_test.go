@@ -39,7 +39,12 @@ func readAll(file []byte) (lines []string, err error) {
 	}
 
 	for _, r := range runs {
-		run := file[r.Offset:][:r.DirectoryBytes+r.ValueBytes]
+		run := file[r.Offset:][:r.CopyOffset()]
+		if _, err := ParseDirectory(file[r.Offset+r.CopyOffset():][:r.DirectoryBytes],
+			r.DirectoryChecksum); err != nil {
+			return nil, err
+		}
+
 		d, err := ParseDirectory(run[:r.DirectoryBytes], r.DirectoryChecksum)
 		if err != nil {
 			return nil, err
@@ -62,7 +67,8 @@ func readAll(file []byte) (lines []string, err error) {
 
 // Stored files must stay readable, so the bytes may change only with the format version.
 func TestFormatIsStable(t *testing.T) {
-	const want = "00020703e9b2942aa50203a3b3d8526f6e6574776f" + "010207036f6e65a5020374776f" +
+	const want = "00020703e9b2942aa50203a3b3d852" + "6f6e6574776f" + "00020703e9b2942aa50203a3b3d852" +
+		"010207036f6e65a5020374776f" + "010207036f6e65a5020374776f" +
 		"020566616c736507a5020f335a891306047472756507a5020d14b50f9000" + "1e000000aecdc111010000006d727365616c6564"
 
 	file := exampleFile(t)

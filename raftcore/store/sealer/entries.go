@@ -166,22 +166,48 @@ type extent struct{ from, to journal.Position }
 func (s *Sealer) surveySegment(
 	r Round, blocks []runindex.Range, segment uint32,
 ) (lastSuffixes map[string]uint64, extents map[int64]extent, err error) {
-	lastSuffixes, extents = map[string]uint64{}, map[int64]extent{}
-	var spans []journal.ValueSpan // of one series
-	series, totalBytes, last := "", 0, uint64(0)
+	var current *seriesInSegment
+	var small, large []*seriesInSegment
+	var smallBytes, largeBytes int
 
 	endSeries := func() {
-		if len(spans) == 0 || r.SkipsSeries(series) {
+		if current == nil || r.SkipsSeries(current.series) {
 			return
 		}
 
-		s.rows.addEntries(s.Store.RowSeriesOf(series), len(spans), s.Limits.RunRows)
-		if totalBytes/len(spans) >= s.Limits.LargeEntryBytes {
-			return
+		s.rows.addEntries(s.Store.RowSeriesOf(current.series), len(current.spans), s.Limits.RunRows)
+		if current.bytes/len(current.spans) >= s.Limits.LargeEntryBytes {
+			large, largeBytes = append(large, current), largeBytes+current.bytes
+		} else {
+			small, smallBytes = append(small, current), smallBytes+current.bytes
+		}
+	}
+
+	err = s.eachPlainValue(r.Pace, blocks, segment, func(v plainValue) error {
+		if v.isInIndex() {
+			return nil
+		}
+		if current == nil || v.series != current.series {
+			endSeries()
+			current = &seriesInSegment{series: v.series}
 		}
 
-		lastSuffixes[series] = last
-		for _, span := range spans {
+		current.spans, current.last = append(current.spans, v.span), v.suffix
+		current.bytes += int(v.span.Length)
+		return nil
+	})
+	endSeries()
+
+	// A minority of large entries would keep a mostly empty segment, until garbage collection
+	// copies them.
+	if largeBytes < smallBytes {
+		small = append(small, large...)
+	}
+
+	lastSuffixes, extents = map[string]uint64{}, map[int64]extent{}
+	for _, chosen := range small {
+		lastSuffixes[chosen.series] = chosen.last
+		for _, span := range chosen.spans {
 			step := span.Position.Offset() / int64(s.Limits.stepBytes())
 			e, ok := extents[step]
 			if !ok {
@@ -190,22 +216,15 @@ func (s *Sealer) surveySegment(
 			extents[step] = extent{min(e.from, span.Position), max(e.to, span.Position+journal.Position(span.Length))}
 		}
 	}
-
-	err = s.eachPlainValue(r.Pace, blocks, segment, func(v plainValue) error {
-		if v.series != series {
-			endSeries()
-			series, spans, totalBytes = v.series, spans[:0], 0
-		}
-		if !v.isInIndex() {
-			spans = append(spans, v.span)
-			totalBytes += int(v.span.Length)
-			last = v.suffix
-		}
-		return nil
-	})
-
-	endSeries()
 	return lastSuffixes, extents, err
+}
+
+// seriesInSegment describes the entries that a log has in a segment.
+type seriesInSegment struct {
+	series string
+	spans  []journal.ValueSpan
+	bytes  int
+	last   uint64
 }
 
 // preload reads parts of a segment in file order, so that the page cache serves the reads in key order.
@@ -229,7 +248,8 @@ func (s *Sealer) preload(pace Pace, extents map[int64]extent) error {
 
 // sealInlineEntries seals some entries that the index holds, from a key on. It returns the key at
 // which to continue, or nil at the end.
-func (s *Sealer) sealInlineEntries(pace Pace, from []byte) (next []byte, err error) {
+func (s *Sealer) sealInlineEntries(r Round, from []byte) (next []byte, err error) {
+	pace := r.Pace
 	rest := []runindex.Range{{Lo: from, Hi: keySpaceEnd}}
 	p := &packer{
 		pace: pace, source: plainSource{runs: s.Runs}, level: 1,
@@ -240,7 +260,7 @@ func (s *Sealer) sealInlineEntries(pace Pace, from []byte) (next []byte, err err
 		for steps, copied := 0, 0; len(rest) > 0 && steps < conversionStepsMax && copied < s.Limits.FileBytes; steps++ {
 			values, err := s.takePlainValues(pace, &rest, s.rows.markDue)
 			for i := 0; i < len(values) && err == nil; i++ {
-				if v := values[i]; v.isInIndex() {
+				if v := values[i]; v.isInIndex() && !r.SkipsSeries(v.series) {
 					copied += len(v.data)
 					err = p.addEntry(v.series, v.value)
 				}

@@ -90,7 +90,7 @@ func (o *output) addRun(b *sealed.RunBuilder, replaces runindex.Span, digest [sh
 	}
 
 	span := runindex.Span{Series: info.Series, First: info.First, Last: info.Last}
-	run := runindex.Run{Span: span, Directory: directory, Bytes: int64(info.DirectoryBytes) + int64(info.ValueBytes)}
+	run := runindex.Run{Span: span, Directory: directory, CopyOffset: uint32(info.CopyOffset()), Bytes: info.Bytes()}
 	o.runs = append(o.runs, newRun{run, replaces, b.Len(), digest})
 	return o.writer.Drain(o.Limits.stepBytes(), false, o.write)
 }
@@ -149,7 +149,7 @@ func (o *output) verify() error {
 		}
 
 		span := runindex.Span{Series: listed[i].Series, First: listed[i].First, Last: listed[i].Last}
-		if d.finish() != run.digest || span != run.Span {
+		if d.finish() != run.digest || span != run.Span || r.damage != nil {
 			return mismatch
 		}
 	}

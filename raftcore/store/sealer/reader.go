@@ -1,6 +1,7 @@
 package sealer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -29,6 +30,8 @@ type fileReader struct {
 	// exactUntil is the end of the last window that was unreadable. Up to there, each value is read
 	// alone.
 	exactUntil int64
+	// damage is the error of a directory whose other copy was intact.
+	damage error
 }
 
 func (s *Sealer) newFileReader(pace Pace, id uint32) *fileReader {
@@ -65,9 +68,14 @@ func (r *fileReader) fill(offset int64, length int) error {
 	r.window, r.windowOffset = slices.Grow(r.window[:0], length)[:length], offset
 	err := r.journal.ReadInSteps(r.window, journal.PositionAt(r.id, offset), journal.Pacing{
 		StepBytes: r.Limits.stepBytes(),
-		Run: func(bytes int,
-			read func() error) error {
-			return r.pace(diskbudget.Cost{Ops: 1, Bytes: bytes}, read)
+		Run: func(bytes int, read func() error) error {
+			return r.pace(diskbudget.Cost{Ops: 1, Bytes: bytes}, func() error {
+				err := read()
+				if isCorruption(err) {
+					return err
+				}
+				return abandoned(err) // for example, the file cannot be opened
+			})
 		},
 	})
 	if err != nil {
@@ -80,14 +88,14 @@ func (r *fileReader) readFooter() ([]sealed.RunInfo, error) { return sealed.Read
 
 // eachValue calls f for the values of a run. The data of an entry is valid only during the call.
 func (r *fileReader) eachValue(run runindex.Run, f func(value) error) error {
-	encoded, err := r.read(run.Directory.Position.Offset(), int(run.Directory.Length))
-	if err != nil {
-		return err
+	places := run.Directories()
+	d, firstErr := r.readDirectory(run, places[0])
+	var err error
+	if isCorruption(firstErr) {
+		d, err = r.readDirectory(run, places[1])
 	}
-
-	d, err := r.Runs.ParseDirectory(run, slices.Clone(encoded))
-	if err != nil {
-		return err
+	if d == nil {
+		return cmp.Or(err, firstErr)
 	}
 
 	for _, item := range d.Between(run.First, run.Last) {
@@ -107,7 +115,22 @@ func (r *fileReader) eachValue(run runindex.Run, f func(value) error) error {
 			return err
 		}
 	}
-	return nil
+
+	if err = firstErr; err == nil {
+		_, err = r.readDirectory(run, places[1])
+	}
+	if isCorruption(err) {
+		r.damage, err = err, nil
+	}
+	return err
+}
+
+func (r *fileReader) readDirectory(run runindex.Run, place journal.ValueSpan) (*sealed.Directory, error) {
+	encoded, err := r.read(place.Position.Offset(), int(place.Length))
+	if err != nil {
+		return nil, err
+	}
+	return r.Runs.ParseDirectory(run, slices.Clone(encoded))
 }
 
 // eachLiveValue is like eachValue for a published run, but reports and omits corrupt entries. They

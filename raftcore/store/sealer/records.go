@@ -38,7 +38,10 @@ type file struct {
 	// level is 0 unless the file waits for a merge. It is 1 for a new file, and grows with each merge.
 	level    int
 	isInline bool
-	isBusy   bool // its runs are being published; not stored
+
+	// These are not stored.
+	isBusy    bool // its runs are being published
+	isDamaged bool // a directory or the footer is corrupt, but no value is lost
 }
 
 func (f file) encode() []byte {
@@ -117,6 +120,10 @@ func (s *Sealer) Start(j *journal.Journal) error {
 	if needed > 0 && len(found) == 0 {
 		return fmt.Errorf("%w: the directory of sealed files is missing or empty, but must have %d files",
 			journal.ErrDamaged, needed)
+	}
+
+	if len(found) > 0 && s.progress.nextSegment == 0 {
+		return fmt.Errorf("%w: there are %d sealed files, but the index knows of none", journal.ErrDamaged, len(found))
 	}
 
 	for _, id := range found {
@@ -228,6 +235,16 @@ func (s *Sealer) file(id uint32) (file, bool) {
 
 	f, ok := s.files[id]
 	return f, ok
+}
+
+// markDamaged asks for a rewrite of a file.
+func (s *Sealer) markDamaged(id uint32, cause error) error {
+	if f, ok := s.file(id); cause == nil || !ok || f.isDamaged || !s.journal.HasSegment(id) {
+		return nil
+	}
+
+	s.OnDamage(id, cause)
+	return s.updateFile(id, func(f *file) { f.isDamaged = true })
 }
 
 // updateFile changes the record of a file, unless the file has been removed.

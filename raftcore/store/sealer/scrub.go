@@ -18,7 +18,8 @@ type Scrubber struct {
 }
 
 // Scrub verifies about bytesMax bytes from a position on, in the files up to lastFile, and reports any
-// corruption. It returns the position at which to continue, or 0 at the end.
+// corruption. It returns the position at which to continue, or 0 at the end. After ErrAbandoned,
+// that is the next file.
 func (c *Scrubber) Scrub(pace Pace, from journal.Position, lastFile uint32, bytesMax int) (journal.Position, error) {
 	s := c.Sealer
 	var files []Usage
@@ -36,7 +37,7 @@ func (c *Scrubber) Scrub(pace Pace, from journal.Position, lastFile uint32, byte
 
 			runs, err := s.findLiveRuns(pace, files[i].File)
 			if err != nil {
-				return from, err
+				return journal.PositionAt(files[i].File+1, 0), err
 			}
 
 			from = max(from, journal.PositionAt(files[i].File, 0))
@@ -48,9 +49,13 @@ func (c *Scrubber) Scrub(pace Pace, from journal.Position, lastFile uint32, byte
 		reader := s.newFileReader(pace, c.file)
 		for ; len(c.runs) > 0 && bytesMax > 0; c.runs = c.runs[1:] {
 			if _, err := reader.eachLiveValue(c.runs[0], func(value) error { return nil }); err != nil {
-				return from, err
+				return journal.PositionAt(c.file+1, 0), err
 			}
 			bytesMax -= int(c.runs[0].Bytes)
+		}
+
+		if err := s.markDamaged(c.file, reader.damage); err != nil {
+			return from, err
 		}
 
 		from = journal.PositionAt(c.file+1, 0)

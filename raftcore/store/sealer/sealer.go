@@ -1,7 +1,6 @@
 package sealer
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"sync"
@@ -11,9 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
-// ErrAbandoned means that a round could not write or verify a file. The store is intact, and the round
-// can be repeated.
-var ErrAbandoned = errors.New("cannot write a sealed file")
+// ErrAbandoned means that a file could not be written, verified or opened. The store is intact, and the
+// work can be repeated.
+var ErrAbandoned = errors.New("cannot access a sealed file")
 
 // Limits are the sizes with which a Sealer works. Zero selects the default.
 type Limits struct {
@@ -75,6 +74,8 @@ type Store interface {
 	// Apply performs an Edit. It returns the positions of the watched ranges that have changed. The
 	// caller must hold Options.EditLock.
 	Apply(Edit) (changed []int, err error)
+	// Flush makes all edits durable.
+	Flush() error
 	// EntryBlocks returns ranges in ascending order that cover all log entries in a segment.
 	EntryBlocks(pace Pace, segment uint32) ([]runindex.Range, error)
 	// RowSeriesOf returns the series of the index rows that belong to a series of log entries.
@@ -90,6 +91,8 @@ type Options struct {
 	// EditLock is held while the runs or the Sealer's records change.
 	EditLock sync.Locker
 	Limits   Limits
+	// OnDamage receives the corruption that a rewrite of the file will repair.
+	OnDamage func(file uint32, err error)
 }
 
 // Sealer moves values into sealed files. One goroutine at a time may call Seal. Its other methods may
@@ -113,11 +116,9 @@ type Round struct {
 	Pace Pace
 	// LastSegment is the newest segment that is old enough to be sealed.
 	LastSegment uint32
-	// MayConvert allows sealing the entries in the index.
-	MayConvert bool
 	// RoomBytes is the disk space that the round may use.
 	RoomBytes int64
-	// SkipsSeries reports whether the entries of a series will soon be deleted.
+	// SkipsSeries reports whether the entries of a series must stay where they are.
 	SkipsSeries func(series string) bool
 	// SkipsFile reports whether a segment or sealed file must not be copied.
 	SkipsFile func(id uint32) bool
@@ -128,7 +129,9 @@ func (s *Sealer) Seal(r Round) (hasWorked bool, err error) {
 	activeSegment := s.journal.EndPosition().Segment()
 	p := s.loadProgress()
 	if p.nextSegment == 0 {
-		return true, s.saveProgress(progress{nextSegment: 1, firstNewSegment: activeSegment, conversionKey: firstKey})
+		// Start relies on this record being durable before any file.
+		err := s.saveProgress(progress{nextSegment: 1, firstNewSegment: activeSegment, conversionKey: firstKey})
+		return true, cmp.Or(err, s.Store.Flush())
 	}
 
 	// Merging goes first, so that short runs do not pile up while the sealing lags.
@@ -138,9 +141,9 @@ func (s *Sealer) Seal(r Round) (hasWorked bool, err error) {
 
 	segment, _ := s.journal.FirstSegmentFrom(p.nextSegment)
 	switch {
-	case r.MayConvert && p.isConverting() && segment.ID >= p.firstNewSegment:
-		p.conversionKey, err = s.sealInlineEntries(r.Pace, p.conversionKey)
-	case segment.ID <= min(r.LastSegment, activeSegment-1):
+	case p.isConverting() && segment.ID >= p.firstNewSegment:
+		p.conversionKey, err = s.sealInlineEntries(r, p.conversionKey)
+	case segment.ID <= min(max(r.LastSegment, p.firstNewSegment-1), activeSegment-1):
 		p.nextSegment = segment.ID + 1
 		if !r.SkipsFile(segment.ID) {
 			err = s.sealSegment(r, segment.ID)
@@ -188,12 +191,11 @@ func (s *Sealer) Status(lastSegment uint32) Status {
 		if segment.ID >= p.nextSegment && segment.ID <= lastSegment {
 			status.BacklogBytes += segment.SizeBytes
 		}
-		if segment.ID >= p.nextSegment && segment.ID < p.firstNewSegment {
+		if p.nextSegment == 0 || segment.ID >= p.nextSegment && segment.ID < p.firstNewSegment {
 			status.UnconvertedBytes += segment.SizeBytes
 		}
 	}
 
-	hasStarted := p.isConverting() && !bytes.Equal(p.conversionKey, firstKey)
-	status.IsConverting = status.UnconvertedBytes > 0 || hasStarted
+	status.IsConverting = p.nextSegment == 0 || p.isConverting()
 	return status
 }

@@ -26,6 +26,8 @@ func (s *Sealer) ApplyDeletions(pace Pace) (err error) {
 type Usage struct {
 	File                  uint32
 	TotalBytes, LiveBytes int64
+	// IsDamaged means that Rewrite must replace the file, however much of it is live.
+	IsDamaged bool
 }
 
 // Usage lists the completely published files in ascending order. Its counts may only choose candidates
@@ -36,7 +38,7 @@ func (s *Sealer) Usage() (all []Usage) {
 
 	for _, id := range slices.Sorted(maps.Keys(s.files)) {
 		if f := s.files[id]; !f.isBusy {
-			all = append(all, Usage{id, f.totalBytes, f.liveBytes})
+			all = append(all, Usage{id, f.totalBytes, f.liveBytes, f.isDamaged})
 		}
 	}
 	return all
@@ -103,6 +105,10 @@ func (s *Sealer) Rewrite(pace Pace, ids []uint32) (n int, err error) {
 func (s *Sealer) findLiveRuns(pace Pace, id uint32) (live []runindex.Run, err error) {
 	listed, err := s.newFileReader(pace, id).readFooter()
 	if err != nil && !isCorruption(err) {
+		return nil, err
+	}
+
+	if err := s.markDamaged(id, err); err != nil {
 		return nil, err
 	}
 

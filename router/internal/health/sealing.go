@@ -11,6 +11,9 @@ import (
 // sealingBacklogBytesMax is well above the backlog of a node that keeps up.
 const sealingBacklogBytesMax = 4 << 30
 
+// quickConversionBytesMax is converted within seconds, as in every new cluster.
+const quickConversionBytesMax = 64 << 20
+
 const unsealedEffect = "No record is at risk, but unsealed records are slow to read from the disk"
 
 // sealingNotes reports the nodes whose old records stay unsealed.
@@ -27,11 +30,11 @@ func (c *ClusterView) sealingNotes() []*multiraftv1.HealthReason {
 		switch {
 		case s.GetError() != "":
 			notes.Add(fmt.Sprintf("node %d cannot seal old records", id), s.GetError()+". "+unsealedEffect,
-				fmt.Sprintf("check the free space and the disk of node %d. The node tries again by itself", id))
+				fmt.Sprintf("remove that cause on node %d, which then continues by itself", id))
 		case isPaused:
-		case s.GetConverting():
+		case s.GetConverting() && s.GetUnconvertedBytes() > quickConversionBytesMax:
 			notes.Add(fmt.Sprintf("node %d is converting its records to sealed files", id),
-				fmt.Sprintf("%d MiB of journal segments remain, and then the records in the index. %s",
+				fmt.Sprintf("up to %d MiB remain. %s",
 					s.GetUnconvertedBytes()>>20, unsealedEffect),
 				"wait; mrctl cluster sealing shows the progress")
 		case s.GetBacklogBytes() > sealingBacklogBytesMax:

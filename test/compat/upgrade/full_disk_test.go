@@ -5,6 +5,7 @@ package upgrade
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -53,15 +54,19 @@ func TestUpgradeFreesFullDisk(t *testing.T) {
 	b.compactFully()
 }
 
-// mountSmallDisk marks the test as parallel and returns a tmpfs, or skips the test.
-func mountSmallDisk(t *testing.T, size string) string {
+// beginTestAsRoot marks the test as parallel, or skips it.
+func beginTestAsRoot(t *testing.T) {
 	binDirOrSkip(t)
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: it mounts a small tmpfs")
+		t.Skip("needs root: it mounts a small disk")
 	}
 
 	t.Parallel()
+}
 
+// mountSmallDisk returns a tmpfs. See beginTestAsRoot.
+func mountSmallDisk(t *testing.T, size string) string {
+	beginTestAsRoot(t)
 	dir := t.TempDir()
 	testkit.Must(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size))
 	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, 0)) })
@@ -69,15 +74,31 @@ func mountSmallDisk(t *testing.T, size string) string {
 	return dir
 }
 
-// The free space is less than the records, so each source must be freed before many more are copied.
+// mountSparseDisk is like mountSmallDisk for a disk whose unwritten files take no space.
+func mountSparseDisk(t *testing.T, bytes int64) string {
+	beginTestAsRoot(t)
+	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
+	testkit.Must(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, bytes)))
+
+	for _, args := range [][]string{{"mkfs.ext4", "-q", "-m", "0", image}, {"mount", "-o", "loop", image, dir}} {
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", args[0], err, out)
+		}
+	}
+	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, 0)) })
+	return dir
+}
+
+// Sealing may use less space than the records take, so it has to free its sources on the way.
 func TestUpgradeSealsOnFullDisk(t *testing.T) {
-	const usedPercent, freeBytes = 85, 1 << 30 / 100 * 15
-	dir := mountSmallDisk(t, "1g")
+	const diskBytes, usedPercent = 6 << 30, 85
+	dir := mountSparseDisk(t, diskBytes)
 	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], dir, 1, 16)
-	c.appendRecords(sealedEntries, 24<<10)
+	c.appendRecords(sealedEntries, 40<<10)
 
 	var disk syscall.Statfs_t
 	c.must(syscall.Statfs(dir, &disk))
+	freeBytes := int64(disk.Blocks) * disk.Bsize / 100 * (100 - usedPercent)
 	filler, err := os.Create(filepath.Join(dir, "filler"))
 	c.must(err)
 	c.must(errors.Join(syscall.Fallocate(int(filler.Fd()), 0, 0, int64(disk.Bavail)*disk.Bsize-freeBytes),
@@ -91,7 +112,7 @@ func TestUpgradeSealsOnFullDisk(t *testing.T) {
 
 	_, err = c.Stop(1)
 	c.must(err)
-	if keys := c.countIndexKeys(c.DataDir(1)); keys.InlineEntries > 0 || keys.Total > keys.Entries/4 {
+	if keys := c.countIndexKeys(c.DataDir(1)); c.hasRecordsInIndex(keys) || keys.Total > keys.Entries/4 {
 		t.Errorf("with %d%% of the disk in use, the index has %+v, want few keys and no entries", usedPercent, keys)
 	}
 }

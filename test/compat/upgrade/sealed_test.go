@@ -8,12 +8,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
@@ -28,8 +30,9 @@ const (
 // sealedCluster has a topic whose partitions hold one record per Raft entry.
 type sealedCluster struct {
 	*upgradeCluster
-	nodes []int
-	lines []string // by partition
+	nodes  []int
+	lines  []string // by partition
+	groups []raftcore.GroupID
 }
 
 func newSealedCluster(t *testing.T, from release, dir string, nodes, partitions int) *sealedCluster {
@@ -40,7 +43,19 @@ func newSealedCluster(t *testing.T, from release, dir string, nodes, partitions 
 	}
 
 	c.runMrctl("", "topic", "create", "old", "--partitions", fmt.Sprint(partitions), "--replicas", fmt.Sprint(nodes))
+
+	var topic struct {
+		Partitions []struct{ Group raftcore.GroupID }
+	}
+	c.must(json.Unmarshal([]byte(c.runMrctl("", "topic", "describe", "old", "-o", "json")), &topic))
+	for _, p := range topic.Partitions {
+		c.groups = append(c.groups, p.Group)
+	}
 	return c
+}
+
+func (c *sealedCluster) hasRecordsInIndex(keys store.IndexKeyCounts) bool {
+	return slices.ContainsFunc(c.groups, func(g raftcore.GroupID) bool { return g == 0 || keys.InlineEntries[g] > 0 })
 }
 
 // appendRecords alternates between records that earlier releases keep in the index and in the journal.
@@ -162,7 +177,7 @@ func TestUpgradeSealsRecordsOfEveryRelease(t *testing.T) {
 			for _, id := range c.nodes {
 				_, err := c.Stop(id)
 				c.must(err)
-				if keys := c.countIndexKeys(c.DataDir(id)); keys.InlineEntries > 0 || keys.Total > sealedEntries {
+				if keys := c.countIndexKeys(c.DataDir(id)); c.hasRecordsInIndex(keys) || keys.Total > sealedEntries {
 					t.Errorf("the index of node %d has %+v, want few keys and no entries", id, keys)
 				}
 			}

@@ -184,7 +184,9 @@ func (sc *scenario) checkSealedFiles() {
 		case strings.HasPrefix(p.key, internalPrefix+"D"):
 			sc.failf("a pending deletion remains at rest")
 		case len(p.key) == len(entryKey(0, 0)) && p.key[0] == 2 && p.key[17] == 'L' && p.value[:1] != pointerTag:
-			sc.failf("entry %x remains in the index", p.key)
+			if g, _, _ := store.RaftGroupOfKey([]byte(p.key)); !sc.skips(g) {
+				sc.failf("entry %x remains in the index", p.key)
+			}
 		}
 	}
 

@@ -5,13 +5,14 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // scrubCalls is enough to end the current pass and make a whole one.
 const scrubCalls = 5
 
-// corruptSealedFile flips a bit, lets maintenance run, and then repairs what the scrub reports.
+// corruptSealedFile flips bits, lets maintenance run, and then repairs what the scrub reports.
 func (sc *scenario) corruptSealedFile() {
 	sc.releaseView()
 	sizes, err := sc.sealedFiles.List()
@@ -24,7 +25,12 @@ func (sc *scenario) corruptSealedFile() {
 	if sizes[name] == 0 {
 		return
 	}
-	sc.check(sc.sealedFiles.FlipBit(name, sc.rnd.Int64N(sizes[name]), uint8(sc.rnd.IntN(8))))
+
+	// One bit must never cost a log, but many can hit both copies of a directory.
+	first, count := sc.rnd.Int64N(sizes[name]), int64(1+sc.rnd.IntN(2)*400)
+	for at := first; at < min(first+count, sizes[name]); at++ {
+		sc.check(sc.sealedFiles.FlipBit(name, at, uint8(sc.rnd.IntN(8))))
+	}
 
 	var reports []*store.CorruptionError
 	sc.kv.OnCorruption(func(e *store.CorruptionError) { reports = append(reports, e) })
@@ -37,9 +43,22 @@ func (sc *scenario) corruptSealedFile() {
 	for range scrubCalls {
 		sc.check(sc.kv.Scrub(1 << 30))
 	}
+
+	isReplaced := map[raftcore.GroupID]bool{}
 	for _, report := range reports {
-		sc.repair(report)
+		_, isEntry := report.CorruptEntryRef()
+		if !isEntry && count == 1 {
+			sc.failf("one flipped bit makes a run unreadable: %v", report)
+		}
+
+		if !isReplaced[report.Group] {
+			sc.repair(report)
+			isReplaced[report.Group] = !isEntry
+		}
 	}
+
+	// This rewrites a file with one corrupt copy, which the next flipped bit could otherwise make two.
+	sc.check(errors.Join(sc.collectGarbage(), sc.collectGarbage(), sc.kv.Flush()))
 
 	sc.kv.OnCorruption(func(e *store.CorruptionError) { sc.check(e) })
 	sc.compare("after a repair", sc.viewOf(sc.kv), sc.viewOf(sc.model))

@@ -60,6 +60,10 @@ func (d observedDir) OpenForReading(name string) (journal.File, error) {
 // Remove is durable immediately for half of the files.
 func (d observedDir) Remove(name string) error {
 	defer d.sc.afterDiskAccess(1)
+	if d.isSealed && d.sc.isInterruptible && d.sc.rnd.IntN(20) == 0 {
+		return fs.ErrPermission
+	}
+
 	d.sc.counts.RemovedSegments++
 	if d.isSealed {
 		d.sc.counts.SealedFiles++

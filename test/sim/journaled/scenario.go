@@ -31,6 +31,7 @@ type scenario struct {
 	violation error
 
 	sealLimits sealer.Limits
+	skippedLog raftcore.GroupID // often none of the logs
 
 	files, sealedFiles *journal.MemFS
 	index              *store.MemKV
@@ -51,6 +52,7 @@ func Run(seed uint64) (Counts, error) {
 	sc := &scenario{
 		rnd:          rnd,
 		workload:     workload{rnd: rnd, gapOdds: 1 << rnd.IntN(6), deletionOdds: 1 << rnd.IntN(3)},
+		skippedLog:   raftcore.GroupID(rnd.IntN(4 * logCount)),
 		sealLimits:   randomSealLimits(rnd),
 		sealedFiles:  journal.NewMemFS(),
 		files:        journal.NewMemFS(),

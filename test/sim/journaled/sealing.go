@@ -31,11 +31,9 @@ func (sc *scenario) seal() error {
 	defer func() { sc.isSealing = false }()
 
 	faultsBefore := sc.counts.WriteFaults
-	shortLived := raftcore.GroupID(sc.rnd.IntN(8 * logCount))
 	_, err := sc.kv.Seal(store.SealOptions{
-		LastSegment:  sc.kv.JournalEndPosition().Segment() - uint32(sc.rnd.IntN(2)),
-		MayConvert:   sc.rnd.IntN(2) == 0,
-		IsShortLived: func(g raftcore.GroupID) bool { return g == shortLived },
+		LastSegment: sc.kv.JournalEndPosition().Segment() - uint32(sc.rnd.IntN(2)),
+		Skips:       sc.skips,
 		BeforeStep: func() error {
 			if sc.isInterruptible && sc.rnd.IntN(200) == 0 {
 				return store.ErrSealingStopped
@@ -51,9 +49,11 @@ func (sc *scenario) seal() error {
 	return err
 }
 
+func (sc *scenario) skips(g raftcore.GroupID) bool { return g == sc.skippedLog }
+
 func (sc *scenario) sealEverything() {
 	for range roundsAtRest {
-		hasWorked, err := sc.kv.Seal(store.SealOptions{LastSegment: math.MaxUint32, MayConvert: true})
+		hasWorked, err := sc.kv.Seal(store.SealOptions{LastSegment: math.MaxUint32, Skips: sc.skips})
 		if !sc.check(err) || !hasWorked {
 			return
 		}

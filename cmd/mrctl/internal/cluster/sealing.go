@@ -128,7 +128,7 @@ func newNodeSealing(id uint64, s *multiraftv1.SealingStatus, err error) nodeSeal
 	case s.GetPaused():
 		n.State = "paused"
 	case s.GetConverting():
-		n.State, n.Detail = "converting", formatBytes(n.UnconvertedBytes)+" of journal segments remain"
+		n.State, n.Detail = "converting", "up to "+formatBytes(n.UnconvertedBytes)+" remain"
 	case n.BacklogBytes > 0:
 		n.State = "sealing"
 	}
