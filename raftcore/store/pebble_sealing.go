@@ -34,7 +34,7 @@ type SealingOptions struct {
 // SealingStatus describes the sealing of a store.
 type SealingStatus struct {
 	sealer.Status
-	// Err tells why sealing cannot continue, or is nil.
+	// Err is the error that keeps sealing from continuing, or nil.
 	Err error
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealed"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
 
@@ -117,6 +118,50 @@ func TestUnpinnedViewRetainsOnlySealedRows(t *testing.T) {
 	if left := f.files.Bytes(); left > 0 {
 		t.Errorf("%d bytes of sealed files are left, want none", left)
 	}
+}
+
+// File names are equal on all nodes, so an operator may copy a file from another node.
+func TestScrubFindsReplacedSealedFile(t *testing.T) {
+	f := newSealedFixture(t, nil)
+	must(t, f.seal())
+
+	reports := 0
+	f.kv.OnCorruption(func(*CorruptionError) { reports++ })
+
+	id := f.kv.sealing.Usage()[0].File
+	file, err := f.files.Open(journal.SegmentFileName(id))
+	must(t, err)
+	must(t, file.WriteParts([][]byte{sealedFileOfSize(t, f.kv.journal.SizeOf(id))}, 0))
+
+	for range 10 {
+		must(t, f.kv.Scrub(64<<20))
+	}
+	if reports == 0 {
+		t.Error("the scrub reported no corruption in a file that holds none of its runs")
+	}
+}
+
+// sealedFileOfSize returns a valid file with one run of an unknown series.
+func sealedFileOfSize(t *testing.T, size int64) (data []byte) {
+	for valueBytes := size; valueBytes > 0; valueBytes-- {
+		var run sealed.RunBuilder
+		run.Reset("other", false)
+		value := make([]byte, valueBytes)
+		run.Add(1, value, sealed.Checksum(value))
+
+		var w sealed.Writer
+		w.AddRun(&run)
+		if w.Finish(); w.Bytes() == size {
+			must(t, w.Drain(int(size), true, func(part []byte) error {
+				data = bytes.Clone(part)
+				return nil
+			}))
+			return data
+		}
+	}
+
+	t.Fatalf("no sealed file has %d bytes", size)
+	return nil
 }
 
 // levelDisk has its next level at the end of the disk, as a node does that already rejects appends.

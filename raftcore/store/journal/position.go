@@ -9,8 +9,8 @@ import (
 // ErrDamaged means that synced data is missing or corrupt. The wrapping error names the file.
 var ErrDamaged = errors.New("the data on disk differs from what was written")
 
-// ErrForeignDirectory means that the directory contains a file that is not a segment.
-var ErrForeignDirectory = errors.New("the journal directory must contain only Raft log segment files")
+// ErrForeignDirectory means that a directory contains a file that is no segment or sealed file.
+var ErrForeignDirectory = errors.New("a directory of the Raft log contains an unexpected file")
 
 // Position is a location in the journal: a segment number and an offset in that segment. Later
 // positions are greater, and the zero Position precedes all others.

@@ -37,10 +37,15 @@ func (s *segmentRegistry) discoverSealedFiles() error {
 
 	files, err := s.sealedFS.List()
 	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if name == "lost+found" {
+			continue
+		}
+
 		number, err := strconv.ParseUint(strings.TrimSuffix(name, sealedExtension), 10, 31)
 		id := sealedBit | uint32(number)
 		if err != nil || SegmentFileName(id) != name {
-			return fmt.Errorf("%w: file %q is not a sealed file", ErrForeignDirectory, name)
+			return fmt.Errorf("%w: %q in the directory of sealed files is not one; move it elsewhere",
+				ErrForeignDirectory, name)
 		}
 		s.growSealedFile(id, files[name])
 	}

@@ -118,8 +118,8 @@ func (s *Sealer) Start(j *journal.Journal) error {
 		}
 	}
 	if needed > 0 && len(found) == 0 {
-		return fmt.Errorf("%w: the directory of sealed files is missing or empty, but must have %d files",
-			journal.ErrDamaged, needed)
+		return fmt.Errorf("%w: the directory of sealed files is missing or empty, but must have %d files; "+
+			"if it was moved or is not mounted, put it back instead of replacing the node", journal.ErrDamaged, needed)
 	}
 
 	if len(found) > 0 && s.progress.nextSegment == 0 {

@@ -2,10 +2,13 @@ package sealer
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
+	"github.com/multiraftd/multiraftd/raftcore/store/sealed"
 )
 
 // ApplyDeletions removes the deleted keys from the runs, and counts the freed bytes.
@@ -100,10 +103,27 @@ func (s *Sealer) Rewrite(pace Pace, ids []uint32) (n int, err error) {
 	return n, s.copyFiles(pace, ids[:n], 1)
 }
 
+// checkIdentity rejects the valid footer of another file, for example one copied from another node.
+func (s *Sealer) checkIdentity(id uint32, listed []sealed.RunInfo) error {
+	var bytes int64
+	for _, run := range listed {
+		bytes += run.Bytes()
+	}
+
+	if f, ok := s.file(id); ok && (f.runCount != len(listed) || f.totalBytes != bytes) {
+		return fmt.Errorf("%w: sealed file %s has %d runs with %d bytes, but was written with %d and %d",
+			journal.ErrDamaged, journal.SegmentFileName(id), len(listed), bytes, f.runCount, f.totalBytes)
+	}
+	return nil
+}
+
 // findLiveRuns returns the runs that the index has in a file, in file order. If the file's footer is
 // unreadable, it has to search all runs.
 func (s *Sealer) findLiveRuns(pace Pace, id uint32) (live []runindex.Run, err error) {
 	listed, err := s.newFileReader(pace, id).readFooter()
+	if err == nil {
+		err = s.checkIdentity(id, listed)
+	}
 	if err != nil && !isCorruption(err) {
 		return nil, err
 	}
