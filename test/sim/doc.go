@@ -21,8 +21,7 @@
 //
 //	time       a heap of events; no time passes while an event runs
 //	order      ready mailboxes run one at a time, in random order
-//        network    transport.InprocNetwork loses, duplicates, delays and reorders real frames, and
-//cuts links
+//	network    transport.InprocNetwork loses, duplicates, delays and reorders frames, and cuts links
 //	disks      store.MemKV keeps only a random prefix of the unsynced commits in a crash
 //	reads      a small cache; a background job is a coroutine that waits for each uncached read
 //	space      each disk has a capacity, and its use is the real size of the node's store
