@@ -255,7 +255,8 @@ func (m *journalMigratingKV) SealingStatus() SealingStatus {
 
 	status := SealingStatus{Status: sealer.Status{IsConverting: true, UnconvertedBytes: int64(m.DiskBytes())}}
 	if m.needsReopen.Load() {
-		status.Err = errors.New("the store is from before cluster version 4, and converts only after a restart of the node")
+		status.Err = errors.New(
+			"the store is from before cluster version 4, and converts only after a restart of the node")
 	}
 	return status
 }

@@ -26,7 +26,8 @@ type sealedWindow struct {
 }
 
 func (w *sealedWindow) get(s journal.ValueSpan) ([]byte, bool) {
-	if w.length == 0 || s.Position < w.start || s.Position+journal.Position(s.Length) > w.start+journal.Position(w.length) {
+	end := w.start + journal.Position(w.length)
+	if w.length == 0 || s.Position < w.start || s.Position+journal.Position(s.Length) > end {
 		return nil, false
 	}
 	return w.buffer[s.Position-w.start:][:s.Length], true

@@ -193,7 +193,7 @@ func (s *Sealer) addRecords(c *change) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for id, growth := range c.growth { // each file is independent of the others
+	for id, growth := range c.growth { // the files are independent, so the order does not matter
 		f, isChanged := c.files[id]
 		if !isChanged {
 			f = s.files[id]

@@ -82,7 +82,7 @@ func mountSparseDisk(t *testing.T, bytes int64) string {
 
 	for _, args := range [][]string{{"mkfs.ext4", "-q", "-m", "0", image}, {"mount", "-o", "loop", image, dir}} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", args[0], err, out)
+			t.Fatalf("run %s: %v: %s", args[0], err, out)
 		}
 	}
 	t.Cleanup(func() { testkit.Must(t, syscall.Unmount(dir, 0)) })
