@@ -41,6 +41,7 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		r.addTransactionCases()
 		r.addMirrorCases()
 		r.addQueueCases()
+		r.addSealingCases()
 		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
 
 		seen := map[string][]string{}

@@ -98,9 +98,9 @@ const (
 	recordsHeldBackByLag
 	diskSpaceReclaimed
 	writePendingAtDrainEnd
-	transactionMessageDelayed
 	valuesSealed
 	sealedEntryCorrupted
+	transactionMessageDelayed
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
 	firstMirrorEvent      = firstRebalancingEvent + faultKind(rebalancing.EventKindCount)
@@ -139,8 +139,8 @@ var faultNames = [numFaultKinds]string{
 	"cleanup settings altered", "compact policies set before version 8", "batches appended at their own offsets",
 	"compacted partitions read to the end",
 	"backlogs followed by records within the minimum lag", "clusters that reclaimed space on small disks",
-	"writes pending when a drain ended", "transaction messages delayed",
-	"rounds of sealing", "entries corrupted in sealed files",
+	"writes pending when a drain ended", "rounds of sealing", "entries corrupted in sealed files",
+	"transaction messages delayed",
 	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator",
 	"zombie producers fenced", "producer IDs that ran out of epochs",
 	"requests rejected on an old connection", "aborted records omitted from reads",
