@@ -9,11 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -298,10 +300,15 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
 
-		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 ||
-			!strings.Contains(r.LogTail(id), r.oldRelease.dataDirTooNewError) {
+		// The releases check the names in a data directory before its format version.
+		want := r.oldRelease.dataDirTooNewError
+		if _, err := os.Stat(filepath.Join(r.DataDir(id), store.SealedDirName)); err == nil {
+			want = strconv.Quote(store.SealedDirName)
+		}
+
+		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.LogTail(id), want) {
 			t.Errorf("old build on finalized node %d exited with status %d, %v, want 3 and %q in the log:\n%s",
-				id, code, err, r.oldRelease.dataDirTooNewError, r.LogTail(id))
+				id, code, err, want, r.LogTail(id))
 		}
 
 		r.createAndVerifyTopic()
