@@ -300,9 +300,11 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		r.SetNodeBinary(id, r.oldBinary)
 		r.must(r.Start(id))
 
-		// The releases check the names in a data directory before its format version.
+		// The releases check the names in a data directory before its format version. The first
+		// release stops at the marker file, whose name sorts first.
 		want := r.oldRelease.dataDirTooNewError
-		if _, err := os.Stat(filepath.Join(r.DataDir(id), store.SealedDirName)); err == nil {
+		_, err = os.Stat(filepath.Join(r.DataDir(id), store.SealedDirName))
+		if err == nil && r.oldRelease.clusterVersion > 2 {
 			want = strconv.Quote(store.SealedDirName)
 		}
 
