@@ -30,7 +30,7 @@ type load struct {
 	broker            string
 	topic             *topic
 	connections       int
-	batchesPerRequest int
+	batchesPerRequest int // must divide partitionsMax if the topic exceeds that
 	inFlight          int // requests per connection
 	// bytesPerSecond is 0 to send as fast as the responses come.
 	bytesPerSecond float64
@@ -110,7 +110,7 @@ func (l load) send(
 	partitions := make([]kmsg.ProduceRequestTopicPartition, l.batchesPerRequest)
 	req := &kmsg.ProduceRequest{
 		Version: produceVersion, Acks: -1, TimeoutMillis: harness.RequestTimeoutMillis,
-		Topics: []kmsg.ProduceRequestTopic{{Topic: l.topic.name, Partitions: partitions}},
+		Topics: []kmsg.ProduceRequestTopic{{Partitions: partitions}},
 	}
 
 	roundBytes := l.topic.batchBytes() * int64(l.batchesPerRequest*l.connections)
@@ -134,7 +134,7 @@ func (l load) send(
 
 		for i := range partitions {
 			p := number*share + (n*l.batchesPerRequest+i)%share
-			partitions[i].Partition = int32(p)
+			req.Topics[0].Topic, partitions[i].Partition = l.topic.locate(p)
 			partitions[i].Records = l.topic.appendBatch(partitions[i].Records[:0], p, l.topic.ends[p])
 			l.topic.ends[p]++
 		}

@@ -22,6 +22,8 @@ const (
 	smallValueBytes = 950
 	fillerBytes     = 1 << 20
 	pollTimeout     = time.Minute
+	// partitionsMax is the node's limit for one topic.
+	partitionsMax = 1000
 )
 
 var filler = func() []byte {
@@ -30,11 +32,20 @@ var filler = func() []byte {
 	return b
 }()
 
-// topic has one record per batch, whose value follows from its partition and offset.
+// topic has one record per batch, whose value follows from its partition and offset. With more than
+// partitionsMax partitions, it stands for several topics on the broker.
 type topic struct {
 	name       string
 	valueBytes int
 	ends       []int64 // by partition
+}
+
+// locate returns the broker's topic and partition for partition p.
+func (t *topic) locate(p int) (name string, partition int32) {
+	if p < partitionsMax {
+		return t.name, int32(p)
+	}
+	return fmt.Sprint(t.name, "-", p/partitionsMax), int32(p % partitionsMax)
 }
 
 func createTopic(
@@ -46,6 +57,17 @@ func createTopic(
 	}
 	defer client.Close()
 
+	t := &topic{name, valueBytes, make([]int64, partitions)}
+	for first := 0; first < partitions; first += partitionsMax {
+		name, _ := t.locate(first)
+		if err := requestTopic(ctx, client, name, min(partitions-first, partitionsMax), settings); err != nil {
+			return nil, err
+		}
+	}
+	return t, t.produceFirstRecords(ctx, broker)
+}
+
+func requestTopic(ctx context.Context, client *kgo.Client, name string, partitions int, settings []string) error {
 	spec := kmsg.NewCreateTopicsRequestTopic()
 	spec.Topic, spec.NumPartitions, spec.ReplicationFactor = name, int32(partitions), 1
 	for _, s := range settings {
@@ -55,19 +77,13 @@ func createTopic(
 
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis, req.Topics = harness.RequestTimeoutMillis, []kmsg.CreateTopicsRequestTopic{spec}
-	err = harness.Retry(ctx, func() error {
+	return harness.Retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, client)
 		if err != nil || resp.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code {
 			return err
 		}
 		return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	})
-	if err != nil {
-		return nil, err
-	}
-
-	t := &topic{name, valueBytes, make([]int64, partitions)}
-	return t, t.produceFirstRecords(ctx, broker)
 }
 
 // produceFirstRecords retries until every partition has a leader, which the load itself does not.
@@ -81,7 +97,8 @@ func (t *topic) produceFirstRecords(ctx context.Context, broker string) error {
 
 	var records []*kgo.Record
 	for p := range t.ends {
-		records = append(records, &kgo.Record{Topic: t.name, Partition: int32(p), Value: t.appendValue(nil, p, 0)})
+		name, partition := t.locate(p)
+		records = append(records, &kgo.Record{Topic: name, Partition: partition, Value: t.appendValue(nil, p, 0)})
 		t.ends[p] = 1
 	}
 	return client.ProduceSync(ctx, records...).FirstErr()
@@ -93,17 +110,19 @@ func (t *topic) appendValue(dst []byte, partition int, offset int64) []byte {
 }
 
 // replay reads and verifies all records of the partitions in [first, end), and returns the size of
-// their batches.
+// their batches. They must be in one topic of the broker.
 func (t *topic) replay(ctx context.Context, broker string, first, end int) (batchBytes int64, err error) {
 	starts := map[int32]kgo.Offset{}
 	left := int64(0)
+	name, firstPartition := t.locate(first)
+	base := first - int(firstPartition)
 	for p := first; p < end; p++ {
-		starts[int32(p)] = kgo.NewOffset().At(0)
+		starts[int32(p-base)] = kgo.NewOffset().At(0)
 		left += t.ends[p]
 	}
 
 	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.FetchMaxBytes(16<<20),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.name: starts}))
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{name: starts}))
 	if err != nil {
 		return 0, err
 	}
@@ -121,11 +140,12 @@ func (t *topic) replay(ctx context.Context, broker string, first, end int) (batc
 		}
 
 		for r := range fetches.RecordsAll() {
-			want = t.appendValue(want[:0], int(r.Partition), next[r.Partition])
-			if r.Offset != next[r.Partition] || !bytes.Equal(r.Value, want) {
-				return 0, fmt.Errorf("%s/%d has a wrong record at offset %d", t.name, r.Partition, next[r.Partition])
+			p := base + int(r.Partition)
+			want = t.appendValue(want[:0], p, next[p])
+			if r.Offset != next[p] || !bytes.Equal(r.Value, want) {
+				return 0, fmt.Errorf("%s/%d has a wrong record at offset %d", name, r.Partition, next[p])
 			}
-			next[r.Partition]++
+			next[p]++
 			left--
 		}
 	}
