@@ -112,6 +112,8 @@ func (n *Node) serveKafka(ctx context.Context) {
 			n.failOnKafkaError(ctx, err)
 			return
 		}
+
+		lis = n.limitDescriptors(lis, currentDescriptorLimits().kafka)
 		n.backgroundLoops.Go(func() { n.failOnKafkaError(ctx, n.kafkaServer.Serve(lis, i)) })
 	}
 

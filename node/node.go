@@ -178,13 +178,15 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 // bindListeners opens the client, peer and HTTP listeners. It runs before the store is opened, so
 // that a start that fails on a port conflict leaves the data directory unchanged.
 func (n *Node) bindListeners(ctx context.Context) error {
+	limits := currentDescriptorLimits()
 	for _, l := range []struct {
-		flag, addr string
-		to         *net.Listener
+		flag, addr      string
+		to              *net.Listener
+		descriptorLimit uint64
 	}{
-		{"--client-addr", n.cfg.ClientAddr, &n.clientListener},
-		{"--peer-addr", n.cfg.PeerAddr, &n.peerListener},
-		{"--http-addr", n.cfg.HTTPAddr, &n.httpListener},
+		{"--client-addr", n.cfg.ClientAddr, &n.clientListener, limits.client},
+		{"--peer-addr", n.cfg.PeerAddr, &n.peerListener, limits.peer},
+		{"--http-addr", n.cfg.HTTPAddr, &n.httpListener, limits.http},
 	} {
 		if l.addr == "" {
 			continue
@@ -193,7 +195,7 @@ func (n *Node) bindListeners(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.flag, err)
 		}
-		*l.to = lis
+		*l.to = n.limitDescriptors(lis, l.descriptorLimit)
 	}
 
 	n.cfg.AdvertiseClient = cmp.Or(n.cfg.AdvertiseClient, boundAddr(n.cfg.ClientAddr, n.clientListener))
@@ -367,10 +369,11 @@ func (o *clusterSetup) bootstrapOrJoin(ctx context.Context) error {
 		return err
 	}
 
-	o.clientListener, err = o.cfg.listenWithRetry(ctx, addr)
+	lis, err := o.cfg.listenWithRetry(ctx, addr)
 	if err != nil {
 		return fmt.Errorf("--client-addr: %w", err)
 	}
+	o.clientListener = o.limitDescriptors(lis, currentDescriptorLimits().client)
 	return nil
 }
 
