@@ -7,6 +7,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // replicaCorruption holds what the controller has learned about a corrupt replica from its node's
@@ -65,7 +66,7 @@ func (c *controller) corruptionOf(k replicaKey) (replicaCorruption, bool) {
 type corruptReplicaPlanner struct{ *sharedPlannerState }
 
 // replaceCorruptReplica replaces at most one replica among members, and reports whether it did. The
-// old replica stops voting immediately, so a majority of healthy, caught-up voters must remain.
+// old replica stops voting immediately, so a majority of dependable, caught-up voters must remain.
 func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members []metadata.Member) bool {
 	report := h.controller.leaderReport(g.ID)
 	if !h.clusterMetadata.Version().Has(raftcore.FeatureReplaceCorruptReplica) || report == nil {
@@ -94,9 +95,9 @@ func (h *corruptReplicaPlanner) replaceCorruptReplica(g metadata.Group, members 
 
 		// Keep the replica while the Raft group may still need its vote:
 		//
-		//   - The healthy voters alone are not a majority.
+		//   - The other dependable voters are not a majority.
 		//   - The membership has just changed, and a majority may not know that yet.
-		if !hasMajority(report.GetConfState(), h.healthyVoters(g, members, report)) ||
+		if !hasMajority(report.GetConfState(), h.dependableVotersWithout(m.ID, g, members, report)) ||
 			g.Moving && hasTargetMembership(report, g.Open) {
 			continue
 		}
@@ -160,21 +161,44 @@ func (h *corruptReplicaPlanner) canHostReplacement(n raftcore.NodeID, g raftcore
 // replaced. A voter counts only if its node has sent a recent status report.
 func (h *corruptReplicaPlanner) healthyVoters(
 	g metadata.Group, members []metadata.Member, report *groupLeaderReport,
-) (healthy []uint64) {
+) []uint64 {
+	return slices.DeleteFunc(h.caughtUpVoters(g, members, report), func(id uint64) bool {
+		_, corrupt := h.controller.corruptReplicas[replicaKey{g.ID, raftcore.ReplicaID(id)}]
+		return corrupt
+	})
+}
+
+// dependableVotersWithout returns the healthy voters, and those that have only lost a sealed file. Such
+// a file holds old entries, which a follower needs neither to run nor to restart. Its entries cannot be
+// repaired in place, so two replicas would otherwise wait for each other's replacement forever.
+func (h *corruptReplicaPlanner) dependableVotersWithout(
+	replaced raftcore.ReplicaID, g metadata.Group, members []metadata.Member, report *groupLeaderReport,
+) []uint64 {
+	// The leader is the source of the copy, so it must have every entry.
+	_, isLeaderCorrupt := h.controller.corruptionOf(replicaKey{g.ID, raftcore.ReplicaID(report.GetLeaderId())})
+	return slices.DeleteFunc(h.caughtUpVoters(g, members, report), func(id uint64) bool {
+		damage, corrupt := h.controller.corruptReplicas[replicaKey{g.ID, raftcore.ReplicaID(id)}]
+		return corrupt && (id == uint64(replaced) || isLeaderCorrupt || damage.repairInProgress ||
+			!journal.IsSealedFileName(damage.corruptFile))
+	})
+}
+
+func (h *corruptReplicaPlanner) caughtUpVoters(
+	g metadata.Group, members []metadata.Member, report *groupLeaderReport,
+) (voters []uint64) {
 	for _, id := range slices.Concat(report.GetConfState().GetVoters(), report.GetConfState().GetVotersOutgoing()) {
 		k := replicaKey{g.ID, raftcore.ReplicaID(id)}
 		node, _ := g.Node(k.replica)
-		_, corrupt := h.controller.corruptReplicas[k]
 		_, failed := h.controller.failedReplicas[k]
 		replaced := slices.ContainsFunc(members, func(m metadata.Member) bool {
 			return m.Node == node && m.ID != k.replica
 		})
 		lags := slices.Contains(report.GetLagging(), id) || report.snapshotRefusal(k.replica) != nil
-		if !corrupt && !failed && !replaced && !lags && h.controller.recentNodeReport(node) != nil {
-			healthy = append(healthy, id)
+		if !failed && !replaced && !lags && h.controller.recentNodeReport(node) != nil {
+			voters = append(voters, id)
 		}
 	}
-	return healthy
+	return voters
 }
 
 // hasMajority reports whether ids are a majority of the voters, in both halves of a joint

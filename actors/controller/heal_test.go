@@ -161,6 +161,39 @@ func TestReplaceCorruptNeedsHealthyMajority(t *testing.T) {
 	}
 }
 
+func (r *testCluster) reportLostSealedFile(n raftcore.NodeID) {
+	r.nodeReportMutators[n] = func(rep *raftv1.NodeReport) {
+		rep.Corrupt = []*raftv1.CorruptReplica{{GroupId: 2, ReplicaId: uint64(n), Damage: "00000007.sealed"}}
+	}
+}
+
+func TestTwoReplicasWithoutSealedFileAreReplacedInTurn(t *testing.T) {
+	for name, c := range map[string]struct {
+		arrange func(*testCluster)
+		voters  []raftcore.ReplicaID // of the target; nil for no move
+	}{
+		"the leader is intact":    {func(*testCluster) {}, []raftcore.ReplicaID{1, 3, 4}},
+		"the leader needs repair": {func(r *testCluster) { r.reportCorruptReplica(1, true) }, nil},
+		"both lag":                {func(r *testCluster) { r.groups[2].laggingReplicas = []uint64{2, 3} }, nil},
+	} {
+		r := newClusterWithCorruptReplica(t, raftcore.Version4)
+		r.blockReplicaMoves = true
+		r.groups[2].laggingReplicas = nil
+		r.reportLostSealedFile(2)
+		r.reportLostSealedFile(3)
+		c.arrange(r)
+		r.tick(200)
+
+		var voters []raftcore.ReplicaID
+		for _, m := range r.mustGetGroup(2).Open.Voters {
+			voters = append(voters, m.ID)
+		}
+		if slices.Sort(voters); !slices.Equal(voters, c.voters) {
+			t.Errorf("%s: target voters = %v, want %v", name, voters, c.voters)
+		}
+	}
+}
+
 // A corrupt leader must transfer its leadership to the only healthy voter. The third replica was
 // corrupt too, and its replacement is still catching up.
 func TestCorruptLeaderTransfersLeadership(t *testing.T) {

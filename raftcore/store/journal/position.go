@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"strings"
 )
 
 // ErrDamaged means that synced data is missing or corrupt. The wrapping error names the file.
@@ -56,6 +57,9 @@ func SegmentFileName(segment uint32) string {
 	}
 	return fmt.Sprintf("%08d.seg", segment)
 }
+
+// IsSealedFileName reports whether SegmentFileName has returned name for a sealed file.
+func IsSealedFileName(name string) bool { return strings.HasSuffix(name, sealedExtension) }
 
 // MatchesLengthAndChecksum reports whether value has the length and checksum recorded in s.
 func (s ValueSpan) MatchesLengthAndChecksum(value []byte) bool {

@@ -209,3 +209,41 @@ func TestOnlyReplicaSurvivesAbsenceOfSealedFile(t *testing.T) {
 		c.verifyRecords("old")
 	}
 }
+
+func TestTwoOfThreeNodesLoseSealedFiles(t *testing.T) {
+	t.Parallel()
+	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], t.TempDir(), 3, 3)
+	c.appendRecords(sealedEntries, 2000)
+	c.restartToSeal()
+	c.must(c.WaitHealthy(c.ctx))
+	c.runMrctl("", "cluster", "finalize")
+	c.awaitSealing("current")
+
+	for _, id := range c.nodes {
+		_, err := c.Stop(id)
+		c.must(err)
+	}
+
+	// A node does not start without any of its files, so each keeps its last one.
+	for _, id := range c.nodes[:2] {
+		files, err := filepath.Glob(filepath.Join(c.sealedDir(id), "*"))
+		c.must(err)
+		for _, file := range files[:len(files)-1] {
+			c.must(os.Remove(file))
+		}
+	}
+
+	c.must(c.StartAll())
+	testkit.Eventually(t, "both nodes have replaced their replicas", func() error {
+		metrics, err := c.Metrics(c.ctx, c.nodes...)
+		if replaced := metrics["multiraft_router_replicas_damaged_total"]; err == nil && replaced != 6 {
+			return fmt.Errorf("%v replicas are replaced", replaced)
+		}
+		return err
+	}, sealingWait)
+	c.must(c.WaitHealthy(c.ctx))
+
+	_, err := c.Stop(3)
+	c.must(err)
+	c.verifyRecords("old")
+}
