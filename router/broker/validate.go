@@ -170,13 +170,6 @@ func (s *batchValidator) ClusterSupportsCompression() bool {
 	return s.backend.Version().Has(raftcore.FeatureCompression)
 }
 
-// topicAppendSettings returns the settings of a topic that affect an append.
-func (s *batchValidator) topicAppendSettings(topic uint64) settings.AppendRules {
-	// An unknown topic is nil and gets the default settings.
-	t, _ := s.backend.Table().Meta.Topic(topic)
-	return settings.AppendRulesOf(t.GetConfig())
-}
-
 // sizeLimits returns the node's size limits, lowered to the topic's max.message.bytes if that is
 // smaller.
 func (s *batchValidator) sizeLimits(rules *settings.AppendRules) recordbatch.Limits {
