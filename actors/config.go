@@ -141,7 +141,9 @@ type ReplicaConfig struct {
 
 	ElectionTicks int // election timeout; default 10
 	EntryBytesMax int // maximum payload bytes merged into one entry; default 8 MiB
-	CacheBytes    int // size of the cache of recent entries; default 16 MiB
+	// PayloadBytesMax limits a payload that is alone in its entry. The default is EntryBytesMax.
+	PayloadBytesMax int
+	CacheBytes      int // size of the cache of recent entries; default 16 MiB
 	// Recent limits the combined size of all replicas' caches of recent entries. If it is nil,
 	// there is no combined limit.
 	Recent     *store.Recent
@@ -182,6 +184,7 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	if c.EntryBytesMax == 0 {
 		c.EntryBytesMax = entryBytesMaxDefault
 	}
+	c.PayloadBytesMax = max(c.PayloadBytesMax, c.EntryBytesMax)
 	if c.CacheBytes == 0 {
 		c.CacheBytes = cacheBytesDefault
 	}

@@ -27,18 +27,35 @@ func (m *sharedState) loadEntries(
 	stored := m.log.EntryRange(lo, hi)
 	bytes := m.cfg.CatchUp.loadBytes(window)
 
-	read := func(v store.View) (err error) {
-		load.entries, err = stored.Load(v, uint64(bytes))
-		load.resize(load.entries.Bytes())
-		return err
-	}
-	done := func(err error) {
-		load.isDone = true
-		load.err = err
+	// Many loads run at once, so one that meets a large entry must first wait for that much room.
+	var start func(reservedBytes int)
+	start = func(reservedBytes int) {
+		largeBytes := 0
+		read := func(v store.View) (err error) {
+			if largeBytes = stored.LargeEntryBytes(v, uint64(bytes)); largeBytes > reservedBytes {
+				return nil
+			}
+
+			load.entries, err = stored.Load(v, uint64(bytes))
+			load.resize(load.entries.Bytes())
+			return err
+		}
+		done := func(err error) {
+			if err == nil && largeBytes > reservedBytes && !load.isReleased {
+				load.release()
+				start(largeBytes)
+				return
+			}
+
+			load.isDone = true
+			load.err = err
+		}
+
+		m.cfg.CatchUp.reserve(&load.catchUpReservation, window, reservedBytes, func() {
+			m.readInBackground(p, read, done)
+		})
 	}
 
-	m.cfg.CatchUp.reserve(&load.catchUpReservation, window, max(bytes, previousBytes), func() {
-		m.readInBackground(p, read, done)
-	})
+	start(max(bytes, previousBytes))
 	return load
 }

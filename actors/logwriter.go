@@ -3,10 +3,12 @@ package actors
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/proto/trace"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -51,7 +53,8 @@ type LogWriterConfig struct {
 // writes' responses to peers and to local replicas. The next batch accumulates during the fsync.
 //
 // If the writes do not fit into one batch, terms and votes go first. The queue can hold a second's
-// worth of records, and a candidate does not wait that long for a vote.
+// worth of records, and a candidate does not wait that long for a vote. After a large entry, the
+// writes of other replicas go before the next one, so that they wait for at most one.
 //
 // Invariant: each Raft group's writes are committed in arrival order, which is Ready order.
 //
@@ -66,6 +69,7 @@ type LogWriter struct {
 	unsyncedChunkBytes      int
 	lastOtherBytes          int // size of the previous commit without its snapshot chunks
 	batch                   store.Batch
+	hasWrittenLargeEntry    bool // in the previous commit
 	failed                  bool
 }
 
@@ -111,11 +115,8 @@ func (l *LogWriter) commitNextBatch(ctx actor.Context) {
 		return
 	}
 
-	if l.queuedBytes > l.cfg.CommitBytesMax {
-		moveVotesFirst(l.queue)
-	}
-
-	n := l.fillBatch(l.queue)
+	n := l.fillBatch(l.orderQueue())
+	l.hasWrittenLargeEntry = slices.ContainsFunc(l.queue[:n], (*WriteRequest).isLarge)
 	if err := l.commitAndRecordMetrics(l.queue[:n]); err != nil {
 		l.failed = true
 		l.cfg.Counters.WriteFailures.Add(1)
@@ -133,14 +134,33 @@ func (l *LogWriter) commitNextBatch(ctx actor.Context) {
 	}
 }
 
-// moveVotesFirst moves the writes that hold only Raft hard state, such as votes, ahead of other
-// Raft groups' writes. Each Raft group's own writes keep their order.
-func moveVotesFirst(ws []*WriteRequest) {
+// orderQueue lets some writes overtake others, and returns the candidates for the next commit.
+func (l *LogWriter) orderQueue() []*WriteRequest {
+	if l.queuedBytes > l.cfg.CommitBytesMax {
+		moveFirst(l.queue, func(w *WriteRequest) bool { return w.hardStateOnly })
+	}
+
+	if l.hasWrittenLargeEntry && slices.ContainsFunc(l.queue, (*WriteRequest).isLarge) {
+		n := moveFirst(l.queue, func(w *WriteRequest) bool {
+			_, isFromReplica := w.CompletionMessage.(*WriteCompleted)
+			return isFromReplica && !w.isLarge()
+		})
+		if n > 0 {
+			return l.queue[:n]
+		}
+	}
+	return l.queue
+}
+
+func (w *WriteRequest) isLarge() bool { return w.Batch.Bytes() > raftcore.OrdinaryEntryBytesMax }
+
+// moveFirst moves the selected writes ahead of other Raft groups' writes, and returns their number.
+// Each Raft group's own writes keep their order.
+func moveFirst(ws []*WriteRequest, isSelected func(*WriteRequest) bool) (n int) {
 	records := make(map[*actor.PID]bool)
 	var later []*WriteRequest
-	n := 0
 	for _, w := range ws {
-		if w.hardStateOnly && !records[w.Requester] {
+		if isSelected(w) && !records[w.Requester] {
 			ws[n] = w
 			n++
 			continue
@@ -148,7 +168,9 @@ func moveVotesFirst(ws []*WriteRequest) {
 		records[w.Requester] = true
 		later = append(later, w)
 	}
+
 	copy(ws[n:], later)
+	return n
 }
 
 // fillBatch merges as many writes as fit into one commit, at least one, and returns their number.

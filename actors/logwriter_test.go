@@ -2,11 +2,13 @@ package actors
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -32,6 +34,26 @@ func TestLogWriterSharesFsyncAcrossGroups(t *testing.T) {
 	a := r.counters.SyncedAppends.Load() - appends
 	if c != 1 || s != 1 || a != 3 {
 		t.Fatalf("4 queued writes caused %d commits, %d fsyncs and %d synced appends, want 1, 1 and 3", c, s, a)
+	}
+}
+
+func TestSmallWritesWaitForOneLargeEntryAtMost(t *testing.T) {
+	a, b, c := actor.NewPID("", "a"), actor.NewPID("", "b"), actor.NewPID("", "c")
+	large := newTestWrite("large", true, a, new(WriteCompleted))
+	large.Batch.Set([]byte("entry"), make([]byte, raftcore.OrdinaryEntryBytesMax))
+	other := newTestWrite("other", true, b, new(WriteCompleted))
+	queue := []*WriteRequest{
+		large, newTestWrite("after", true, a, new(WriteCompleted)), newTestWrite("router", true, c, nil), other,
+	}
+
+	l := &LogWriter{queue: slices.Clone(queue)}
+	if got := l.orderQueue(); !slices.Equal(got, queue) {
+		t.Errorf("after a small commit, orderQueue() = %v, want the order of arrival", got)
+	}
+
+	l.hasWrittenLargeEntry = true
+	if got := l.orderQueue(); !slices.Equal(got, queue[3:]) || !slices.Equal(l.queue[1:], queue[:3]) {
+		t.Errorf("after a large commit, orderQueue() = %v, want only the other replica's write", got)
 	}
 }
 

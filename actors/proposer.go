@@ -171,13 +171,17 @@ func (a *proposer) rejectInvalidProposals() {
 }
 
 // payloadBytesMax returns the size limit for the payload of p. A compaction command may exceed
-// EntryBytesMax by the size of its header, because it must be able to carry a record batch of the
+// the usual limit by the size of its header, because it must be able to carry a record batch of the
 // maximum size.
 func (a *proposer) payloadBytesMax(p *Propose) int {
-	if p.isCompactionCommand {
-		return a.cfg.EntryBytesMax + partition.ReplacementOverheadMax
+	limit := a.cfg.EntryBytesMax
+	if a.cfg.Gate.Version().Has(raftcore.FeatureLargeBatches) {
+		limit = a.cfg.PayloadBytesMax
 	}
-	return a.cfg.EntryBytesMax
+	if p.isCompactionCommand {
+		limit += partition.ReplacementOverheadMax
+	}
+	return limit
 }
 
 func (a *proposer) rejectQueuedProposals(err error) {

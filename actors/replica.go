@@ -243,7 +243,7 @@ func (r *Replica) openLogAndRaft() (err error) {
 		IsReplicaInMetadata: r.cfg.Vouch,
 		Counters:            r.cfg.Core,
 		IsSnapshotReceived:  r.snapshotReceiver.isFullyReceived,
-		EntryBytesMax: r.cfg.EntryBytesMax +
+		EntryBytesMax: r.cfg.PayloadBytesMax +
 			max(raftcore.EntryOverheadBytesMax(r.cfg.TurnMessagesMax),
 				raftcore.EntryOverheadBytesMax(1)+partition.ReplacementOverheadMax),
 		Limits: r.cfg.Raft,

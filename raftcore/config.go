@@ -21,6 +21,13 @@ const (
 	electionTicksMin    = 10       // shortest election timeout; one tick is one heartbeat interval
 )
 
+// An entry with more than OrdinaryEntryBytesMax is large. It holds one record batch, exists only with
+// FeatureLargeBatches, and has queues and memory budgets of its own, so that others do not wait for it.
+const (
+	OrdinaryEntryBytesMax = 9 << 20
+	LargeEntryBytesMax    = 65 << 20
+)
+
 // Limits and special values that are used to validate Raft messages from peers (see validate.go).
 const (
 	termIncreaseMax = 1 << 32 // how far a message's term may exceed the local term

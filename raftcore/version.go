@@ -173,6 +173,9 @@ const (
 	// FeatureSubjectACLs allows ACLs on the subjects of the schema registry. An earlier build rejects
 	// that resource type.
 	FeatureSubjectACLs = Feature(Version10)
+	// FeatureLargeBatches lets a topic accept batches of over 8 MiB. An earlier build can neither
+	// receive nor decompress them.
+	FeatureLargeBatches = Feature(Version10)
 	// FeatureMessageNumbering lets the schema registry store Protobuf text whose map entries do not
 	// count in message indexes. An earlier build would count them.
 	FeatureMessageNumbering = Feature(Version10)

@@ -110,6 +110,8 @@ type Config struct {
 	// largest entry and Raft's MaxSizePerMsg, with some space for message overhead. FrameBytesMax,
 	// the largest gRPC message accepted, is derived from it.
 	EnvelopeBytesMax int
+	// LargeEntries lets single entries exceed EnvelopeBytesMax. The zero value does not.
+	LargeEntries LargeEntryLimits
 	// QueueBytesMax limits the bytes queued for one peer; the default is 64 MiB. Appends above the
 	// limit are dropped and reported as lost. A larger queue survives longer stalls but uses more
 	// memory.
@@ -185,6 +187,7 @@ func (c *Config) outboxLimits() OutboxLimits {
 	return OutboxLimits{
 		EnvelopeBytesMax:        c.EnvelopeBytesMax,
 		QueueBytesMax:           c.QueueBytesMax,
+		LargeEntries:            c.LargeEntries,
 		ExtraBytesForNonAppends: c.QueueBytesMax / queueHeadroomDivisor,
 	}
 }

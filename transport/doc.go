@@ -43,6 +43,9 @@
 // network with fault injection, uses it under its own lock. Both networks therefore drop and
 // coalesce in the same way.
 //
+// A large entry is sent in parts, one per frame, and inboundStream joins them again. Heartbeats and the
+// messages of other Raft groups therefore never wait for more than one part.
+//
 // # Goroutines
 //
 //	Started by           Goroutine                            Runs until

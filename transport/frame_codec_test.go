@@ -68,6 +68,7 @@ func frameWithCommonFields() *raftv1.Frame {
 	setAllFields(f.ProtoReflect())
 	f.Report = nil
 	f.Traces = nil
+	f.EntryPart = nil
 	for i := range f.Envelopes {
 		f.Envelopes[i].Snapshot = nil
 		f.Controls[i].OutOfSyncNodes = nil
@@ -165,6 +166,7 @@ func FuzzFrameCodec(f *testing.F) {
 		mustMarshal(f, frameRequest(&raftv1.Frame{Controls: all.Controls})),
 		mustMarshal(f, frameRequest(&raftv1.Frame{Traces: all.Traces})),
 		mustMarshal(f, frameRequest(&raftv1.Frame{Report: all.Report})),
+		mustMarshal(f, frameRequest(&raftv1.Frame{EntryPart: all.EntryPart})),
 		nest(2, nest(1, []byte{5 << 3, 1}), nest(1, []byte{6 << 3, 2})),    // two headers
 		nest(2, nest(1, nest(1, []byte{0xff}))),                            // invalid UTF-8
 		nest(2, nest(4), nest(3, []byte{5 << 3, 1, 1 << 3, 2, 5 << 3, 3})), // any order, repeated scalar

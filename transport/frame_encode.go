@@ -61,7 +61,7 @@ func hasRareField(f *raftv1.Frame) bool {
 			return true
 		}
 	}
-	return f.GetReport() != nil || len(f.GetTraces()) > 0
+	return f.GetReport() != nil || len(f.GetTraces()) > 0 || f.GetEntryPart() != nil
 }
 
 func countReferencedEntries(f *raftv1.Frame) (entries, bytes int) {

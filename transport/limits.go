@@ -23,6 +23,7 @@ const (
 	// bulk data from delaying heartbeats.
 	frameTargetBytes     = 1 << 20
 	bulkEnvelopeBytesMin = 64 << 10  // larger Raft messages are queued separately from small ones
+	entryPartBytes       = 256 << 10 // of a large entry in one frame
 	nodeReportBytesMax   = 512 << 10 // encoded size of one node status report
 	// Allowance for the header, encoding and trace contexts of one batch of Raft messages.
 	frameOverheadBytes = 32 << 10

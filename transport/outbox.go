@@ -30,6 +30,8 @@ type OutboxLimits struct {
 	// ControlMessagesMax limits the number of distinct control messages (notices between nodes that
 	// are not Raft messages) in the queue.
 	ControlMessagesMax int
+	// LargeEntries has no default.
+	LargeEntries LargeEntryLimits
 }
 
 func (l OutboxLimits) withDefaults() OutboxLimits {
@@ -41,6 +43,7 @@ func (l OutboxLimits) withDefaults() OutboxLimits {
 		BulkEnvelopeBytesMin:         cmp.Or(l.BulkEnvelopeBytesMin, bulkEnvelopeBytesMin),
 		BytesAssumedLostOnDisconnect: cmp.Or(l.BytesAssumedLostOnDisconnect, bytesAssumedLostOnDisconnect),
 		ControlMessagesMax:           cmp.Or(l.ControlMessagesMax, queuedControlMessagesMax),
+		LargeEntries:                 l.LargeEntries,
 	}
 }
 
@@ -85,6 +88,8 @@ func (f QueueOutcome) Dropped() bool { return f >= NotConnected }
 //  4. The small queue: envelopes (Raft messages) smaller than BulkEnvelopeBytesMin, in FIFO order.
 //  5. The bulk queue: larger envelopes. While a Raft group has an envelope in the bulk queue, its
 //     small envelopes go there too.
+//  6. The queue of large entries, which also takes the later envelopes of their Raft groups. A frame
+//     gets at most one part of such an entry.
 //
 // Heartbeats therefore overtake everything, small messages overtake the catch-up traffic of other
 // Raft groups, and the envelopes of each Raft group stay in order. No queue starves: the
@@ -107,7 +112,10 @@ type Outbox struct {
 	// large messages. While a Raft group has messages in that queue, its small messages go there
 	// too, which keeps them in order.
 	bulkEnvelopesPerGroup map[uint64]int
-	// queuedBytes is the total estimated size of all queued messages.
+	largeEntries          largeEntryQueue
+	// isLargeEntryQueueStarved gives the next frame to an ordinary message of that queue.
+	isLargeEntryQueueStarved bool
+	// queuedBytes is the total estimated size of all queued messages, without large entries.
 	queuedBytes     int
 	lastEnvelopeSeq uint64 // sequence number of the last envelope queued
 	lostAppends     lostAppendTracker
@@ -170,9 +178,14 @@ func (o *Outbox) MarkConnected() {
 // (including heartbeats) and of dropped control messages.
 func (o *Outbox) MarkDisconnected() (envelopes, controls int) {
 	o.state = linkDown
-	envelopes = o.heartbeats.len() + o.smallEnvelopes.len() + o.bulkEnvelopes.len()
+	envelopes = o.heartbeats.len() + o.smallEnvelopes.len() + o.bulkEnvelopes.len() + len(o.largeEntries.envelopes)
 	controls = o.controlMessages.len()
 	o.lostAppends.recordConnectionLost()
+
+	for _, w := range o.largeEntries.envelopes {
+		o.bulkEnvelopes.push(w)
+	}
+	o.largeEntries = largeEntryQueue{}
 
 	for _, queue := range [...]*fifo[queuedEnvelope]{&o.smallEnvelopes, &o.bulkEnvelopes} {
 		for queue.len() > 0 {
@@ -223,6 +236,11 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 	}
 
 	size := estimateEnvelopeBytes(e)
+	w := queuedEnvelope{envelope: e, size: size, traces: traces}
+	if entryBytes := o.limits.LargeEntries.sizeOf(e); entryBytes > 0 {
+		return o.addLargeEnvelope(w, entryBytes)
+	}
+
 	switch {
 	case size > o.limits.EnvelopeBytesMax:
 		return o.drop(e, EnvelopeTooBig)
@@ -236,7 +254,7 @@ func (o *Outbox) add(e *raftv1.Envelope, traces []trace.Carried) QueueOutcome {
 		return o.drop(e, QueueFull)
 	}
 
-	o.enqueue(e, size, traces)
+	o.enqueue(w, false)
 	return Queued
 }
 
@@ -288,7 +306,7 @@ func (o *Outbox) SetNodeReport(r *raftv1.NodeReport) QueueOutcome {
 // HasFrameToSend reports whether the peer is connected and messages are queued.
 func (o *Outbox) HasFrameToSend() bool {
 	return o.state == linkUp &&
-		(o.nodeReport != nil ||
+		(o.nodeReport != nil || len(o.largeEntries.envelopes) > 0 ||
 			o.heartbeats.len()+o.controlMessages.len()+o.smallEnvelopes.len()+o.bulkEnvelopes.len() > 0)
 }
 
@@ -323,6 +341,12 @@ func (o *Outbox) fillFrame(f *raftv1.Frame, maxBytes int) {
 		o.nodeReport = nil
 	}
 
+	if o.isLargeEntryQueueStarved {
+		o.isLargeEntryQueueStarved = false
+		o.addFromLargeEntryQueue(f, left)
+		return
+	}
+
 	for first := true; o.smallEnvelopes.len() > 0 && (first || o.smallEnvelopes.front().size <= left); first = false {
 		left -= o.moveEnvelopeToFrame(&o.smallEnvelopes, f)
 	}
@@ -330,6 +354,8 @@ func (o *Outbox) fillFrame(f *raftv1.Frame, maxBytes int) {
 	for first := true; o.canSendBulkEnvelope() && (first || o.bulkEnvelopes.front().size <= left); first = false {
 		left -= o.moveEnvelopeToFrame(&o.bulkEnvelopes, f)
 	}
+
+	o.addFromLargeEntryQueue(f, left)
 }
 
 // HasLostAppends reports whether any Raft group has lost an append message since the last call to
@@ -353,6 +379,13 @@ func (o *Outbox) canSendBulkEnvelope() bool {
 func (o *Outbox) moveEnvelopeToFrame(queue *fifo[queuedEnvelope], f *raftv1.Frame) (size int) {
 	w := queue.pop()
 	f.Envelopes = append(f.Envelopes, w.envelope)
+	if queue == &o.bulkEnvelopes {
+		o.decrementBulkEnvelopeCount(w.envelope.GetGroupId())
+	}
+	return o.recordSent(w, f)
+}
+
+func (o *Outbox) recordSent(w queuedEnvelope, f *raftv1.Frame) (size int) {
 	group := w.envelope.GetGroupId()
 	if w.traces != nil {
 		attachTraces(f, group, w.traces)
@@ -360,17 +393,19 @@ func (o *Outbox) moveEnvelopeToFrame(queue *fifo[queuedEnvelope], f *raftv1.Fram
 	if isAppend(w.envelope) {
 		o.lostAppends.recordSentAppend(group, w.size)
 	}
-	if queue == &o.bulkEnvelopes {
-		o.decrementBulkEnvelopeCount(group)
-	}
 	return o.subtractQueuedBytes(w.size)
 }
 
-func (o *Outbox) enqueue(e *raftv1.Envelope, size int, traces []trace.Carried) {
-	o.queuedBytes += size
+func (o *Outbox) enqueue(w queuedEnvelope, hasLargeEntry bool) {
+	o.queuedBytes += w.size
 	o.lastEnvelopeSeq++
-	w := queuedEnvelope{e, size, o.lastEnvelopeSeq, traces}
-	group := e.GetGroupId()
+	w.seq = o.lastEnvelopeSeq
+	group := w.envelope.GetGroupId()
+	if hasLargeEntry || len(o.largeEntries.envelopes) > 0 && o.largeEntries.perGroup[group] > 0 {
+		o.largeEntries.push(w)
+		return
+	}
+
 	if w.size < o.limits.BulkEnvelopeBytesMin &&
 		(len(o.bulkEnvelopesPerGroup) == 0 || o.bulkEnvelopesPerGroup[group] == 0) {
 		o.smallEnvelopes.push(w)

@@ -145,7 +145,7 @@ func resetFrame(f *raftv1.Frame) {
 func (q *sendQueue) queuedBytes() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.outbox.queuedBytes
+	return q.outbox.queuedBytes + q.outbox.largeEntries.entryBytes
 }
 
 func (q *sendQueue) markDialing() {

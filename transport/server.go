@@ -290,10 +290,16 @@ func (x *inboundStream) unregisterStream() {
 func (x *inboundStream) readFrames(stream exchangeServer) {
 	defer x.deliveryFinished.close()
 	receiver := newFrameReceiver(stream)
+	assembler := entryAssembler{limits: &x.t.cfg.LargeEntries, usedBytes: &x.t.partialEntryBytes}
+	defer assembler.reset()
+
 	for {
 		f, err := receiver.receive()
 		if err == nil {
 			err = cmp.Or(x.checkFrame(f), x.t.checkPeerClusterVersion(x.peerNodeID, x.clusterVersion))
+		}
+		if err == nil && f.GetEntryPart() != nil {
+			err = assembler.add(f, !x.localNode.peerIdentities.isUnknownPeer(x.peerNodeID))
 		}
 		if err != nil {
 			x.readErr <- err

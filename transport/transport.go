@@ -27,11 +27,12 @@ import (
 // the Probe RPC. Start sets its identity and enables Raft traffic, and Close stops it. All methods
 // are safe for concurrent use.
 type Transport struct {
-	cfg      Config
-	counters Counters
-	server   *grpc.Server
-	ctx      context.Context
-	cancel   context.CancelFunc
+	cfg               Config
+	partialEntryBytes atomic.Int64 // size of the large entries that are being received
+	counters          Counters
+	server            *grpc.Server
+	ctx               context.Context
+	cancel            context.CancelFunc
 	// goroutines tracks all goroutines of the transport, so that Close can wait for them.
 	goroutines sync.WaitGroup
 	localNode  atomic.Pointer[localNodeState]

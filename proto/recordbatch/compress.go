@@ -54,7 +54,15 @@ func ParseCodec(name string) (Codec, error) {
 // Compress returns b unchanged if compression does not make it smaller. It also does so if b
 // exceeds InflatedBytesMax, because Inflate would reject the result.
 func Compress(b []byte, c Codec) ([]byte, error) {
-	if c == Plain || len(b) > InflatedBytesMax {
+	if len(b) > InflatedBytesMax {
+		return b, nil
+	}
+	return CompressLarge(b, c)
+}
+
+// CompressLarge is like Compress, but is the inverse of InflateLarge.
+func CompressLarge(b []byte, c Codec) ([]byte, error) {
+	if c == Plain || len(b) > LargeBatchBytesMax {
 		return b, nil
 	}
 
@@ -65,7 +73,7 @@ func Compress(b []byte, c Codec) ([]byte, error) {
 		level = 1
 	}
 
-	compressed, err := CompressAtLevel(b, c, level)
+	compressed, err := CompressUpTo(b, c, level, LargeBatchBytesMax)
 	if err == nil && len(compressed) >= len(b) {
 		return b, nil
 	}
@@ -80,8 +88,13 @@ func Compress(b []byte, c Codec) ([]byte, error) {
 // a fast mode (the default, level 9) and a high-compression mode (all other levels). Zstd has three
 // modes: levels below 3, levels 3 to 5 (the default), and higher levels. Snappy has no levels.
 func CompressAtLevel(b []byte, c Codec, level int) ([]byte, error) {
-	if len(b) > InflatedBytesMax {
-		return nil, decompressedTooLargeError(InflatedBytesMax)
+	return CompressUpTo(b, c, level, InflatedBytesMax)
+}
+
+// CompressUpTo is like CompressAtLevel, but with the given limit in place of InflatedBytesMax.
+func CompressUpTo(b []byte, c Codec, level, bytesMax int) ([]byte, error) {
+	if len(b) > bytesMax {
+		return nil, decompressedTooLargeError(bytesMax)
 	}
 
 	out := bytes.NewBuffer(make([]byte, 0, len(b)/2+HeaderBytes))

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/snappy"
@@ -15,9 +14,13 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// InflatedBytesMax is the maximum size of a batch after decompression. It is small enough to send
-// to any client. Producers stay well below it: by default they limit a batch to 1 MB or less before
-// compression.
+// LargeBatchBytesMax is the maximum size of a batch, before and after decompression, in a topic whose
+// max.message.bytes is raised.
+const LargeBatchBytesMax = 64 << 20
+
+// InflatedBytesMax is the maximum size of a batch after decompression in other topics. It is small
+// enough to send to any client. Producers stay well below it: by default they limit a batch to 1 MB or
+// less before compression.
 const InflatedBytesMax = 8 << 20
 
 // Inflate decompresses b into a batch with the same records, offsets, timestamps and producer. It
@@ -33,10 +36,18 @@ func InflateUpTo(b []byte, bytesMax int) ([]byte, error) {
 	return inflate(b, snappy.Decode, max(bytesMax, HeaderBytes))
 }
 
+// InflateLarge is like Inflate, but accepts any batch that a topic can hold.
+func InflateLarge(b []byte) ([]byte, error) { return InflateUpTo(b, LargeBatchBytesMax) }
+
 // InflateStrict is like Inflate, but returns ErrMalformed for a Snappy batch that uses the S2
 // extensions. Most Kafka consumers cannot decompress such a batch, and would stop at its offset.
 func InflateStrict(b []byte) ([]byte, error) {
 	return inflate(b, snappy.DecodeStrict, InflatedBytesMax)
+}
+
+// InflateStrictUpTo is like InflateStrict, but with the given limit in place of InflatedBytesMax.
+func InflateStrictUpTo(b []byte, bytesMax int) ([]byte, error) {
+	return inflate(b, snappy.DecodeStrict, max(bytesMax, HeaderBytes))
 }
 
 // snappyDecodeFunc decodes one Snappy block.
@@ -129,15 +140,18 @@ func decompressZstd(out inflateBuffer, b []byte) error {
 	buf := zstdBuffers.Get().(*[InflatedBytesMax + zstdBlockBytesMax]byte)
 	defer zstdBuffers.Put(buf)
 
-	limit := out.bytesLeft()
-	dst := slices.Grow(buf[:0], limit+zstdBlockBytesMax) // allocates only for a limit above InflatedBytesMax
-	plain, err := d.DecodeAll(b, dst[:0:limit+zstdBlockBytesMax])
-	if len(plain) > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) {
-		return decompressedTooLargeError(out.bytesMax)
+	// The size is often unknown, so the buffer grows from the pooled one until the result fits.
+	for dst := buf[:]; ; dst = make([]byte, min(4*len(dst), out.bytesLeft()+zstdBlockBytesMax)) {
+		limit := min(out.bytesLeft(), len(dst)-zstdBlockBytesMax)
+		plain, err := d.DecodeAll(b, dst[:0:limit+zstdBlockBytesMax])
+		if len(plain) <= limit && !errors.Is(err, zstd.ErrDecoderSizeExceeded) {
+			out.Write(plain)
+			return err
+		}
+		if limit == out.bytesLeft() {
+			return decompressedTooLargeError(out.bytesMax)
+		}
 	}
-
-	out.Write(plain)
-	return err
 }
 
 // xerialMagic starts the snappy stream framing that Java clients write. It is followed by two

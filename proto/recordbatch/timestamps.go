@@ -37,7 +37,7 @@ func ToCreateTime(b []byte) ([]byte, error) {
 	case err != nil || !info.LogAppendTime:
 		return b, err
 	case info.Compression != 0:
-		b, err = Inflate(b)
+		b, err = InflateLarge(b)
 	case !checksumMatches(b):
 		err = ErrCorrupt
 	}

@@ -59,7 +59,7 @@ func (f *recordFilter) apply(b *partition.StoredBatch) (filteredBatch, error) {
 	case plain == nil:
 		out.Data = nil
 	default:
-		out.Data, err = recordbatch.Compress(plain, recordbatch.Codec(b.Info.Compression))
+		out.Data, err = recordbatch.CompressLarge(plain, recordbatch.Codec(b.Info.Compression))
 		if err == nil {
 			out.Info, err = recordbatch.ParseStoredHeader(out.Data)
 		}
@@ -90,7 +90,7 @@ func decompressBatch(b *partition.StoredBatch) ([]byte, error) {
 	if b.Info.Compression == 0 {
 		return b.Data, nil
 	}
-	return recordbatch.Inflate(b.Data)
+	return recordbatch.InflateLarge(b.Data)
 }
 
 func wrapBatchError(b *partition.StoredBatch, err error) error {

@@ -14,7 +14,7 @@ import (
 // Hard limits that Apply enforces regardless of node configuration. They are part of the replicated
 // state machine, and configured limits must not exceed them.
 const (
-	BatchBytesMax   = 64 << 20
+	BatchBytesMax   = recordbatch.LargeBatchBytesMax
 	BatchRecordsMax = BatchBytesMax / 7 // the smallest record has 7 bytes
 )
 

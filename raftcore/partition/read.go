@@ -34,6 +34,9 @@ type ReadOptions struct {
 	Prefetch func(first, last raftcore.Index) error
 	// PackSections, if set, lets a read that is smaller than a pack load only a part of the pack.
 	PackSections PackSectionSource
+	// EntryBytesMax, if set, ends the read before a Raft entry with more bytes of batches, even if that
+	// is the first one. See Chunk.UnreadEntryBytes.
+	EntryBytesMax int
 	// ShouldEnd, if set, can end a read that has made progress before its next Raft entry.
 	ShouldEnd func() bool
 }
@@ -61,6 +64,9 @@ type Chunk struct {
 	HighWatermark raftcore.Offset
 	LogStart      raftcore.Offset
 	Compaction    CompactionState
+	// UnreadEntryBytes is the size of the Raft entry that has kept the read from making progress,
+	// because it exceeds ReadOptions.EntryBytesMax. Otherwise it is 0.
+	UnreadEntryBytes int
 }
 
 // ReadBounds returns the log start and the high watermark stored in v. See StateMachine.Bounds.
@@ -85,6 +91,7 @@ func newChunkBuilder(src RaftEntrySource, opts *ReadOptions) readResultBuilder {
 	return readResultBuilder{
 		entrySource:            src,
 		bytesLeft:              opts.MaxBytes,
+		entryBytesMax:          opts.EntryBytesMax,
 		withAppendTimes:        opts.WithAppendTimes,
 		withTransactionMarkers: opts.WithTransactionMarkers,
 		lastSkippedLeaderEpoch: -1,
@@ -161,7 +168,13 @@ func (f *readResultBuilder) read(v store.View, prefix []byte, from raftcore.Offs
 			return err
 		}
 
-		rows = f.indexRowsWithinByteLimit(rows, &b, opts.BeforeRead)
+		// The size of an entry follows from the next row, so the last row is left to the next scan.
+		sized := len(rows)
+		if f.entryBytesMax > 0 && sized > 1 && rows[sized-1].endOffset() < b.highWatermark {
+			sized--
+		}
+
+		rows = f.indexRowsWithinByteLimit(rows, sized, &b, opts.BeforeRead)
 		if last := len(rows) - 1; opts.Prefetch != nil && last > 0 && rows[last].endOffset() < f.endOffset {
 			if err := opts.Prefetch(rows[0].raftIndex, rows[last].raftIndex); err != nil {
 				return fmt.Errorf("partition: prefetch Raft entries: %w", err)
@@ -232,6 +245,7 @@ type readResultBuilder struct {
 	result                 Chunk
 	entrySource            RaftEntrySource
 	bytesLeft              int
+	entryBytesMax          int  // 0 means no limit
 	withAppendTimes        bool // put each batch's append time in its leader epoch field (see ReadOptions)
 	withTransactionMarkers bool
 	endOffset              raftcore.Offset // batches from this offset on are not read
@@ -269,7 +283,8 @@ func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, o
 		return err
 	}
 
-	f.noMoreRaftEntries = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft)
+	f.noMoreRaftEntries = len(f.result.Batches) > 0 && p.Bytes > int64(f.bytesLeft) ||
+		f.endsBeforeLargeEntry(int(p.Bytes), true)
 	if f.noMoreRaftEntries {
 		return nil
 	}
@@ -282,18 +297,19 @@ func (f *readResultBuilder) addNextCompactedEntry(v store.View, prefix []byte, o
 }
 
 // indexRowsWithinByteLimit selects the Raft entries to read next. Each offset index row describes
-// one entry. The function returns the leading rows whose entries fit completely within the read's
+// one entry. Of the first count rows, it returns those whose entries fit completely within the read's
 // byte limit. It leaves out an entry that fits only partly, because the next read would have to
 // load it again. If the read has no batches yet, it returns at least one row.
 func (f *readResultBuilder) indexRowsWithinByteLimit(
-	rows []offsetIndexRow, b *partitionState, beforeRead func(int),
+	rows []offsetIndexRow, count int, b *partitionState, beforeRead func(int),
 ) []offsetIndexRow {
 	bytes := 0
 	batchesMax := 0
-	for i := range rows {
+	for i := range count {
 		size := bytesCoveredByFirstRow(rows[i:], b)
-		if rows[i].firstOffset >= f.endOffset || (i > 0 || f.hasAddedOrSkippedBatch) && size > f.bytesLeft-bytes {
-			rows = rows[:i]
+		if rows[i].firstOffset >= f.endOffset || (i > 0 || f.hasAddedOrSkippedBatch) && size > f.bytesLeft-bytes ||
+			f.endsBeforeLargeEntry(size, i == 0) {
+			count = i
 			f.noMoreRaftEntries = true
 			break
 		}
@@ -308,7 +324,18 @@ func (f *readResultBuilder) indexRowsWithinByteLimit(
 	if beforeRead != nil {
 		beforeRead(bytes)
 	}
-	return rows
+	return rows[:count]
+}
+
+// endsBeforeLargeEntry applies ReadOptions.EntryBytesMax.
+func (f *readResultBuilder) endsBeforeLargeEntry(bytes int, isNext bool) bool {
+	if f.entryBytesMax == 0 || bytes <= f.entryBytesMax {
+		return false
+	}
+	if isNext && !f.hasAddedOrSkippedBatch {
+		f.result.UnreadEntryBytes = bytes
+	}
+	return true
 }
 
 // bytesCoveredByFirstRow returns the total size of the batches in the Raft entry that rows[0]

@@ -322,7 +322,7 @@ func (s *timeSearch) forEachRecordInBatches(batches []StoredBatch, millis int64,
 			continue
 		}
 		if b.Info.Compression != 0 {
-			b.Data, err = recordbatch.Inflate(b.Data)
+			b.Data, err = recordbatch.InflateLarge(b.Data)
 		}
 
 		if err == nil {

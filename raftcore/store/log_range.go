@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // EntryRange identifies consecutive entries of a Log. Unlike the Log, any goroutine may use it.
@@ -41,6 +42,31 @@ func (r EntryRange) Load(v View, bytesWanted uint64) (LoadedEntries, error) {
 		return size < bytesWanted, nil
 	})
 	return loaded, err
+}
+
+// LargeEntryBytes returns the size of the large entry that Load would read, or 0 if it would read none.
+// It reads only the index, and ignores any error, which Load reports.
+func (r EntryRange) LargeEntryBytes(v View, bytesWanted uint64) (largeBytes int) {
+	journaled, ok := v.(*journaledView)
+	if !ok {
+		return 0
+	}
+
+	size := uint64(0)
+	lo, hi := appendEntryKey(nil, r.keyPrefix, r.lo), appendEntryKey(nil, r.keyPrefix, r.hi)
+	_ = journaled.index.Scan(lo, hi, false, func(_, value []byte) bool {
+		bytes := len(value)
+		if span, isPointer := journal.ParsePointer(value); isPointer {
+			bytes = int(span.Length)
+		}
+		if bytes > raftcore.OrdinaryEntryBytesMax {
+			largeBytes = bytes
+		}
+
+		size += uint64(bytes)
+		return size < bytesWanted
+	})
+	return largeBytes
 }
 
 // scan calls f with the stored value of each entry until f returns false. A missing entry is an

@@ -23,9 +23,8 @@ import (
 
 // Size limits for one record in a snapshot.
 const (
-	snapshotKeyBytesMax = 1 << 10
-	// A Raft entry cannot be larger, because this is the network transport's limit.
-	snapshotValueBytesMax = 16 << 20
+	snapshotKeyBytesMax   = 1 << 10
+	snapshotValueBytesMax = raftcore.LargeEntryBytesMax
 )
 
 // Snapshot reads the data of one Raft group from a View, in chunks to send to another replica. The

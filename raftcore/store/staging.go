@@ -126,6 +126,7 @@ func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
 	}
 
 	rest := append(s.partialRecord, data...)
+	receivedBytes := len(rest)
 	for {
 		suffix, value, n, err := parseSnapshotRecord(rest)
 		if err != nil {
@@ -140,7 +141,10 @@ func (s *StagedSnapshot) AddChunk(b *Batch, data []byte, last bool) error {
 		rest = rest[n:]
 	}
 
-	s.partialRecord = append([]byte(nil), rest...) // copy, because b references the old buffer
+	// A large record spans many chunks, and must not be copied for each.
+	if s.partialRecord = rest; len(rest) < receivedBytes {
+		s.partialRecord = append([]byte(nil), rest...) // copy, because b references the old buffer
+	}
 	if !last {
 		return nil
 	}

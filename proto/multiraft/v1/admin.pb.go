@@ -4683,7 +4683,9 @@ type RegisterNodeRequest struct {
 	Rules uint32 `protobuf:"varint,9,opt,name=rules,proto3" json:"rules,omitempty"`
 	// Up to 16 addresses on which the node serves Kafka clients, as host:port. Sent since cluster
 	// version 4.
-	KafkaAddrs    []string `protobuf:"bytes,10,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
+	KafkaAddrs []string `protobuf:"bytes,10,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
+	// Size of the largest record batch for which the node has memory. Sent since cluster version 10.
+	BatchBytesMax uint32 `protobuf:"varint,11,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4786,6 +4788,13 @@ func (x *RegisterNodeRequest) GetKafkaAddrs() []string {
 		return x.KafkaAddrs
 	}
 	return nil
+}
+
+func (x *RegisterNodeRequest) GetBatchBytesMax() uint32 {
+	if x != nil {
+		return x.BatchBytesMax
+	}
+	return 0
 }
 
 // RegisterNodeResponse confirms that the node is registered.
@@ -7042,7 +7051,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05error\x18\a \x01(\tR\x05error\"+\n" +
 	"\x11SetSealingRequest\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x14\n" +
-	"\x12SetSealingResponse\"\xb8\x02\n" +
+	"\x12SetSealingResponse\"\xe0\x02\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +
@@ -7056,7 +7065,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05rules\x18\t \x01(\rR\x05rules\x12\x1f\n" +
 	"\vkafka_addrs\x18\n" +
 	" \x03(\tR\n" +
-	"kafkaAddrs\"\x16\n" +
+	"kafkaAddrs\x12&\n" +
+	"\x0fbatch_bytes_max\x18\v \x01(\rR\rbatchBytesMax\"\x16\n" +
 	"\x14RegisterNodeResponse\"\x94\x01\n" +
 	"\x0fJoinNodeRequest\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\tR\astoreId\x12\x1f\n" +

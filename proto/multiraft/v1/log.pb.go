@@ -1825,7 +1825,10 @@ type DescribeResponse struct {
 	Settings []*TopicSetting `protobuf:"bytes,90,rep,name=settings,proto3" json:"settings,omitempty"`
 	// True if the topic is compacted by key. If cleanup.policy was set to "compact" under a release
 	// without compaction, the topic is not compacted until an operator turns compaction on.
-	Compacting    bool `protobuf:"varint,91,opt,name=compacting,proto3" json:"compacting,omitempty"`
+	Compacting bool `protobuf:"varint,91,opt,name=compacting,proto3" json:"compacting,omitempty"`
+	// Size of the largest batch for which all nodes have memory, or 0 before cluster version 10. The
+	// topic's own limit can be lower.
+	BatchBytesMax uint32 `protobuf:"varint,92,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1942,6 +1945,13 @@ func (x *DescribeResponse) GetCompacting() bool {
 		return x.Compacting
 	}
 	return false
+}
+
+func (x *DescribeResponse) GetBatchBytesMax() uint32 {
+	if x != nil {
+		return x.BatchBytesMax
+	}
+	return 0
 }
 
 var File_multiraft_v1_log_proto protoreflect.FileDescriptor
@@ -2092,7 +2102,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
 	"clientAddr\x12\x12\n" +
-	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xfa\x03\n" +
+	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xa2\x04\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -2110,7 +2120,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\bsettings\x18Z \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12\x1e\n" +
 	"\n" +
 	"compacting\x18[ \x01(\bR\n" +
-	"compacting*J\n" +
+	"compacting\x12&\n" +
+	"\x0fbatch_bytes_max\x18\\ \x01(\rR\rbatchBytesMax*J\n" +
 	"\bPosition\x12\x18\n" +
 	"\x14POSITION_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0ePOSITION_START\x10\x01\x12\x10\n" +

@@ -201,9 +201,9 @@ type ListMirrorsResponse struct {
 	ClusterId string `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Number of the cluster's latest disaster recovery, or 0 if there has been none.
 	Recovery uint64 `protobuf:"varint,7,opt,name=recovery,proto3" json:"recovery,omitempty"`
-	// Size limit of a record batch on the responding node, in bytes.
+	// Size limit of a mirrored record batch, in bytes.
 	BatchBytesMax uint32 `protobuf:"varint,8,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
-	// Size limit of a record's key, value and headers on the responding node, in bytes.
+	// Size limit of a mirrored record's key, value and headers, in bytes.
 	RecordBytesMax uint32 `protobuf:"varint,9,opt,name=record_bytes_max,json=recordBytesMax,proto3" json:"record_bytes_max,omitempty"`
 	// Replication factor for new mirrored topics.
 	DefaultReplicas uint32 `protobuf:"varint,10,opt,name=default_replicas,json=defaultReplicas,proto3" json:"default_replicas,omitempty"`

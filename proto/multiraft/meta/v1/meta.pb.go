@@ -4461,7 +4461,10 @@ type Node struct {
 	Rules uint32 `protobuf:"varint,9,opt,name=rules,proto3" json:"rules,omitempty"`
 	// Addresses on which the node serves Kafka clients, as host:port. A client that connects to the
 	// nth address of one node receives the nth address of every other node.
-	KafkaAddrs    []string `protobuf:"bytes,10,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
+	KafkaAddrs []string `protobuf:"bytes,10,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
+	// Size of the largest record batch for which the node has memory, or 0 if it is unknown. Since
+	// version 10.
+	BatchBytesMax uint32 `protobuf:"varint,11,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4564,6 +4567,13 @@ func (x *Node) GetKafkaAddrs() []string {
 		return x.KafkaAddrs
 	}
 	return nil
+}
+
+func (x *Node) GetBatchBytesMax() uint32 {
+	if x != nil {
+		return x.BatchBytesMax
+	}
+	return 0
 }
 
 // RemovedNode is the tombstone of a removed node, which keeps the node from rejoining. Stored in
@@ -5790,7 +5800,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\"D\n" +
 	"\x11AllocateProducers\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x19\n" +
-	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xb3\x02\n" +
+	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xdb\x02\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +
@@ -5804,7 +5814,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x05rules\x18\t \x01(\rR\x05rules\x12\x1f\n" +
 	"\vkafka_addrs\x18\n" +
 	" \x03(\tR\n" +
-	"kafkaAddrs\"W\n" +
+	"kafkaAddrs\x12&\n" +
+	"\x0fbatch_bytes_max\x18\v \x01(\rR\rbatchBytesMax\"W\n" +
 	"\vRemovedNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12\x14\n" +

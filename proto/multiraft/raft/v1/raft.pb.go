@@ -349,7 +349,7 @@ func (x Control_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Control_Kind.Descriptor instead.
 func (Control_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23, 0}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24, 0}
 }
 
 // Header identifies the sender and recipient of a message. Without TLS, the header is
@@ -1690,7 +1690,9 @@ type Frame struct {
 	// Trace contexts of sampled writes in envelopes. Raft never reads them.
 	Traces []*TraceContext `protobuf:"bytes,5,rep,name=traces,proto3" json:"traces,omitempty"`
 	// Status of the sending node. Sent only to the metadata leader.
-	Report        *NodeReport `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`
+	Report *NodeReport `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`
+	// A part of a large entry. Since cluster version 10.
+	EntryPart     *EntryPart `protobuf:"bytes,7,opt,name=entry_part,json=entryPart,proto3" json:"entry_part,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1767,6 +1769,87 @@ func (x *Frame) GetReport() *NodeReport {
 	return nil
 }
 
+func (x *Frame) GetEntryPart() *EntryPart {
+	if x != nil {
+		return x.EntryPart
+	}
+	return nil
+}
+
+// EntryPart carries a part of an entry that would delay other messages if it were sent whole. The
+// parts of one entry are sent in order, and before those of the next.
+type EntryPart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Size of the entry's data.
+	EntryBytes uint64 `protobuf:"varint,1,opt,name=entry_bytes,json=entryBytes,proto3" json:"entry_bytes,omitempty"`
+	// Position of this part in the entry's data.
+	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The bytes at that position.
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// Set in the last part. It has one entry, without its data, and follows the frame's envelopes.
+	Envelope      *Envelope `protobuf:"bytes,4,opt,name=envelope,proto3" json:"envelope,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EntryPart) Reset() {
+	*x = EntryPart{}
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EntryPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EntryPart) ProtoMessage() {}
+
+func (x *EntryPart) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EntryPart.ProtoReflect.Descriptor instead.
+func (*EntryPart) Descriptor() ([]byte, []int) {
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *EntryPart) GetEntryBytes() uint64 {
+	if x != nil {
+		return x.EntryBytes
+	}
+	return 0
+}
+
+func (x *EntryPart) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *EntryPart) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *EntryPart) GetEnvelope() *Envelope {
+	if x != nil {
+		return x.Envelope
+	}
+	return nil
+}
+
 // NodeReport is the status that a node sends periodically to the metadata leader. The next report
 // makes up for a lost report.
 type NodeReport struct {
@@ -1808,7 +1891,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1903,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1916,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NodeReport) GetLed() []*LedGroup {
@@ -1937,7 +2020,7 @@ type CorruptReplica struct {
 
 func (x *CorruptReplica) Reset() {
 	*x = CorruptReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +2032,7 @@ func (x *CorruptReplica) String() string {
 func (*CorruptReplica) ProtoMessage() {}
 
 func (x *CorruptReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2045,7 @@ func (x *CorruptReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptReplica.ProtoReflect.Descriptor instead.
 func (*CorruptReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CorruptReplica) GetGroupId() uint64 {
@@ -2006,7 +2089,7 @@ type DeletedReplica struct {
 
 func (x *DeletedReplica) Reset() {
 	*x = DeletedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +2101,7 @@ func (x *DeletedReplica) String() string {
 func (*DeletedReplica) ProtoMessage() {}
 
 func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +2114,7 @@ func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedReplica.ProtoReflect.Descriptor instead.
 func (*DeletedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeletedReplica) GetGroupId() uint64 {
@@ -2081,7 +2164,7 @@ type LedGroup struct {
 
 func (x *LedGroup) Reset() {
 	*x = LedGroup{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2176,7 @@ func (x *LedGroup) String() string {
 func (*LedGroup) ProtoMessage() {}
 
 func (x *LedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2189,7 @@ func (x *LedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedGroup.ProtoReflect.Descriptor instead.
 func (*LedGroup) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LedGroup) GetGroupId() uint64 {
@@ -2203,7 +2286,7 @@ type ReplicaCopy struct {
 
 func (x *ReplicaCopy) Reset() {
 	*x = ReplicaCopy{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2298,7 @@ func (x *ReplicaCopy) String() string {
 func (*ReplicaCopy) ProtoMessage() {}
 
 func (x *ReplicaCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2311,7 @@ func (x *ReplicaCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCopy.ProtoReflect.Descriptor instead.
 func (*ReplicaCopy) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReplicaCopy) GetReplicaId() uint64 {
@@ -2277,7 +2360,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2372,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2385,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FailedReplica) GetGroupId() uint64 {
@@ -2357,7 +2440,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2452,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2465,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GroupHeartbeat) GetGroupId() uint64 {
@@ -2475,7 +2558,7 @@ type Envelope struct {
 
 func (x *Envelope) Reset() {
 	*x = Envelope{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2570,7 @@ func (x *Envelope) String() string {
 func (*Envelope) ProtoMessage() {}
 
 func (x *Envelope) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2583,7 @@ func (x *Envelope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Envelope.ProtoReflect.Descriptor instead.
 func (*Envelope) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Envelope) GetGroupId() uint64 {
@@ -2616,7 +2699,7 @@ type SnapshotMetadata struct {
 
 func (x *SnapshotMetadata) Reset() {
 	*x = SnapshotMetadata{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2711,7 @@ func (x *SnapshotMetadata) String() string {
 func (*SnapshotMetadata) ProtoMessage() {}
 
 func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2724,7 @@ func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotMetadata.ProtoReflect.Descriptor instead.
 func (*SnapshotMetadata) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SnapshotMetadata) GetIndex() uint64 {
@@ -2697,7 +2780,7 @@ type Control struct {
 
 func (x *Control) Reset() {
 	*x = Control{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2792,7 @@ func (x *Control) String() string {
 func (*Control) ProtoMessage() {}
 
 func (x *Control) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2722,7 +2805,7 @@ func (x *Control) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Control.ProtoReflect.Descriptor instead.
 func (*Control) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Control) GetKind() Control_Kind {
@@ -2810,7 +2893,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2905,7 @@ func (x *TraceContext) String() string {
 func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2918,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TraceContext) GetGroupId() uint64 {
@@ -2868,7 +2951,7 @@ type ProbeRequest struct {
 
 func (x *ProbeRequest) Reset() {
 	*x = ProbeRequest{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2963,7 @@ func (x *ProbeRequest) String() string {
 func (*ProbeRequest) ProtoMessage() {}
 
 func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2976,7 @@ func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
 func (*ProbeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{26}
 }
 
 // ProbeResponse contains local state from the node's store (its data directory). No field requires
@@ -2924,7 +3007,7 @@ type ProbeResponse struct {
 
 func (x *ProbeResponse) Reset() {
 	*x = ProbeResponse{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3019,7 @@ func (x *ProbeResponse) String() string {
 func (*ProbeResponse) ProtoMessage() {}
 
 func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3032,7 @@ func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
 func (*ProbeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ProbeResponse) GetState() StoreState {
@@ -3117,7 +3200,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x10ExchangeResponse\x12<\n" +
 	"\thandshake\x18\x01 \x01(\v2\x1c.multiraft.raft.v1.HandshakeH\x00R\thandshake\x120\n" +
 	"\x05frame\x18\x02 \x01(\v2\x18.multiraft.raft.v1.FrameH\x00R\x05frameB\t\n" +
-	"\amessage\"\xe0\x02\n" +
+	"\amessage\"\x9d\x03\n" +
 	"\x05Frame\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12A\n" +
 	"\n" +
@@ -3126,7 +3209,15 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\tenvelopes\x18\x03 \x03(\v2\x1b.multiraft.raft.v1.EnvelopeR\tenvelopes\x126\n" +
 	"\bcontrols\x18\x04 \x03(\v2\x1a.multiraft.raft.v1.ControlR\bcontrols\x127\n" +
 	"\x06traces\x18\x05 \x03(\v2\x1f.multiraft.raft.v1.TraceContextR\x06traces\x125\n" +
-	"\x06report\x18\x06 \x01(\v2\x1d.multiraft.raft.v1.NodeReportR\x06report\"\x80\x04\n" +
+	"\x06report\x18\x06 \x01(\v2\x1d.multiraft.raft.v1.NodeReportR\x06report\x12;\n" +
+	"\n" +
+	"entry_part\x18\a \x01(\v2\x1c.multiraft.raft.v1.EntryPartR\tentryPart\"\x91\x01\n" +
+	"\tEntryPart\x12\x1f\n" +
+	"\ventry_bytes\x18\x01 \x01(\x04R\n" +
+	"entryBytes\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x127\n" +
+	"\benvelope\x18\x04 \x01(\v2\x1b.multiraft.raft.v1.EnvelopeR\benvelope\"\x80\x04\n" +
 	"\n" +
 	"NodeReport\x12-\n" +
 	"\x03led\x18\x01 \x03(\v2\x1b.multiraft.raft.v1.LedGroupR\x03led\x128\n" +
@@ -3304,7 +3395,7 @@ func file_multiraft_raft_v1_raft_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_raft_v1_raft_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(EntryType)(0),                  // 0: multiraft.raft.v1.EntryType
 	(MessageType)(0),                // 1: multiraft.raft.v1.MessageType
@@ -3324,19 +3415,20 @@ var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(*ExchangeRequest)(nil),         // 15: multiraft.raft.v1.ExchangeRequest
 	(*ExchangeResponse)(nil),        // 16: multiraft.raft.v1.ExchangeResponse
 	(*Frame)(nil),                   // 17: multiraft.raft.v1.Frame
-	(*NodeReport)(nil),              // 18: multiraft.raft.v1.NodeReport
-	(*CorruptReplica)(nil),          // 19: multiraft.raft.v1.CorruptReplica
-	(*DeletedReplica)(nil),          // 20: multiraft.raft.v1.DeletedReplica
-	(*LedGroup)(nil),                // 21: multiraft.raft.v1.LedGroup
-	(*ReplicaCopy)(nil),             // 22: multiraft.raft.v1.ReplicaCopy
-	(*FailedReplica)(nil),           // 23: multiraft.raft.v1.FailedReplica
-	(*GroupHeartbeat)(nil),          // 24: multiraft.raft.v1.GroupHeartbeat
-	(*Envelope)(nil),                // 25: multiraft.raft.v1.Envelope
-	(*SnapshotMetadata)(nil),        // 26: multiraft.raft.v1.SnapshotMetadata
-	(*Control)(nil),                 // 27: multiraft.raft.v1.Control
-	(*TraceContext)(nil),            // 28: multiraft.raft.v1.TraceContext
-	(*ProbeRequest)(nil),            // 29: multiraft.raft.v1.ProbeRequest
-	(*ProbeResponse)(nil),           // 30: multiraft.raft.v1.ProbeResponse
+	(*EntryPart)(nil),               // 18: multiraft.raft.v1.EntryPart
+	(*NodeReport)(nil),              // 19: multiraft.raft.v1.NodeReport
+	(*CorruptReplica)(nil),          // 20: multiraft.raft.v1.CorruptReplica
+	(*DeletedReplica)(nil),          // 21: multiraft.raft.v1.DeletedReplica
+	(*LedGroup)(nil),                // 22: multiraft.raft.v1.LedGroup
+	(*ReplicaCopy)(nil),             // 23: multiraft.raft.v1.ReplicaCopy
+	(*FailedReplica)(nil),           // 24: multiraft.raft.v1.FailedReplica
+	(*GroupHeartbeat)(nil),          // 25: multiraft.raft.v1.GroupHeartbeat
+	(*Envelope)(nil),                // 26: multiraft.raft.v1.Envelope
+	(*SnapshotMetadata)(nil),        // 27: multiraft.raft.v1.SnapshotMetadata
+	(*Control)(nil),                 // 28: multiraft.raft.v1.Control
+	(*TraceContext)(nil),            // 29: multiraft.raft.v1.TraceContext
+	(*ProbeRequest)(nil),            // 30: multiraft.raft.v1.ProbeRequest
+	(*ProbeResponse)(nil),           // 31: multiraft.raft.v1.ProbeResponse
 }
 var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	0,  // 0: multiraft.raft.v1.LogEntry.type:type_name -> multiraft.raft.v1.EntryType
@@ -3355,39 +3447,41 @@ var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	14, // 13: multiraft.raft.v1.ExchangeResponse.handshake:type_name -> multiraft.raft.v1.Handshake
 	17, // 14: multiraft.raft.v1.ExchangeResponse.frame:type_name -> multiraft.raft.v1.Frame
 	4,  // 15: multiraft.raft.v1.Frame.header:type_name -> multiraft.raft.v1.Header
-	24, // 16: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
-	25, // 17: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
-	27, // 18: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
-	28, // 19: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
-	18, // 20: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
-	21, // 21: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
-	23, // 22: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
-	20, // 23: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
-	19, // 24: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
-	10, // 25: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
-	13, // 26: multiraft.raft.v1.LedGroup.snapshot_refusals:type_name -> multiraft.raft.v1.SnapshotRefusal
-	22, // 27: multiraft.raft.v1.LedGroup.copies:type_name -> multiraft.raft.v1.ReplicaCopy
-	1,  // 28: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
-	5,  // 29: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
-	26, // 30: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
-	10, // 31: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
-	3,  // 32: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
-	2,  // 33: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
-	6,  // 34: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
-	8,  // 35: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
-	11, // 36: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
-	15, // 37: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
-	29, // 38: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
-	7,  // 39: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
-	9,  // 40: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
-	12, // 41: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
-	16, // 42: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
-	30, // 43: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
-	39, // [39:44] is the sub-list for method output_type
-	34, // [34:39] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	25, // 16: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
+	26, // 17: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
+	28, // 18: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
+	29, // 19: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
+	19, // 20: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
+	18, // 21: multiraft.raft.v1.Frame.entry_part:type_name -> multiraft.raft.v1.EntryPart
+	26, // 22: multiraft.raft.v1.EntryPart.envelope:type_name -> multiraft.raft.v1.Envelope
+	22, // 23: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
+	24, // 24: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
+	21, // 25: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
+	20, // 26: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
+	10, // 27: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
+	13, // 28: multiraft.raft.v1.LedGroup.snapshot_refusals:type_name -> multiraft.raft.v1.SnapshotRefusal
+	23, // 29: multiraft.raft.v1.LedGroup.copies:type_name -> multiraft.raft.v1.ReplicaCopy
+	1,  // 30: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
+	5,  // 31: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
+	27, // 32: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
+	10, // 33: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
+	3,  // 34: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
+	2,  // 35: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
+	6,  // 36: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
+	8,  // 37: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
+	11, // 38: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
+	15, // 39: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
+	30, // 40: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
+	7,  // 41: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
+	9,  // 42: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
+	12, // 43: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
+	16, // 44: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
+	31, // 45: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
+	41, // [41:46] is the sub-list for method output_type
+	36, // [36:41] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_raft_v1_raft_proto_init() }
@@ -3403,14 +3497,14 @@ func file_multiraft_raft_v1_raft_proto_init() {
 		(*ExchangeResponse_Handshake)(nil),
 		(*ExchangeResponse_Frame)(nil),
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[23].OneofWrappers = []any{}
+	file_multiraft_raft_v1_raft_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_raft_v1_raft_proto_rawDesc), len(file_multiraft_raft_v1_raft_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
