@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/internal/workers"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -87,26 +88,28 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 	p.Controller.Cluster = self.Cluster
 	cfg := dispatch.Config{
 		Replica: actors.ReplicaConfig{
-			Node:           self.NodeID,
-			Start:          self.Start,
-			Log:            p.KV,
-			Clock:          p.Clock,
-			Snapshots:      p.Snapshots,
-			Background:     p.Background,
-			Space:          p.Space,
-			Tracing:        p.Tracing,
-			ElectionTicks:  ticksPerElectionTimeout,
-			GoesQuiet:      true,
-			MinuteTicks:    p.Controller.MinuteTicks,
-			EntryBytesMax:  cmp.Or(p.EntryBytesMax, entryBytesMax),
-			CacheBytes:     p.CacheBytes,
-			Recent:         p.Recent,
-			ChunkBytes:     p.ChunkBytes,
-			RetentionTicks: p.RetentionTicks,
-			Counters:       p.ActorCounters,
-			Core:           p.CoreCounters,
-			Logger:         p.Logger,
-			Gate:           actors.NewVersionGate(self.Version(), p.Raise),
+			Node:            self.NodeID,
+			Start:           self.Start,
+			Log:             p.KV,
+			Clock:           p.Clock,
+			Snapshots:       p.Snapshots,
+			Background:      p.Background,
+			Space:           p.Space,
+			Tracing:         p.Tracing,
+			ElectionTicks:   ticksPerElectionTimeout,
+			GoesQuiet:       true,
+			MinuteTicks:     p.Controller.MinuteTicks,
+			EntryBytesMax:   cmp.Or(p.EntryBytesMax, entryBytesMax),
+			PayloadBytesMax: cmp.Or(p.EntryBytesMax, recordbatch.LargeBatchBytesMax),
+			Raft:            raftcore.Limits{UncommittedBytesMax: uncommittedBytesMax},
+			CacheBytes:      p.CacheBytes,
+			Recent:          p.Recent,
+			ChunkBytes:      p.ChunkBytes,
+			RetentionTicks:  p.RetentionTicks,
+			Counters:        p.ActorCounters,
+			Core:            p.CoreCounters,
+			Logger:          p.Logger,
+			Gate:            actors.NewVersionGate(self.Version(), p.Raise),
 		},
 		Sender:   p.Sender,
 		Tables:   dispatch.NewTables(),
@@ -183,3 +186,6 @@ func (n *Node) actorDependencies() Parts {
 		RouterCounters: &n.counters.router,
 	}
 }
+
+// uncommittedBytesMax lets Raft accept a large entry beside all the others that the broker admits.
+const uncommittedBytesMax = 2 * raftcore.LargeEntryBytesMax

@@ -1,6 +1,12 @@
 package node
 
-import "github.com/multiraftd/multiraftd/raftcore/compaction"
+import (
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/compaction"
+	"github.com/multiraftd/multiraftd/router/settings"
+	"github.com/multiraftd/multiraftd/transport"
+)
 
 // memoryBytesForFullBuffers is the amount of memory that a node needs for its default buffer and
 // cache sizes. With less memory, the sizes shrink proportionally.
@@ -43,6 +49,24 @@ func httpLimitsFor(bytes int64) (bodyBytesMax int64, headerBytesMax int) {
 
 	bytes = min(bytes, memoryBytesForFullBuffers)
 	return max(bytes/16, 16<<20), int(max(bytes/4096, 64<<10))
+}
+
+// largeBatchBytesFor returns the size of the largest batch for which a node has memory.
+func largeBatchBytesFor(memoryBytes int64) int {
+	if memoryBytes <= 0 {
+		return recordbatch.LargeBatchBytesMax
+	}
+	return int(min(max(memoryBytes/settings.MemoryPerBatchByte, appendBytesMax), recordbatch.LargeBatchBytesMax))
+}
+
+// largeEntryLimitsFor lets a node receive entries of any size, which it may have accepted when it had
+// more memory.
+func largeEntryLimitsFor(memoryBytes int64) transport.LargeEntryLimits {
+	return transport.LargeEntryLimits{
+		OrdinaryBytesMax: raftcore.OrdinaryEntryBytesMax,
+		BytesMax:         raftcore.LargeEntryBytesMax,
+		BufferBytesMax:   3 * largeBatchBytesFor(memoryBytes),
+	}
 }
 
 // compactionMemoryDivisor sizes the map of record keys that log compaction builds. The map gets the

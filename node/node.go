@@ -331,6 +331,7 @@ func (n *Node) startPeerTransport(context.Context) (err error) {
 		TLS:                    n.certs.peer,
 		SnapshotBytesPerSecond: n.cfg.SnapshotBytesPerSecond,
 		QueueBytesMax:          n.memoryBudget.peerSendQueueBytes,
+		LargeEntries:           largeEntryLimitsFor(n.cfg.MemoryBytes),
 		PartialMessageBytesMax: n.memoryBudget.receiveBufferBytesMax,
 		Dial:                   n.cfg.Dial,
 	})

@@ -184,7 +184,7 @@ func (r *registration) registrationLoop(ctx context.Context, timerOrigin time.Ti
 		}
 
 		leaderless := time.Since(leaderSeenAt) > timeoutsWithoutLeaderMax*r.cfg.ElectionTimeout
-		if leaderless || !r.isRegistered(seen) {
+		if leaderless || !r.isRegistered(seen) || !r.isBatchLimitRegistered(seen) {
 			r.registerSelf(ctx)
 		} else if !ready && r.notReadyReason() == nil {
 			ready = true
@@ -258,6 +258,14 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 		rec.GetRules() == uint32(raftcore.LatestSupportedVersion) && r.areKafkaAddrsRegistered(rec)
 }
 
+// isBatchLimitRegistered is no condition for readiness, which all nodes would otherwise lose at once
+// when an upgrade is finalized.
+func (r *registration) isBatchLimitRegistered(m *metadata.State) bool {
+	rec, _ := m.Node(r.self.NodeID) // an unknown node is nil and has no limit
+	return !r.core.Version().Has(raftcore.FeatureLargeBatches) ||
+		int(rec.GetBatchBytesMax()) == largeBatchBytesFor(r.cfg.MemoryBytes)
+}
+
 // registerSelf records the node's addresses and start number (restart counter) in the cluster
 // metadata.
 //
@@ -276,6 +284,7 @@ func (r *registration) registerSelf(ctx context.Context) {
 		EarlierBootIds: r.self.EarlierBootIDs,
 		Rules:          uint32(raftcore.LatestSupportedVersion),
 		KafkaAddrs:     r.kafkaAddrsToRegister(),
+		BatchBytesMax:  uint32(largeBatchBytesFor(r.cfg.MemoryBytes)),
 	}
 
 	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)

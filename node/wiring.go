@@ -158,6 +158,7 @@ func (n *Node) startBroker() {
 		RegistryOwnsTopic:         func(id uint64) bool { return n.schemaRegistry.OwnsTopic(id) },
 		RecordBytesMax:            n.cfg.RecordBytesMax,
 		BatchBytesMax:             appendBytesMax,
+		LargeBatchBytesMax:        largeBatchBytesFor(n.cfg.MemoryBytes),
 		NodeInFlightBytesMax:      int64(n.memoryBudget.nodeInFlightBytesMax),
 		PartitionInFlightBytesMax: int64(n.memoryBudget.partitionInFlightBytesMax),
 		ResponseBufferBytesMax:    n.memoryBudget.responseBufferBytesMax,
@@ -173,6 +174,7 @@ func (n *Node) grpcServerConfig() api.ServerConfig {
 		TLS:             n.certs.client,
 		ConnectionsMax:  n.cfg.clientConnectionLimit(),
 		IsNode:          n.peerTransport.IsPeerHost,
+		BatchBytesMax:   largeBatchBytesFor(n.cfg.MemoryBytes),
 		PartialBytesMax: n.memoryBudget.receiveBufferBytesMax,
 		Logger:          n.cfg.Logger,
 	}

@@ -43,11 +43,13 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 
 	out := &readSink{
 		BufferReservation: s.broker.NewBufferReservation(ctx),
+		largeBuffer:       s.broker.NewLargeBufferReservation(ctx),
 		ctx:               ctx,
 		grpcStream:        rpc,
 		forwarder:         s.forwarder,
 	}
 	defer out.Close()
+	defer out.largeBuffer.Close()
 
 	err := s.broker.Reader.Read(ctx, req, out)
 	if err != nil && s.broker.CallTracker.DrainStartedCtx.Err() != nil && rpc.Context().Err() == nil {
@@ -60,6 +62,9 @@ func (s *logService) Read(req *multiraftv1.ReadRequest, rpc readServerStream) er
 // against the node's response buffer limit. readSink implements broker.ReadSink.
 type readSink struct {
 	*flow.BufferReservation
+	// largeBuffer holds largeBytes while a response with a large batch is read and sent.
+	largeBuffer  *flow.BufferReservation
+	largeBytes   int64
 	ctx          context.Context // the call's context, which identifies its connection
 	forwarder    *Forwarder
 	grpcStream   readServerStream
@@ -74,21 +79,41 @@ type readSink struct {
 
 // Reserve reserves n bytes of buffer space for the next response. If the buffer is full, it first
 // waits until the client has read the previous response.
-func (o *readSink) Reserve(ctx context.Context, n int64) error {
-	if o.TryTake(n) {
+func (o *readSink) Reserve(ctx context.Context, n int64) (err error) {
+	isLarge := n > raftcore.OrdinaryEntryBytesMax
+	if !isLarge && o.TryTake(n) {
 		return nil
 	}
 	if err := o.Flush(); err != nil {
 		return err
 	}
+
+	if isLarge {
+		o.largeBytes, err = o.largeBuffer.TakeUpToHostLimit(ctx, n)
+		return err
+	}
 	return o.Take(ctx, n)
+}
+
+// Give releases space that Reserve has reserved.
+func (o *readSink) Give(n int64) {
+	if o.largeBytes == 0 {
+		o.BufferReservation.Give(n)
+		return
+	}
+
+	o.largeBuffer.Give(o.largeBytes)
+	o.largeBytes = 0
 }
 
 // Send sends a response for which the caller has reserved buffer space. batchMemory is the pooled
 // memory that holds the batches. It is released once gRPC has written them.
 func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Memory, reservedBytes int64) error {
 	size := responseBytes(resp)
-	o.Give(reservedBytes - size)
+	if o.largeBytes == 0 {
+		o.Give(reservedBytes - size)
+	}
+
 	packed, err := marshalReadResponse(resp, batchMemory)
 	if err != nil {
 		return err
@@ -102,6 +127,12 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Me
 		HighWatermark: resp.GetHighWatermark(),
 		LogStart:      resp.GetLogStart(),
 		EndOffset:     resp.GetEndOffset(),
+	}
+
+	// Other clients may be waiting to read a large batch, so free its space as early as possible.
+	if o.largeBytes > 0 {
+		o.unreadResponseBytes = o.largeBytes
+		return o.Flush()
 	}
 
 	// gRPC's SendMsg returns only after the previous response was written, so release that
@@ -121,7 +152,12 @@ func (o *readSink) sendMsg(resp any) error {
 		timer := time.AfterFunc(o.blockedSendTimeout, func() { guard.CloseConnection(o.ctx) })
 		defer timer.Stop()
 	}
-	return o.TrackSend(func() error { return o.grpcStream.SendMsg(resp) })
+
+	buffer := o.BufferReservation
+	if o.largeBytes > 0 {
+		buffer = o.largeBuffer
+	}
+	return buffer.TrackSend(func() error { return o.grpcStream.SendMsg(resp) })
 }
 
 // Flush waits until the client has read the last response, and then releases that response's buffer
@@ -178,7 +214,12 @@ func (o *readSink) relayResponsesToClient(
 		}
 
 		size := responseBytes(resp)
-		if err := o.TakeOrReject(size); err != nil {
+		if size > raftcore.OrdinaryEntryBytesMax {
+			err = o.Reserve(ctx, size)
+		} else {
+			err = o.TakeOrReject(size)
+		}
+		if err != nil {
 			return err
 		}
 		if err := o.Send(resp, nil, size); err != nil {

@@ -52,6 +52,9 @@ type ServerConfig struct {
 	IsNode func(host string) bool
 	// Logger logs rejected connections. nil disables logging.
 	Logger *slog.Logger
+	// BatchBytesMax raises the limit on the size of a request, and PartialBytesMax, if a batch of this
+	// size would not fit.
+	BatchBytesMax int
 	// PartialBytesMax limits the total size of partially received requests across all connections;
 	// 0 means 128 MiB. It must be at least 32 MiB, twice the largest request.
 	//

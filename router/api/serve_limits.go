@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/tap"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
@@ -18,7 +20,7 @@ import (
 // These are the limits of the client-facing gRPC server. By default, gRPC would allow unlimited
 // streams and two minutes for a handshake.
 const (
-	messageBytesMax = 32 << 20
+	messageBytesMax = recordbatch.LargeBatchBytesMax + 16<<20
 	// requestBytesMax limits the size of one request. It is far above the batch size limit, so that
 	// an oversized batch reaches the handler and gets a specific error instead of a generic gRPC
 	// one.
@@ -69,6 +71,12 @@ const (
 // overload.
 func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Config {
 	limit := cmp.Or(c.ConnectionsMax, connectionsMax)
+	requestBytes := max(requestBytesMax, flow.LargeMessageBytes(c.BatchBytesMax))
+	partialBytes := cmp.Or(c.PartialBytesMax, partialRequestBytesMax)
+	if requestBytes > requestBytesMax {
+		partialBytes = max(partialBytes, 3*requestBytes)
+	}
+
 	return guard.Config{
 		Limits: guard.Limits{
 			ConnectionsMax:              limit,
@@ -80,8 +88,8 @@ func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Conf
 			StreamResetsPerSecond:       streamResetsPerSecond,
 			ProtocolViolationBurst:      protocolViolationsMax,
 			ProtocolViolationsPerSecond: protocolViolationsPerSecond,
-			PartialMessageBytesMax:      int64(cmp.Or(c.PartialBytesMax, partialRequestBytesMax)),
-			MessageBytesMax:             requestBytesMax,
+			PartialMessageBytesMax:      int64(partialBytes),
+			MessageBytesMax:             requestBytes,
 			DecompressedBytesMax:        cmp.Or(c.PartialBytesMax, decompressedBytesMax),
 			WriteTimeout:                writeTimeout,
 		},

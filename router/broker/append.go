@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -123,7 +124,7 @@ func (s *Appender) prepareAppend(
 		// KeepOffsets marks a restore from backup, or a mirror. The topic has accepted these records
 		// before, so skip the size and key checks. The size check could fail now if the batch was
 		// recompressed.
-		rules.BatchBytesMax = math.MaxInt
+		rules.BatchBytesMax = recordbatch.LargeBatchBytesMax
 		rules.DecompressedRecordBytesMax = math.MaxInt
 		rules.RequiresKeys = false
 	}

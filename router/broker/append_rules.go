@@ -177,14 +177,15 @@ func (s *batchValidator) convertToTopicCodec(
 	}
 
 	converted = b.decompressedBytes
-	if rules.Codec != recordbatch.Plain && fitsCompressedBatchLimits(b.decompressedBytes, rules) {
-		decompressSemaphore <- struct{}{}
-		converted, err = recordbatch.CompressAtLevel(b.decompressedBytes, rules.Codec, rules.CompressionLevel)
-		<-decompressSemaphore
+	limits := s.sizeLimits(rules)
+	if rules.Codec != recordbatch.Plain && fitsCompressedBatchLimits(converted, rules, limits.decompressedBytesMax) {
+		converted, err = withCodecSlot(len(converted), func() ([]byte, error) {
+			return recordbatch.CompressUpTo(converted, rules.Codec, rules.CompressionLevel, limits.decompressedBytesMax)
+		})
 	}
 
 	switch {
-	case err != nil || len(converted) <= s.sizeLimits(rules).BatchBytesMax:
+	case err != nil || len(converted) <= limits.BatchBytesMax:
 		return converted, s.annotateSizeError(err, rules)
 	case b.codec == recordbatch.Plain || isRestored:
 		return b.bytesAsSent, nil
@@ -197,13 +198,13 @@ func (s *batchValidator) convertToTopicCodec(
 // fitsCompressedBatchLimits reports whether a valid, uncompressed batch may be compressed for
 // storage. Compressed batches have extra limits on their decompressed size. If a stored batch
 // exceeded those limits, it could not be restored from a backup.
-func fitsCompressedBatchLimits(batch []byte, rules *settings.AppendRules) bool {
-	if len(batch) <= min(rules.DecompressedRecordBytesMax, recordbatch.InflatedBytesMax) {
+func fitsCompressedBatchLimits(batch []byte, rules *settings.AppendRules, bytesMax int) bool {
+	if len(batch) <= min(rules.DecompressedRecordBytesMax, bytesMax) {
 		return true
 	}
 	_, err := recordbatch.ValidateStored(batch, recordbatch.Limits{
 		RecordBytesMax: rules.DecompressedRecordBytesMax,
-		BatchBytesMax:  recordbatch.InflatedBytesMax,
+		BatchBytesMax:  bytesMax,
 	})
 	return err == nil
 }

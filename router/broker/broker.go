@@ -42,10 +42,11 @@ type Broker struct {
 	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
 	LagMonitor     *lag.Monitor
 
-	deps            *request.Deps
-	statusCollector *inspect.Collector
-	directAdmin     *admin.Direct
-	backgroundLoops sync.WaitGroup
+	largeResponseBuffer *flow.BufferLimiter
+	deps                *request.Deps
+	statusCollector     *inspect.Collector
+	directAdmin         *admin.Direct
+	backgroundLoops     sync.WaitGroup
 }
 
 // New returns a broker and starts four goroutines that run until Close. They fail proposals that
@@ -90,6 +91,7 @@ func New(cfg Config) *Broker {
 		Admission:              d.Admission,
 		ResponseBuffer:         responseBuffer,
 		LagMonitor:             monitor,
+		largeResponseBuffer:    flow.NewLargeBufferLimiter(flow.LargeMessageBytes(cfg.LargeBatchBytesMax)),
 		deps:                   d,
 		statusCollector:        collector,
 		directAdmin:            admins.Direct,
@@ -117,6 +119,11 @@ func (b *Broker) Close() {
 // yet. ctx identifies the client.
 func (b *Broker) NewBufferReservation(ctx context.Context) *flow.BufferReservation {
 	return newBufferReservation(ctx, b.ResponseBuffer)
+}
+
+// NewLargeBufferReservation is like NewBufferReservation, for responses with a large batch.
+func (b *Broker) NewLargeBufferReservation(ctx context.Context) *flow.BufferReservation {
+	return newBufferReservation(ctx, b.largeResponseBuffer)
 }
 
 func newBufferReservation(ctx context.Context, o *flow.BufferLimiter) *flow.BufferReservation {

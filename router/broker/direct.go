@@ -19,9 +19,10 @@ import (
 type Direct struct {
 	*directAdmin // adds the admin operations, such as CreateTopic
 
-	broker        *Broker
-	deps          *request.Deps
-	requestBuffer *flow.BufferLimiter // limits the memory held by requests in progress
+	broker             *Broker
+	deps               *request.Deps
+	requestBuffer      *flow.BufferLimiter // limits the memory held by requests in progress
+	largeRequestBuffer *flow.BufferLimiter
 }
 
 // directAdmin keeps the embedded field of Direct unexported.
@@ -35,6 +36,8 @@ func (b *Broker) NewDirect(requestBytesMax int) *Direct {
 		broker:        b,
 		deps:          b.deps,
 		requestBuffer: flow.NewBufferLimiter(requestBytesMax),
+		largeRequestBuffer: flow.NewLargeBufferLimiter(
+			max(flow.LargeMessageBytes(b.deps.Config.LargeBatchBytesMax), requestBytesMax/flow.HostBufferLimitDivisor)),
 	}
 }
 
@@ -54,6 +57,9 @@ func (d *Direct) Cluster() string { return d.deps.Config.ClusterID }
 
 // RequestBytesMax returns the size of the largest request that fits in the request buffer.
 func (d *Direct) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
+
+// LargeRequestBytesMax is like RequestBytesMax, for Direct.LargeInflow.
+func (d *Direct) LargeRequestBytesMax() int { return int(d.largeRequestBuffer.HostBytesMax()) }
 
 // RecordBytesMax returns the size of the largest record that this node accepts.
 func (d *Direct) RecordBytesMax() int { return d.deps.Config.RecordBytesMax }

@@ -24,6 +24,22 @@ func (d *Direct) Outflow(ctx context.Context) Share {
 	return Share{d.broker.NewBufferReservation(ctx)}
 }
 
+// LargeInflow is like Inflow, for requests that can hold a large batch.
+func (d *Direct) LargeInflow(ctx context.Context) Share {
+	return Share{newBufferReservation(ctx, d.largeRequestBuffer)}
+}
+
+// LargeOutflow is like Outflow, for responses with a large batch.
+func (d *Direct) LargeOutflow(ctx context.Context) Share {
+	return Share{d.broker.NewLargeBufferReservation(ctx)}
+}
+
+// TakeUpToHostLimit is like Take, but reserves at most what one host may hold, and returns that.
+func (s Share) TakeUpToHostLimit(ctx context.Context, n int) (int, error) {
+	reserved, err := s.share.TakeUpToHostLimit(ctx, int64(n))
+	return int(reserved), err
+}
+
 // Take reserves n bytes of the buffer, and waits for free space if necessary.
 func (s Share) Take(ctx context.Context, n int) error { return s.share.Take(ctx, int64(n)) }
 

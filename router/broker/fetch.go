@@ -83,6 +83,7 @@ type readCursor struct {
 	// endOffset is -1 if the read keeps waiting for new records.
 	nextOffset, endOffset      raftcore.Offset
 	chunkBytesMax              int
+	entryBytesMax              int  // see partition.ReadOptions
 	acceptsCompressedBatches   bool // the client can decompress, so batches are sent as stored
 	acceptsLogAppendTime       bool // the client can read batches of the timestamp type LogAppendTime
 	acceptsOffsetGaps          bool // the client accepts gaps: offsets without a record
@@ -146,6 +147,7 @@ func (r *readCursor) readChunk() (c Records, err error) {
 func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 	opts := partition.ReadOptions{
 		MaxBytes:               bytesMax,
+		EntryBytesMax:          r.entryBytesMax,
 		WithAppendTimes:        r.wantsAppendTimes,
 		ReadCommitted:          r.isReadCommitted,
 		WithTransactionMarkers: r.includesTransactionMarkers,

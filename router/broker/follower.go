@@ -128,11 +128,18 @@ func (f *Follower) AwaitOffset(ctx context.Context, from raftcore.Offset, deadli
 // Read returns batches from this follower, starting with the batch that contains the given offset.
 // bytesMax is a soft limit, as in Led.Read.
 func (f *Follower) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
-	c, err := f.localReader.readLocal(ctx, from, bytesMax)
+	return f.ReadWithEntryLimit(ctx, from, bytesMax, 0)
+}
+
+// ReadWithEntryLimit is like Led.ReadWithEntryLimit.
+func (f *Follower) ReadWithEntryLimit(
+	ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int,
+) (Records, error) {
+	c, err := f.localReader.readLocal(ctx, from, bytesMax, entryBytesMax)
 	if outside, ok := errors.AsType[*partition.OutOfRangeError](err); ok {
 		return Records{}, partition.CheckFollowerFetchOffset(from, outside.LogStart, outside.HighWatermark)
 	}
-	if err != nil || len(c.Batches) > 0 || c.Next > from {
+	if err != nil || len(c.Batches) > 0 || c.Next > from || c.UnreadEntryBytes > 0 {
 		return c, request.ClientError(f.localReader.reader.deps.Backend, err)
 	}
 	return f.ReadBoundsOnly(ctx, from)

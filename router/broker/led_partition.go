@@ -71,8 +71,16 @@ func (d *Direct) LedByID(topicID uint64, partitionNumber int32) (*Led, error) {
 // Read returns committed batches, starting with the batch that contains offset from. bytesMax is a
 // soft limit: at least one batch is returned if any is available.
 func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
-	c, err := l.readLocal(ctx, from, bytesMax)
-	if err != nil || len(c.Batches) > 0 || c.Next > from {
+	return l.ReadWithEntryLimit(ctx, from, bytesMax, 0)
+}
+
+// ReadWithEntryLimit is like Read, but does not load a Raft entry of more than entryBytesMax,
+// unless that is 0. The caller can reserve memory for Records.UnreadEntryBytes, and read again.
+func (l *Led) ReadWithEntryLimit(
+	ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int,
+) (Records, error) {
+	c, err := l.readLocal(ctx, from, bytesMax, entryBytesMax)
+	if err != nil || len(c.Batches) > 0 || c.Next > from || c.UnreadEntryBytes > 0 {
 		return c, request.ClientError(l.reader.deps.Backend, err)
 	}
 	return l.ReadBoundsOnly(ctx, from)
@@ -80,7 +88,7 @@ func (l *Led) Read(ctx context.Context, from raftcore.Offset, bytesMax int) (Rec
 
 // readLocal reads batches from this node's store. It returns no batches if the store does not have
 // the given offset yet.
-func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int) (Records, error) {
+func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int) (Records, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return Records{}, err
@@ -88,6 +96,7 @@ func (l *Led) readLocal(ctx context.Context, from raftcore.Offset, bytesMax int)
 
 	r.nextOffset = from
 	r.chunkBytesMax = bytesMax
+	r.entryBytesMax = entryBytesMax
 	r.isReadCommitted = !l.Uncommitted
 	r.includesTransactionMarkers = l.WithMarkers
 	return r.readChunk()

@@ -45,16 +45,14 @@ func (l queueLogs) Read(
 	ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, bytesMax int, committedOnly bool,
 ) (partition.Chunk, func(), error) {
 	leader := &Led{reader: l.reader, replica: h, Uncommitted: !committedOnly}
-	records, err := leader.readLocal(ctx, from, bytesMax)
+	records, err := leader.readLocal(ctx, from, bytesMax, 0)
 	return records.Chunk, records.Release, err
 }
 
 func (l queueLogs) ShouldEndRead(began time.Time) bool { return l.reader.shouldEndRead(began) }
 
 func (queueLogs) Inflate(batch []byte) ([]byte, error) {
-	decompressSemaphore <- struct{}{}
-	defer func() { <-decompressSemaphore }()
-	return recordbatch.Inflate(batch)
+	return decompressBatch(batch, recordbatch.InflateUpTo, recordbatch.LargeBatchBytesMax)
 }
 
 func (l queueLogs) AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error) {

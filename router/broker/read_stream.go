@@ -36,7 +36,7 @@ const (
 // use.
 type ReadSink interface {
 	// Reserve waits for buffer space for a response of n bytes. Give releases reserved space that
-	// was not used.
+	// was not used. Space for a large entry is given back whole.
 	Reserve(ctx context.Context, n int64) error
 	Give(n int64)
 	// Send sends a response, and then releases batchMemory, the pooled memory that holds its
@@ -296,9 +296,6 @@ func (r *readCursor) resolveStartOffset(
 }
 
 func (r *readCursor) streamChunks() error {
-	// Reserve space for at least one full batch, because a batch is returned whole even if it
-	// exceeds chunkBytesMax.
-	reserved := int64(max(r.chunkBytesMax, r.reader.deps.Config.BatchBytesMax))
 	for r.endOffset < 0 || r.nextOffset < r.endOffset {
 		if resp := r.buildRedirect(); resp != nil {
 			return r.sink.Send(resp, nil, 0)
@@ -313,17 +310,7 @@ func (r *readCursor) streamChunks() error {
 		}
 
 		r.recordFetchPosition()
-		if err := r.sink.Reserve(r.ctx, reserved); err != nil {
-			return err
-		}
-
-		chunk, err := r.readChunk()
-		if err == nil && !r.acceptsOffsetGaps {
-			err = r.trimAtFirstOffsetGap(&chunk.Chunk)
-		}
-		if err == nil && (!r.acceptsCompressedBatches || !r.acceptsLogAppendTime) {
-			err = r.convertBatchesForClient(&chunk.Chunk, reserved)
-		}
+		chunk, reserved, err := r.reserveAndReadChunk()
 		if err != nil {
 			return err
 		}
@@ -365,6 +352,33 @@ func (r *readCursor) streamChunks() error {
 	return r.sink.Flush()
 }
 
+// reserveAndReadChunk returns the next chunk in the client's format, and the buffer space that it has
+// reserved. That is enough for one batch, which is returned whole even if it exceeds chunkBytesMax.
+func (r *readCursor) reserveAndReadChunk() (chunk Records, reserved int64, err error) {
+	reserved = int64(max(r.chunkBytesMax, r.reader.deps.Config.BatchBytesMax))
+	for {
+		if err := r.sink.Reserve(r.ctx, reserved); err != nil {
+			return Records{}, 0, err
+		}
+
+		r.entryBytesMax = max(int(reserved), raftcore.OrdinaryEntryBytesMax)
+		chunk, err = r.readChunk()
+		if err == nil && !r.acceptsOffsetGaps && chunk.UnreadEntryBytes == 0 {
+			err = r.trimAtFirstOffsetGap(&chunk.Chunk)
+		}
+		if err == nil && (!r.acceptsCompressedBatches || !r.acceptsLogAppendTime) {
+			err = r.convertBatchesForClient(&chunk.Chunk, reserved)
+		}
+		if err != nil || chunk.UnreadEntryBytes == 0 {
+			return chunk, reserved, err
+		}
+
+		chunk.Release()
+		r.sink.Give(reserved)
+		reserved = int64(chunk.UnreadEntryBytes)
+	}
+}
+
 func (r *readCursor) fetchLeaderLogBounds() (request.LogBounds, error) {
 	ctx, cancel := context.WithTimeout(r.ctx, request.DefaultTimeout)
 	defer cancel()
@@ -399,7 +413,7 @@ func (r *readCursor) adjustQuotaCharge(actualBytes int64) {
 //     CreateTime. This also decompresses the batch.
 //
 // Decompressed batches may no longer fit in reservedBytes. Those that do not fit are dropped from
-// c, and the next chunk reads them again.
+// c, and the next chunk reads them again. If the first one does not fit, it sets c.UnreadEntryBytes.
 func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes int64) error {
 	for i, b := range c.Batches {
 		info, err := recordbatch.ParseStoredHeader(b)
@@ -407,17 +421,23 @@ func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes i
 			return errors.Join(partition.ErrCorrupt, err)
 		}
 		if info.Compression != 0 && (!r.acceptsCompressedBatches || info.LogAppendTime && !r.acceptsLogAppendTime) {
-			b, err = decompressBatch(b, recordbatch.Inflate)
+			b, err = decompressBatch(b, recordbatch.InflateUpTo, r.entryBytesMax)
+		}
+
+		isTooLarge := errors.Is(err, recordbatch.ErrBatchTooLarge) && r.entryBytesMax < recordbatch.LargeBatchBytesMax
+		if isTooLarge && i == 0 {
+			c.UnreadEntryBytes = recordbatch.LargeBatchBytesMax
+			return nil
 		}
 		if err == nil && info.LogAppendTime && !r.acceptsLogAppendTime {
 			b, err = recordbatch.ToCreateTime(b)
 		}
-		if err != nil {
+		if err != nil && !isTooLarge {
 			return errors.Join(partition.ErrCorrupt, err)
 		}
 
 		reservedBytes -= int64(len(b))
-		if reservedBytes < 0 && i > 0 {
+		if isTooLarge || reservedBytes < 0 && i > 0 {
 			c.Batches = c.Batches[:i]
 			c.Next = raftcore.Offset(info.BaseOffset)
 			return nil

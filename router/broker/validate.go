@@ -2,8 +2,6 @@ package broker
 
 import (
 	"errors"
-	"fmt"
-	"runtime"
 	"slices"
 	"time"
 
@@ -11,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
-	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -68,7 +65,7 @@ func (s *batchValidator) validateAppendItem(
 
 	if b.codec == recordbatch.Plain {
 		b.decompressedBytes = b.bytesAsSent
-		err = b.validateRecords(s.sizeLimits(rules))
+		err = b.validateRecords(s.sizeLimits(rules).Limits)
 	} else {
 		err = s.decompressAndValidate(&b, rules)
 	}
@@ -103,16 +100,17 @@ func (s *batchValidator) encodeRecordsForForwarding(it *multiraftv1.AppendItem) 
 	}
 
 	batch, err := encodeRecords(list.Records.GetRecords(), time.Now().UnixMilli())
-	if err == nil && len(batch) <= s.cfg.BatchBytesMax {
+	rules := s.topicAppendSettings(it.GetTopicId())
+	limits := s.sizeLimits(&rules)
+	if err == nil && len(batch) <= max(s.cfg.BatchBytesMax, limits.BatchBytesMax) {
 		it.Content = &multiraftv1.AppendItem_Batch{Batch: batch}
 		return nil
 	}
 
 	// Do not forward a batch that is invalid or too large, because it may not fit in a message.
 	// Return the error that the leader would have returned.
-	rules := s.topicAppendSettings(it.GetTopicId())
 	if err == nil {
-		_, err = recordbatch.Validate(batch, s.sizeLimits(&rules))
+		_, err = recordbatch.Validate(batch, limits.Limits)
 	}
 	return s.annotateSizeError(err, &rules)
 }
@@ -141,20 +139,25 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 				"with: mrctl cluster finalize", raftcore.FeatureCompression.Version(), s.backend.Version())
 	}
 
-	if len(b.bytesAsSent) > s.sizeLimits(rules).BatchBytesMax {
+	limits := s.sizeLimits(rules)
+	if len(b.bytesAsSent) > limits.BatchBytesMax {
 		return recordbatch.ErrBatchTooLarge
 	}
 
-	b.decompressedBytes, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrict)
+	b.decompressedBytes, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrictUpTo,
+		limits.decompressedBytesMax)
+	if errors.Is(err, recordbatch.ErrBatchTooLarge) {
+		return decompressedSizeError{err}
+	}
 	if err != nil {
 		return err
 	}
 
 	err = b.validateRecords(recordbatch.Limits{
-		RecordBytesMax: min(s.cfg.RecordBytesMax, rules.DecompressedRecordBytesMax),
-		BatchBytesMax:  recordbatch.InflatedBytesMax,
+		RecordBytesMax: min(limits.RecordBytesMax, rules.DecompressedRecordBytesMax),
+		BatchBytesMax:  limits.decompressedBytesMax,
 	})
-	if errors.Is(err, recordbatch.ErrRecordTooLarge) && rules.DecompressedRecordBytesMax < s.cfg.RecordBytesMax {
+	if errors.Is(err, recordbatch.ErrRecordTooLarge) && rules.DecompressedRecordBytesMax < limits.RecordBytesMax {
 		// Return InvalidBatch instead of a size error, as Kafka does for this limit. After a size
 		// error, producers would split the batch and retry.
 		return reason.Errorf(reason.InvalidBatch, "%v; the topic's %s sets this limit",
@@ -168,49 +171,6 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 // builds would send them unchanged to clients that cannot decompress them.
 func (s *batchValidator) ClusterSupportsCompression() bool {
 	return s.backend.Version().Has(raftcore.FeatureCompression)
-}
-
-// sizeLimits returns the node's size limits, lowered to the topic's max.message.bytes if that is
-// smaller.
-func (s *batchValidator) sizeLimits(rules *settings.AppendRules) recordbatch.Limits {
-	return recordbatch.Limits{
-		RecordBytesMax: s.cfg.RecordBytesMax,
-		BatchBytesMax:  min(s.cfg.BatchBytesMax, rules.BatchBytesMax),
-	}
-}
-
-// RecordBytesMax returns the size of the largest record that the topic accepts, assuming that the
-// record has no headers and is alone in its batch.
-func (s *batchValidator) RecordBytesMax(topic uint64) uint32 {
-	rules := s.topicAppendSettings(topic)
-	lim := s.sizeLimits(&rules)
-	alone := recordbatch.HeaderBytes + (&recordbatch.Record{}).EncodedBytesMax()
-	return uint32(max(1, min(lim.RecordBytesMax, lim.BatchBytesMax-alone)))
-}
-
-// annotateSizeError converts err to a client error. If a size limit was exceeded, it adds that
-// limit to the message.
-func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRules) error {
-	if err == nil {
-		return nil
-	}
-
-	f := request.ClassifyError(err, s.backend.Table().Meta)
-	lim := s.sizeLimits(rules)
-	switch f.Reason {
-	case reason.RecordTooLarge:
-		f.Message += "; this node accepts records of at most " + formatBytes(lim.RecordBytesMax) +
-			" (--record-bytes-max)"
-	case reason.BatchTooLarge:
-		if lim.BatchBytesMax < s.cfg.BatchBytesMax {
-			f.Message += "; the topic's " + settings.MaxMessageBytes + " limits batches to at most " +
-				formatBytes(lim.BatchBytesMax)
-		} else {
-			f.Message += "; this node accepts batches of at most " + formatBytes(lim.BatchBytesMax)
-		}
-	}
-
-	return f
 }
 
 func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) {
@@ -237,18 +197,6 @@ func encodeRecords(list []*multiraftv1.Record, nowMillis int64) ([]byte, error) 
 	}
 
 	return recordbatch.Encode(nil, recordbatch.None, records)
-}
-
-func formatBytes(n int) string { return fmt.Sprintf("%d bytes", n) }
-
-// decompressSemaphore is a process-wide semaphore that limits concurrent compression and
-// decompression, because each batch can use a CPU and several megabytes.
-var decompressSemaphore = make(chan struct{}, runtime.GOMAXPROCS(0))
-
-func decompressBatch(b []byte, inflate func([]byte) ([]byte, error)) ([]byte, error) {
-	decompressSemaphore <- struct{}{}
-	defer func() { <-decompressSemaphore }()
-	return inflate(b)
 }
 
 // setProducerFromBatch copies the producer ID and epoch from a batch's header into w. w is nil if

@@ -217,9 +217,8 @@ func testSizeSettings(t *testing.T, c *cluster) {
 		want     *kerr.Error
 		text     string
 	}{
-		{"max.message.bytes=10485760", huge, kerr.MessageTooLarge, "4194304 bytes (--record-bytes-max)"},
-		{"max.message.bytes=10485760",
-			batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, make([]int64, 9000)...), kerr.MessageTooLarge,
+		{"", huge, kerr.MessageTooLarge, "4194304 bytes (--record-bytes-max)"},
+		{"", batchWithTimestamps(t, recordbatch.None, recordbatch.Plain, make([]int64, 9000)...), kerr.MessageTooLarge,
 			"this node accepts batches of at most 8388608 bytes"},
 		{"max.message.bytes=0", compressed, kerr.MessageTooLarge, "max.message.bytes"},
 		{"max.message.bytes=500 compression.type=uncompressed", compressed, kerr.MessageTooLarge, "compression.type"},

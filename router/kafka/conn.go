@@ -18,12 +18,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/redirect"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/stuckclient"
-	"github.com/multiraftd/multiraftd/router/outgoing"
 	"github.com/multiraftd/multiraftd/transport/guard"
 	"github.com/multiraftd/multiraftd/transport/packing"
 )
@@ -66,6 +65,7 @@ type conn struct {
 	remoteAddr                    string
 	listener                      *listener
 	requestBuffer, responseBuffer broker.Share
+	large                         largeMessages
 	authSession                   authSession
 	clientID                      string // client ID of the most recently decoded request
 	stuckClientObserver           *stuckclient.Conn
@@ -103,6 +103,7 @@ type pendingRequest struct {
 	callerCtx          context.Context
 	buildResponse      buildResponseFunc
 	reservedBytes      int // memory reserved for the request in conn.requestBuffer
+	largeBytes         int // the same in largeMessages.requestBuffer
 }
 
 // newConn returns the conn for c. peeked holds the bytes that were read from c to detect TLS.
@@ -125,6 +126,9 @@ func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 // run serves the connection until it closes. An error describes what the client did wrong.
 func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	c.requestBuffer, c.responseBuffer = c.listener.broker.Inflow(ctx), c.listener.broker.Outflow(ctx)
+	c.large.requestBuffer = c.listener.broker.LargeInflow(ctx)
+	c.large.responseBuffer = c.listener.broker.LargeOutflow(ctx)
+	defer c.large.close()
 	defer c.requestBuffer.Close()
 	defer c.responseBuffer.Close()
 	defer c.redirectGuard.Close()
@@ -244,6 +248,7 @@ type rawRequest struct {
 	headerlessSASL bool   // a SASL message without a Kafka header
 	body           []byte // starts at the correlation ID
 	reservedBytes  int    // memory reserved for the request in conn.requestBuffer
+	largeBytes     int    // the same in largeMessages.requestBuffer
 }
 
 // readRequest reads the next request. It first waits until the client is within its quota and the
@@ -277,6 +282,10 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 		return r, err
 	}
 
+	if r.key == kmsg.Produce && size > raftcore.OrdinaryEntryBytesMax {
+		return r, c.readLargeProduce(ctx, &r, size)
+	}
+
 	factor := decodeMemoryMultiplier
 	if r.key == kmsg.Produce {
 		factor = 1
@@ -291,8 +300,12 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 		return r, err
 	}
 
-	_, err = c.readWithTimeout(r.body, requestReadBaseTimeout+time.Duration(size/requestBytesPerSecondMin)*time.Second)
+	_, err = c.readWithTimeout(r.body, requestReadTimeout(size))
 	return r, err
+}
+
+func requestReadTimeout(size int) time.Duration {
+	return requestReadBaseTimeout + time.Duration(size/requestBytesPerSecondMin)*time.Second
 }
 
 // allocateBody reserves at least reserveBytes in the node's request buffer, and returns a buffer
@@ -380,7 +393,7 @@ func (c *conn) readWithTimeout(b []byte, timeout time.Duration) (int, error) {
 // later, by the buildResponse function of the result.
 func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.callerCtx = c.authSession.callerCtx
-	p.reservedBytes = r.reservedBytes
+	p.reservedBytes, p.largeBytes = r.reservedBytes, r.largeBytes
 	p.headerlessSASL = r.headerlessSASL
 	p.version = r.version
 	defer func() { p.closeAfterResponse = c.authSession.sasl.err != nil }()
@@ -393,8 +406,7 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.correlationID = int32(binary.BigEndian.Uint32(r.body))
 	if r.version < r.minVersion || r.version > r.maxVersion {
 		if r.key != kmsg.ApiVersions {
-			return p, fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d",
-				r.key.Name(), r.version, r.minVersion, r.maxVersion)
+			return p, unsupportedVersionError(&r)
 		}
 
 		// The client's ApiVersions version is unsupported. Respond in version 0, which every client
@@ -421,6 +433,11 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.flexibleHeader = req.IsFlexible() && r.key != kmsg.ApiVersions
 	p.buildResponse = r.apiSpec.startRequest(c.authSession.callerCtx, c, req)
 	return p, nil
+}
+
+func unsupportedVersionError(r *rawRequest) error {
+	return fmt.Errorf("unsupported %s version %d: the supported versions are %d to %d",
+		r.key.Name(), r.version, r.minVersion, r.maxVersion)
 }
 
 // waitingRequestBytes returns how much memory a decoded request occupies while it waits for records
@@ -483,74 +500,6 @@ func waitingRequestBytes(req kmsg.Request, encodedBytes int) (retained int, wait
 	// Count the encoded size twice. The encoded request stays in memory because decoded byte slices
 	// point into it, and decoded strings and integer arrays are additional copies.
 	return 2*encodedBytes + items*waitingRequestElementBytes, true
-}
-
-// reserveResponseBytes reserves memory for a response in the node's response buffer, and waits for
-// space if necessary. buildAndSendResponse releases the reservation.
-func (c *conn) reserveResponseBytes(ctx context.Context, bytes int) error {
-	bytes = min(bytes, fetchReservationBytes)
-	if err := c.responseBuffer.Take(ctx, bytes); err != nil {
-		return err
-	}
-	c.reservedResponseBytes += bytes
-	return nil
-}
-
-// ShrinkResponse reduces the memory reserved for the response to the given number of bytes.
-func (c *conn) ShrinkResponse(bytes int) {
-	if excess := c.reservedResponseBytes - bytes; excess > 0 {
-		c.responseBuffer.Give(excess)
-		c.reservedResponseBytes -= excess
-	}
-}
-
-// buildAndSendResponse completes a request, and releases the memory reserved for the request and
-// its response.
-func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error {
-	resp := p.buildResponse(ctx)
-	c.requestBuffer.Give(p.reservedBytes)
-	defer func() {
-		c.responseBuffer.Give(c.reservedResponseBytes)
-		c.reservedResponseBytes = 0
-	}()
-
-	if resp == nil || ctx.Err() != nil {
-		return ctx.Err()
-	}
-
-	c.listener.server.Counters.countResponse(resp)
-	c.stuckClientObserver.ObserveResponse(resp)
-	resp.SetVersion(p.version)
-	if p.closeAfterResponse {
-		defer sleep.For(ctx, failedLoginDelay)
-	}
-	if p.headerlessSASL {
-		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))
-	}
-	return c.sendResponse(p, resp)
-}
-
-// sendResponse writes a response. The records of a Fetch are written from their read buffers
-// without copying.
-func (c *conn) sendResponse(p pendingRequest, resp kmsg.Response) error {
-	records, _ := resp.(*fetchResponse)
-	m := outgoing.NewMessage(records.batches())
-	defer m.Release()
-
-	m.CopiedBytes = binary.BigEndian.AppendUint32(append(m.CopiedBytes, 0, 0, 0, 0), uint32(p.correlationID))
-	if p.flexibleHeader {
-		m.CopiedBytes = append(m.CopiedBytes, 0) // no tagged fields
-	}
-
-	if records != nil {
-		defer records.releaseRecordBuffers()
-		records.encodeInto(m)
-	} else {
-		m.CopiedBytes = resp.AppendTo(m.CopiedBytes)
-	}
-
-	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4))
-	return c.responseBuffer.During(func() error { return guard.WriteBuffers(c.Conn, m.NetBuffers()) })
 }
 
 // readSASLMessage reads a size-prefixed SASL message that has no Kafka header, as clients send

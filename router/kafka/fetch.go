@@ -490,7 +490,7 @@ func (f *activeFetch) checkLastFetchedEpoch(ctx context.Context, led *broker.Led
 // partitionReader reads a partition's local replica. It is a *broker.Led if this node is the
 // leader, and a *broker.Follower otherwise.
 type partitionReader interface {
-	Read(ctx context.Context, from raftcore.Offset, bytesMax int) (broker.Records, error)
+	ReadWithEntryLimit(ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int) (broker.Records, error)
 	ReadBoundsOnly(ctx context.Context, from raftcore.Offset) (broker.Records, error)
 	MayHaveRecords(from raftcore.Offset) bool
 	ReadableEnd(lastStable, highWatermark raftcore.Offset) raftcore.Offset
@@ -505,7 +505,7 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	from := raftcore.Offset(r.partition.Offset)
 	spaceLeft := f.responseBytesMax() - f.inMemoryRecordBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	full := f.quotaThrottleTime > 0 || f.inMemoryRecordBytes > 0 &&
+	full := f.quotaThrottleTime > 0 || f.conn.large.responseBytes > 0 || f.inMemoryRecordBytes > 0 &&
 		(limit == 0 || f.discardedBytes >= discardedBytesMax || f.broker.ShouldEndRead(f.reservedAt))
 	if full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
@@ -521,7 +521,13 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 		f.reservedAt = time.Now()
 	}
 
-	records, err := replica.Read(ctx, from, limit)
+	records, err := replica.ReadWithEntryLimit(ctx, from, limit, raftcore.OrdinaryEntryBytesMax)
+	if records.UnreadEntryBytes > 0 {
+		f.respondNow = true
+		if f.inMemoryRecordBytes == 0 {
+			records, err = f.readLargeEntry(ctx, replica, from, limit, records.UnreadEntryBytes)
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -163,6 +163,9 @@ func (h *recordHandler) startProduce(
 ) []pendingProduceTopic {
 	// As in Kafka, an error from this check fails every partition of the request.
 	denied := h.checkTransactionalProduce(ctx, req)
+	rejections := c.large.rejections
+	c.large.rejections = nil
+
 	started := make([]pendingProduceTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		pending := &started[i]
@@ -190,6 +193,9 @@ func (h *recordHandler) startProduce(
 
 			if b.err == nil {
 				b.localLeader, b.err = h.broker.LedByID(pending.topic.GetTopicId(), p.Partition)
+			}
+			if b.err == nil {
+				b.err = rejections[batchPosition{i, j}]
 			}
 			if b.err == nil {
 				b.inFlightAppend, b.err = appends.Append(ctx, b.localLeader, p.Records, opts)

@@ -46,6 +46,9 @@ func (s *NodeAdmin) RegisterNode(
 		Rules:       req.GetRules(),
 		KafkaAddrs:  req.GetKafkaAddrs(),
 	}
+	if s.deps.Backend.Version().Has(raftcore.FeatureLargeBatches) {
+		node.BatchBytesMax = req.GetBatchBytesMax()
+	}
 
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
 		return nil, request.ClientError(s.deps.Backend, err)

@@ -46,10 +46,12 @@ func (s *TopicAdmin) describeTopic(
 	}
 
 	retention := retentionToAPI(topic.GetConfig())
+	batchBytesMax, _ := request.LargeBatchBytesMax(s.deps.Config)
 	resp := &multiraftv1.DescribeResponse{
 		Name:            topic.GetName(),
 		TopicId:         topic.GetTopicId(),
 		RecordBytesMax:  s.deps.Limits.RecordBytesMax(topic.GetTopicId()),
+		BatchBytesMax:   uint32(batchBytesMax),
 		RetentionMs:     retention.GetRetentionMs(),
 		RetentionBytes:  retention.GetRetentionBytes(),
 		Settings:        toAPISettings(topic.GetConfig().GetSettings()),

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -19,12 +20,17 @@ const (
 	partitionInFlightAppendsMax   = 65_536
 	nodeInFlightBytesDefault      = 256 << 20
 	nodeInFlightAppendsMax        = 1 << 20
+	// A large append has a limit of its own, and counts only this much against the others. Appends to
+	// other partitions would otherwise wait for its commit.
+	largeAppendChargeBytes = 1 << 20
 )
 
 // Admission tracks and limits the appends in flight on a node.
 type Admission struct {
 	inFlightGauge
 	nodeInFlightBytesMax, partitionInFlightBytesMax int64
+	largeInFlightBytes                              atomic.Int64
+	largeInFlightBytesMax                           int64
 	backpressureQueue                               diskBackpressureQueue
 	quotaThrottledBytes                             atomic.Int64 // bytes of appends that wait for their user's quota
 	bytesAwaitingCoordinator                        atomic.Int64 // bytes of appends in stageAwaitingCoordinator
@@ -46,7 +52,9 @@ type Config struct {
 	// NodeInFlightBytesMax and PartitionInFlightBytesMax limit the bytes in flight on the node and
 	// for one partition. Zero selects the default.
 	NodeInFlightBytesMax, PartitionInFlightBytesMax int64
-	ElectionTimeout                                 time.Duration
+	// LargeInFlightBytesMax limits the large appends in flight, except that one always fits.
+	LargeInFlightBytesMax int64
+	ElectionTimeout       time.Duration
 }
 
 // NewAdmission returns the admission control of a node. The caller must run
@@ -56,6 +64,7 @@ func NewAdmission(cfg Config) *Admission {
 	return &Admission{
 		nodeInFlightBytesMax:      bytesMax,
 		partitionInFlightBytesMax: cmp.Or(cfg.PartitionInFlightBytesMax, partitionInFlightBytesDefault),
+		largeInFlightBytesMax:     cfg.LargeInFlightBytesMax,
 		backpressureQueue: diskBackpressureQueue{
 			dispatcher:             cfg.Dispatcher,
 			dispatchWindowDuration: cfg.ElectionTimeout / 4,
@@ -67,7 +76,9 @@ func NewAdmission(cfg Config) *Admission {
 }
 
 // InFlight returns the number and total size of the proposals that are admitted and not released.
-func (a *Admission) InFlight() (proposals, bytes int64) { return a.proposals.Load(), a.bytes.Load() }
+func (a *Admission) InFlight() (proposals, bytes int64) {
+	return a.proposals.Load(), a.bytes.Load() + a.largeInFlightBytes.Load()
+}
 
 // SendToReplica sends an admitted proposal to its replica, or queues it if too many bytes are
 // already waiting for the disk.
@@ -179,6 +190,7 @@ type Proposal struct {
 	Replica        *dispatch.Hosted // nil if the append is forwarded to another node
 	NodeAdmission  *Admission
 	Bytes          int64
+	largeBytes     int64 // the real size of a large append, once Admit has replaced Bytes
 	admittedAt     time.Time
 	// QuotaDelay is how long the user's quota delays the append, counted from admittedAt.
 	QuotaDelay time.Duration
@@ -215,6 +227,27 @@ type ResultReceiver interface{ OnResult(actors.ProposeResult) }
 // Admit reserves in-flight capacity for p, or returns an error that names the exceeded limit. The
 // capacity stays reserved until OnProposalResult or Release is called.
 func (p *Proposal) Admit(now time.Time) error {
+	if p.Bytes <= raftcore.OrdinaryEntryBytesMax {
+		return p.admitBytes(now)
+	}
+
+	a, bytes := p.NodeAdmission, p.Bytes
+	if others := a.largeInFlightBytes.Add(bytes) - bytes; others > 0 && others+bytes > a.largeInFlightBytesMax {
+		a.largeInFlightBytes.Add(-bytes)
+		return reason.Errorf(reason.Overloaded,
+			"the node is overloaded: large batches totaling %d bytes are in flight; retry later", others)
+	}
+
+	p.Bytes, p.largeBytes = largeAppendChargeBytes, bytes
+	err := p.admitBytes(now)
+	if err != nil {
+		a.largeInFlightBytes.Add(-bytes)
+		p.Bytes, p.largeBytes = bytes, 0
+	}
+	return err
+}
+
+func (p *Proposal) admitBytes(now time.Time) error {
 	if !p.NodeAdmission.tryAcquire(p.Bytes, p.NodeAdmission.nodeInFlightBytesMax, nodeInFlightAppendsMax) {
 		return reason.Errorf(reason.Overloaded,
 			"the node is overloaded: %d appends totaling %d bytes are in flight; retry later",
@@ -303,6 +336,10 @@ func (p *Proposal) Release() {
 	if p.replicaProposals != nil {
 		p.replicaProposals.remove(p)
 		p.replicaProposals.release(p.Bytes)
+	}
+
+	if p.largeBytes > 0 {
+		p.NodeAdmission.largeInFlightBytes.Add(-p.largeBytes)
 	}
 
 	p.NodeAdmission.release(p.Bytes)

@@ -86,11 +86,12 @@ func (s *Service) Findings() (problems, notes []*multiraftv1.HealthReason) {
 func (s *Service) buildStatus() *multiraftv1.ListMirrorsResponse {
 	cfg := s.deps.Config
 	meta := s.deps.Backend.Table().Meta
+	largeBytes, _ := request.LargeBatchBytesMax(cfg)
 	resp := &multiraftv1.ListMirrorsResponse{
 		ClusterId:       cfg.ClusterID,
 		Recovery:        cfg.DisasterRecoveryNumber,
-		BatchBytesMax:   uint32(cfg.BatchBytesMax),
-		RecordBytesMax:  uint32(cfg.RecordBytesMax),
+		BatchBytesMax:   uint32(max(cfg.BatchBytesMax, largeBytes)),
+		RecordBytesMax:  uint32(max(cfg.RecordBytesMax, largeBytes)),
 		DefaultReplicas: uint32(min(topicdefaults.ReplicationFactor, len(meta.Nodes()))),
 		ClusterVersion:  uint32(s.deps.Backend.Version()),
 	}

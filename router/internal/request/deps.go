@@ -6,6 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -65,6 +66,9 @@ type Config struct {
 	RegistryNotes     func() []*multiraftv1.HealthReason
 	RegistryOwnsTopic func(topicID uint64) bool
 
+	// LargeBatchBytesMax is the size of the largest batch for which this node has memory. With 0, no
+	// topic can raise the next two limits.
+	LargeBatchBytesMax                              int
 	RecordBytesMax, BatchBytesMax                   int
 	NodeInFlightBytesMax, PartitionInFlightBytesMax int64
 	ResponseBufferBytesMax                          int
@@ -91,6 +95,7 @@ func NewDeps(cfg Config) *Deps {
 		ElectionTimeout:           cfg.ElectionTimeout,
 		NodeInFlightBytesMax:      cfg.NodeInFlightBytesMax,
 		PartitionInFlightBytesMax: cfg.PartitionInFlightBytesMax,
+		LargeInFlightBytesMax:     int64(cfg.LargeBatchBytesMax),
 	})
 
 	return &Deps{
@@ -106,4 +111,18 @@ func NewDeps(cfg Config) *Deps {
 // Alive reports whether n is this node or has sent a message recently.
 func (d *Deps) Alive(n raftcore.NodeID) bool {
 	return n == d.Backend.Node() || d.Backend.Liveness().Alive(n)
+}
+
+// LargeBatchBytesMax returns the size of the largest batch that any topic can accept, or 0 if no topic
+// can raise the nodes' limits. The node is the one whose memory sets that size.
+func LargeBatchBytesMax(cfg *Config) (bytes int, limitedBy raftcore.NodeID) {
+	if !cfg.Backend.Version().Has(raftcore.FeatureLargeBatches) {
+		return 0, 0
+	}
+
+	n := metadata.NodeWithLeastMemory(cfg.Backend.Table().Meta)
+	if n != nil && int(n.GetBatchBytesMax()) < cfg.LargeBatchBytesMax {
+		return max(cfg.BatchBytesMax, int(n.GetBatchBytesMax())), raftcore.NodeID(n.GetNodeId())
+	}
+	return cfg.LargeBatchBytesMax, cfg.Backend.Node()
 }

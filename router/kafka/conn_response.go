@@ -1,0 +1,88 @@
+package kafka
+
+import (
+	"context"
+	"encoding/binary"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/router/outgoing"
+	"github.com/multiraftd/multiraftd/transport/guard"
+)
+
+// reserveResponseBytes reserves memory for a response in the node's response buffer, and waits for
+// space if necessary. buildAndSendResponse releases the reservation.
+func (c *conn) reserveResponseBytes(ctx context.Context, bytes int) error {
+	bytes = min(bytes, fetchReservationBytes)
+	if err := c.responseBuffer.Take(ctx, bytes); err != nil {
+		return err
+	}
+	c.reservedResponseBytes += bytes
+	return nil
+}
+
+// ShrinkResponse reduces the memory reserved for the response to the given number of bytes.
+func (c *conn) ShrinkResponse(bytes int) {
+	if excess := c.reservedResponseBytes - bytes; excess > 0 {
+		c.responseBuffer.Give(excess)
+		c.reservedResponseBytes -= excess
+	}
+}
+
+// buildAndSendResponse completes a request, and releases the memory reserved for the request and
+// its response.
+func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error {
+	resp := p.buildResponse(ctx)
+	c.requestBuffer.Give(p.reservedBytes)
+	if p.largeBytes > 0 {
+		c.large.requestBuffer.Give(p.largeBytes)
+	}
+	defer func() {
+		c.large.releaseResponse()
+		c.responseBuffer.Give(c.reservedResponseBytes)
+		c.reservedResponseBytes = 0
+	}()
+
+	if resp == nil || ctx.Err() != nil {
+		return ctx.Err()
+	}
+
+	c.listener.server.Counters.countResponse(resp)
+	c.stuckClientObserver.ObserveResponse(resp)
+	resp.SetVersion(p.version)
+	if p.closeAfterResponse {
+		defer sleep.For(ctx, failedLoginDelay)
+	}
+	if p.headerlessSASL {
+		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))
+	}
+	return c.sendResponse(p, resp)
+}
+
+// sendResponse writes a response. The records of a Fetch are written from their read buffers
+// without copying.
+func (c *conn) sendResponse(p pendingRequest, resp kmsg.Response) error {
+	records, _ := resp.(*fetchResponse)
+	m := outgoing.NewMessage(records.batches())
+	defer m.Release()
+
+	m.CopiedBytes = binary.BigEndian.AppendUint32(append(m.CopiedBytes, 0, 0, 0, 0), uint32(p.correlationID))
+	if p.flexibleHeader {
+		m.CopiedBytes = append(m.CopiedBytes, 0) // no tagged fields
+	}
+
+	if records != nil {
+		defer records.releaseRecordBuffers()
+		records.encodeInto(m)
+	} else {
+		m.CopiedBytes = resp.AppendTo(m.CopiedBytes)
+	}
+
+	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4))
+	buffer := c.responseBuffer
+	if c.large.responseBytes > 0 {
+		buffer = c.large.responseBuffer
+	}
+	return buffer.During(func() error { return guard.WriteBuffers(c.Conn, m.NetBuffers()) })
+}
