@@ -134,16 +134,16 @@ func (c *compressor) storeCompressionResult(b *batch, raw []byte, err error) {
 }
 
 // decompressSemaphore limits how many batches the whole process decompresses concurrently. Each
-// decompression uses a CPU and up to several megabytes of memory.
+// decompression uses a CPU and memory for the whole batch.
 var decompressSemaphore = make(chan struct{}, runtime.GOMAXPROCS(0))
 
 // decompress returns the uncompressed form of a batch, which has at most
-// recordbatch.InflatedBytesMax bytes. An uncompressed batch is returned unchanged.
+// recordbatch.LargeBatchBytesMax bytes. An uncompressed batch is returned unchanged.
 func decompress(b []byte) ([]byte, error) {
 	if info, err := recordbatch.ParseStoredHeader(b); err != nil || info.Compression == 0 {
 		return b, err
 	}
 	decompressSemaphore <- struct{}{}
 	defer func() { <-decompressSemaphore }()
-	return recordbatch.Inflate(b)
+	return recordbatch.InflateLarge(b)
 }

@@ -10,13 +10,17 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/trace"
 )
 
 // Limits and timeouts that are not configurable.
 const (
-	// responseBytesMax limits the size of a response. It is far above the size of any batch.
-	responseBytesMax = 64 << 20
+	// responseBytesMax limits the size of a response. It is above the size of any batch.
+	responseBytesMax = recordbatch.LargeBatchBytesMax + 16<<20
+	// requestBytesAlwaysAccepted is a size at which every node still reads a batch, and reports its own
+	// error for it.
+	requestBytesAlwaysAccepted = 15 << 20
 	// appendRequestBytesMax is a soft size limit for one message on an Append stream. A message
 	// always holds at least one batch, however large.
 	appendRequestBytesMax = 1 << 20

@@ -320,6 +320,8 @@ func errorFromStatus(op string, err error) *Error {
 	return e
 }
 
+const batchMemoryHint = "a batch can have at most 64 MiB, and at most 1/32 of the --memory of each node"
+
 // troubleshootingHints maps parts of error messages from Go, gRPC or a node to a suggested fix. It
 // covers TLS misconfiguration, wrong addresses and missing credentials.
 var troubleshootingHints = []struct{ match, fix string }{
@@ -347,6 +349,7 @@ var troubleshootingHints = []struct{ match, fix string }{
 		"the node addresses now belong to a different cluster; restart the client to use that cluster"},
 	{"who has not logged in",
 		"to authenticate, set --user and --password-file (Config.User and Config.Password in Go)"},
+	{"received message larger than max", batchMemoryHint},
 	{"certificate has expired or is not yet valid",
 		"the node's certificate has expired; renew the node's --client-tls-cert"},
 }

@@ -56,6 +56,7 @@ type Producer struct {
 	keepsLogAppendTime bool
 
 	recordBytesMax int
+	batchBytesMax  int // 0 if the cluster reports none
 	ctx            context.Context
 	cancel         context.CancelFunc
 	wg             sync.WaitGroup
@@ -151,6 +152,7 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 		topic:            desc.GetName(),
 		topicID:          desc.GetTopicId(),
 		recordBytesMax:   int(desc.GetRecordBytesMax()),
+		batchBytesMax:    int(desc.GetBatchBytesMax()),
 		sendersByAddr:    make(map[string]appendSender),
 		inFlightBatches:  make(map[uint64]*batch),
 		bufferSpaceFreed: make(chan struct{}),
@@ -298,7 +300,7 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 		// the topic's size limit.
 		encoded, err = recordbatch.ToCreateTime(encoded)
 		if err == nil {
-			encoded, err = recordbatch.Compress(encoded, recordbatch.Codec(info.Compression))
+			encoded, err = recordbatch.CompressLarge(encoded, recordbatch.Codec(info.Compression))
 		}
 	}
 
@@ -307,6 +309,13 @@ func (p *Producer) AppendBatch(ctx context.Context, partition int, encoded []byt
 	}
 	if err != nil {
 		return Ticket{}, newClientSideAppendError(InvalidBatch, codes.InvalidArgument, "%v", err)
+	}
+
+	// The node would end the stream, and with it the appends to all partitions.
+	if p.batchBytesMax > 0 && len(encoded) > max(p.batchBytesMax, requestBytesAlwaysAccepted) {
+		return Ticket{}, newClientSideAppendError(BatchTooLarge, codes.InvalidArgument,
+			"a batch of %d bytes exceeds the cluster's limit of %d bytes: %s",
+			len(encoded), p.batchBytesMax, batchMemoryHint)
 	}
 
 	p.mu.Lock()

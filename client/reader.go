@@ -70,7 +70,7 @@ type ReadConfig struct {
 	ResponseBytes uint32
 	// Compressed makes NextBatch return batches as they are stored in the log, which is useful for
 	// copying them. A batch then keeps its compression and its timestamp type. Use
-	// [recordbatch.Inflate] to decompress it.
+	// [recordbatch.InflateLarge] to decompress it.
 	//
 	// By default, NextBatch decompresses each batch and converts it to the timestamp type
 	// CreateTime with [recordbatch.ToCreateTime]. Next always decompresses batches.

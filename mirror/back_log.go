@@ -155,7 +155,7 @@ func (l *sourceLog) readBatch(ctx context.Context) error {
 		return errForeignBatch
 	}
 
-	batch, err = recordbatch.Inflate(batch)
+	batch, err = recordbatch.InflateLarge(batch)
 	if err != nil {
 		return err
 	}

@@ -136,7 +136,7 @@ func (p *backPartition) yieldRecords(
 func decodeStoredBatch(batch []byte) (info recordbatch.Info, records []client.Record, err error) {
 	info, err = recordbatch.ParseStoredHeader(batch)
 	if err == nil && info.Compression != 0 {
-		batch, err = recordbatch.Inflate(batch)
+		batch, err = recordbatch.InflateLarge(batch)
 	}
 	if err == nil {
 		records, err = recordbatch.Decode(batch)

@@ -75,7 +75,8 @@ func reviewSettings(
 		case allowsLargeRecords(d, cluster):
 			f.addNote(subject, fmt.Sprintf("%s allows records above this cluster's limit of %d bytes",
 				text, cluster.GetRecordBytesMax()),
-				"if the topic has such records, raise --record-bytes-max on all nodes, to at most 7MiB")
+				"if the topic has such records, finalize any upgrade, and give every node 32 times their size as "+
+					"--memory; a record can have at most 64 MiB")
 		case d.Name == compaction.SettingMinLagMs && err == nil && number == math.MaxInt64:
 			f.addNote(subject, text+" suspends compaction, and is copied; mrctl mirror back leaves this value",
 				"restore the settings with the command that mrctl mirror back printed, or use the broker's default: "+

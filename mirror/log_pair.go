@@ -163,7 +163,7 @@ func yieldRecords(items []convert.Item, to int64, yield func(client.Record, erro
 			continue
 		}
 
-		batch, err := recordbatch.Inflate(it.Batch)
+		batch, err := recordbatch.InflateLarge(it.Batch)
 		var records []client.Record
 		if err == nil {
 			records, err = recordbatch.Decode(batch)

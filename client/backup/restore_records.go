@@ -62,8 +62,8 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		_, limitsBatches := topic.Topic.Settings["max.message.bytes"]
 		if n := p.RecordBytesMax(); largestRecordBytes > n && (!limitsBatches || r.options.NoSettings) {
 			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; "+
-				"restart the nodes with --record-bytes-max %d or more, then restore again",
-				largestRecordBytes, n, largestRecordBytes)
+				"raise the restored topic's max.message.bytes above that size, or the nodes' --record-bytes-max, "+
+				"then restore again", largestRecordBytes, n)
 		}
 
 		ctx, fail := context.WithCancelCause(ctx)
@@ -377,13 +377,13 @@ func toStandardSnappy(b []byte) ([]byte, error) {
 	if err != nil || recordbatch.Codec(info.Compression) != recordbatch.Snappy {
 		return b, err
 	}
-	if _, err := recordbatch.InflateStrict(b); err == nil {
+	if _, err := recordbatch.InflateStrictUpTo(b, recordbatch.LargeBatchBytesMax); err == nil {
 		return b, nil
 	}
 
-	b, err = recordbatch.Inflate(b)
+	b, err = recordbatch.InflateLarge(b)
 	if err != nil {
 		return nil, err
 	}
-	return recordbatch.Compress(b, recordbatch.Snappy)
+	return recordbatch.CompressLarge(b, recordbatch.Snappy)
 }

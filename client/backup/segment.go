@@ -20,7 +20,7 @@ const (
 	ioBufferBytes = 1 << 20
 	// batchBytesMax limits the size of a batch in a segment file. No partition accepts a larger
 	// batch.
-	batchBytesMax = 64 << 20
+	batchBytesMax = recordbatch.LargeBatchBytesMax
 	// batchPrefixBytes is the size of the first two fields of a batch: base offset and length. The
 	// length field counts only the bytes after this prefix.
 	batchPrefixBytes = 12
@@ -196,7 +196,7 @@ func (r *segmentReader) nextBatch() ([]byte, recordbatch.Info, error) {
 func decodeBatch(b []byte) ([]recordbatch.Record, error) {
 	info, err := recordbatch.ParseStoredHeader(b)
 	if err == nil && info.Compression != 0 {
-		b, err = recordbatch.Inflate(b)
+		b, err = recordbatch.InflateLarge(b)
 	}
 	if err != nil {
 		return nil, err

@@ -126,7 +126,7 @@ func decompress(b []byte) ([]byte, error) {
 	if !isCompressed(b) {
 		return b, nil
 	}
-	return recordbatch.Inflate(b)
+	return recordbatch.InflateLarge(b)
 }
 
 func isCompressed(b []byte) bool {

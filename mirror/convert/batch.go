@@ -2,7 +2,6 @@ package convert
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -11,7 +10,7 @@ import (
 )
 
 // InflatedBytesMax limits the size of a source batch after decompression.
-const InflatedBytesMax = 64 << 20
+const InflatedBytesMax = recordbatch.LargeBatchBytesMax
 
 // offsetMax is the highest offset at which a topic can be created.
 const offsetMax = 1 << 60
@@ -151,13 +150,7 @@ func decompress(batch []byte) ([]byte, error) {
 	if codecOf(batch) == recordbatch.Plain {
 		return batch, nil
 	}
-
-	// Try the usual limit first, because the higher one needs a large buffer.
-	plain, err := recordbatch.Inflate(batch)
-	if errors.Is(err, recordbatch.ErrBatchTooLarge) {
-		return recordbatch.InflateUpTo(batch, InflatedBytesMax)
-	}
-	return plain, err
+	return recordbatch.InflateLarge(batch)
 }
 
 // decodeAll returns the uncompressed form of a batch, or an error if any record is malformed.

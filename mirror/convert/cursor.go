@@ -237,7 +237,7 @@ func (c *Cursor) copyRecords(b *sourceBatch, from int64) (isComplete bool, err e
 func (c *Cursor) addPart(part []byte, codec recordbatch.Codec) error {
 	info, err := recordbatch.ParseStoredHeader(part)
 	if err == nil {
-		part, err = recordbatch.Compress(part, codec)
+		part, err = recordbatch.CompressLarge(part, codec)
 	}
 	if err != nil {
 		return err

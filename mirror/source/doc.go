@@ -8,7 +8,7 @@
 // A response costs its frame twice (once after it is delivered), plus its decoded size:
 //
 //	API                       Frame       Decoded     Peak per request
-//	Fetch                     16 MiB      8 MiB       40 MiB
+//	Fetch                     68 MiB      8 MiB       144 MiB
 //	Metadata                  16 MiB      32 MiB      64 MiB
 //	other APIs with a layout  32 MiB / n  64 MiB / n  128 MiB for all brokers together
 //	APIs without a layout     4 KiB       1 MiB       1 MiB per broker that receives it

@@ -10,10 +10,15 @@ import (
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// ResponseBytesMax is the size of the largest response frame that a client accepts.
+// ResponseBytesMax is the size of the largest response frame that a client accepts, except for Fetch.
 const ResponseBytesMax = 16 << 20
+
+// FetchResponseBytesMax has room for the largest batch, and for the headers of many partitions.
+const FetchResponseBytesMax = recordbatch.LargeBatchBytesMax + 4<<20
 
 const (
 	uncheckedBytesMax    = 4 << 10
@@ -126,7 +131,7 @@ func responseLimits(key kmsg.Key, brokers int64) (frameBytes, decodedBytes int64
 	case layouts[key].body == nil:
 		return uncheckedBytesMax, 0
 	case key == kmsg.Fetch:
-		return ResponseBytesMax, fetchDecodedBytesMax
+		return FetchResponseBytesMax, fetchDecodedBytesMax
 	case key == kmsg.Metadata:
 		return ResponseBytesMax, 2 * ResponseBytesMax
 	default:
