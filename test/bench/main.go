@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/grpc"
 	"github.com/multiraftd/multiraftd/test/bench/internal/idle"
 	"github.com/multiraftd/multiraftd/test/bench/internal/kafka"
+	"github.com/multiraftd/multiraftd/test/bench/internal/largebatch"
 	"github.com/multiraftd/multiraftd/test/bench/internal/mirror"
 	"github.com/multiraftd/multiraftd/test/bench/internal/queueload"
 	"github.com/multiraftd/multiraftd/test/bench/internal/queues"
@@ -46,6 +47,7 @@ var cases = []struct {
 	{"queue-load", queueload.Run, "queues with many idle workers, backlogs, delayed jobs and an outage (9 minutes)"},
 	{"registry", registry.Run, "latency, load time and memory of the schema registry (-short for 500 schemas)"},
 	{"sealing", sealing.Run, "sealed files on a cloud volume, with Kafka's replay (root; 11 minutes)"},
+	{"large-batches", largebatch.Run, "twenty producers of 16 MB batches, on nodes with 512 MiB (1 minute)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
 	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
 }

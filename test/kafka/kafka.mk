@@ -102,6 +102,7 @@ test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 a
 
 MIRROR_APPS := $(addprefix bin/apps/,connect streams streams-counts)
 test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrate from Apache Kafka with mrctl mirror, with kills, real clients and source failures (5 minutes; ARGS='-run Health -artifacts')
+	@test/tools/need kcat=kcat
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -parallel 2 -timeout 30m -v ./test/kafka/mirror $(ARGS)
 
 test-queues: build bin/queues/ShareProbe.class bin/queues/share_worker.py ## run Java, librdkafka and franz-go share consumers, with slow jobs and a killed leader (1 minute; ARGS=-artifacts keeps the logs)
