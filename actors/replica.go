@@ -49,8 +49,6 @@ type Replica struct {
 	// undeliveredCommandResults holds the command results whose callbacks have not run yet.
 	// runCommandCallbacks runs them.
 	undeliveredCommandResults []commandResult
-
-	rpcLoggingEnabled bool // log every RPC
 }
 
 // ReplicaProps returns the Props for spawning a Replica. Constructing the actor must have no side
@@ -139,7 +137,6 @@ func (r *Replica) start(ctx actor.Context) {
 		panic(fmt.Errorf("cannot open the replica of Raft group %d: %w", r.cfg.Group, err))
 	}
 
-	r.rpcLoggingEnabled = debugEnabled(r.cfg.Logger)
 	r.disk.responseSender = heldResponseSender{r.cfg.Sender, r.cfg.Tracing, r.cfg.Counters}
 	r.snapshotReceiver.recoverLeftoverData()
 	if r.cfg.Campaign {

@@ -47,7 +47,7 @@ func (r *Replica) stepRaftMessage(from raftcore.NodeID, m *raftpb.Message) {
 	}
 
 	err := r.raftCore.Step(from, m)
-	if r.rpcLoggingEnabled {
+	if debugEnabled(r.cfg.Logger) {
 		r.logRPC(from, m, err)
 	}
 
@@ -104,7 +104,7 @@ func (r *Replica) stepRaftRPC(u *RaftRPC) {
 			r.traces.recordRaftRPCTrace(u)
 		}
 		err = r.raftCore.Step(u.From, u.raftMessage)
-		if r.rpcLoggingEnabled {
+		if debugEnabled(r.cfg.Logger) {
 			r.logRPC(u.From, u.raftMessage, err)
 		}
 	}
@@ -133,7 +133,7 @@ func (r *Replica) installSnapshots() {
 // abandoned.
 func (r *Replica) installSnapshot(u *RaftRPC) {
 	err := r.raftCore.Step(u.From, u.raftMessage)
-	if r.rpcLoggingEnabled {
+	if debugEnabled(r.cfg.Logger) {
 		r.logRPC(u.From, u.raftMessage, err)
 	}
 
@@ -207,7 +207,7 @@ var rpcNames = map[raftpb.MessageType]string{
 }
 
 // debugEnabled reports whether the logger is at debug level, in which case every RPC is logged. The
-// replica caches the result, so that disabled logging costs nothing.
+// result must not be cached, because a reload can change the level.
 func debugEnabled(l *slog.Logger) bool { return l.Enabled(context.Background(), slog.LevelDebug) }
 
 // logRPC logs a received Raft message, and the error if it was rejected. It uses the RPC and field

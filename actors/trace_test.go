@@ -245,10 +245,6 @@ func TestDebugLogShowsRPCsWithTraceIDs(t *testing.T) {
 			t.Errorf("debug log lacks %q:\n%s", want, &out)
 		}
 	}
-
-	if !r.replicaActor.rpcLoggingEnabled {
-		t.Error("rpcLoggingEnabled = false at debug level, want true")
-	}
 }
 
 func TestTraceDisabledDoesNotAllocate(t *testing.T) {

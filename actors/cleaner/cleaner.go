@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -37,6 +38,16 @@ var (
 type Limits struct {
 	compaction.Limits
 	BytesPerSecond int64
+	// ChangedBytesPerSecond lets another goroutine change the rate of a running cleaner. Unless it is
+	// nil or holds 0, it replaces BytesPerSecond.
+	ChangedBytesPerSecond *atomic.Int64
+}
+
+func (l *Limits) currentBytesPerSecond() int64 {
+	if l.ChangedBytesPerSecond == nil {
+		return l.BytesPerSecond
+	}
+	return cmp.Or(l.ChangedBytesPerSecond.Load(), l.BytesPerSecond)
 }
 
 // Config holds the dependencies of a cleaner.

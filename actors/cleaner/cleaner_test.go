@@ -3,6 +3,7 @@ package cleaner
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -80,6 +81,26 @@ func TestCleanerLimitsWriteRate(t *testing.T) {
 	}
 
 	f.wantCompactionCounts(1, 0)
+}
+
+func TestCleanerFollowsChangedRate(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	var rate atomic.Int64
+	f.cleaner.cfg.Limits.ChangedBytesPerSecond = &rate
+	f.deliver(f.newJob(2, "abcdefghij"))
+
+	for wantPasses, bytesPerSecond := range []int64{0, BytesPerSecondDefault} {
+		rate.Store(bytesPerSecond)
+		for range 20 {
+			f.applyProposals()
+			f.advanceSeconds(1)
+		}
+
+		if got := f.counters.Passes.Load(); got != uint64(wantPasses) {
+			t.Errorf("passes after 20 s with the changed rate %d = %d, want %d", bytesPerSecond, got, wantPasses)
+		}
+	}
 }
 
 func TestCleanerExportsBacklogMetrics(t *testing.T) {

@@ -54,7 +54,7 @@ func newFixture(t *testing.T, bytesPerSecond int64) *fixture {
 	f.cleaner = &cleaner{cfg: Config{
 		Log:            f,
 		DiskRoom:       func(*actors.Board) int64 { return f.diskRoom },
-		Limits:         Limits{compaction.Limits{PackBytes: valueBytes}, bytesPerSecond},
+		Limits:         Limits{Limits: compaction.Limits{PackBytes: valueBytes}, BytesPerSecond: bytesPerSecond},
 		TicksPerMinute: ticksPerMinute,
 		Counters:       &f.counters,
 		Logger:         slog.New(slog.DiscardHandler),

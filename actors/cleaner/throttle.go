@@ -22,7 +22,7 @@ const (
 
 // bytesPerTick returns the current limit on the write rate.
 func (c *cleaner) bytesPerTick() int64 {
-	limit := int64(float64(c.cfg.Limits.BytesPerSecond) * 60 / float64(c.cfg.TicksPerMinute))
+	limit := int64(float64(c.cfg.Limits.currentBytesPerSecond()) * 60 / float64(c.cfg.TicksPerMinute))
 
 	// If there is no room for the bytes that were just written, the pass must not wait for a tiny
 	// rate to pay them off. Its next step waits for room instead, and can time out.

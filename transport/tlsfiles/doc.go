@@ -8,6 +8,7 @@
 //
 //	Load -> Files.Server: the tls.Config for one server handshake
 //	        Files.Dial: gRPC client credentials; plaintext for a nil Files
+//	        Files.PrepareReload: a switch to other paths
 //
 // # Node certificates
 //

@@ -43,6 +43,10 @@ type Config struct {
 	// makes the CA file mandatory. It also rejects a certificate that allows only client
 	// authentication, because a node is a TLS server too.
 	Mutual bool
+	// ServerOnly is true if the node never presents the certificate as a client. The CA file then
+	// only verifies clients: the certificate may come from another CA, and need not allow client
+	// authentication.
+	ServerOnly bool
 	// Optional also allows plaintext connections in both directions, for use during a migration to
 	// TLS.
 	Optional bool
@@ -74,7 +78,7 @@ func (c *Counters) Each(address string, f func(name, label, value, help string, 
 // Files holds the loaded certificates and reloads them when their files change. It is safe for
 // concurrent use.
 type Files struct {
-	cfg Config
+	cfg Config // cfg.Paths is guarded by mu, and the other fields never change
 
 	mu               sync.Mutex // guards the fields below
 	lastFileMetadata [3]fileMetadata
@@ -160,12 +164,7 @@ func (f *Files) currentCerts() *loadedCerts {
 
 	f.lastFileMetadata = seen
 	f.lastLoadAttempt = now
-	next, errs := f.cfg.loadCerts()
-	if len(errs) == 0 && f.localNodeID != 0 {
-		if err := f.cfg.checkNodeID(next, f.localNodeID); err != nil {
-			errs = []string{err.Error()}
-		}
-	}
+	next, errs := f.cfg.loadCertsOfNode(f.localNodeID)
 
 	before := f.loadErr
 	f.loadErr = strings.Join(errs, "; ")
@@ -178,11 +177,50 @@ func (f *Files) currentCerts() *loadedCerts {
 		return f.activeCerts
 	}
 
+	f.activate(next)
+	return f.activeCerts
+}
+
+// activate makes new handshakes use next. The caller must hold f.mu.
+func (f *Files) activate(next *loadedCerts) {
 	f.activeCerts = next
+	f.loadErr = ""
 	f.cfg.Counters.Reloads.Add(1)
 	f.cfg.Logger.Info("reloaded TLS certificate files",
 		"cert", f.cfg.Cert, "serial", next.keyPair.Leaf.SerialNumber.Text(16), "until", next.keyPair.Leaf.NotAfter)
-	return f.activeCerts
+}
+
+// PrepareReload reads and validates the files in paths, which may differ from the current paths. It
+// returns one message per problem, or else a function that switches f to these files. A caller can
+// therefore switch several Files together, or none of them.
+func (f *Files) PrepareReload(paths Paths) (commit func(), problems []string) {
+	f.mu.Lock()
+	cfg := f.cfg
+	nodeID := f.localNodeID
+	f.mu.Unlock()
+
+	cfg.Paths = paths
+	seen := cfg.statFiles()
+	next, problems := cfg.loadCertsOfNode(nodeID)
+	if len(problems) > 0 {
+		return nil, problems
+	}
+
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+
+		isUnchanged := paths == f.cfg.Paths && f.loadErr == "" &&
+			slices.EqualFunc(seen[:], f.lastFileMetadata[:], fileMetadata.same)
+		if isUnchanged {
+			f.activeCerts = next // the contents can change without a new size or modification time
+			return
+		}
+
+		f.cfg.Paths = paths
+		f.lastFileMetadata = seen
+		f.activate(next)
+	}, nil
 }
 
 func (c *Config) statFiles() (all [3]fileMetadata) {

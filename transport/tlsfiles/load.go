@@ -135,6 +135,9 @@ func (c *Config) checkChain(chain []*x509.Certificate, roots *x509.CertPool, f *
 	if !allowsUsage(leaf, x509.ExtKeyUsageServerAuth) {
 		bad("the certificate is not valid for server authentication; its extended key usage must include serverAuth")
 	}
+	if c.ServerOnly {
+		return
+	}
 	if roots != nil && !allowsUsage(leaf, x509.ExtKeyUsageClientAuth) {
 		bad("the certificate is not valid for client authentication, which nodes need to connect to each other")
 	}

@@ -78,8 +78,9 @@ func (f *Files) Own(node uint64) error {
 	}
 	f.mu.Lock()
 	f.localNodeID = node
+	cfg := f.cfg
 	f.mu.Unlock()
-	return f.cfg.checkNodeID(f.currentCerts(), node)
+	return cfg.checkNodeID(f.currentCerts(), node)
 }
 
 // Optional reports whether plaintext connections are allowed in addition to TLS. It returns false
@@ -89,11 +90,26 @@ func (f *Files) Optional() bool { return f != nil && f.cfg.Optional }
 // Proves reports whether the current certificate names this node ID, so that other nodes can
 // authenticate the node. It returns false if f is nil or no CA is configured.
 func (f *Files) Proves(node uint64) bool {
-	if f == nil || f.cfg.CA == "" {
+	if f == nil {
 		return false
 	}
-	ids, err := NodeIDs(f.currentCerts().keyPair.Leaf)
-	return err == nil && slices.Contains(ids, node)
+
+	certs := f.currentCerts()
+	ids, err := NodeIDs(certs.keyPair.Leaf)
+	return certs.server.ClientCAs != nil && err == nil && slices.Contains(ids, node)
+}
+
+// loadCertsOfNode is like loadCerts, but also rejects a certificate that is bound to another node.
+// If node is 0, it accepts the certificate of any node.
+func (c *Config) loadCertsOfNode(node uint64) (*loadedCerts, []string) {
+	certs, problems := c.loadCerts()
+	if len(problems) > 0 || node == 0 {
+		return certs, problems
+	}
+	if err := c.checkNodeID(certs, node); err != nil {
+		return nil, []string{err.Error()}
+	}
+	return certs, nil
 }
 
 func (c *Config) checkNodeID(m *loadedCerts, node uint64) error {
