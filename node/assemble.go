@@ -176,6 +176,7 @@ func (n *Node) actorDependencies() Parts {
 			c.TakeControlLoss = n.peerTransport.TakeControlLoss
 			c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
 			c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)
+			c.Cleaner.ChangedBytesPerSecond = &n.reloadedCompactionRate
 			c.Cleaner.KeyMapBytes = n.memoryBudget.compactionKeyMapBytes
 		},
 		ActorCounters:  &n.counters.actors,

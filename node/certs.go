@@ -10,20 +10,53 @@ import (
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
-// listenerCerts holds the certificates of the client and peer listeners. A nil field means
-// plaintext.
-type listenerCerts struct{ client, peer *tlsfiles.Files }
+// listenerCerts holds the certificates of the listeners. A nil client or peer means plaintext.
+type listenerCerts struct {
+	client, peer *tlsfiles.Files
+	// kafka has an element for each Kafka listener that has a file of its own. The other Kafka
+	// listeners use client.
+	kafka []kafkaListenerCerts
+}
+
+type kafkaListenerCerts struct {
+	name  string
+	files *tlsfiles.Files
+}
+
+// ofKafkaListener returns the certificates of a Kafka listener, or nil if it has no file of its own.
+func (c listenerCerts) ofKafkaListener(name string) *tlsfiles.Files {
+	for _, l := range c.kafka {
+		if l.name == name {
+			return l.files
+		}
+	}
+	return nil
+}
+
+// kafkaAddressLabel returns the value of the metric label "address" for a Kafka listener.
+func kafkaAddressLabel(listenerName string) string { return "kafka:" + listenerName }
 
 // certCounters counts successful and failed reloads of certificate files.
-type certCounters struct{ client, peer tlsfiles.Counters }
+type certCounters struct {
+	client, peer tlsfiles.Counters
+	kafka        []*kafkaCertCounters
+}
+
+type kafkaCertCounters struct {
+	tlsfiles.Counters
+	listenerName string
+}
 
 // Each calls f with each metric about certificate reloads. It implements counterSource.
 func (c *certCounters) Each(f func(name, label, value, help string, v uint64)) {
 	c.client.Each("client", f)
 	c.peer.Each("peer", f)
+	for _, l := range c.kafka {
+		l.Each(kafkaAddressLabel(l.listenerName), f)
+	}
 }
 
-// loadCerts loads the client and peer certificates, and returns a message for every problem.
+// loadCerts loads the certificates of all listeners, and returns a message for every problem.
 func (c *Config) loadCerts(counters *certCounters) (all listenerCerts, faults []string) {
 	var more []string
 	all.client, faults = tlsfiles.Load(tlsfiles.Config{
@@ -45,7 +78,40 @@ func (c *Config) loadCerts(counters *certCounters) (all listenerCerts, faults []
 		Logger:   c.Logger,
 		Counters: &counters.peer,
 	})
-	return all, append(faults, more...)
+
+	faults = append(faults, more...)
+	if len(faults) > 0 {
+		// Kafka listeners inherit the client files, and would repeat their problems.
+		return all, faults
+	}
+
+	all.kafka, faults = c.loadKafkaCerts(counters)
+	return all, faults
+}
+
+func (c *Config) loadKafkaCerts(counters *certCounters) (all []kafkaListenerCerts, faults []string) {
+	for _, l := range c.KafkaListeners {
+		if !l.Certs.Set() {
+			continue
+		}
+
+		own := &kafkaCertCounters{listenerName: l.Name}
+		counters.kafka = append(counters.kafka, own)
+		files, problems := tlsfiles.Load(tlsfiles.Config{
+			Paths:      l.certPaths(c.ClientTLS),
+			Name:       "kafka-tls",
+			ServerOnly: true,
+			Lenient:    c.isClientCertOptional,
+			Logger:     c.Logger,
+			Counters:   &own.Counters,
+		})
+
+		all = append(all, kafkaListenerCerts{l.Name, files})
+		for _, problem := range problems {
+			faults = append(faults, problem+" (listener "+l.Name+")")
+		}
+	}
+	return all, faults
 }
 
 func (c *Config) validateTLS(reportProblem func(string, ...any)) {
@@ -60,7 +126,7 @@ func (c *Config) validateTLS(reportProblem func(string, ...any)) {
 		reportProblem("%s", f)
 	}
 
-	if c.TLSOptional && !c.ClientTLS.Set() && !c.PeerTLS.Set() {
+	if c.TLSOptional && !c.ClientTLS.Set() && !c.PeerTLS.Set() && len(all.kafka) == 0 {
 		reportProblem("--tls-optional requires TLS: also set --client-tls-* or --peer-tls-*")
 	}
 }

@@ -52,6 +52,7 @@ const (
 )
 
 // Config configures a node. [Start] reads the fields once; later changes have no effect.
+// [Node.Reload] changes some settings of a running node.
 type Config struct {
 	// ID is the node ID, starting at 1. It is required with Bootstrap. If ID is 0, the node uses
 	// the ID stored in DataDir, or the ID that the cluster assigns when the node joins.
@@ -70,6 +71,9 @@ type Config struct {
 	// KafkaAddrs. A client that connects to the n-th listener receives the n-th advertised address
 	// of every node.
 	KafkaAddrs, AdvertiseKafka []string
+	// KafkaListeners holds the security settings of each element of KafkaAddrs, in the same order. If
+	// it is empty, all Kafka listeners use ClientTLS and TLSOptional.
+	KafkaListeners []KafkaListener
 	// KafkaNoAutoCreate disables the automatic creation of topics that Kafka clients request.
 	KafkaNoAutoCreate bool
 	// Bootstrap maps the IDs of a new cluster's initial nodes to their peer addresses. An empty
@@ -256,6 +260,7 @@ func (c *Config) Validate() error {
 	}
 
 	c.validateKafka(reportProblem)
+	c.validateKafkaListeners(reportProblem)
 	c.validateAuthSettings(reportProblem)
 	c.OAuth.Validate(reportProblem)
 	c.validateTLS(reportProblem)

@@ -165,7 +165,7 @@ func (n *Node) newKafkaServer() *kafka.Server {
 
 	return kafka.NewServer(kafka.Config{
 		Broker:                n.broker.NewDirect(n.memoryBudget.receiveBufferBytesMax),
-		TLS:                   n.certs.client,
+		Listeners:             n.cfg.kafkaListenerSecurity(n.certs),
 		AutoCreateTopics:      !n.cfg.KafkaNoAutoCreate,
 		DataDir:               n.cfg.DataDir,
 		AccessGate:            n.authorizer,

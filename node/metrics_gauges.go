@@ -237,10 +237,13 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 			f(1, s.nodeMetrics.cfg.Version, runtime.Version())
 		}},
 	{"tls_certificate_expires_timestamp_seconds",
-		"Expiry time of this node's client or peer TLS certificate, in Unix seconds; 0 if TLS is disabled.",
+		"Expiry time of a listener's TLS certificate, in Unix seconds; 0 if TLS is disabled.",
 		[]string{"address"}, func(s *scrapeSnapshot, f emitSeriesFunc) {
 			f(float64(s.nodeMetrics.certs.client.Expires()), "client")
 			f(float64(s.nodeMetrics.certs.peer.Expires()), "peer")
+			for _, l := range s.nodeMetrics.certs.kafka {
+				f(float64(l.files.Expires()), kafkaAddressLabel(l.name))
+			}
 		}},
 	{
 		"node_ready",

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -73,6 +74,9 @@ type Node struct {
 	backgroundLoops     sync.WaitGroup
 	closeOnce           sync.Once
 	closeErr            error
+
+	reloadMu               sync.Mutex   // serializes the calls of Reload
+	reloadedCompactionRate atomic.Int64 // bytes per second; 0 until Reload is called
 }
 
 // sharedNodeState holds what all parts of a Node share: the configuration, store and connections.
@@ -154,6 +158,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 
 	n := newNode()
 	n.cfg = cfg.withDefaults()
+	n.cfg.KafkaListeners = slices.Clone(cfg.KafkaListeners)
 	n.memoryBudget = memoryBudgetFor(cfg.MemoryBytes)
 	n.cfg.isClientCertOptional = n.authorizationEnabled
 	n.entryCache = store.NewCacheBudget(n.memoryBudget.sharedEntryCacheBytes)

@@ -150,7 +150,7 @@ func (n *Node) startBroker() {
 		DisasterRecoveryNumber:    n.self.Recovery,
 		NodeStartNumber:           n.self.Start,
 		InKubernetes:              n.cfg.InKubernetes,
-		AcceptsPlaintext:          n.cfg.TLSOptional,
+		AcceptsPlaintext:          n.cfg.acceptsPlaintextBesideTLS(),
 		HasNodeCert:               n.certProvesNodeID,
 		KafkaAddrs:                n.cfg.AdvertiseKafka,
 		KafkaListenerOpen:         n.isKafkaReady,

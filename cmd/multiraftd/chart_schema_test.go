@@ -14,7 +14,7 @@ import (
 var settingsOwnedByChart = strings.Fields(`config data-dir node-id bootstrap bootstrap-or-join join rack client-addr
 	peer-addr http-addr kafka-addr advertise-client advertise-peer advertise-kafka on-storage-failure shutdown-wait
 	authorization admins user password-file client-tls-cert client-tls-key client-tls-ca peer-tls-cert peer-tls-key
-	peer-tls-ca`)
+	peer-tls-ca kafka-tls kafka-tls-cert kafka-tls-key kafka-tls-ca kafka-tls-client-auth kafka-sasl`)
 
 // schemaSettingsPattern matches the property "settings" of the chart's schema.
 var schemaSettingsPattern = regexp.MustCompile(`(?ms)^    "settings": \{$.*?^    \},$`)

@@ -33,22 +33,29 @@ func envVarName(key string) string {
 // loadConfig merges the defaults, the file, the environment and the flags, in increasing order of
 // precedence. It reports all problems in one error.
 func loadConfig(flags *pflag.FlagSet, stderr io.Writer) (node.Config, *slog.Logger, error) {
+	_, cfg, err := loadSettings(flags, stderr)
+	return cfg, cfg.Logger, err
+}
+
+// loadSettings is like loadConfig, but also returns the settings from which it has built the
+// configuration. It returns them even if they are invalid.
+func loadSettings(flags *pflag.FlagSet, stderr io.Writer) (mergedSettings, node.Config, error) {
 	e, problems, fileErr := collectSettings(flags)
 	// If the file is unreadable, report only that error: settings that seem to be missing may be in
 	// the file.
 	if fileErr != "" {
-		return node.Config{}, nil, &node.UsageError{Faults: []string{fileErr}}
+		return e, node.Config{}, &node.UsageError{Faults: []string{fileErr}}
 	}
 
-	cfg, logger, more := buildConfig(e, stderr)
+	cfg, _, more := buildConfig(e, stderr)
 	problems = append(problems, more...)
 	if len(problems) > 0 {
-		return node.Config{}, nil, &node.UsageError{Faults: problems}
+		return e, node.Config{}, &node.UsageError{Faults: problems}
 	}
 
 	var err error
 	cfg.StartSettings, err = e.encodeStartSettings()
-	return cfg, logger, err
+	return e, cfg, err
 }
 
 // collectSettings determines the text and source of every setting without parsing the values. If
@@ -71,7 +78,8 @@ func collectSettings(flags *pflag.FlagSet) (settings mergedSettings, problems []
 	problems = append(problems, settings.applyEnvVars()...)
 	flags.Visit(func(f *pflag.Flag) {
 		if isSetting(f.Name) {
-			settings[f.Name] = settingValue{f.Value.String(), flagSourceLabel(f.Name)}
+			value := settingValue{f.Value.String(), flagSourceLabel(f.Name)}
+			problems = append(problems, settings.override(f.Name, value)...)
 		}
 	})
 	return settings, append(problems, settings.expandPaths()...), fileErr
@@ -101,7 +109,7 @@ func (e mergedSettings) applyEnvVars() (problems []string) {
 				fmt.Sprintf("unknown environment variable %s%s", name, suggestSimilarEnvVars(name)))
 			continue
 		}
-		e[key] = settingValue{text, envVarOriginPrefix + name}
+		problems = append(problems, e.override(key, settingValue{text, envVarOriginPrefix + name})...)
 	}
 	return problems
 }
@@ -156,9 +164,8 @@ func buildConfig(settings mergedSettings, stderr io.Writer) (cfg node.Config, lo
 		}
 	}
 
-	cfg.Join, cfg.KafkaAddrs, cfg.AdvertiseKafka =
-		settings.commaSeparatedValues("join"), settings.commaSeparatedValues("kafka-addr"),
-		settings.commaSeparatedValues("advertise-kafka")
+	cfg.Join = settings.commaSeparatedValues("join")
+	settings.applyKafkaListenerSettings(&cfg, bad)
 	settings.applyDurationSettings(&cfg, bad)
 	settings.applySizeSettings(&cfg, bad)
 	cfg.ClientConnectionsMax, err = strconv.Atoi(settings.Text("client-connections-max"))

@@ -23,6 +23,7 @@ var settingsByKafkaKey = map[string]string{
 	"inter.broker.listener.name":          "peer-addr",
 	"kafka.heap.opts":                     "memory",
 	"leader.replication.throttled.rate":   "snapshot-rate",
+	"listener.security.protocol.map":      "kafka-tls kafka-sasl",
 	"listeners":                           "kafka-addr",
 	"log.cleaner.io.max.bytes.per.second": "compaction-rate",
 	"log.dir":                             "data-dir",
@@ -31,7 +32,8 @@ var settingsByKafkaKey = map[string]string{
 	"message.max.bytes":                   "record-bytes-max",
 	"node.id":                             "node-id",
 	"producer.id.expiration.ms":           "producer-expiry",
-	"ssl.client.auth":                     "client-tls-ca",
+	"sasl.enabled.mechanisms":             "kafka-sasl",
+	"ssl.client.auth":                     "client-tls-ca kafka-tls-client-auth",
 	"ssl.keystore.location":               "client-tls-cert client-tls-key",
 	"ssl.truststore.location":             "client-tls-ca",
 	"super.users":                         "admins",
@@ -43,7 +45,9 @@ var adviceByKafkaKeyPrefix = []struct{ prefixes, advice string }{
 		"set it for each topic with mrctl topic alter --config"},
 	{"num.partitions default.replication.factor", "set it for each topic with mrctl topic create"},
 	{"delete.topic.enable", "topics can always be deleted; see mrctl cluster keep-deleted"},
-	{"sasl.", "authorization enables SCRAM and PLAIN, and oauth-keys enables OAUTHBEARER"},
+	{"sasl.", "SCRAM and PLAIN are always available, oauth-keys enables OAUTHBEARER, and kafka-sasl requires a login"},
+	{"listener.name.", "name the listener in kafka-addr, and use that name in kafka-tls, kafka-tls-cert, " +
+		"kafka-tls-key, kafka-tls-ca, kafka-tls-client-auth and kafka-sasl"},
 	{"process.roles replica.selector.class min.insync.replicas unclean.leader. auto.leader. log.flush. offsets. " +
 		"group.initial. num.network.threads num.io.threads zookeeper.", "multiraftd has no such setting, so remove it"},
 }

@@ -2,7 +2,7 @@ package main
 
 import (
 	"fmt"
-	"os"
+	"log/slog"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/namecheck"
@@ -16,19 +16,11 @@ import (
 // The descriptions omit the value, which can be a URL with a secret.
 func (e mergedSettings) likelyMistakes() (mistakes []string) {
 	for _, s := range allSettings {
-		text := e.Text(s.name)
-		if s.isPath {
-			if _, err := os.Lstat(text); err == nil {
+		for _, value := range e.individualValues(s) {
+			if s.isPath && pathExists(value) {
 				continue // the file exists, so its name is right
 			}
-		}
 
-		values := []string{text}
-		if s.isList {
-			values = e.commaSeparatedValues(s.name)
-		}
-
-		for _, value := range values {
 			if mistake := describeMistake(value); mistake != "" {
 				mistakes = append(mistakes, fmt.Sprintf("%s: the value %s", e.flagNameWithSource(s.name), mistake))
 				break
@@ -36,6 +28,26 @@ func (e mergedSettings) likelyMistakes() (mistakes []string) {
 		}
 	}
 	return mistakes
+}
+
+func (e mergedSettings) logLikelyMistakes(logger *slog.Logger) {
+	for _, mistake := range e.likelyMistakes() {
+		logger.Warn("a setting probably has a mistake, and is used as it is", "problem", mistake)
+	}
+}
+
+// individualValues returns the elements of a list setting, or else its only value.
+func (e mergedSettings) individualValues(s settingDefinition) (values []string) {
+	switch {
+	case s.isPerListener:
+		for _, entry := range parseListenerEntries(e.Text(s.name)) {
+			values = append(values, entry.value)
+		}
+		return values
+	case s.isList:
+		return e.commaSeparatedValues(s.name)
+	}
+	return []string{e.Text(s.name)}
 }
 
 // describeMistake extends namecheck.Mistake with the mistakes that are typical of environment files.

@@ -25,7 +25,7 @@ Each setting can be given as a flag, as an environment variable or in a YAML fil
 | Environment variable | 'MULTIRAFT_DATA_DIR=/data' |
 | YAML file given by '--config' | 'data-dir: /data' |
 
-A node reads its settings at startup. The node refuses to start if the configuration file contains an unknown key. The node also refuses to start if an environment variable begins with 'MULTIRAFT_' but is not a setting of 'multiraftd' or 'mrctl'.
+A node reads its settings at startup and on a [reload](#reloading). The node refuses to start if the configuration file contains an unknown key. The node also refuses to start if an environment variable begins with 'MULTIRAFT_' but is not a setting of 'multiraftd' or 'mrctl'.
 
 ## Value formats
 
@@ -33,7 +33,7 @@ A node reads its settings at startup. The node refuses to start if the configura
 - Durations need a unit: '500ms', '90m', '7d', '7 days'.
 - List values are separated by commas. In the configuration file, you can write a list value as a YAML list instead.
 - A '~' at the start of a path stands for the home directory.
-- Variables such as '${ZONE}' are not expanded. Set the setting's environment variable instead.
+- Variables such as '${ZONE}' are not expanded. Use the environment variable of the setting instead.
 
 ## Validation
 
@@ -59,6 +59,27 @@ multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 Run 'config check' as the user that runs the node, because the result depends on file permissions. The command exits with code 2 if it finds a problem. To check the configuration of another machine, pass '--settings-only', which skips the checks in the table.
 
 'config check' changes no files and contacts no other node, but binds each listen address for a moment. You can run it while the node is running: its own ports then count as free, and the store is not opened. Before [cluster version](upgrade.md#cluster-version) 8, the check of a running node also skips the node ID, the 'bootstrap' list and ports that are in use.
+
+## Reloading
+
+SIGHUP makes a running node read its configuration file again. Flags and environment variables keep their values, and still override the file.
+
+'''sh
+systemctl reload multiraftd    # without systemd: kill -HUP PID
+'''
+
+| Changed setting | Effect of a reload |
+|---|---|
+| 'log-level' | Applies immediately. |
+| 'snapshot-rate', 'compaction-rate' | Applies immediately, also to work in progress. |
+| The path of a certificate, key or CA file | Applies to new connections. If you also add or remove such a file setting, all paths stay unchanged until a restart. |
+| Any other setting | Needs a restart. Each reload logs 'a changed setting needs a restart' with the name of the setting, but not its value. |
+
+A reload ends with the log message 'reloaded the configuration'. If the file or a certificate is invalid, nothing changes, and the node logs 'cannot reload the configuration' with the cause. These messages appear at every log level.
+
+'systemctl reload' first runs ['config check'](#validation), and fails if that finds a problem. It then sends the signal, and does not wait for the result. If you add flags to 'ExecStart', add them to that check too.
+
+A starting node reloads once it has opened its store and become a cluster member. A stopping node ignores SIGHUP. Closing the terminal does not stop 'multiraftd start'. It does stop 'multiraftd dev' cleanly, unless that runs under 'nohup'.
 `
 
 // configDocSections lists the sections of docs/configuration.md in order, with the settings in
@@ -67,6 +88,7 @@ var configDocSections = []struct{ title, settings string }{
 	{"Node and cluster membership", "config data-dir node-id bootstrap bootstrap-or-join join rack"},
 	{"Listeners", "client-addr advertise-client peer-addr advertise-peer http-addr"},
 	{"Kafka protocol", "kafka-addr advertise-kafka kafka-auto-create"},
+	{"Kafka listener security", "kafka-tls kafka-tls-cert kafka-tls-key kafka-tls-ca kafka-tls-client-auth kafka-sasl"},
 	{"Replication and failover",
 		"election-timeout replace-after rebalance-after snapshot-rate shutdown-wait on-storage-failure"},
 	{"Resource limits", "memory record-bytes-max client-connections-max compaction-rate seal-after producer-expiry"},

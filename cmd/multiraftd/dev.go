@@ -59,7 +59,7 @@ func devCommand() *cobra.Command {
 			"node 1 serves Kafka clients on port 9092, mrctl and Go clients on port 7071, and the web console\n" +
 			"on port 7091. Each additional node adds 1 to these port numbers.\n\n" +
 			"Records are fsynced as in production. Without --data-dir, the data goes to a temporary directory\n" +
-			"that is deleted when the cluster stops.",
+			"that is deleted when the cluster stops. Ctrl-C stops the cluster, and so does closing the terminal.",
 		Args: cobra.NoArgs,
 		Example: `  # Run three nodes with temporary data.
   multiraftd dev
@@ -89,6 +89,9 @@ func devCommand() *cobra.Command {
 
 func (o *devClusterOptions) run(ctx context.Context, stderr io.Writer) (err error) {
 	configureSIGPIPEAndPanics()
+	ctx, cancel := cancelOnHangup(ctx)
+	defer cancel()
+
 	o.droppedLogLines = droppedLinesCounter(stderr)
 	logger, err := o.validate(stderr)
 	if err == nil {

@@ -79,6 +79,33 @@ func shutdownSignalContext(stderr io.Writer) (context.Context, context.CancelFun
 	return ctx, cancel
 }
 
+// catchHangups returns a channel that receives SIGHUP. The signal then stays caught until the
+// process exits, so that it cannot interrupt a shutdown.
+func catchHangups() <-chan os.Signal {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	return hangups
+}
+
+// cancelOnHangup returns a context that ends when the terminal closes, unless the process runs
+// under nohup. A closing terminal can send SIGHUP twice, so a repeated signal has no effect.
+func cancelOnHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	if signal.Ignored(syscall.SIGHUP) {
+		return ctx, cancel
+	}
+
+	hangups := catchHangups()
+	go func() {
+		select {
+		case <-hangups:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := newRootCommand()
 	root.SetArgs(args)

@@ -21,6 +21,9 @@ type settingDefinition struct {
 	isBool          bool // a boolean flag; giving it without a value means true
 	isPath          bool // a file or directory; a leading ~ is expanded
 	isList          bool // a comma-separated list; the configuration file may use a YAML list
+	// isPerListener marks a list of NAME=VALUE with a security setting for each named Kafka listener.
+	// isPath then applies to each VALUE.
+	isPerListener bool
 }
 
 // allSettings lists every setting. The flags, the check for unknown keys, "config show" and
@@ -64,16 +67,44 @@ var allSettings = []settingDefinition{
 			"address must match this node's entry in `bootstrap`."},
 	{name: "kafka-addr", isList: true,
 		flagUsage: "listen addresses (host:port,...) for Kafka clients; empty disables the Kafka protocol",
-		docsDescription: "A node can have up to 16 Kafka listeners. Kafka listeners use the same TLS settings as " +
-			"`client-addr`. Set `client-tls-cert` to enable TLS, and `client-tls-ca` to require " +
-			"client certificates. See [Kafka compatibility](kafka.md)."},
+		docsDescription: "A node can have up to 16 Kafka listeners. List them in the same order on all nodes. By " +
+			"default, they use the same TLS settings as `client-addr`. To give a listener [its own security " +
+			"settings](listeners.md), name it: `internal=:9092,external=:9094`. A name has up to 32 letters, " +
+			"digits, hyphens and underscores, and its letter case does not matter."},
 	{name: "advertise-kafka", isList: true,
 		flagUsage: "addresses that Kafka clients use to reach this node, one for each --kafka-addr",
 		docsDescription: "This setting corresponds to Kafka's `advertised.listeners` and defaults to " +
 			"`kafka-addr`. Clients must be able to reach the advertised addresses. The advertised " +
 			"addresses must be in the same order as the listeners in `kafka-addr`. For example, a " +
 			"client that connects to the second Kafka listener receives the second advertised address " +
-			"of every node."},
+			"of every node. If the listeners have names, you can instead write `NAME=HOST:PORT` in any order."},
+	{name: "kafka-tls", isList: true, isPerListener: true,
+		flagUsage: "TLS mode of each named Kafka listener (NAME=MODE,...): off, optional or required",
+		docsDescription: "`optional` accepts both TLS and plaintext. By default, a listener uses TLS if it has a " +
+			"certificate, and follows `tls-optional` unless it requires client certificates."},
+	{name: "kafka-tls-cert", isList: true, isPerListener: true, isPath: true,
+		flagUsage: "PEM certificate file of each named Kafka listener: NAME=FILE,...",
+		docsDescription: "The default is `client-tls-cert`. This setting requires `kafka-tls-key`. The certificate " +
+			"can come from any CA. The path must not contain a comma."},
+	{name: "kafka-tls-key", isList: true, isPerListener: true, isPath: true,
+		flagUsage:       "PEM private key file for each --kafka-tls-cert: NAME=FILE,...",
+		docsDescription: "Only the user that runs the node should be able to read this file."},
+	{name: "kafka-tls-ca", isList: true, isPerListener: true, isPath: true,
+		flagUsage: "PEM file with the CAs that sign the client certificates of each named Kafka listener: " +
+			"NAME=FILE,...",
+		docsDescription: "For that listener, the file replaces `client-tls-ca`. These CAs can issue a certificate " +
+			"for any user, including a super user."},
+	{name: "kafka-tls-client-auth", isList: true, isPerListener: true,
+		flagUsage: "whether each named Kafka listener asks for client certificates (NAME=VALUE,...): " +
+			"none, requested or required",
+		docsDescription: "This setting corresponds to Kafka's `ssl.client.auth`. The default is `required` for a " +
+			"listener with `kafka-tls-ca`, and otherwise `none` for a listener with `kafka-sasl`. Any other " +
+			"listener treats client certificates as `client-addr` does."},
+	{name: "kafka-sasl", isList: true, isPerListener: true,
+		flagUsage: "require a SASL login on each named Kafka listener: NAME=MECHANISM+MECHANISM,...",
+		docsDescription: "The mechanisms are `SCRAM-SHA-256`, `SCRAM-SHA-512`, `PLAIN` and `OAUTHBEARER`, and " +
+			"`SCRAM` stands for the first two. Every client must log in with one of the listed mechanisms, even " +
+			"while authorization is disabled. Any other listener offers all mechanisms and requires none."},
 	{name: "kafka-auto-create", defaultValue: "true", isBool: true,
 		flagUsage: "create a topic automatically when a Kafka client requests a topic that does not exist",
 		docsDescription: "An automatically created topic has 4 partitions, a replication factor of 3 (or the " +
@@ -299,11 +330,14 @@ var allSettings = []settingDefinition{
 
 func defineStartFlags(f *pflag.FlagSet) {
 	for _, s := range allSettings {
-		if s.isBool {
+		switch {
+		case s.isBool:
 			f.Bool(s.name, s.defaultValue == "true", s.flagUsage)
-			continue
+		case s.isPerListener:
+			f.Var(new(joinedFlag), s.name, s.flagUsage)
+		default:
+			f.String(s.name, s.defaultValue, s.flagUsage)
 		}
-		f.String(s.name, s.defaultValue, s.flagUsage)
 	}
 }
 
@@ -368,11 +402,28 @@ func (e mergedSettings) expandPaths() (problems []string) {
 		}
 
 		v := e[s.name]
-		path, err := cliutil.ExpandHome(v.text)
+		path, err := s.mapPaths(v.text, cliutil.ExpandHome)
 		if err != nil {
 			problems = append(problems, fmt.Sprintf("%s %s: %v", e.flagNameWithSource(s.name), v.text, err))
 		}
 		e[s.name] = settingValue{path, v.source}
 	}
 	return problems
+}
+
+// mapPaths returns the value of a path setting, with convert applied to each path in it.
+func (s settingDefinition) mapPaths(text string, convert func(path string) (string, error)) (string, error) {
+	if !s.isPerListener {
+		return convert(text)
+	}
+
+	entries := parseListenerEntries(text)
+	for i, entry := range entries {
+		path, err := convert(entry.value)
+		if err != nil {
+			return text, err
+		}
+		entries[i].value = path
+	}
+	return formatListenerEntries(entries), nil
 }

@@ -29,7 +29,9 @@ func startCommand() *cobra.Command {
 			"most nodes change address at the same time, also list the new peer addresses in --join.\n\n" +
 			"Every flag can also be set as an environment variable (MULTIRAFT_DATA_DIR for --data-dir) or in\n" +
 			"the YAML file given by --config (data-dir: ...). Flags override environment variables, which\n" +
-			"override the file.",
+			"override the file.\n\n" +
+			"SIGHUP reloads the configuration. The log level, the rate limits and the TLS files change\n" +
+			"immediately, and the node logs each other change, which needs a restart.",
 		Args: cobra.NoArgs,
 		Example: `  # Create a single-node cluster that serves Kafka clients.
   multiraftd start --data-dir data1 --node-id 1 --bootstrap 1=127.0.0.1:7081 \
@@ -46,24 +48,23 @@ func startCommand() *cobra.Command {
 	defineStartFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		configureSIGPIPEAndPanics()
-		cfg, logger, err := loadConfig(cmd.Flags(), cmd.ErrOrStderr())
+		hangups := catchHangups()
+		settings, cfg, err := loadSettings(cmd.Flags(), cmd.ErrOrStderr())
 		if err != nil {
 			return addLikelyMistakes(err, cmd.Flags())
 		}
 
+		logger := cfg.Logger
 		cfg.LogLinesLost = droppedLinesCounter(cmd.ErrOrStderr())
 		cfg.MemoryBytes = applyMemoryLimit(cfg.MemoryBytes, memlimit.FromCgroup, logger)
 		raiseTimerSlack(logger)
 		tracing.LogErrors(logger)
 
-		// Errors in the settings can be ignored, because loadConfig has validated them.
-		settings, _, _ := collectSettings(cmd.Flags())
+		// Errors in the settings can be ignored, because loadSettings has validated them.
 		shutdownWait, _ := settings.shutdownWait()
-		for _, mistake := range settings.likelyMistakes() {
-			logger.Warn("a setting probably has a mistake, and is used as it is", "problem", mistake)
-		}
+		settings.logLikelyMistakes(logger)
 
-		err = runNode(cmd.Context(), cfg, shutdownWait, logger)
+		err = runNode(cmd.Context(), cfg, shutdownWait, newReloader(cmd.Flags(), settings, cfg, hangups))
 		var failure *node.StorageError
 
 		if errors.As(err, &failure) {
@@ -77,8 +78,9 @@ func startCommand() *cobra.Command {
 }
 
 // runNode runs one node until ctx is done or the node fails.
-func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, logger *slog.Logger) error {
+func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, reloader *reloader) error {
 	begin := time.Now()
+	logger := cfg.Logger
 	notifier := newSystemdNotifier(logger)
 	notifier.notifyStarting()
 
@@ -90,6 +92,7 @@ func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, l
 
 	go reportReadiness(ctx, n, begin, logger, notifier)
 	go notifier.runWatchdog(ctx, n)
+	go reloader.run(ctx, n)
 	select {
 	case <-ctx.Done():
 	case <-n.Done():
@@ -179,7 +182,7 @@ func ignoreCanceled(ctx context.Context, err error) error {
 // message for an invalid level and one for an invalid format.
 func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 	var problems []string
-	var l slog.Level
+	l := new(slog.LevelVar)
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		problems = append(problems, fmt.Sprintf("--log-level %q: want debug, info, warn or error", level))
 	}
@@ -191,7 +194,19 @@ func newLogger(w io.Writer, level, format string) (*slog.Logger, []string) {
 	if q, ok := w.(*stderrQueue); ok {
 		q.setDroppedLinesLogFormat(format)
 	}
-	return slog.New(handler), problems
+	return slog.New(adjustableHandler{handler, l}), problems
+}
+
+// adjustableHandler is the handler of a logger from newLogger. Setting level affects that logger and
+// all loggers derived from it.
+type adjustableHandler struct {
+	slog.Handler
+	level *slog.LevelVar
+}
+
+// logLevelOf returns the level of a logger that newLogger has returned.
+func logLevelOf(logger *slog.Logger) *slog.LevelVar {
+	return logger.Handler().(adjustableHandler).level
 }
 
 // newLogHandler returns a log handler for format, or nil if the format is unknown.

@@ -41,9 +41,9 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 
 		text := v.text
 		isURL := strings.Contains(v.text, "://")
-		if def.isPath && text != "" && !isURL && !filepath.IsAbs(text) {
+		if def.isPath && !isURL {
 			var err error
-			text, err = filepath.Abs(text)
+			text, err = def.mapPaths(text, absolutePath)
 			if err != nil {
 				return "", err
 			}
@@ -53,7 +53,7 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 			s.SettingsFromConfigFile = append(s.SettingsFromConfigFile, def.name)
 		}
 
-		if (def.name == "otlp-endpoint" || isURL) && urlMayContainSecret(text) {
+		if mayContainSecret(def.name, text) {
 			s.OmittedSecretSettings = append(s.OmittedSecretSettings, def.name)
 		} else {
 			s.Values[def.name] = text
@@ -66,6 +66,19 @@ func (e mergedSettings) encodeStartSettings() (string, error) {
 
 	text, err := json.Marshal(s)
 	return string(text), err
+}
+
+// absolutePath is like filepath.Abs, but leaves an empty or absolute path as it is.
+func absolutePath(path string) (string, error) {
+	if path == "" || filepath.IsAbs(path) {
+		return path, nil
+	}
+	return filepath.Abs(path)
+}
+
+// mayContainSecret reports whether the value of a setting must be neither stored nor logged.
+func mayContainSecret(key, text string) bool {
+	return (key == "otlp-endpoint" || strings.Contains(text, "://")) && urlMayContainSecret(text)
 }
 
 // urlMayContainSecret reports whether a URL, whose scheme may be omitted, has a user or a query.
@@ -113,6 +126,8 @@ var placeholderBySetting = map[string]string{
 	"rack":             "RACK",
 	"client-tls-cert":  "CERT_FILE",
 	"client-tls-key":   "KEY_FILE",
+	"kafka-tls-cert":   "CERT_FILE",
+	"kafka-tls-key":    "KEY_FILE",
 	"peer-tls-cert":    "CERT_FILE",
 	"peer-tls-key":     "KEY_FILE",
 }
@@ -147,7 +162,7 @@ func (s *startSettings) buildCommandLine(
 
 		if placeholder := placeholders[def.name]; placeholder != "" && text != "" {
 			if def.isList {
-				placeholder += strings.Repeat(","+placeholder, strings.Count(text, ","))
+				placeholder = replaceListenerValues(text, placeholder)
 			}
 			text = placeholder
 		}
@@ -166,4 +181,13 @@ func (s *startSettings) buildCommandLine(
 		envVars = append(envVars, passwordEnv)
 	}
 	return strings.Join(words, " "), envVars
+}
+
+// replaceListenerValues replaces each value in a list of [NAME=]VALUE, and keeps the names.
+func replaceListenerValues(text, placeholder string) string {
+	entries := parseListenerEntries(text)
+	for i := range entries {
+		entries[i].value = placeholder
+	}
+	return formatListenerEntries(entries)
 }

@@ -113,7 +113,7 @@ func newConn(l *listener, c net.Conn, peeked []byte) *conn {
 		id:          l.server.lastConnID.Add(1),
 		remoteAddr:  c.RemoteAddr().String(),
 		listener:    l,
-		authSession: authSession{server: l.server, usesTLS: encrypted, caller: callerFromConn(c)},
+		authSession: authSession{server: l.server, security: l.security, usesTLS: encrypted, caller: callerFromConn(c)},
 	}
 
 	k.reader = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(peeked), c), readBufferBytes)
@@ -336,7 +336,7 @@ func detectNonKafkaProtocol(prefix [requestPrefixBytes]byte) error {
 	switch {
 	case prefix[0] == 0x16 && prefix[1] == 3: // a TLS handshake record of any version
 		return errors.New("the client uses TLS on a plaintext listener: start the node with --client-tls-cert, " +
-			"or set security.protocol=PLAINTEXT in the client")
+			"check --kafka-tls, or set security.protocol=PLAINTEXT in the client")
 	case !bytes.ContainsFunc(prefix[:4], func(r rune) bool { return r < ' ' || r > '~' }):
 		return fmt.Errorf("the client does not use the Kafka protocol: its first bytes were %q", prefix[:])
 	}

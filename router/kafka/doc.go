@@ -6,6 +6,7 @@
 //
 //	Server              accepts connections, within the limits of transport/guard
 //	listener            holds the request handlers of one Kafka address
+//	ListenerSecurity    holds the TLS and SASL requirements of one Kafka address
 //	conn                reads one connection's requests and responds in request order
 //	authSession         holds a connection's authentication state and SASL exchange
 //	apiTable            lists the supported requests and versions, for dispatch and ApiVersions

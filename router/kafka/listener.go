@@ -17,6 +17,7 @@ import (
 // connected to.
 type listener struct {
 	server             *Server
+	security           *ListenerSecurity
 	broker             *broker.Direct
 	supportedAPIs      apiTable
 	stuckClientWatcher *stuckclient.Watcher
@@ -33,12 +34,16 @@ type listener struct {
 // newListener creates the request handlers for the node's Kafka address with the given index.
 func newListener(s *Server, addrIndex int) *listener {
 	b := s.Broker
-	l := &listener{server: s, broker: b}
+	l := &listener{server: s, security: &s.Listeners[addrIndex], broker: b}
 	lookup := handler.NewMetadataLookup(b, addrIndex)
 	auth := handler.NewAuthorizer(s.AccessGate, b, lookup, l.requiredOpsFor)
 	l.stuckClientWatcher = stuckclient.NewWatcher(int32(b.Node()), lookup.AdvertisedAddrs, s.Logger)
 
-	serverConfig := admin.ServerConfig{AutoCreateTopics: s.AutoCreateTopics, DataDir: s.DataDir, UsesTLS: s.TLS != nil}
+	serverConfig := admin.ServerConfig{AutoCreateTopics: s.AutoCreateTopics, DataDir: s.DataDir}
+	for _, other := range s.Listeners {
+		serverConfig.ListenerProtocols = append(serverConfig.ListenerProtocols, other.protocol())
+	}
+
 	l.admin = admin.NewHandlers(b, auth, lookup, serverConfig, s.Logger)
 	l.shareAdmin = share.NewAdmin(b, auth, lookup, s.shareMembers)
 	l.groups = groups.NewHandler(b, auth, lookup, l.shareAdmin)

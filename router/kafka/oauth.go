@@ -9,8 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
-const mechanismOAuthBearer = "OAUTHBEARER" // SASL mechanism that sends an OAuth bearer token
-
 // authenticateBearer authenticates the connection with an OAuth token. The session lasts until the
 // token expires. To keep the connection, the client must reauthenticate as the same user before
 // then (KIP-368).

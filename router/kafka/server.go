@@ -16,7 +16,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/kafka/internal/share"
 	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/guard"
-	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
 // Connection limits. The request limits are in conn.go.
@@ -36,8 +35,8 @@ const (
 // Config holds the dependencies and settings of a Server.
 type Config struct {
 	Broker *broker.Direct
-	// TLS holds the certificates for client connections. If it is nil, connections use plaintext.
-	TLS *tlsfiles.Files
+	// Listeners has one element for each of the node's Kafka addresses, in the same order.
+	Listeners []ListenerSecurity
 	// AccessGate authorizes requests, and PasswordAuthenticator authenticates users.
 	AccessGate            *access.Gate
 	PasswordAuthenticator *access.Passwords
@@ -159,10 +158,10 @@ func (s *Server) serveConn(raw net.Conn, l *listener) {
 	defer raw.Close() //nolint:errcheck // it is of no use any more
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 
-	c, peeked, err := s.handshakeTLS(ctx, raw)
+	c, peeked, err := l.security.handshakeTLS(ctx, raw)
 	if err != nil {
 		if err = ignoreDisconnect(ctx, err); err != nil {
-			s.TLS.Complain(guard.ClientHost(ctx), err)
+			l.security.TLS.Complain(guard.ClientHost(ctx), err)
 		}
 		return
 	}

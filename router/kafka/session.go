@@ -23,8 +23,9 @@ import (
 
 // authSession holds the authentication state of one connection and runs its SASL exchange.
 type authSession struct {
-	server  *Server
-	usesTLS bool
+	server   *Server
+	security *ListenerSecurity
+	usesTLS  bool
 	// caller is the client's identity, and callerCtx is the request context that carries it. Only
 	// the goroutine that reads requests changes them.
 	caller      access.Caller
@@ -39,8 +40,6 @@ type authSession struct {
 }
 
 const (
-	mechanismPlain = "PLAIN" // SASL mechanism that sends the password itself
-
 	saslMessageBytesMax = 64 << 10
 	// saslMessageTimeout limits the time for reading a raw SASL message, which has no Kafka header.
 	saslMessageTimeout = 10 * time.Second
@@ -81,13 +80,19 @@ func callerFromConn(c net.Conn) access.Caller {
 	return who
 }
 
-// admitRequest returns an error if the cluster requires authentication and an anonymous client
-// sends a request that is not part of logging in. The connection is then closed, as on a SASL
-// listener of Kafka.
+// admitRequest returns an error if a request is not part of logging in, and the client lacks the
+// authentication that the listener or the cluster requires. The connection is then closed, as on a
+// SASL listener of Kafka.
 func (s *authSession) admitRequest(key kmsg.Key) error {
-	if !s.caller.IsAnonymous() || key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
+	switch {
+	case key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate:
+		return nil
+	case s.security.requiresSASL():
+		return s.checkSASLLogin(key)
+	case !s.caller.IsAnonymous():
 		return nil
 	}
+
 	if err := s.server.AccessGate.CheckAuthenticated(s.callerCtx); err != nil {
 		return fmt.Errorf("cannot serve %s: %w; configure SASL or a client certificate in the client", key.Name(), err)
 	}
@@ -98,18 +103,35 @@ func (s *authSession) admitRequest(key kmsg.Key) error {
 	return nil
 }
 
+// checkSASLLogin returns an error unless the client has a SASL login that is still valid. It does
+// not leave that check to the ACLs, because they do not apply while authorization is disabled.
+func (s *authSession) checkSASLLogin(key kmsg.Key) error {
+	var err error
+	if s.caller.Login == nil && s.tokenExpiry.IsZero() {
+		err = fmt.Errorf("the listener requires a SASL login with %s (--kafka-sasl); configure SASL in the client",
+			strings.Join(s.security.RequiredSASL, " or "))
+	} else {
+		login := activeLogin{userAtLogin: s.caller.Login, tokenExpiry: s.tokenExpiry}
+		err = login.validate(s.server.Broker.Table().Meta.Access(), time.Now())
+	}
+	if err == nil {
+		return nil
+	}
+
+	s.server.AccessGate.Note(access.Event{Who: s.caller, Act: "log in", Decision: access.Refused, Why: err})
+	return fmt.Errorf("cannot serve %s: %w", key.Name(), err)
+}
+
 // allowedMechanisms returns the SASL mechanisms that this client may use. PLAIN and OAUTHBEARER
 // send the secret itself, so they are offered only over TLS or loopback. On other connections the
 // handshake fails before the client sends the secret.
 func (s *authSession) allowedMechanisms() []string {
-	all := []string{string(scram.SHA512), string(scram.SHA256)}
-	if s.usesTLS || net.ParseIP(s.caller.Host).IsLoopback() {
-		all = append(all, mechanismPlain)
-		if s.server.OAuthTokenChecker != nil {
-			all = append(all, mechanismOAuthBearer)
-		}
-	}
-	return all
+	isPrivate := s.usesTLS || net.ParseIP(s.caller.Host).IsLoopback()
+	return slices.DeleteFunc(Mechanisms(), func(m string) bool {
+		return s.security.requiresSASL() && !slices.Contains(s.security.RequiredSASL, m) ||
+			m == MechanismPlain && !isPrivate ||
+			m == MechanismOAuthBearer && (!isPrivate || s.server.OAuthTokenChecker == nil)
+	})
 }
 
 // handleSASLHandshake selects the SASL mechanism. It runs on the read goroutine, because it
@@ -120,7 +142,7 @@ func (s *authSession) handleSASLHandshake(r kmsg.Request) buildResponseFunc {
 	resp.SupportedMechanisms = s.allowedMechanisms()
 	switch {
 	case s.caller.Login != nil || s.sasl.mechanism != "" ||
-		!s.tokenExpiry.IsZero() && req.Mechanism != mechanismOAuthBearer:
+		!s.tokenExpiry.IsZero() && req.Mechanism != MechanismOAuthBearer:
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 		resp.SupportedMechanisms = nil
 	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
@@ -177,9 +199,9 @@ func (s *authSession) advanceSASL(token []byte) (reply []byte, err error) {
 	switch m := scram.Mechanism(p.mechanism); {
 	case p.mechanism == "":
 		return nil, errNoSASLHandshake
-	case p.mechanism == mechanismPlain:
+	case p.mechanism == MechanismPlain:
 		return nil, s.authenticatePlain(token)
-	case p.mechanism == mechanismOAuthBearer:
+	case p.mechanism == MechanismOAuthBearer:
 		return nil, s.authenticateBearer(token)
 	case p.scramExchange == nil:
 		p.scramExchange, err = scram.Begin(m, token)

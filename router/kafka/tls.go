@@ -14,12 +14,12 @@ const tlsHandshakeByte = 0x16
 
 // handshakeTLS performs the TLS handshake if TLS is configured. If TLS is optional and the client
 // uses plaintext, it returns the raw connection and the byte that it read to detect this.
-func (s *Server) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, peeked []byte, err error) {
+func (s *ListenerSecurity) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, peeked []byte, err error) {
 	if s.TLS == nil {
 		return raw, nil, nil
 	}
 
-	if s.TLS.Optional() {
+	if s.AllowsPlaintext {
 		peeked = make([]byte, 1)
 		if err := raw.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {
 			return raw, nil, err
@@ -41,7 +41,7 @@ func (s *Server) handshakeTLS(ctx context.Context, raw net.Conn) (c net.Conn, pe
 
 // tlsConfig returns the TLS configuration for Kafka clients. It allows TLS 1.2, which older Java
 // clients need.
-func (s *Server) tlsConfig() *tls.Config {
+func (s *ListenerSecurity) tlsConfig() *tls.Config {
 	cfg := s.TLS.Server().Clone()
 	cfg.NextProtos = nil
 	cfg.MinVersion = tls.VersionTLS12
@@ -49,6 +49,10 @@ func (s *Server) tlsConfig() *tls.Config {
 		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
 		tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+	}
+
+	if s.ClientAuth != nil {
+		cfg.ClientAuth = *s.ClientAuth
 	}
 	return cfg
 }

@@ -39,8 +39,8 @@ func (c *ClusterView) plaintextListenerNotes() []*multiraftv1.HealthReason {
 	for _, n := range c.nodes {
 		if id := raftcore.NodeID(n.GetNodeId()); c.statusByNode[id].GetTakesPlaintext() {
 			nodes.Add(fmt.Sprintf("node %d accepts plaintext as well as TLS", id),
-				"the node was started with --tls-optional, so clients and other nodes can connect without TLS",
-				"once all nodes have certificates and all clients use TLS, restart the node without --tls-optional")
+				"the node was started with --tls-optional or --kafka-tls NAME=optional, so TLS is not enforced",
+				"once all nodes have certificates and all clients use TLS, restart the node without that setting")
 		}
 	}
 	return nodes.findingsWithOverflowSummary()

@@ -283,17 +283,14 @@ func (h *ConfigHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 	return all
 }
 
-// formatListeners returns addrs in the syntax of advertised.listeners. Listeners have no names, so
-// each is labeled with its transport. Every listener also accepts SASL.
+// formatListeners returns addrs in the syntax of advertised.listeners. Each listener is labeled with
+// its security protocol.
 func (h *ConfigHandler) formatListeners(addrs []string) string {
-	prefix := "PLAINTEXT://"
-	if h.serverConfig.UsesTLS {
-		prefix = "SSL://"
-	}
+	protocols := h.serverConfig.ListenerProtocols
 
 	var listeners []string
-	for _, addr := range addrs {
-		listeners = append(listeners, prefix+addr)
+	for i := range min(len(addrs), len(protocols)) {
+		listeners = append(listeners, protocols[i]+"://"+addrs[i])
 	}
 	return strings.Join(listeners, ",")
 }

@@ -20,7 +20,8 @@ type Handlers struct {
 type ServerConfig struct {
 	AutoCreateTopics bool
 	DataDir          string
-	UsesTLS          bool
+	// ListenerProtocols holds the security protocol of each Kafka listener, such as SASL_SSL.
+	ListenerProtocols []string
 }
 
 // NewHandlers returns the admin request handlers of one Kafka address.
