@@ -21,6 +21,8 @@ settings: {}
 kafka:
   # Serve Kafka clients inside the Kubernetes cluster on port 9092.
   enabled: true
+  # Serve port 9092 without TLS, even if TLS is enabled under `tls`.
+  plaintext: false
 
 # Access for Kafka clients outside the Kubernetes cluster, with one Service per pod.
 external:
@@ -33,7 +35,17 @@ external:
   annotations: {}
   # CIDR ranges that a load balancer accepts. An empty list accepts all.
   sourceRanges: []
-  # Allow external access without TLS. Every client that can connect then has full access.
+  tls:
+    # Secret with tls.crt and tls.key for external clients. The default is the nodes' certificate.
+    existingSecret: ""
+    # Secret with the ca.crt that signs external clients' certificates. The default is the nodes' CA.
+    clientCASecret: ""
+    # Whether external clients need a certificate: none, requested or required. See docs/listeners.md
+    # for the default.
+    clientAuth: ""
+  # Require a login with one of these mechanisms: SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER.
+  sasl: []
+  # Allow external access without TLS, or without any authentication.
   insecure: false
 
 tls:

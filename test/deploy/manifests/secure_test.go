@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -128,4 +129,53 @@ func TestChartExternalAccess(t *testing.T) {
 	outside.produce(ctx, "outside\n")
 	inside.produce(ctx, "inside\n")
 	outside.checkRecords(ctx, "outside\ninside\n")
+}
+
+func TestChartSecuresListenersSeparately(t *testing.T) {
+	ctx := deployTestContextOrSkip(t)
+	r := newHelmRelease(t, 3)
+	for _, name := range []string{"node-tls", "public-tls", "partner-tls"} {
+		r.secrets[name] = newTLSSecret(t)
+	}
+
+	r.secrets["admin-password"] = map[string]string{"password": "the admin's password"}
+	r.secrets["shop-password"] = map[string]string{"password": "the shop's password"}
+	for i := 1; i <= 3; i++ {
+		r.localAddrs[fmt.Sprintf("kafka-%d.example.com:9094", i)] = r.addr(podName(i), "9094")
+	}
+
+	r.renderChart(ctx, "--values=testdata/listeners.yaml")
+	r.startMissingPods(ctx)
+	r.runJob(ctx, r.objectByKind["Job"].Spec.Template)
+
+	file := func(volume, name string) string { return filepath.Join(r.volumeDir(volume+"-"+podName(1)), name) }
+	trust := []string{"-X", "ssl.ca.location=" + file("external-tls", "ca.crt")}
+	cert := []string{
+		"-X", "ssl.certificate.location=" + file("external-ca", "tls.crt"),
+		"-X", "ssl.key.location=" + file("external-ca", "tls.key"),
+	}
+	login := []string{
+		"-X", "sasl.mechanism=SCRAM-SHA-512", "-X", "sasl.username=shop", "-X", "sasl.password=the shop's password",
+	}
+	client := func(port, protocol string, flags ...[]string) kafkaClient {
+		return kafkaClient{r.localPods, port, append(slices.Concat(flags...), "-X", "security.protocol="+protocol)}
+	}
+
+	outside := client("9094", "SASL_SSL", trust, cert, login)
+	inside := client("9092", "SASL_PLAINTEXT", login)
+	outside.waitForTopic(ctx)
+	inside.waitForTopic(ctx)
+	outside.produce(ctx, "outside\n")
+	inside.produce(ctx, "inside\n")
+	outside.checkRecords(ctx, "outside\ninside\n")
+
+	for lacks, k := range map[string]kafkaClient{ // order does not matter
+		"TLS":           client("9094", "SASL_PLAINTEXT", login),
+		"a certificate": client("9094", "SASL_SSL", trust, login),
+		"a login":       client("9094", "SSL", trust, cert),
+	} {
+		if out, err := k.run(ctx, podName(1), "", "-L", "-m", "2"); err == nil {
+			t.Errorf("kcat without %s on the external listener printed %q, want an error", lacks, out)
+		}
+	}
 }

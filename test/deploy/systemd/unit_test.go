@@ -68,7 +68,7 @@ func writeUnitFile(t *testing.T, daemon string) (file string) {
 	}
 
 	file = filepath.Join(t.TempDir(), unitFileName)
-	must(t, os.WriteFile(file, bytes.Replace(text, []byte(unitDaemonPath), []byte(daemon), 1), 0o644))
+	must(t, os.WriteFile(file, bytes.ReplaceAll(text, []byte(unitDaemonPath), []byte(daemon)), 0o644))
 	return file
 }
 

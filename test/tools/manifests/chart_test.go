@@ -189,7 +189,7 @@ func TestChartNeedsNoNewValues(t *testing.T) {
 
 	for key := range strings.FieldsSeq(`image.pullPolicy tls.certManager auth.authentication backup.deadlineSeconds
 		restore recovery zones.nodeLabel rollout.check rollout.replaceStuckPods affinity extraEnv extraVolumes
-		extraVolumeMounts serviceAccount jobs mirror`) {
+		extraVolumeMounts serviceAccount jobs mirror kafka.plaintext external.tls external.sasl`) {
 		flags = append(flags, "--set="+key+"=null")
 	}
 
@@ -208,6 +208,8 @@ func TestChartNotesWarnAboutOpenExternalAccess(t *testing.T) {
 		auth + ",auth.authentication=optional": true,
 		auth + ",auth.authentication=required": false,
 		auth + ",external.enabled=false":       false,
+		auth + ",external.sasl={PLAIN}":        false,
+		"external.sasl={PLAIN}":                true,
 	} {
 		// Only an installation prints the notes. It takes no --kube-version.
 		out, err := exec.CommandContext(t.Context(), helmPath(), "install", "log", chartDir, "--dry-run=client",
@@ -233,6 +235,24 @@ func TestChartRestartsPodsOnlyWhenNeeded(t *testing.T) {
 	}
 }
 
+// Values without listener settings must keep their arguments, or an upgrade would restart the pods.
+func TestChartNamesListenersOnlyIfNeeded(t *testing.T) {
+	const named = "internal=:9092,external=:9094"
+	for values, want := range map[string][2]string{
+		"external.tls=null,external.sasl=null":        {":9092,:9094", ""},
+		"kafka.plaintext=true,external.enabled=false": {"internal=:9092", "internal=off"},
+		"kafka.plaintext=true":                        {named, "internal=off"},
+		"external.sasl={PLAIN}":                       {named, "external=required"},
+
+		"tls.existingSecret=,external.tls.existingSecret=a,external.sasl={PLAIN}": {named, "external=required"},
+	} {
+		set := renderChart(t, "log", chartDir, "--values", valuesDir+"/external.yaml", "--set", values).statefulSets[0]
+		if got := [2]string{flagValue(set, "--kafka-addr"), flagValue(set, "--kafka-tls")}; got != want {
+			t.Errorf("--set %s rendered --kafka-addr and --kafka-tls as %q, want %q", values, got, want)
+		}
+	}
+}
+
 func TestChartWorksAsSubchart(t *testing.T) {
 	parent := t.TempDir()
 	must(t, os.CopyFS(filepath.Join(parent, "charts", "multiraftd"), os.DirFS(chartDir)))
@@ -252,6 +272,8 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 	const (
 		schemaError = "don't meet the specifications of the schema"
 		oneAddress  = "external.enabled=true,external.addresses[0].host=a,external.addresses[0].port=9094"
+		ownCert     = oneAddress + ",nodes=1,external.tls.existingSecret=a"
+		nodeCert    = oneAddress + ",nodes=1,tls.existingSecret=a"
 	)
 
 	for values, want := range map[string]string{
@@ -282,6 +304,13 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		oneAddress + ",nodes=1":                               "without TLS",
 		oneAddress + ",kafka.enabled=false":                   "requires kafka.enabled",
 		oneAddress + ",nodes=2,external.addresses[1].host=a,external.addresses[1].port=9094": "twice",
+
+		"external.sasl={GSSAPI}": schemaError,
+		ownCert:                  "without authentication",
+		nodeCert + ",external.tls.clientAuth=none":                              "without authentication",
+		ownCert + ",external.tls.clientAuth=required":                           "require a certificate and a CA",
+		ownCert + ",external.sasl={OAUTHBEARER}":                                "requires settings.oauth-keys",
+		ownCert + ",external.tls.clientCASecret=a,external.tls.clientAuth=none": "has no effect",
 	} {
 		_, err := runHelm(t, "template", "log", chartDir, "--set", values)
 		if err == nil || !strings.Contains(err.Error(), want) {

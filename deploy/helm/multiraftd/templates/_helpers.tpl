@@ -54,6 +54,33 @@ app.kubernetes.io/name: {{ include "multiraftd.name" . | quote }}
 advertise-kafka: "{{ $name }}-{{ add1 (index . 1) }}.{{ $name }}-peers.{{ $root.Release.Namespace }}.svc:9092,{{ $address.host }}:{{ int $address.port }}"
 {{- end -}}
 
+{{/* The security settings of the Kafka listeners, which are named internal and external. */}}
+{{- define "multiraftd.listenerSettings" -}}
+{{- $s := dict -}}
+{{- $modes := list -}}
+{{- if and .Values.kafka.enabled .Values.kafka.plaintext }}{{ $modes = append $modes "internal=off" }}{{ end -}}
+{{- if .Values.external.enabled -}}
+{{- $own := .Values.external.tls | default dict -}}
+{{- if $own.existingSecret -}}
+{{- $_ := set $s "kafka-tls-cert" "external=/external-tls/tls.crt" -}}
+{{- $_ := set $s "kafka-tls-key" "external=/external-tls/tls.key" -}}
+{{- end -}}
+{{- if $own.clientCASecret }}{{ $_ := set $s "kafka-tls-ca" "external=/external-ca/ca.crt" }}{{ end -}}
+{{- with $own.clientAuth }}{{ $_ := set $s "kafka-tls-client-auth" (print "external=" .) }}{{ end -}}
+{{- with .Values.external.sasl }}{{ $_ := set $s "kafka-sasl" (print "external=" (join "+" .)) }}{{ end -}}
+{{- /* A migration with tls-optional must not open a secured external listener to plaintext. */ -}}
+{{- if and $s (or $own.existingSecret (include "multiraftd.tlsSecret" .)) }}{{ $modes = append $modes "external=required" }}{{ end -}}
+{{- end -}}
+{{- with $modes }}{{ $_ := set $s "kafka-tls" (join "," .) }}{{ end -}}
+{{- toYaml $s -}}
+{{- end -}}
+
+{{/* "true" if the external listener's own settings require a login or a client certificate. */}}
+{{- define "multiraftd.externalAuthenticates" -}}
+{{- $own := .Values.external.tls | default dict -}}
+{{- if or .Values.external.sasl (eq (toString $own.clientAuth) "required") (and $own.clientCASecret (not $own.clientAuth)) }}true{{ end -}}
+{{- end -}}
+
 {{/* The pod fields that the nodes and the Jobs share. */}}
 {{- define "multiraftd.podDefaults" -}}
 enableServiceLinks: false

@@ -29,8 +29,24 @@
 {{- end -}}
 {{- $_ := set $seen $address true -}}
 {{- end -}}
-{{- if not (or $tls $v.external.insecure) -}}
-{{- fail "external.enabled without TLS gives every client full access: set tls.existingSecret, tls.certManager.enabled or external.insecure" -}}
+{{- $own := $v.external.tls | default dict -}}
+{{- $hasCert := or $tls $own.existingSecret -}}
+{{- if not (or $hasCert $v.external.insecure) -}}
+{{- fail "external.enabled without TLS gives every client full access: set tls.existingSecret, tls.certManager.enabled, external.tls.existingSecret or external.insecure" -}}
+{{- end -}}
+{{- $verifiesClients := has $own.clientAuth (list "requested" "required") -}}
+{{- if and (or $own.clientCASecret $verifiesClients) (not (and $hasCert (or $tls $own.clientCASecret))) -}}
+{{- fail "client certificates on the external listener require a certificate and a CA: enable TLS under tls, or set external.tls.existingSecret and external.tls.clientCASecret" -}}
+{{- end -}}
+{{- if and $own.clientCASecret (eq (toString $own.clientAuth) "none") -}}
+{{- fail "external.tls.clientCASecret has no effect if external.tls.clientAuth is none" -}}
+{{- end -}}
+{{- if and (has "OAUTHBEARER" ($v.external.sasl | default list)) (not (get ($v.settings | default dict) "oauth-keys")) -}}
+{{- fail "OAUTHBEARER in external.sasl requires settings.oauth-keys" -}}
+{{- end -}}
+{{- $needsNodeCA := and $tls (not $own.clientAuth) -}}
+{{- if not (or $v.auth.enabled $needsNodeCA (include "multiraftd.externalAuthenticates" .) $v.external.insecure) -}}
+{{- fail "external.enabled without authentication gives every client full access: set external.sasl, require client certificates in external.tls, or set auth.enabled or external.insecure" -}}
 {{- end -}}
 {{- end -}}
 {{- range $key := list "backup" "restore" -}}

@@ -22,6 +22,13 @@ a change to the selector of an installed StatefulSet.
 {{- range $i, $_ := $addresses -}}
 {{- $_ := set $annotations (printf "multiraftd/config-%d" (add1 $i)) (include "multiraftd.advertiseKafka" (list $ $i)) -}}
 {{- end -}}
+{{- /* The listeners have names only if they need them, because a changed argument restarts the pods. */ -}}
+{{- $listenerSettings := include "multiraftd.listenerSettings" . | fromYaml -}}
+{{- $externalSecrets := dict -}}
+{{- if $v.external.enabled -}}
+{{- with ($v.external.tls).existingSecret }}{{ $_ := set $externalSecrets "external-tls" . }}{{ end -}}
+{{- with ($v.external.tls).clientCASecret }}{{ $_ := set $externalSecrets "external-ca" . }}{{ end -}}
+{{- end -}}
 {{- $affinity := deepCopy ($v.affinity | default dict) -}}
 {{- if $v.onePodPerMachine -}}
 {{- /* With one node per machine, a single machine failure cannot cause a loss of quorum. */ -}}
@@ -132,11 +139,12 @@ spec:
             - --advertise-client=$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:7070
             - --advertise-peer=$(POD_NAME).{{ $name }}-peers:7080
             {{- if $v.external.enabled }}
-            - --kafka-addr=:9092,:9094
+            - --kafka-addr={{ if $listenerSettings }}internal=:9092,external=:9094{{ else }}:9092,:9094{{ end }}
             {{- else if $v.kafka.enabled }}
-            - --kafka-addr=:9092
+            - --kafka-addr={{ if $listenerSettings }}internal={{ end }}:9092
             - --advertise-kafka=$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:9092
             {{- end }}
+            {{- with include "multiraftd.flags" $listenerSettings | trim }}{{ nindent 12 . }}{{ end }}
             {{- if $tls }}
             {{- range list "client" "peer" }}
             - --{{ . }}-tls-cert=/tls/tls.crt
@@ -199,6 +207,9 @@ spec:
             {{- if $tls }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
+            {{- range $volume, $_ := $externalSecrets }}
+            - {name: {{ $volume }}, mountPath: /{{ $volume }}, readOnly: true}
+            {{- end }}
             {{- if $v.auth.enabled }}
             - {name: admin, mountPath: /admin, readOnly: true}
             {{- end }}
@@ -221,6 +232,10 @@ spec:
         {{- with $tls }}
         - name: tls
           secret: {secretName: {{ quote . }}}
+        {{- end }}
+        {{- range $volume, $secret := $externalSecrets }}
+        - name: {{ $volume }}
+          secret: {secretName: {{ quote $secret }}}
         {{- end }}
         {{- if $v.auth.enabled }}
         - name: admin
