@@ -190,6 +190,6 @@ func TestReloadSpeedsUpSnapshotInProgress(t *testing.T) {
 			must(t, err)
 		}
 
-		testkit.Eventually(t, "the snapshot is installed", func() bool { return counters.SnapshotsInstalled.Load() > 0 })
+		testkit.Eventually(t, "the snapshot ends", func() bool { return counters.SnapshotsInstalled.Load() > 0 })
 	})
 }
