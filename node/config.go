@@ -112,7 +112,7 @@ type Config struct {
 	// up failover but can mistake a slow leader for a failed one. The default is 1 second.
 	ElectionTimeout time.Duration
 	// RecordBytesMax is the maximum size of a record in bytes, counting key, value and headers. The
-	// default is 4 MiB and the upper limit is 7 MiB.
+	// default is 4 MiB and the upper limit is 7 MiB. A topic's max.message.bytes replaces it.
 	RecordBytesMax int
 	// SnapshotBytesPerSecond limits the rate at which the node sends snapshots, and the rate at
 	// which it receives them. Snapshots go to new replicas and to replicas that lag behind the

@@ -159,7 +159,8 @@ var allSettings = []settingDefinition{
 			"Use the same value on all nodes."},
 	{name: "record-bytes-max", defaultValue: "4MiB",
 		flagUsage: "maximum size of a record, counting key, value and headers",
-		docsDescription: "You can raise `record-bytes-max` to at most 7 MiB. Use the same value on all nodes, " +
+		docsDescription: "A topic's `max.message.bytes` [replaces this limit](kafka.md#large-batches). " +
+			"You can raise `record-bytes-max` to at most 7 MiB. Use the same value on all nodes, " +
 			"because partitions move between nodes."},
 	{name: "snapshot-rate", defaultValue: "64MiB",
 		flagUsage: "rate limit, in bytes per second, for sending and for receiving Raft snapshots",

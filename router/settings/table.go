@@ -188,8 +188,8 @@ var KafkaTopicSettings = []Setting{
 			"producer has compressed.", fixedDefault("2147483639"), checkRange(1, 2147483639),
 	},
 	{MaxMessageBytes, "message.max.bytes", Int, TakesEffect,
-		"The maximum size in bytes of a record batch, measured after compression. A higher value does not raise the " +
-			"node's own limits on the size of a record (--record-bytes-max) and of a batch.",
+		"The maximum size in bytes of a record batch, measured after compression. It replaces the nodes' limit " +
+			"on a record (--record-bytes-max), and takes effect up to 64 MiB or 1/32 of a node's --memory.",
 		func(t TopicProperties) string { return strconv.Itoa(t.RecordBytesMax) }, checkAtLeast(0)},
 	{downconversionEnable, "", Boolean, AlreadyGuaranteed, messageFormatDescription,
 		fixedDefault("true"), checkBoolean},
