@@ -179,6 +179,12 @@ const (
 	// FeatureQueueControl adds to queues: pausing, chosen delays, failure reasons, locks that survive a
 	// leadership transfer, and topics that only Kafka consumers read.
 	FeatureQueueControl = Feature(Version10)
+	// FeatureFiveCoordinatorReplicas gives the coordinators five replicas while a topic has more than
+	// three. The controller of an earlier build would remove the additional replicas.
+	FeatureFiveCoordinatorReplicas = Feature(Version10)
+	// FeatureClusterDefaults stores cluster-wide defaults, and with each topic the retention defaults
+	// under which it was created. An earlier build would ignore both.
+	FeatureClusterDefaults = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"cmp"
+	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -33,11 +34,36 @@ func (p *planningRound) planCoordinatorCreation() {
 		}
 	}
 
-	away = metadata.NodesToAvoid(p.clusterMetadata, metadata.CoordinatorReplicasMax, away,
+	away = metadata.NodesToAvoid(p.clusterMetadata, metadata.CoordinatorReplicationFactor(p.clusterMetadata), away,
 		p.controller.nodesLowOnSpace())
 	p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_CreateCoordinators{
 		CreateCoordinators: &metav1.CreateCoordinators{
 			Groups: uint32(cmp.Or(p.controller.cfg.Coordinators, coordinatorCountDefault)),
 			Away:   away,
 		}}})
+}
+
+// dropEvictedCoordinatorTargets changes the move of a coordinator that is waiting for a replica which
+// it no longer needs, on a node that is leaving the cluster. Such a move could otherwise wait for a
+// replacement node forever. It reports whether it planned a change.
+func (p *planningRound) dropEvictedCoordinatorTargets(g metadata.Group) bool {
+	if !g.Coordinates() {
+		return false
+	}
+
+	var staying []raftcore.NodeID
+	awaitsEvictedNode := false
+	for _, m := range g.Open.Voters {
+		if p.controller.evictionReason(g.ID, m) == "" {
+			staying = append(staying, m.Node)
+		} else if !slices.Contains(g.Current, m) {
+			awaitsEvictedNode = true
+		}
+	}
+
+	if !awaitsEvictedNode || len(staying) < g.Copies() {
+		return false
+	}
+	p.setTargetReplicas(g.ID, staying, true)
+	return true
 }

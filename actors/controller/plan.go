@@ -171,6 +171,9 @@ func (p *planningRound) planOngoingReplicaMove(g metadata.Group) {
 	if p.replaceCorruptReplica(g, g.Open.Voters) || p.cancelStalledAutomaticMove(g) || p.abandonFullDestination(g) {
 		return
 	}
+	if p.dropEvictedCoordinatorTargets(g) {
+		return
+	}
 	if next, changed := p.replaceEvictedReplicas(g, g.Open.Voters); changed {
 		p.setTargetReplicas(g.ID, next, true)
 	}

@@ -13,9 +13,9 @@ const (
 	// group coordinators, as in Kafka. Clients cannot access this topic. If a client creates a
 	// topic with the same name, it gets a separate, ordinary topic.
 	CoordinatorTopicName = "__consumer_offsets"
-	// CoordinatorReplicasMax is the replication factor of a coordinator if the cluster has enough
-	// nodes.
-	CoordinatorReplicasMax = 3
+	// CoordinatorReplicasDefault is the replication factor of a coordinator if the cluster has enough
+	// nodes and no topic has more replicas.
+	CoordinatorReplicasDefault = 3
 )
 
 // Coordinators returns the Raft groups that coordinate consumer groups, as the partitions of a
@@ -33,16 +33,54 @@ func (s *State) CoordinatorOf(consumerGroup string) (partition uint32, ok bool) 
 	return uint32(xxhash.Sum64String(consumerGroup) % n), true
 }
 
-// coordinatorReplicationFactor returns how many replicas each consumer group coordinator should
-// have: one per node that is not draining, up to CoordinatorReplicasMax. Coordinators therefore
-// gain replicas automatically as a small cluster grows.
-func (s *State) coordinatorReplicationFactor() (n int) {
+// CoordinatorReplicationFactor returns how many replicas each coordinator should have. The result
+// never exceeds the number of nodes that are not draining, so a coordinator never blocks a drain.
+//
+// While a topic has more than three replicas, the coordinators get as many as the metadata Raft
+// group has voters. They skip four, and also five if the racks cannot hold five safely: those would
+// survive no more node failures, or fewer rack failures, than three.
+func CoordinatorReplicationFactor(s *State) int {
+	nodes := 0
 	for _, node := range s.nodes {
 		if node.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
-			n++
+			nodes++
 		}
 	}
-	return max(1, min(CoordinatorReplicasMax, n))
+
+	if s.highlyReplicatedTopicCount > 0 && nodes >= MetadataVotersMax &&
+		s.Version().Has(raftcore.FeatureFiveCoordinatorReplicas) {
+		return NewRackLayout(s.nodes).MetadataVotersMax()
+	}
+	return max(1, min(CoordinatorReplicasDefault, nodes))
+}
+
+// HighestReplicaCount returns the replication factor of t, or the replica count of its largest
+// partition if that is higher. Kafka's tools raise a replication factor by moving partitions.
+func HighestReplicaCount(t *metav1.Topic) int {
+	highest := int(t.GetReplicas())
+	for _, p := range t.GetPartitions() {
+		highest = max(highest, len(desiredReplicas(p)))
+	}
+	return highest
+}
+
+// countIfHighlyReplicated returns the share of t in State.highlyReplicatedTopicCount: 1 or 0.
+func countIfHighlyReplicated(t *metav1.Topic) int {
+	if HighestReplicaCount(t) > CoordinatorReplicasDefault {
+		return 1
+	}
+	return 0
+}
+
+func (m *stateLoader) countHighlyReplicatedTopics() {
+	count := 0
+	for _, t := range m.state.topics {
+		count += countIfHighlyReplicated(t)
+	}
+	for _, d := range m.state.deletedTopics {
+		count += countIfHighlyReplicated(d.GetTopic())
+	}
+	m.state.highlyReplicatedTopicCount = count // safe to modify: the state is not shared yet
 }
 
 // createCoordinatorTopic creates the internal topic whose partitions are the consumer group
@@ -69,7 +107,7 @@ func (m *topicCommandHandler) createCoordinatorTopic(
 
 	t := &metav1.Topic{
 		Name:     CoordinatorTopicName,
-		Replicas: uint32(min(m.state.coordinatorReplicationFactor(), m.nodeLoads.countNonDrainingNodes())),
+		Replicas: uint32(min(CoordinatorReplicationFactor(m.state), m.nodeLoads.countNonDrainingNodes())),
 	}
 	m.placePartitions(t, c.GetGroups(), c.GetAway())
 	m.state = withCoordinatorTopic(m.state, t)

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -118,5 +119,58 @@ func TestOpenRejectsRaftGroupInTwoTopics(t *testing.T) {
 	w.commitBatch(&b)
 	if _, err := w.openStateMachine(); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("Open() with one Raft group in two topics = %v, want ErrCorrupt", err)
+	}
+}
+
+// checkCoordinatorReplicas checks the result both before and after the state is loaded again.
+func (w *fixture) checkCoordinatorReplicas(when string, want int) {
+	w.t.Helper()
+	for range 2 {
+		if got := CoordinatorReplicationFactor(w.machine.State()); got != want {
+			w.t.Fatalf("CoordinatorReplicationFactor() %s = %d, want %d", when, got, want)
+		}
+		w.reopenStateMachine()
+	}
+}
+
+func TestCoordinatorReplicasFollowTopics(t *testing.T) {
+	w := newFixtureWithNodes(t, "", "", "", "", "")
+	w.entryClusterVersion = raftcore.Version10
+	w.mustApplyCommand(raiseVersionCmd(raftcore.Version9, 1))
+	w.mustApplyCommand(createTopicCmd(1, "a", 1, 5))
+	w.checkCoordinatorReplicas("at cluster version 9", 3)
+
+	for _, step := range []struct {
+		name    string
+		command []byte
+		want    int
+	}{
+		{"the upgrade", raiseVersionCmd(raftcore.Version10, 1), 5},
+		{"a drain", drainNodeCmd(5, true), 3},
+		{"the canceled drain", drainNodeCmd(5, false), 5},
+		{"a deletion that can be undone", softDeleteCmd(1, 1000), 5},
+		{"the undelete", undeleteCmd(1, ""), 5},
+		{"a second deletion", softDeleteCmd(1, 1000), 5},
+		{"the purge", purgeDeletedTopicCmd(1, 1000), 3},
+		{"a topic with 3 replicas", createTopicCmd(2, "b", 1, 3), 3},
+		{"raising its replication factor to 4", setReplicationFactorCmd(2, 4), 5},
+		{"lowering it", setReplicationFactorCmd(2, 3), 3},
+		{"a move to five nodes", operatorMoveCmd(3, 1, 2, 3, 4, 5), 5},
+		{"a permanent deletion", deleteTopicCmd(2), 3},
+		{"a topic with 5 replicas", createTopicCmd(3, "c", 1, 5), 5},
+	} {
+		w.mustApplyCommand(step.command)
+		w.checkCoordinatorReplicas("after "+step.name, step.want)
+	}
+}
+
+// Five replicas in the racks a, a, a, b and c would lose their majority with rack a.
+func TestCoordinatorReplicasRespectRacks(t *testing.T) {
+	for racks, want := range map[string]int{"aaabc": 3, "aabbc": 5, "aaabbc": 5, "aaabb": 5, "abcdefg": 5} {
+		w := newFixtureWithNodes(t, strings.Split(racks, "")...)
+		w.entryClusterVersion = raftcore.Version10
+		w.mustApplyCommand(raiseVersionCmd(raftcore.Version10, 1))
+		w.mustApplyCommand(createTopicCmd(1, "a", 1, uint32(len(racks))))
+		w.checkCoordinatorReplicas("in the racks "+racks, want)
 	}
 }

@@ -52,6 +52,7 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 	}
 
 	m.buildACLSet()
+	m.countHighlyReplicatedTopics()
 	m.state.topicsByName = slices.SortedFunc(slices.Values(m.state.topics), func(a, b *metav1.Topic) int {
 		return compareTopicName(a, b.GetName())
 	})

@@ -17,7 +17,7 @@ import (
 
 // Copies returns how many voters the Raft group should have:
 //
-//   - For a consumer group coordinator, a number that depends on the size of the cluster.
+//   - For a consumer group coordinator, CoordinatorReplicationFactor.
 //   - For a partition that has yet to apply a change of its topic's replication factor, the new
 //     replication factor.
 //   - Otherwise, its current number of voters.

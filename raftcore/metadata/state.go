@@ -34,6 +34,9 @@ type State struct {
 	// coordinatorTopic holds the consumer group coordinators as a topic with ID 0. It is nil until
 	// they are created.
 	coordinatorTopic *metav1.Topic
+	// highlyReplicatedTopicCount counts the topics with more than CoordinatorReplicasDefault replicas.
+	// It includes deleted topics, because their committed offsets return with an undelete.
+	highlyReplicatedTopicCount int
 	// movedRaftGroups lists the Raft groups that have had a replica move, in ascending
 	// order.
 	movedRaftGroups []raftcore.GroupID
@@ -118,7 +121,7 @@ func (s *State) raftGroupOfPartition(t *metav1.Topic, partition uint32) Group {
 	g.Topic = t
 	g.Partition = partition
 	if t == s.coordinatorTopic {
-		g.coordinatorReplicaCount = s.coordinatorReplicationFactor()
+		g.coordinatorReplicaCount = CoordinatorReplicationFactor(s)
 	}
 	return g
 }

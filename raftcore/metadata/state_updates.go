@@ -79,6 +79,7 @@ func withMetadataVoters(s *State, v *metav1.MetadataVoters) *State {
 func withTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	next.topics = append(s.topics, t)
+	next.highlyReplicatedTopicCount += countIfHighlyReplicated(t)
 	next.partitionCount += len(t.GetPartitions())
 	next.raftGroupIDRanges = append(s.raftGroupIDRanges, raftGroupRangesOf(t)...)
 	i, _ := slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
@@ -134,6 +135,7 @@ func withTopicReplaced(s *State, t *metav1.Topic) *State {
 	next.topicsByName = slices.Clone(s.topicsByName)
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics[i] = t
+	next.highlyReplicatedTopicCount += countIfHighlyReplicated(t) - countIfHighlyReplicated(s.topics[i])
 	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
 	next.topicsByName[i] = t
 	return &next
@@ -145,6 +147,7 @@ func withoutTopic(s *State, t *metav1.Topic) *State {
 	next.topics = slices.DeleteFunc(slices.Clone(s.topics), sameID)
 	next.topicsByName = slices.DeleteFunc(slices.Clone(s.topicsByName), sameID)
 	next.partitionCount -= len(t.GetPartitions())
+	next.highlyReplicatedTopicCount -= countIfHighlyReplicated(t)
 
 	gone := raftGroupRangesOf(t)
 	next.raftGroupIDRanges = slices.DeleteFunc(slices.Clone(s.raftGroupIDRanges), func(r raftGroupRange) bool {
@@ -162,6 +165,7 @@ func withUndeletedTopic(s *State, t *metav1.Topic) *State {
 	next := *s
 	i, _ := slices.BinarySearchFunc(s.topics, t.GetTopicId(), compareTopic)
 	next.topics = slices.Insert(slices.Clone(s.topics), i, t)
+	next.highlyReplicatedTopicCount += countIfHighlyReplicated(t)
 	i, _ = slices.BinarySearchFunc(s.topicsByName, t.GetName(), compareTopicName)
 	next.topicsByName = slices.Insert(slices.Clone(s.topicsByName), i, t)
 	next.partitionCount += len(t.GetPartitions())
@@ -185,6 +189,7 @@ func withDeletedTopic(s *State, d *metav1.DeletedTopic) *State {
 	next := *s
 	i, _ := slices.BinarySearchFunc(s.deletedTopics, d.GetTopic().GetTopicId(), compareDeletedTopic)
 	next.deletedTopics = slices.Insert(slices.Clone(s.deletedTopics), i, d)
+	next.highlyReplicatedTopicCount += countIfHighlyReplicated(d.GetTopic())
 	return &next
 }
 
@@ -193,6 +198,7 @@ func withoutDeletedTopic(s *State, d *metav1.DeletedTopic) *State {
 	next.deletedTopics = slices.DeleteFunc(slices.Clone(s.deletedTopics), func(o *metav1.DeletedTopic) bool {
 		return o == d
 	})
+	next.highlyReplicatedTopicCount -= countIfHighlyReplicated(d.GetTopic())
 	return &next
 }
 

@@ -43,7 +43,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 }
 
 // wantedReplicaCount returns how many replicas a Raft group should have: the topic's replication
-// factor for a partition, and as many as possible for a consumer group coordinator. It returns 0
+// factor for a partition, and metadata.CoordinatorReplicationFactor for a coordinator. It returns 0
 // for the metadata Raft group, which is checked separately.
 func wantedReplicaCount(g *raftGroupState) int {
 	if g.placement.Coordinates() {
@@ -60,6 +60,9 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 	free := c.eligibleNodesForReplica(g.assignedNodes)
 	missing := want - len(g.voters)
 	switch {
+	case len(free) < missing && g.placement.Coordinates():
+		// A coordinator never needs more replicas than the cluster has nodes.
+		return "start or remove the nodes that are down, and wait while the controller creates the missing replicas"
 	case len(free) < missing:
 		return fmt.Sprintf("add a node to hold the missing replicas of topic %s: %s", g.topic, c.addNodeAdvice())
 	case g.placement.Moving || g.placement.Copies() == want:
