@@ -123,6 +123,9 @@ type ReplicaConfig struct {
 	Coordinator   coordinator.Limits
 	TopicDeleted  func(topic uint64) bool
 	TopicMissedTo func(topic uint64) int64
+	// OffsetRetentionMillis returns how long a consumer group without members keeps its committed
+	// offsets. If it is nil, the time is coordinator.OffsetRetentionMillis.
+	OffsetRetentionMillis func() int64
 	// Topics returns the topics that consumer group members may read. If Topics is nil, there are
 	// no topics.
 	Topics func() coordinator.Topics

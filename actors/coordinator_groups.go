@@ -216,8 +216,15 @@ func (c *groupCoordinator) advanceTicks(ticks int) {
 
 	c.ticksUntilExpiryCheck = offsetExpiryCheckMinutes * c.cfg.MinuteTicks
 	if t := c.timeFromVoterClocks(); t.Agreed && c.cfg.TopicDeleted != nil {
-		c.activeCoordinator.ExpireOffsets(t.Millis, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
+		c.activeCoordinator.ExpireOffsets(t.Millis, c.offsetRetentionMillis(), c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
 	}
+}
+
+func (c *groupCoordinator) offsetRetentionMillis() int64 {
+	if c.cfg.OffsetRetentionMillis == nil {
+		return coordinator.OffsetRetentionMillis
+	}
+	return c.cfg.OffsetRetentionMillis()
 }
 
 // fillStatus sets the numbers of consumer groups and consumers in s. It also adds new rebalances to

@@ -13,13 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
-	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 const (
 	offsetRetentionSetting = "offsets.retention.minutes"
 	autoCreateSetting      = "auto.create.topics.enable"
-	offsetRetentionMinutes = coordinator.OffsetRetentionMillis / 60_000
 
 	topicLookupsPerRequest = 1000
 )
@@ -33,11 +32,17 @@ func (c *checker) checkCluster(ctx context.Context, topics []*sourceTopic) {
 		return
 	}
 
+	defaults, err := c.local.ClusterDefaults(ctx)
+	if err != nil {
+		c.result.addError("cluster", err)
+		return
+	}
+
 	if described, err := c.source.describeBroker(ctx, broker); err != nil {
 		c.result.addNote("broker settings", "not checked: "+err.Error(), "at the source, allow the user to "+
 			"DescribeConfigs on the cluster, or compare "+offsetRetentionSetting+" and "+autoCreateSetting+" by hand")
 	} else {
-		c.result.merge(reviewBrokerSettings(described))
+		c.result.merge(reviewBrokerSettings(described, defaults))
 	}
 
 	c.checkDiskSpace(ctx, topics)
@@ -101,8 +106,9 @@ func (s *sourceCluster) describeBroker(ctx context.Context, broker int32) (map[s
 	return values, nil
 }
 
-func reviewBrokerSettings(values map[string]string) (f Findings) {
+func reviewBrokerSettings(values map[string]string, local settings.ClusterDefaults) (f Findings) {
 	const subject = "broker settings"
+	offsetRetentionMinutes := local.OffsetRetentionMinutes()
 
 	switch minutes, err := strconv.ParseInt(values[offsetRetentionSetting], 10, 64); {
 	case err != nil:
@@ -113,7 +119,7 @@ func reviewBrokerSettings(values map[string]string) (f Findings) {
 		f.addNote(subject,
 			fmt.Sprintf("%s=%d, but this cluster deletes the offsets of a stopped consumer group after %d minutes",
 				offsetRetentionSetting, minutes, offsetRetentionMinutes),
-			"run each consumer group more often than that, or store its offsets elsewhere")
+			fmt.Sprintf("run mrctl cluster defaults %s=%d", offsetRetentionSetting, minutes))
 	}
 
 	if values[autoCreateSetting] == "false" {

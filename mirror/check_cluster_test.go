@@ -157,7 +157,7 @@ func TestCheckReviewsDiskSpace(t *testing.T) {
 
 func TestCheckReviewsBrokerSettings(t *testing.T) {
 	for minutes, notes := range map[string]int{"1440": 0, "10080": 0, "10081": 1, "": 1} {
-		f := reviewBrokerSettings(map[string]string{offsetRetentionSetting: minutes, autoCreateSetting: "true"})
+		f := reviewBrokerSettings(map[string]string{offsetRetentionSetting: minutes, autoCreateSetting: "true"}, nil)
 		if len(f.Notes) != notes {
 			t.Errorf("reviewBrokerSettings(%q minutes) = %v, want %d notes", minutes, f, notes)
 		}

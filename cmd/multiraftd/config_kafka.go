@@ -39,9 +39,10 @@ var settingsByKafkaKey = map[string]string{
 
 // adviceByKafkaKeyPrefix covers Kafka's broker settings that no setting replaces.
 var adviceByKafkaKeyPrefix = []struct{ prefixes, advice string }{
-	{"log.retention. log.cleanup. log.cleaner. log.message. log.segment. log.roll. compression.type",
+	{"num.partitions default.replication.factor log.retention. offsets.retention.minutes",
+		"set it with mrctl cluster defaults"},
+	{"log.cleanup. log.cleaner. log.message. log.segment. log.roll. compression.type",
 		"set it for each topic with mrctl topic alter --config"},
-	{"num.partitions default.replication.factor", "set it for each topic with mrctl topic create"},
 	{"delete.topic.enable", "topics can always be deleted; see mrctl cluster keep-deleted"},
 	{"sasl.", "authorization enables SCRAM and PLAIN, and oauth-keys enables OAUTHBEARER"},
 	{"process.roles replica.selector.class min.insync.replicas unclean.leader. auto.leader. log.flush. offsets. " +

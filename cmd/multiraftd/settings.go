@@ -76,7 +76,8 @@ var allSettings = []settingDefinition{
 			"of every node."},
 	{name: "kafka-auto-create", defaultValue: "true", isBool: true,
 		flagUsage: "create a topic automatically when a Kafka client requests a topic that does not exist",
-		docsDescription: "An automatically created topic has 4 partitions, a replication factor of 3 (or the " +
+		docsDescription: "Unless you change the [cluster-wide defaults](defaults.md), " +
+			"an automatically created topic has 4 partitions, a replication factor of 3 (or the " +
 			"number of nodes, if that is lower), and 7 days of retention. A client can opt out of " +
 			"automatic creation in its metadata request."},
 	{name: "bootstrap", isList: true,

@@ -1,5 +1,5 @@
 // Package topicdefaults holds the partition count and replication factor of a topic whose creator
-// specifies neither. Kafka auto-creation, "mrctl topic create" and the web console share them.
+// specifies neither, in a cluster that sets no defaults of its own.
 package topicdefaults
 
 const (

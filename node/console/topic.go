@@ -15,7 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -25,6 +24,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/api"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // topicPage is the template data of a topic's page.
@@ -285,11 +285,17 @@ type topicForm struct {
 }
 
 func (c *Console) defaultTopicForm() topicForm {
-	return topicForm{
+	defaults := settings.DefaultsOf(c.cfg.Meta())
+	form := topicForm{
 		RequestID:  rand.Text(),
-		Partitions: strconv.Itoa(topicdefaults.PartitionCount),
-		Replicas:   strconv.Itoa(min(max(len(c.liveNodes()), 1), topicdefaults.ReplicationFactor)),
+		Partitions: strconv.Itoa(int(defaults.PartitionCount())),
+		Replicas:   strconv.Itoa(int(defaults.ReplicationFactor(max(len(c.liveNodes()), 1)))),
 	}
+
+	if age, _ := defaults.Retention(nil); age > 0 {
+		form.Retention = units.FormatMillis(age.Milliseconds())
+	}
+	return form
 }
 
 func (c *Console) serveCreateTopic(w http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
@@ -334,11 +340,14 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 		return err
 	}
 
+	policy := cmp.Or(r.FormValue("cleanup"), metadata.DeletePolicy)
+	_, bytes := settings.DefaultsOf(c.cfg.Meta()).Retention(map[string]string{metadata.SettingCleanupPolicy: policy})
+
 	var settings []*multiraftv1.TopicSetting
-	if policy := r.FormValue("cleanup"); policy == metadata.CompactPolicy && retention > 0 {
+	if policy == metadata.CompactPolicy && retention > 0 {
 		return usageError(
 			"the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
-	} else if policy != "" && policy != metadata.DeletePolicy {
+	} else if policy != metadata.DeletePolicy {
 		settings = []*multiraftv1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}}
 	}
 
@@ -349,7 +358,7 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 		Replicas:   uint32(replicas),
 		RequestId:  id[:],
 		Settings:   settings,
-		Retention:  &multiraftv1.Retention{RetentionMs: retention.Milliseconds()},
+		Retention:  &multiraftv1.Retention{RetentionMs: retention.Milliseconds(), RetentionBytes: bytes},
 	})
 	if err == nil {
 		c.awaitTopicChange(v.ctx, resp.GetTopicId(), func(t *metav1.Topic) bool { return t != nil })

@@ -30,7 +30,7 @@
 //
 // Offsets are keyed by topic ID, so a topic that is recreated under the same name has none. They
 // are stored before the commit is acknowledged. The offsets of an empty group expire after
-// OffsetRetentionMillis.
+// the time that the caller passes to ExpireOffsets.
 //
 // Offsets that are committed in a transaction stay pending until it ends. The StateMachine also
 // holds the transactional IDs that its Raft group coordinates (see package transaction).

@@ -12,7 +12,7 @@ const (
 	// client requests 5 minutes.
 	RebalanceTimeoutMillisMax = 60 * 60_000
 	// OffsetRetentionMillis is how long a consumer group without members keeps its committed
-	// offsets.
+	// offsets, unless the cluster sets offsets.retention.minutes.
 	OffsetRetentionMillis = 7 * 24 * 60 * 60_000
 )
 

@@ -288,15 +288,15 @@ func (c *Coordinator) proposeDeletion(f *coordinatorv1.Forget, onDone func(error
 const expiryBatchGroupsMax = 1000
 
 // ExpireOffsets deletes the committed offsets of deleted topics. It also deletes the consumer
-// groups that have been unused for OffsetRetentionMillis. nowMillis is the current time according
-// to a majority of the replicas.
+// groups that have been unused for retentionMillis. nowMillis is the current time according to
+// a majority of the replicas.
 //
 // The time that a topic spends deleted must not make its consumer groups expire, because they
 // cannot read it then. So a consumer group counts as in use until undeletedAt(topic), for each
 // topic in which it has offsets. undeletedAt returns when the topic was last undeleted, or
 // math.MaxInt64 while the topic is deleted and can still be undeleted.
 func (c *Coordinator) ExpireOffsets(
-	nowMillis int64, isTopicDeleted func(topic uint64) bool, undeletedAt func(topic uint64) int64,
+	nowMillis, retentionMillis int64, isTopicDeleted func(topic uint64) bool, undeletedAt func(topic uint64) int64,
 ) {
 	// ignoreResult discards deletion errors: the next ExpireOffsets call retries a failed deletion.
 	ignoreResult := func(error) {}
@@ -309,7 +309,7 @@ func (c *Coordinator) ExpireOffsets(
 
 		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil &&
 			len(c.stateMachine.pendingOffsets.byGroup[id]) == 0 &&
-			s.lastUsedMillis(undeletedAt) < nowMillis-OffsetRetentionMillis {
+			s.lastUsedMillis(undeletedAt) < nowMillis-retentionMillis {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
 		} else if gone := s.committedPartitionsInTopics(isTopicDeleted); len(gone) > 0 {

@@ -151,7 +151,7 @@ func (c *scriptRunner) runAdminCommand(t *testing.T, d *datadriven.TestData) {
 		d.MaybeScanArgs(t, "days", &days)
 		d.MaybeScanArgs(t, "deleted", &deleted)
 		d.MaybeScanArgs(t, "missed", &missed)
-		c.coordinator.ExpireOffsets(c.nowMillis+int64(days)*24*60*60_000,
+		c.coordinator.ExpireOffsets(c.nowMillis+int64(days)*24*60*60_000, OffsetRetentionMillis,
 			func(topic uint64) bool { return topic == uint64(deleted) },
 			func(uint64) int64 { return int64(missed) * 24 * 60 * 60_000 })
 	default:

@@ -3,6 +3,7 @@ package metadata
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -291,14 +292,22 @@ func (m *topicCommandHandler) alterClusterSettings(
 	}
 
 	setsSealing := c.SealingPaused != nil && entryVersion.Has(raftcore.FeatureSealedFiles)
-	if c.KeepDeletedMs == nil && !setsSealing {
+	setsDefaults := len(c.GetDefaults()) > 0 && entryVersion.Has(raftcore.FeatureClusterDefaults)
+	if c.KeepDeletedMs == nil && !setsSealing && !setsDefaults {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 
+	defaults := ClusterDefaults(m.state)
+	if setsDefaults {
+		defaults = MergeClusterDefaults(defaults, c.GetDefaults())
+	}
+
 	unchanged := (c.KeepDeletedMs == nil || m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()) &&
-		(!setsSealing || IsSealingPaused(m.state) == c.GetSealingPaused())
+		(!setsSealing || IsSealingPaused(m.state) == c.GetSealingPaused()) &&
+		maps.Equal(defaults, ClusterDefaults(m.state))
 	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) {
 		s.KeepDeletedMs = cmp.Or(c.KeepDeletedMs, s.KeepDeletedMs)
+		s.Defaults = defaults
 		if setsSealing {
 			s.SealingPaused = c.GetSealingPaused()
 		}

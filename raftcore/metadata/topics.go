@@ -92,6 +92,8 @@ func (m *topicCommandHandler) alterTopic(
 		RetentionMs:    t.GetConfig().GetRetentionMs(),
 		RetentionBytes: t.GetConfig().GetRetentionBytes(),
 		Settings:       MergeSettings(t.GetConfig().GetSettings(), c.GetSettings()),
+
+		RetentionDefaults: t.GetConfig().GetRetentionDefaults(),
 	}
 
 	if c.RetentionMs != nil {

@@ -42,6 +42,7 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		r.addMirrorCases()
 		r.addQueueCases()
 		r.addSealingCases()
+		r.addDefaultsCases()
 		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
 
 		seen := map[string][]string{}

@@ -222,6 +222,7 @@ func (r *rpcErrorFixture) unpinPartitionCall(topic string, partition uint32) fun
 func (r *rpcErrorFixture) addRebalancingCasesBeforeUpgrade() {
 	r.addCase("AdminService.SetRebalancing", reason.UpgradeIncomplete, r.setRebalancing)
 	r.addCase("AdminService.SetSealing", reason.UpgradeIncomplete, r.setSealing)
+	r.addCase(alterDefaultsRPC, reason.UpgradeIncomplete, r.setDefaultCall("num.partitions", "2"))
 	r.addCase("AdminService.UnpinPartitions", reason.UpgradeIncomplete, r.unpinPartitionCall("t", 0))
 	r.addCase("AdminService.DescribeRebalancing", reason.UpgradeIncomplete, func() error {
 		_, err := r.adminClient.DescribeRebalancing(r.ctx, &multiraftv1.DescribeRebalancingRequest{})

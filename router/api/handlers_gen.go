@@ -134,6 +134,20 @@ func (s *Services) KeepDeletedTopics(
 	return callBroker(ctx, req, s.broker.TopicAdmin.KeepDeletedTopics)
 }
 
+// DescribeClusterDefaults implements AdminService.DescribeClusterDefaults.
+func (s *Services) DescribeClusterDefaults(
+	ctx context.Context, req *multiraftv1.DescribeClusterDefaultsRequest,
+) (*multiraftv1.DescribeClusterDefaultsResponse, error) {
+	return callBroker(ctx, req, s.broker.TopicAdmin.DescribeClusterDefaults)
+}
+
+// AlterClusterDefaults implements AdminService.AlterClusterDefaults.
+func (s *Services) AlterClusterDefaults(
+	ctx context.Context, req *multiraftv1.AlterClusterDefaultsRequest,
+) (*multiraftv1.AlterClusterDefaultsResponse, error) {
+	return callBroker(ctx, req, s.broker.TopicAdmin.AlterClusterDefaults)
+}
+
 // ListAutoCreateBlocks implements AdminService.ListAutoCreateBlocks.
 func (s *Services) ListAutoCreateBlocks(
 	ctx context.Context, req *multiraftv1.ListAutoCreateBlocksRequest,

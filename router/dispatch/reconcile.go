@@ -392,6 +392,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.TopicDeleted = b.isTopicPermanentlyDeleted
 	cfg.HasShareSubscription = func(id uint64) bool { return b.cfg.Tables.Load().Meta.HasShareSubscription(id) }
 	cfg.TopicMissedTo = b.topicUnreadableUntil
+	cfg.OffsetRetentionMillis = func() int64 { return offsetRetentionMillis(b.cfg.Tables.Load()) }
 	if cfg.Topics == nil {
 		cfg.Topics = b.subscribableTopics
 	}

@@ -125,3 +125,15 @@ func (t *Tables) Liveness() *Liveness { return t.liveness.Load() }
 
 // Load returns the latest published routing table.
 func (t *Tables) Load() *Table { return t.routingTable.Load() }
+
+// IsMetadataCurrent reports whether the node follows a metadata leader, and has applied an entry of
+// that leader's term.
+func IsMetadataCurrent(t *Table) bool {
+	h, ok := t.Hosted(raftcore.MetadataGroup)
+	if !ok {
+		return false
+	}
+
+	st := h.Board.Load()
+	return st != nil && st.Leader != 0 && st.AppliedTerm == st.Term
+}

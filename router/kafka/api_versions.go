@@ -12,14 +12,20 @@ import (
 // kafkaFeatures lists the Kafka feature flags that ApiVersions reports. Clients assume level 0 for
 // any feature that is not listed, and so do not use Streams groups.
 var kafkaFeatures = []struct {
-	name  string
-	level int16
-	since raftcore.Version // the cluster version that enables the feature
+	name            string
+	levelMin, level int16
+	since           raftcore.Version // the cluster version that enables the feature
 }{
-	{"group.version", 1, 0}, // the KIP-848 consumer protocol
-	{"transaction.version", 2, raftcore.FeatureTransactions.Version()}, // the KIP-890 protocol
-	{"share.version", 2, raftcore.FeatureShareGroups.Version()},        // share groups with dead letters
+	{"group.version", 1, 1, 0}, // the KIP-848 consumer protocol
+	{"transaction.version", 1, 2, raftcore.FeatureTransactions.Version()}, // the KIP-890 protocol
+	{"share.version", 1, 2, raftcore.FeatureShareGroups.Version()},        // share groups with dead letters
+	{"metadata.version", metadataVersionLevel, metadataVersionLevel, 0},
 }
+
+// metadataVersionLevel is 4.0-IV3, the level of Kafka 4.0. Producers and consumers ignore it, but
+// tools such as kafbat UI derive the broker's release from it. They treat a level that they do not
+// know as an ancient release, so it is not the newest one.
+const metadataVersionLevel = 25
 
 // apiVersions returns the supported requests and features.
 func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) kmsg.Response {
@@ -46,7 +52,7 @@ func (l *listener) apiVersions(_ context.Context, req *kmsg.ApiVersionsRequest) 
 	for _, f := range kafkaFeatures {
 		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{
 			Name:       f.name,
-			MinVersion: 1,
+			MinVersion: f.levelMin,
 			MaxVersion: f.level,
 		})
 

@@ -22,7 +22,7 @@ var nonAdminRequests = map[string]string{
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
 		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
-		FindCorruptPack ListMirrors CopyOffsets ReportMirrors
+		DescribeClusterDefaults FindCorruptPack ListMirrors CopyOffsets ReportMirrors
 		ListQueues DescribeQueue DescribeQueuePartition Receive Acknowledge`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs
@@ -122,6 +122,10 @@ func grpcTopicCases(id uint64, leader raftcore.NodeID) []auditCase {
 		{&v1.SetRebalancingRequest{}, "unchanged set-rebalancing cluster enabled=false"},
 		{&v1.SetSealingRequest{Paused: true}, "done set-sealing cluster paused=true"},
 		{&v1.SetSealingRequest{Paused: true}, "unchanged set-sealing cluster paused=true"},
+		{&v1.AlterClusterDefaultsRequest{Changes: []*v1.TopicSetting{{Name: "num.partitions", Value: new("4")}}},
+			"done alter-configs cluster num.partitions=4"},
+		{&v1.AlterClusterDefaultsRequest{Changes: []*v1.TopicSetting{{Name: "log.retention.ms"}}},
+			"unchanged alter-configs cluster log.retention.ms=(default)"},
 	}
 }
 
@@ -378,6 +382,13 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 			},
 		}},
 			`done alter-topic topic:k max.message.bytes=2000 | failed alter-configs cluster type=BROKER name="" ssl.key.password=(hidden)`},
+		{&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeBroker,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{
+				Name:  "offsets.retention.minutes",
+				Value: text("20000"),
+			}},
+		}}}, `done alter-configs cluster type=BROKER name="" offsets.retention.minutes=20000`},
 		{
 			&kmsg.AlterConfigsRequest{
 				ValidateOnly: true,

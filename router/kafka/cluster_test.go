@@ -344,11 +344,12 @@ func testAPIVersionsFeatures(t *testing.T, w *rawConn) {
 	for version := int16(3); version <= 5; version++ {
 		resp := roundTripAtVersion[*kmsg.ApiVersionsResponse](w, version, kmsg.NewPtrApiVersionsRequest())
 		f := resp.FinalizedFeatures
-		if len(resp.SupportedFeatures) != 3 || len(f) != 3 || f[0].Name != "group.version" ||
+		if len(resp.SupportedFeatures) != 4 || len(f) != 4 || f[0].Name != "group.version" ||
+			f[3].Name != "metadata.version" || f[3].MaxVersionLevel != 25 ||
 			f[0].MaxVersionLevel != 1 || f[2].Name != "share.version" || f[2].MaxVersionLevel != 2 ||
 			f[1].Name != "transaction.version" || f[1].MaxVersionLevel != 2 || resp.FinalizedFeaturesEpoch < 0 {
-			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 3 supported, "+
-				"group.version 1, transaction.version 2, share.version 2, epoch >= 0",
+			t.Errorf("ApiVersions v%d features = supported %+v, finalized %+v, epoch %d, want 4 supported, "+
+				"group.version 1, transaction.version 2, share.version 2, metadata.version 25, epoch >= 0",
 				version, resp.SupportedFeatures, f, resp.FinalizedFeaturesEpoch)
 		}
 	}

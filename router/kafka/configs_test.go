@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/router/settings"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -251,8 +252,9 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 			"delete.topic.enable":        "true",
 			"message.max.bytes":          strconv.Itoa(4 << 20),
 		} {
-			if s, ok := all[name]; !ok || *s.Value != want || !s.ReadOnly {
-				t.Errorf("broker config %s = %+v, want read-only %q", name, s, want)
+			isReadOnly := !slices.Contains(settings.ClusterDefaultNames, name)
+			if s, ok := all[name]; !ok || *s.Value != want || s.ReadOnly != isReadOnly {
+				t.Errorf("broker config %s = %+v, want %q (read-only: %v)", name, s, want, isReadOnly)
 			}
 		}
 
@@ -266,7 +268,7 @@ func TestBrokerConfigsAreReadOnly(t *testing.T) {
 			want         *kerr.Error
 		}{
 			{kmsg.ConfigResourceTypeBroker, "1", "log.retention.ms=5", kerr.InvalidConfig},
-			{kmsg.ConfigResourceTypeBroker, "", "log.retention.ms=5", kerr.InvalidConfig},
+			{kmsg.ConfigResourceTypeBroker, "", "log.retention.hours=5", kerr.InvalidConfig},
 			// kafka-reassign-partitions.sh deletes this throttle config when it finishes.
 			{kmsg.ConfigResourceTypeBroker, "1", "leader.replication.throttled.rate!", nil},
 			{kmsg.ConfigResourceTypeBroker, "2", "log.retention.ms!", kerr.InvalidRequest},

@@ -47,21 +47,36 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 
 	// A retention limit that was set through the gRPC API is stored only in a numeric field of the
 	// config, and not as a named setting. Check those fields too.
-	value = s.defaultValue(t)
-	switch s.Name {
-	case RetentionMs:
-		if ms := t.Config.GetRetentionMs(); ms != defaultRetentionMsForPolicy(t.Config) {
-			value = formatRetentionLimit(ms)
+	value = s.Default(t)
+	if s.Name == RetentionMs || s.Name == RetentionBytes {
+		if limit := storedLimit(t.Config, s.Name); limit != defaultLimitForPolicy(t.Config, s.Name) {
+			value = formatRetentionLimit(limit)
 		}
-	case RetentionBytes:
-		value = formatRetentionLimit(t.Config.GetRetentionBytes())
 	}
 
-	return value, value != s.defaultValue(t)
+	return value, value != s.Default(t)
 }
 
 // Default returns the value that s has on topic t if it is not set explicitly.
-func (s *Setting) Default(t TopicProperties) string { return s.defaultValue(t) }
+func (s *Setting) Default(t TopicProperties) string {
+	if value, ok := s.ClusterDefault(t); ok {
+		return value
+	}
+	return s.BuiltInDefault(t)
+}
+
+// ClusterDefault returns the cluster-wide default of s that applies to topic t, if there is one.
+func (s *Setting) ClusterDefault(t TopicProperties) (value string, ok bool) {
+	if s.Name == MaxMessageBytes {
+		value, ok = t.ClusterDefaults[MessageMaxBytes]
+	} else if !awaitsCompactionOptIn(t.Config) {
+		value, ok = t.Config.GetRetentionDefaults()[s.Name]
+	}
+	return value, ok
+}
+
+// BuiltInDefault returns the value that s has on topic t if it has no cluster-wide default either.
+func (s *Setting) BuiltInDefault(t TopicProperties) string { return s.defaultValue(t) }
 
 // ApplyChanges returns the config of topic t after the given changes. A change without a value
 // resets the setting to its default, and is accepted even if the name is unknown. If any change is
@@ -209,38 +224,58 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	return value, nil
 }
 
-// applyRetentionChanges sets next.RetentionMs and next.RetentionBytes according to changes. Unless
-// retention.ms is set explicitly, it takes the default for the topic's cleanup policy.
+// applyRetentionChanges sets next.RetentionMs and next.RetentionBytes according to changes.
 func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
-	_, hadRetentionMs := metadata.LookupSetting(before, RetentionMs)
-	// A topic can have cleanup.policy=compact from a release that did not implement compaction.
-	// Until an operator opts in to compaction, that topic has unlimited retention. Changing its
-	// policy to compact,delete must not add the default time limit.
-	staysUnlimited := awaitsCompactionOptIn(before) && metadata.CleanupPolicyOf(next).Compact
-	if !hadRetentionMs && !staysUnlimited && before.GetRetentionMs() == defaultRetentionMsForPolicy(before) {
-		next.RetentionMs = defaultRetentionMsForPolicy(next)
-	}
-
-	for _, c := range changes {
-		switch {
-		case c.GetName() == RetentionMs && c.Value == nil:
-			next.RetentionMs = defaultRetentionMsForPolicy(next)
-		case c.GetName() == RetentionMs:
-			next.RetentionMs = metadata.ParseRetentionLimit(c.GetValue())
-		case c.GetName() == RetentionBytes:
-			next.RetentionBytes = metadata.ParseRetentionLimit(c.GetValue())
-		}
-	}
+	next.RetentionMs = limitAfterChanges(RetentionMs, before, next, changes)
+	next.RetentionBytes = limitAfterChanges(RetentionBytes, before, next, changes)
 }
 
-// defaultRetentionMsForPolicy returns the value of TopicConfig.RetentionMs for a topic that does
-// not set retention.ms. If the topic's cleanup policy does not include delete, the value is 0,
-// which the gRPC API reports as unlimited.
-func defaultRetentionMsForPolicy(c *metav1.TopicConfig) int64 {
-	if !metadata.CleanupPolicyOf(c).Delete {
-		return 0
+// limitAfterChanges returns the new value of the named retention limit. Unless the limit is set
+// explicitly, it takes the default for the topic's cleanup policy.
+func limitAfterChanges(name string, before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) int64 {
+	for _, c := range changes {
+		switch {
+		case c.GetName() != name:
+		case c.Value == nil:
+			return defaultLimitForPolicy(next, name)
+		default:
+			return metadata.ParseRetentionLimit(c.GetValue())
+		}
 	}
-	return RetentionDefault.Milliseconds()
+
+	_, wasSet := metadata.LookupSetting(before, name)
+	// A topic can have cleanup.policy=compact from a release that did not implement compaction.
+	// Until an operator opts in to compaction, that topic has unlimited retention. Changing its
+	// policy to compact,delete must not add a default limit.
+	staysUnlimited := awaitsCompactionOptIn(before) && metadata.CleanupPolicyOf(next).Compact
+	if !wasSet && !staysUnlimited && storedLimit(before, name) == defaultLimitForPolicy(before, name) {
+		return defaultLimitForPolicy(next, name)
+	}
+	return storedLimit(before, name)
+}
+
+// storedLimit returns the numeric field that belongs to retention.ms or retention.bytes.
+func storedLimit(c *metav1.TopicConfig, name string) int64 {
+	if name == RetentionMs {
+		return c.GetRetentionMs()
+	}
+	return c.GetRetentionBytes()
+}
+
+// defaultLimitForPolicy returns the storedLimit of a topic that does not set the named limit. If the
+// topic's cleanup policy does not include delete, the value is 0, which the gRPC API reports as
+// unlimited.
+func defaultLimitForPolicy(c *metav1.TopicConfig, name string) int64 {
+	value, hasClusterDefault := c.GetRetentionDefaults()[name]
+	switch {
+	case !metadata.CleanupPolicyOf(c).Delete:
+		return 0
+	case hasClusterDefault:
+		return metadata.ParseRetentionLimit(value)
+	case name == RetentionMs:
+		return RetentionDefault.Milliseconds()
+	}
+	return 0
 }
 
 func formatRetentionLimit(n int64) string {

@@ -11,10 +11,22 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
+// DescribedTopic is a topic as Describe or ListTopics returns it.
+type DescribedTopic interface {
+	GetCompacting() bool
+	GetSettings() []*multiraftv1.TopicSetting
+	GetRetentionDefaults() map[string]string
+}
+
 // StoredConfig rebuilds the config that the cluster stores for a topic, from what the API reports.
-func StoredConfig(millis, bytes int64, isCompacting bool, all []*multiraftv1.TopicSetting) *metav1.TopicConfig {
-	config := &metav1.TopicConfig{RetentionMs: millis, RetentionBytes: bytes, Compacting: isCompacting}
-	for _, s := range all {
+func StoredConfig(millis, bytes int64, t DescribedTopic) *metav1.TopicConfig {
+	config := &metav1.TopicConfig{
+		RetentionMs:       millis,
+		RetentionBytes:    bytes,
+		Compacting:        t.GetCompacting(),
+		RetentionDefaults: t.GetRetentionDefaults(),
+	}
+	for _, s := range t.GetSettings() {
 		config.Settings = append(config.Settings, &metav1.TopicSetting{Name: s.GetName(), Value: s.Value})
 	}
 
@@ -101,11 +113,7 @@ func FindDeletions(before, after *metav1.TopicConfig) (found []Deletion) {
 
 // limitInEffect returns the named retention limit, or -1 if it deletes no records.
 func limitInEffect(config *metav1.TopicConfig, name string) int64 {
-	limit := config.GetRetentionBytes()
-	if name == RetentionMs {
-		limit = config.GetRetentionMs()
-	}
-
+	limit := storedLimit(config, name)
 	if limit == 0 || !metadata.CleanupPolicyOf(config).Delete {
 		return -1
 	}

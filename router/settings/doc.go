@@ -7,6 +7,7 @@
 //	ApplyChanges        validates a set of changes together and returns the new topic config
 //	Setting             reports the effective value, and whether it was set explicitly
 //	AppendRulesOf       returns the settings that affect an append
+//	ClusterDefaults     the cluster-wide defaults, which Kafka calls broker settings
 //
 // Settings are stored as text with the topic (raftcore/metadata), in the normalized form that Kafka
 // reports. The retention limits are also stored as numeric fields, and those fields are

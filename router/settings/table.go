@@ -43,8 +43,9 @@ type TopicProperties struct {
 	Config            *metav1.TopicConfig
 	ReplicationFactor int
 	// RecordBytesMax is the nodes' record size limit.
-	RecordBytesMax int
-	ClusterVersion raftcore.Version
+	RecordBytesMax  int
+	ClusterVersion  raftcore.Version
+	ClusterDefaults ClusterDefaults
 }
 
 // Setting describes one Kafka topic setting.
@@ -58,7 +59,7 @@ type Setting struct {
 	// Description is the setting's documentation for users. For a setting that has no effect or is
 	// unsupported, it explains why.
 	Description string
-	// defaultValue returns the value that applies when none is set.
+	// defaultValue returns the value that applies when neither the topic nor the cluster sets one.
 	defaultValue func(TopicProperties) string
 	// checkValue validates a non-default value. If it is nil, only the default is allowed.
 	checkValue valueCheck
@@ -95,7 +96,7 @@ const (
 	remoteCopyLagMs       = "remote.copy.lag.ms"
 )
 
-// RetentionDefault is the retention time when a Kafka client sets none.
+// RetentionDefault is the retention time when neither a Kafka client nor the cluster sets one.
 const RetentionDefault = 7 * 24 * time.Hour
 
 const (
@@ -261,7 +262,7 @@ var KafkaTopicSettings = []Setting{
 	{"remote.storage.enable", "", Boolean, Unsupported, tieredStorageDescription, fixedDefault("false"), nil},
 	{
 		RetentionBytes,
-		"log.retention.bytes",
+		LogRetentionBytes,
 		Long,
 		TakesEffect,
 		"The oldest records are deleted while a partition is larger than this many bytes; " +
@@ -270,7 +271,7 @@ var KafkaTopicSettings = []Setting{
 		checkAtLeast(math.MinInt64),
 	},
 	{
-		RetentionMs, "log.retention.ms", Long, TakesEffect,
+		RetentionMs, LogRetentionMs, Long, TakesEffect,
 		"Records are deleted this many milliseconds after they were stored; -1 means no time limit. " +
 			"The limit applies only if cleanup.policy includes delete.", defaultRetentionMs, checkAtLeast(-1),
 	},

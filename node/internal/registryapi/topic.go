@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 const (
@@ -75,6 +76,14 @@ func findTopic[T interface{ GetName() string }](topics []T) (none T) {
 	return none
 }
 
+// replicationFactor returns the replication factor for the registry's topic. The cluster-wide default
+// can raise it but not lower it, because records are unreadable without their schemas.
+func replicationFactor(meta *metadata.State) uint32 {
+	nodeCount := len(meta.Nodes())
+	wanted := max(topicdefaults.ReplicationFactor, settings.DefaultsOf(meta).ReplicationFactor(nodeCount))
+	return min(wanted, uint32(nodeCount))
+}
+
 func (c *topicClient) create(ctx context.Context) error {
 	ctx, cancel := c.beginAttempt(ctx)
 	defer cancel()
@@ -86,7 +95,7 @@ func (c *topicClient) create(ctx context.Context) error {
 	_, err := multiraftv1.NewAdminServiceClient(c.Conn).CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
 		Name:       registry.Topic,
 		Partitions: 1,
-		Replicas:   uint32(min(topicdefaults.ReplicationFactor, len(c.Meta().Nodes()))),
+		Replicas:   replicationFactor(c.Meta()),
 		RequestId:  requestID[:],
 		Settings:   []*multiraftv1.TopicSetting{policy},
 	})

@@ -21,36 +21,38 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	AdminService_CreateTopic_FullMethodName          = "/multiraft.v1.AdminService/CreateTopic"
-	AdminService_AlterTopic_FullMethodName           = "/multiraft.v1.AdminService/AlterTopic"
-	AdminService_AddPartitions_FullMethodName        = "/multiraft.v1.AdminService/AddPartitions"
-	AdminService_DeleteTopic_FullMethodName          = "/multiraft.v1.AdminService/DeleteTopic"
-	AdminService_UndeleteTopic_FullMethodName        = "/multiraft.v1.AdminService/UndeleteTopic"
-	AdminService_ListDeletedTopics_FullMethodName    = "/multiraft.v1.AdminService/ListDeletedTopics"
-	AdminService_KeepDeletedTopics_FullMethodName    = "/multiraft.v1.AdminService/KeepDeletedTopics"
-	AdminService_ListAutoCreateBlocks_FullMethodName = "/multiraft.v1.AdminService/ListAutoCreateBlocks"
-	AdminService_UnblockAutoCreate_FullMethodName    = "/multiraft.v1.AdminService/UnblockAutoCreate"
-	AdminService_BlockAutoCreate_FullMethodName      = "/multiraft.v1.AdminService/BlockAutoCreate"
-	AdminService_ListTopics_FullMethodName           = "/multiraft.v1.AdminService/ListTopics"
-	AdminService_ClusterStatus_FullMethodName        = "/multiraft.v1.AdminService/ClusterStatus"
-	AdminService_ClusterHealth_FullMethodName        = "/multiraft.v1.AdminService/ClusterHealth"
-	AdminService_DescribeGroup_FullMethodName        = "/multiraft.v1.AdminService/DescribeGroup"
-	AdminService_NodeStatus_FullMethodName           = "/multiraft.v1.AdminService/NodeStatus"
-	AdminService_RegisterNode_FullMethodName         = "/multiraft.v1.AdminService/RegisterNode"
-	AdminService_JoinNode_FullMethodName             = "/multiraft.v1.AdminService/JoinNode"
-	AdminService_DrainNode_FullMethodName            = "/multiraft.v1.AdminService/DrainNode"
-	AdminService_RemoveNode_FullMethodName           = "/multiraft.v1.AdminService/RemoveNode"
-	AdminService_FinalizeUpgrade_FullMethodName      = "/multiraft.v1.AdminService/FinalizeUpgrade"
-	AdminService_CanStop_FullMethodName              = "/multiraft.v1.AdminService/CanStop"
-	AdminService_MovePartition_FullMethodName        = "/multiraft.v1.AdminService/MovePartition"
-	AdminService_TransferLeader_FullMethodName       = "/multiraft.v1.AdminService/TransferLeader"
-	AdminService_DescribeRebalancing_FullMethodName  = "/multiraft.v1.AdminService/DescribeRebalancing"
-	AdminService_SetRebalancing_FullMethodName       = "/multiraft.v1.AdminService/SetRebalancing"
-	AdminService_SetSealing_FullMethodName           = "/multiraft.v1.AdminService/SetSealing"
-	AdminService_UnpinPartitions_FullMethodName      = "/multiraft.v1.AdminService/UnpinPartitions"
-	AdminService_FindCorruptPack_FullMethodName      = "/multiraft.v1.AdminService/FindCorruptPack"
-	AdminService_DropCorruptPack_FullMethodName      = "/multiraft.v1.AdminService/DropCorruptPack"
-	AdminService_GetTrace_FullMethodName             = "/multiraft.v1.AdminService/GetTrace"
+	AdminService_CreateTopic_FullMethodName             = "/multiraft.v1.AdminService/CreateTopic"
+	AdminService_AlterTopic_FullMethodName              = "/multiraft.v1.AdminService/AlterTopic"
+	AdminService_AddPartitions_FullMethodName           = "/multiraft.v1.AdminService/AddPartitions"
+	AdminService_DeleteTopic_FullMethodName             = "/multiraft.v1.AdminService/DeleteTopic"
+	AdminService_UndeleteTopic_FullMethodName           = "/multiraft.v1.AdminService/UndeleteTopic"
+	AdminService_ListDeletedTopics_FullMethodName       = "/multiraft.v1.AdminService/ListDeletedTopics"
+	AdminService_KeepDeletedTopics_FullMethodName       = "/multiraft.v1.AdminService/KeepDeletedTopics"
+	AdminService_DescribeClusterDefaults_FullMethodName = "/multiraft.v1.AdminService/DescribeClusterDefaults"
+	AdminService_AlterClusterDefaults_FullMethodName    = "/multiraft.v1.AdminService/AlterClusterDefaults"
+	AdminService_ListAutoCreateBlocks_FullMethodName    = "/multiraft.v1.AdminService/ListAutoCreateBlocks"
+	AdminService_UnblockAutoCreate_FullMethodName       = "/multiraft.v1.AdminService/UnblockAutoCreate"
+	AdminService_BlockAutoCreate_FullMethodName         = "/multiraft.v1.AdminService/BlockAutoCreate"
+	AdminService_ListTopics_FullMethodName              = "/multiraft.v1.AdminService/ListTopics"
+	AdminService_ClusterStatus_FullMethodName           = "/multiraft.v1.AdminService/ClusterStatus"
+	AdminService_ClusterHealth_FullMethodName           = "/multiraft.v1.AdminService/ClusterHealth"
+	AdminService_DescribeGroup_FullMethodName           = "/multiraft.v1.AdminService/DescribeGroup"
+	AdminService_NodeStatus_FullMethodName              = "/multiraft.v1.AdminService/NodeStatus"
+	AdminService_RegisterNode_FullMethodName            = "/multiraft.v1.AdminService/RegisterNode"
+	AdminService_JoinNode_FullMethodName                = "/multiraft.v1.AdminService/JoinNode"
+	AdminService_DrainNode_FullMethodName               = "/multiraft.v1.AdminService/DrainNode"
+	AdminService_RemoveNode_FullMethodName              = "/multiraft.v1.AdminService/RemoveNode"
+	AdminService_FinalizeUpgrade_FullMethodName         = "/multiraft.v1.AdminService/FinalizeUpgrade"
+	AdminService_CanStop_FullMethodName                 = "/multiraft.v1.AdminService/CanStop"
+	AdminService_MovePartition_FullMethodName           = "/multiraft.v1.AdminService/MovePartition"
+	AdminService_TransferLeader_FullMethodName          = "/multiraft.v1.AdminService/TransferLeader"
+	AdminService_DescribeRebalancing_FullMethodName     = "/multiraft.v1.AdminService/DescribeRebalancing"
+	AdminService_SetRebalancing_FullMethodName          = "/multiraft.v1.AdminService/SetRebalancing"
+	AdminService_SetSealing_FullMethodName              = "/multiraft.v1.AdminService/SetSealing"
+	AdminService_UnpinPartitions_FullMethodName         = "/multiraft.v1.AdminService/UnpinPartitions"
+	AdminService_FindCorruptPack_FullMethodName         = "/multiraft.v1.AdminService/FindCorruptPack"
+	AdminService_DropCorruptPack_FullMethodName         = "/multiraft.v1.AdminService/DropCorruptPack"
+	AdminService_GetTrace_FullMethodName                = "/multiraft.v1.AdminService/GetTrace"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -113,6 +115,15 @@ type AdminServiceClient interface {
 	// KeepDeletedTopics sets how long deleted topics can be restored. The period also applies to
 	// topics that are already deleted.
 	KeepDeletedTopics(ctx context.Context, in *KeepDeletedTopicsRequest, opts ...grpc.CallOption) (*KeepDeletedTopicsResponse, error)
+	// DescribeClusterDefaults returns the cluster-wide defaults that are set.
+	DescribeClusterDefaults(ctx context.Context, in *DescribeClusterDefaultsRequest, opts ...grpc.CallOption) (*DescribeClusterDefaultsResponse, error)
+	// AlterClusterDefaults sets or resets cluster-wide defaults, all or none. It never changes the
+	// retention of an existing topic, and is safe to retry.
+	//
+	// The call fails with INVALID_ARGUMENT for an unknown name or an invalid value, with
+	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the number of nodes,
+	// and with FAILED_PRECONDITION (UPGRADE_INCOMPLETE) before cluster version 10.
+	AlterClusterDefaults(ctx context.Context, in *AlterClusterDefaultsRequest, opts ...grpc.CallOption) (*AlterClusterDefaultsResponse, error)
 	// ListAutoCreateBlocks lists the topic names that nodes refuse to auto-create. A name is blocked
 	// when a Kafka CreateTopics request for that name is rejected because of its topic settings.
 	ListAutoCreateBlocks(ctx context.Context, in *ListAutoCreateBlocksRequest, opts ...grpc.CallOption) (*ListAutoCreateBlocksResponse, error)
@@ -267,6 +278,26 @@ func (c *adminServiceClient) KeepDeletedTopics(ctx context.Context, in *KeepDele
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(KeepDeletedTopicsResponse)
 	err := c.cc.Invoke(ctx, AdminService_KeepDeletedTopics_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) DescribeClusterDefaults(ctx context.Context, in *DescribeClusterDefaultsRequest, opts ...grpc.CallOption) (*DescribeClusterDefaultsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeClusterDefaultsResponse)
+	err := c.cc.Invoke(ctx, AdminService_DescribeClusterDefaults_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) AlterClusterDefaults(ctx context.Context, in *AlterClusterDefaultsRequest, opts ...grpc.CallOption) (*AlterClusterDefaultsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AlterClusterDefaultsResponse)
+	err := c.cc.Invoke(ctx, AdminService_AlterClusterDefaults_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -563,6 +594,15 @@ type AdminServiceServer interface {
 	// KeepDeletedTopics sets how long deleted topics can be restored. The period also applies to
 	// topics that are already deleted.
 	KeepDeletedTopics(context.Context, *KeepDeletedTopicsRequest) (*KeepDeletedTopicsResponse, error)
+	// DescribeClusterDefaults returns the cluster-wide defaults that are set.
+	DescribeClusterDefaults(context.Context, *DescribeClusterDefaultsRequest) (*DescribeClusterDefaultsResponse, error)
+	// AlterClusterDefaults sets or resets cluster-wide defaults, all or none. It never changes the
+	// retention of an existing topic, and is safe to retry.
+	//
+	// The call fails with INVALID_ARGUMENT for an unknown name or an invalid value, with
+	// FAILED_PRECONDITION (NOT_ENOUGH_NODES) if the replication factor exceeds the number of nodes,
+	// and with FAILED_PRECONDITION (UPGRADE_INCOMPLETE) before cluster version 10.
+	AlterClusterDefaults(context.Context, *AlterClusterDefaultsRequest) (*AlterClusterDefaultsResponse, error)
 	// ListAutoCreateBlocks lists the topic names that nodes refuse to auto-create. A name is blocked
 	// when a Kafka CreateTopics request for that name is rejected because of its topic settings.
 	ListAutoCreateBlocks(context.Context, *ListAutoCreateBlocksRequest) (*ListAutoCreateBlocksResponse, error)
@@ -673,6 +713,12 @@ func (UnimplementedAdminServiceServer) ListDeletedTopics(context.Context, *ListD
 }
 func (UnimplementedAdminServiceServer) KeepDeletedTopics(context.Context, *KeepDeletedTopicsRequest) (*KeepDeletedTopicsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method KeepDeletedTopics not implemented")
+}
+func (UnimplementedAdminServiceServer) DescribeClusterDefaults(context.Context, *DescribeClusterDefaultsRequest) (*DescribeClusterDefaultsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeClusterDefaults not implemented")
+}
+func (UnimplementedAdminServiceServer) AlterClusterDefaults(context.Context, *AlterClusterDefaultsRequest) (*AlterClusterDefaultsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AlterClusterDefaults not implemented")
 }
 func (UnimplementedAdminServiceServer) ListAutoCreateBlocks(context.Context, *ListAutoCreateBlocksRequest) (*ListAutoCreateBlocksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAutoCreateBlocks not implemented")
@@ -886,6 +932,42 @@ func _AdminService_KeepDeletedTopics_Handler(srv interface{}, ctx context.Contex
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).KeepDeletedTopics(ctx, req.(*KeepDeletedTopicsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_DescribeClusterDefaults_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeClusterDefaultsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DescribeClusterDefaults(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DescribeClusterDefaults_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DescribeClusterDefaults(ctx, req.(*DescribeClusterDefaultsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_AlterClusterDefaults_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AlterClusterDefaultsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).AlterClusterDefaults(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_AlterClusterDefaults_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).AlterClusterDefaults(ctx, req.(*AlterClusterDefaultsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1338,6 +1420,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "KeepDeletedTopics",
 			Handler:    _AdminService_KeepDeletedTopics_Handler,
+		},
+		{
+			MethodName: "DescribeClusterDefaults",
+			Handler:    _AdminService_DescribeClusterDefaults_Handler,
+		},
+		{
+			MethodName: "AlterClusterDefaults",
+			Handler:    _AdminService_AlterClusterDefaults_Handler,
 		},
 		{
 			MethodName: "ListAutoCreateBlocks",

@@ -1825,9 +1825,12 @@ type DescribeResponse struct {
 	Settings []*TopicSetting `protobuf:"bytes,90,rep,name=settings,proto3" json:"settings,omitempty"`
 	// True if the topic is compacted by key. If cleanup.policy was set to "compact" under a release
 	// without compaction, the topic is not compacted until an operator turns compaction on.
-	Compacting    bool `protobuf:"varint,91,opt,name=compacting,proto3" json:"compacting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compacting bool `protobuf:"varint,91,opt,name=compacting,proto3" json:"compacting,omitempty"`
+	// The values to which retention.ms and retention.bytes return if they are reset. A setting is
+	// listed only if it had a cluster-wide default when the topic was created.
+	RetentionDefaults map[string]string `protobuf:"bytes,92,rep,name=retention_defaults,json=retentionDefaults,proto3" json:"retention_defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -1942,6 +1945,13 @@ func (x *DescribeResponse) GetCompacting() bool {
 		return x.Compacting
 	}
 	return false
+}
+
+func (x *DescribeResponse) GetRetentionDefaults() map[string]string {
+	if x != nil {
+		return x.RetentionDefaults
+	}
+	return nil
 }
 
 var File_multiraft_v1_log_proto protoreflect.FileDescriptor
@@ -2092,7 +2102,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
 	"clientAddr\x12\x12\n" +
-	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xfa\x03\n" +
+	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xa6\x05\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -2110,7 +2120,11 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\bsettings\x18Z \x03(\v2\x1a.multiraft.v1.TopicSettingR\bsettings\x12\x1e\n" +
 	"\n" +
 	"compacting\x18[ \x01(\bR\n" +
-	"compacting*J\n" +
+	"compacting\x12d\n" +
+	"\x12retention_defaults\x18\\ \x03(\v25.multiraft.v1.DescribeResponse.RetentionDefaultsEntryR\x11retentionDefaults\x1aD\n" +
+	"\x16RetentionDefaultsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*J\n" +
 	"\bPosition\x12\x18\n" +
 	"\x14POSITION_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0ePOSITION_START\x10\x01\x12\x10\n" +
@@ -2137,7 +2151,7 @@ func file_multiraft_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_multiraft_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_multiraft_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_multiraft_v1_log_proto_goTypes = []any{
 	(Position)(0),                // 0: multiraft.v1.Position
 	(*InitProducerRequest)(nil),  // 1: multiraft.v1.InitProducerRequest
@@ -2161,7 +2175,8 @@ var file_multiraft_v1_log_proto_goTypes = []any{
 	(*NodeAddress)(nil),          // 19: multiraft.v1.NodeAddress
 	(*DescribeResponse)(nil),     // 20: multiraft.v1.DescribeResponse
 	nil,                          // 21: multiraft.v1.AppendError.MetadataEntry
-	(*TopicSetting)(nil),         // 22: multiraft.v1.TopicSetting
+	nil,                          // 22: multiraft.v1.DescribeResponse.RetentionDefaultsEntry
+	(*TopicSetting)(nil),         // 23: multiraft.v1.TopicSetting
 }
 var file_multiraft_v1_log_proto_depIdxs = []int32{
 	3,  // 0: multiraft.v1.Record.headers:type_name -> multiraft.v1.Header
@@ -2179,22 +2194,23 @@ var file_multiraft_v1_log_proto_depIdxs = []int32{
 	19, // 12: multiraft.v1.ReadResponse.redirect:type_name -> multiraft.v1.NodeAddress
 	18, // 13: multiraft.v1.DescribeResponse.partitions:type_name -> multiraft.v1.PartitionInfo
 	19, // 14: multiraft.v1.DescribeResponse.nodes:type_name -> multiraft.v1.NodeAddress
-	22, // 15: multiraft.v1.DescribeResponse.settings:type_name -> multiraft.v1.TopicSetting
-	1,  // 16: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
-	10, // 17: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
-	12, // 18: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
-	14, // 19: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
-	17, // 20: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
-	2,  // 21: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
-	11, // 22: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
-	13, // 23: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
-	15, // 24: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
-	20, // 25: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
-	21, // [21:26] is the sub-list for method output_type
-	16, // [16:21] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	23, // 15: multiraft.v1.DescribeResponse.settings:type_name -> multiraft.v1.TopicSetting
+	22, // 16: multiraft.v1.DescribeResponse.retention_defaults:type_name -> multiraft.v1.DescribeResponse.RetentionDefaultsEntry
+	1,  // 17: multiraft.v1.LogService.InitProducer:input_type -> multiraft.v1.InitProducerRequest
+	10, // 18: multiraft.v1.LogService.Append:input_type -> multiraft.v1.AppendRequest
+	12, // 19: multiraft.v1.LogService.AppendOnce:input_type -> multiraft.v1.AppendOnceRequest
+	14, // 20: multiraft.v1.LogService.Read:input_type -> multiraft.v1.ReadRequest
+	17, // 21: multiraft.v1.LogService.Describe:input_type -> multiraft.v1.DescribeRequest
+	2,  // 22: multiraft.v1.LogService.InitProducer:output_type -> multiraft.v1.InitProducerResponse
+	11, // 23: multiraft.v1.LogService.Append:output_type -> multiraft.v1.AppendResponse
+	13, // 24: multiraft.v1.LogService.AppendOnce:output_type -> multiraft.v1.AppendOnceResponse
+	15, // 25: multiraft.v1.LogService.Read:output_type -> multiraft.v1.ReadResponse
+	20, // 26: multiraft.v1.LogService.Describe:output_type -> multiraft.v1.DescribeResponse
+	22, // [22:27] is the sub-list for method output_type
+	17, // [17:22] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_log_proto_init() }
@@ -2230,7 +2246,7 @@ func file_multiraft_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_log_proto_rawDesc), len(file_multiraft_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

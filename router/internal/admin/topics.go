@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // responseDeadlineMargin is the time reserved for sending a response. CreateTopic stops waiting for
@@ -121,6 +122,11 @@ func (s *TopicAdmin) createTopicAsLeader(
 // newTopicConfig validates and returns the config of a new topic.
 func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav1.TopicConfig, error) {
 	config := retentionToTopicConfig(req.GetRetention())
+	if defaults := settings.DefaultsOf(s.deps.Backend.Table().Meta).RetentionDefaults(); defaults != nil {
+		config = cmp.Or(config, new(metav1.TopicConfig))
+		config.RetentionDefaults = defaults
+	}
+
 	switch {
 	case len(req.GetSettings()) == 0 && !req.GetCompacting():
 		return config, nil
@@ -267,6 +273,8 @@ func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 			Retention:  retentionToAPI(t.GetConfig()),
 			Settings:   toAPISettings(t.GetConfig().GetSettings()),
 			Compacting: t.GetConfig().GetCompacting(),
+
+			RetentionDefaults: t.GetConfig().GetRetentionDefaults(),
 		})
 	}
 	return resp

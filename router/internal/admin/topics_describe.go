@@ -58,6 +58,7 @@ func (s *TopicAdmin) describeTopic(
 
 		TakesExpectedOffset: s.deps.Backend.Version().Has(raftcore.FeatureConditionalAppend),
 		Following:           metadata.IsFollowing(topic),
+		RetentionDefaults:   topic.GetConfig().GetRetentionDefaults(),
 	}
 
 	for _, n := range m.Nodes() {

@@ -139,7 +139,7 @@ func (a Action) WithSetting(name string, value *string) Action {
 		return a
 	case value == nil:
 		return a.WithDetail(name, "(default)")
-	case !isTopicSetting && share.CheckConfigName(name) != nil:
+	case !isTopicSetting && settings.CheckDefaultName(name) != nil && share.CheckConfigName(name) != nil:
 		return a.WithDetail(name, "(hidden)")
 	}
 	return a.WithDetail(name, *value)

@@ -4,13 +4,13 @@ import (
 	"context"
 	"time"
 
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/request"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 const expiryInterval = 10 * time.Second
@@ -91,7 +91,7 @@ func (s *Service) buildStatus() *multiraftv1.ListMirrorsResponse {
 		Recovery:        cfg.DisasterRecoveryNumber,
 		BatchBytesMax:   uint32(cfg.BatchBytesMax),
 		RecordBytesMax:  uint32(cfg.RecordBytesMax),
-		DefaultReplicas: uint32(min(topicdefaults.ReplicationFactor, len(meta.Nodes()))),
+		DefaultReplicas: settings.DefaultsOf(meta).ReplicationFactor(len(meta.Nodes())),
 		ClusterVersion:  uint32(s.deps.Backend.Version()),
 	}
 

@@ -13,10 +13,8 @@ import (
 // be stale until this node has applied an entry from the metadata leader's current term. During
 // that time the error is NO_LEADER, which clients retry.
 func UnknownTopic(t *dispatch.Table, format string, args ...any) *reason.Error {
-	if h, ok := t.Hosted(raftcore.MetadataGroup); ok {
-		if st := h.Board.Load(); st != nil && st.Leader != 0 && st.AppliedTerm == st.Term {
-			return reason.Errorf(reason.UnknownTopic, format, args...)
-		}
+	if dispatch.IsMetadataCurrent(t) {
+		return reason.Errorf(reason.UnknownTopic, format, args...)
 	}
 	return reason.Errorf(reason.NoLeader, "this node's topic metadata may be out of date: "+
 		"the node has just started or has lost contact with the metadata leader")

@@ -107,6 +107,24 @@ var adminService = newService("AdminService", []*RPC{
 			}),
 	},
 	{
+		Name:      "DescribeClusterDefaults",
+		Purpose:   "Returns the [cluster-wide defaults](defaults.md) that are set.",
+		HandledBy: "TopicAdmin",
+		Requires:  []Permission{anyCaller}, // every user who may create a topic needs them
+		Reasons:   nodeReasons(),
+	},
+	{
+		Name:      "AlterClusterDefaults",
+		Purpose:   "Sets or resets cluster-wide defaults.",
+		HandledBy: "TopicAdmin",
+		Requires:  []Permission{onCluster(acl.AlterConfigs)},
+		Reasons:   leaderReasons(reason.NotEnoughNodes, reason.UpgradeIncomplete, reason.InvalidArgument),
+		Audit: auditAs(audit.AlterConfigs, "cluster",
+			func(_ *metadata.State, r *multiraftv1.AlterClusterDefaultsRequest) audit.Action {
+				return withSettings(actionOn(audit.ClusterTarget), r.GetChanges())
+			}),
+	},
+	{
 		Name:      "ListAutoCreateBlocks",
 		Purpose:   "Lists the [topic names that are not auto-created](kafka.md#blocked-topic-names).",
 		HandledBy: "TopicAdmin",

@@ -42,10 +42,12 @@
     - {request: ExpireDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
     - {request: DescribeDelegationToken, versions: 1+, field: ErrorCode, kafka: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, multiraftd: DELEGATION_TOKEN_AUTH_DISABLED}
 
-- reason: The only features are `group.version` at level 1, and `share.version` and `transaction.version` at level 2. They cannot be disabled.
+- reason: The only features are `group.version` at level 1, `share.version` and `transaction.version` at level 2, and `metadata.version` at the level of Kafka 4.0. They cannot be changed.
   cases:
-    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[eligible.leader.replicas.version | metadata.version | streams.version]", kafka: present, multiraftd: absent}
-    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[eligible.leader.replicas.version | kraft.version | metadata.version | streams.version]", kafka: present, multiraftd: absent}
+    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[eligible.leader.replicas.version | streams.version]", kafka: present, multiraftd: absent}
+    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[eligible.leader.replicas.version | kraft.version | streams.version]", kafka: present, multiraftd: absent}
+    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[metadata.version].M*VersionLevel", kafka: "*", multiraftd: "25"}
+    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[metadata.version].M*Version", kafka: "*", multiraftd: "25"}
     - {request: ApiVersions, versions: "3", field: "SupportedFeatures[group.version | share.version | transaction.version]", kafka: absent, multiraftd: present}
     - {request: ApiVersions, versions: 4+, field: "SupportedFeatures[group.version | share.version | transaction.version].MinVersion", kafka: "0", multiraftd: "1"}
 
@@ -316,7 +318,7 @@
     - {request: DescribeConfigs, versions: 0+, field: "Resources[TOPIC new*].Configs[min.insync.replicas].Value", kafka: "2", multiraftd: "1"}
 
 - reason: >-
-    `flush.ms`, `retention.ms`, `segment.jitter.ms` and `segment.ms` have no broker setting as a synonym.
+    `flush.ms`, `retention.ms`, `segment.jitter.ms` and `segment.ms` have no built-in default as a synonym.
     Kafka lists one if its properties file sets it.
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[TOPIC *].Configs[flush.ms | retention.ms | segment.jitter.ms | segment.ms].ConfigSynonyms[0 | 1]", kafka: present, multiraftd: absent}
@@ -331,13 +333,13 @@
     - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[TOPIC *].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG, when: *majority}
 
 - reason: >-
-    A node reports only the broker settings that tools commonly read, and they are read-only. Nodes
-    are configured with flags.
+    A node reports only the broker settings that tools commonly read. Only the
+    [cluster-wide defaults](defaults.md) can be changed, and not for a single broker.
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER*].Configs[*]", kafka: present, multiraftd: absent}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[*].ReadOnly", kafka: "false", multiraftd: "true"}
-    - {request: AlterConfigs, versions: 0+, field: "Resources[BROKER*].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
-    - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[BROKER*].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
+    - {request: AlterConfigs, versions: 0+, field: "Resources[BROKER 1 | BROKER 2 | BROKER 3].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
+    - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[BROKER 1 | BROKER 2 | BROKER 3].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
 
 - reason: >-
     `advertised.listeners` labels each address `PLAINTEXT` or `SSL`, even if clients use SASL there.

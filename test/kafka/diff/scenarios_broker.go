@@ -27,3 +27,32 @@ func delegationTokensScenario(s *script) {
 		}
 	}
 }
+
+// clusterDefaultsScenario sets and deletes a cluster-wide default, and describes its effect on the
+// brokers and on a topic.
+func clusterDefaultsScenario(s *script) {
+	const name = "message.max.bytes"
+	to := route{broker: 1, role: "any broker"}
+	topic := ensureSettingsTestTopic(s)
+
+	describe := describeConfigsRequest(latestVersion(s, kmsg.DescribeConfigs), topic, "max.message.bytes")
+	describe.IncludeSynonyms = true
+	for _, broker := range []string{"", "1"} {
+		describe.Resources = append(describe.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeBroker,
+			ResourceName: broker,
+			ConfigNames:  []string{name},
+		})
+	}
+
+	for _, op := range []kmsg.IncrementalAlterConfigOp{
+		kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete,
+	} {
+		change := setConfigRequest("", name, "3000000")
+		change.Resources[0].ResourceType = kmsg.ConfigResourceTypeBroker
+		change.Resources[0].Configs[0].Op = op
+		s.send(to, change)
+		s.awaitMetadata()
+		s.send(to, describe)
+	}
+}

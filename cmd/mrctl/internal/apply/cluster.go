@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // clusterState is the part of a cluster's metadata that a plan depends on.
@@ -20,8 +21,9 @@ type clusterState struct {
 	// are leaving.
 	usableNodeCount, drainingNodeCount uint32
 
-	topics map[string]*multiraftv1.TopicSummary
-	users  map[string]liveUser
+	topics   map[string]*multiraftv1.TopicSummary
+	users    map[string]liveUser
+	defaults settings.ClusterDefaults
 }
 
 // liveUser describes a principal, which can have ACLs even if no such user exists.
@@ -31,14 +33,19 @@ type liveUser struct {
 	otherACLCount    int          // ACLs that a file cannot express
 }
 
-// readTopics reads the topics and the number of nodes.
+// readTopics reads the topics, their defaults and the number of nodes.
 func readTopics(ctx context.Context, c *client.Client) (*clusterState, error) {
 	topics, err := c.ListTopicsFromLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	state := &clusterState{topics: map[string]*multiraftv1.TopicSummary{}}
+	defaults, err := c.ClusterDefaults(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	state := &clusterState{topics: map[string]*multiraftv1.TopicSummary{}, defaults: defaults}
 	for _, t := range topics {
 		state.topics[t.GetName()] = t
 	}

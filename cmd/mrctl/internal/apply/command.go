@@ -26,9 +26,10 @@ const (
 
 var recordNamePattern = regexp.MustCompile(`^[-._A-Za-z0-9]{1,249}$`)
 
-const help = `Create and change topics, users and permissions as a YAML or JSON file describes them.
-If FILE is -, the file is read from stdin.
+const help = `Create and change topics, users, permissions and cluster-wide defaults as a YAML or JSON
+file describes them. If FILE is -, the file is read from stdin.
 
+  defaults: {num.partitions: 6}
   topics:
     - name: orders
       partitions: 12

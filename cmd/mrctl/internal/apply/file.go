@@ -31,8 +31,9 @@ const (
 type File struct {
 	topics          []*topicSpec
 	users           []*userSpec
-	defaultReplicas uint32 // 0 if absent
-	isBlank         bool   // the file has no YAML document
+	defaults        settings.ClusterDefaults // with normalized values
+	defaultReplicas uint32                   // 0 if absent
+	isBlank         bool                     // the file has no YAML document
 }
 
 // topicSpec is a topic in the file.
@@ -42,6 +43,7 @@ type topicSpec struct {
 	retention            time.Duration     // 0 if absent or unlimited
 	config               map[string]string // with normalized values
 	allowRecordDeletion  bool
+	hasRetention         bool // the file has the key retention
 	// ignoresRetention is true if the cleanup policy makes the retention time ineffective.
 	ignoresRetention bool
 	err              error // why the values are invalid
@@ -115,13 +117,14 @@ func parseFile(data []byte) (*File, error) {
 	}
 
 	r := &fileReader{lineByItem: map[string]int{}}
-	fields := r.mapping(root, "the file", "topics", "users", "defaultReplicas")
+	fields := r.mapping(root, "the file", "topics", "users", "defaults", "defaultReplicas")
 	f := &File{isBlank: root == nil, defaultReplicas: r.count(fields["defaultReplicas"], "defaultReplicas")}
 	if f.defaultReplicas > metadata.ReplicasMax {
 		r.failf(fields["defaultReplicas"], "defaultReplicas is %d, but must be 1 to %d", f.defaultReplicas,
 			metadata.ReplicasMax)
 	}
 
+	f.defaults = r.readDefaults(fields["defaults"])
 	for _, n := range r.list(fields["topics"], "topics", topicsMax) {
 		f.topics = append(f.topics, r.readTopic(n))
 	}
@@ -156,6 +159,21 @@ func (r *fileReader) readName(n *yaml.Node, fields map[string]*yaml.Node, kind s
 	return name
 }
 
+// readDefaults reads the cluster-wide defaults. An invalid value rejects the file, because new topics
+// would otherwise be created with values that the file does not intend.
+func (r *fileReader) readDefaults(n *yaml.Node) settings.ClusterDefaults {
+	fields := r.mapping(n, "defaults", settings.ClusterDefaultNames...)
+	defaults := settings.ClusterDefaults{}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		value, err := settings.ParseDefault(name, r.value(fields[name], name))
+		if err != nil {
+			r.failf(fields[name], "%v", err)
+		}
+		defaults[name] = value
+	}
+	return defaults
+}
+
 func (r *fileReader) readTopic(n *yaml.Node) *topicSpec {
 	fields := r.mapping(n, "a topic", "name", "partitions", "replicas", "retention", "config", "allowRecordDeletion")
 	t := &topicSpec{
@@ -173,6 +191,7 @@ func (r *fileReader) readTopic(n *yaml.Node) *topicSpec {
 
 	var retentionErr error
 	if !isAbsent(fields["retention"]) {
+		t.hasRetention = true
 		retentionErr = t.setRetention(r.text(fields["retention"], "retention"))
 	}
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // item is the plan for one topic or user.
@@ -53,15 +54,21 @@ type planner struct {
 	adopts bool
 	// replicasMax is the highest replication factor to plan, or 0 to let the cluster decide.
 	replicasMax uint32
+	// defaults holds the cluster-wide defaults after the plan's changes. planDefaults sets it.
+	defaults settings.ClusterDefaults
 }
 
-// plan returns the topics and then the users. Items that have left the file follow the others of
-// their kind.
+// plan returns the defaults, the topics and then the users. Items that have left the file follow the
+// others of their kind.
 func (p *planner) plan() (items []*item, err error) {
-	if p.file.isBlank && len(p.record.topics)+len(p.record.users) > 0 {
+	if p.file.isBlank && (len(p.record.topics)+len(p.record.users) > 0 || p.record.defaults != nil) {
 		// A blank file is more likely the output of a failed command than a request to revoke all.
 		return nil, refusedError{errors.New(
 			`the file is blank, but an earlier file was not; to apply a file without topics and users, write "{}"`)}
+	}
+
+	if it := p.planDefaults(); it != nil {
+		items = append(items, it)
 	}
 
 	removedTopics := maps.Clone(p.record.topics)

@@ -10,7 +10,6 @@ import (
 	"strconv"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -78,19 +77,24 @@ func (p *planner) planTopic(t *topicSpec) *item {
 	}
 
 	values := t.values()
+	inherits := p.inheritsRetention(t, entry)
+	if inherits {
+		delete(values, settings.RetentionMs)
+	}
+
 	changed := entry.changedKeys(values)
 	it.intent = it.previous
-	it.final = encodeEntry(&topicEntry{Values: values})
+	it.final = encodeEntry(&topicEntry{Values: values, InheritsRetention: inherits})
 
 	switch {
-	case live == nil && len(changed) == 0:
+	case live == nil && len(changed) == 0 && inherits == entry.InheritsRetention:
 		it.notef("the topic was deleted, and is not created again until its values in the file change")
 	case live == nil:
-		p.planTopicCreation(it, t)
+		p.planTopicCreation(it, t, inherits)
 	case entry.AwaitsFirstRun:
 		noteTopicDifferences(it, values, live, nil)
 	default:
-		it.intent = encodeEntry(&topicEntry{Values: entry.Values, Unconfirmed: changed})
+		it.intent = encodeEntry(&topicEntry{Values: entry.Values, InheritsRetention: inherits, Unconfirmed: changed})
 		noteTopicDifferences(it, values, live, changed)
 		if err := p.planTopicChanges(it, t, live, changed); err != nil {
 			it.refuse(err)
@@ -107,14 +111,18 @@ func (p *planner) planRemovedTopic(name string) *item {
 	return it
 }
 
-func (p *planner) planTopicCreation(it *item, t *topicSpec) {
+func (p *planner) planTopicCreation(it *item, t *topicSpec, inheritsRetention bool) {
+	age, bytes := p.defaults.Retention(t.config)
+	if !inheritsRetention {
+		age = t.retention
+	}
+
 	topic := client.NewTopic{
 		Name:       t.name,
-		Partitions: cmp.Or(t.partitions, topicdefaults.PartitionCount),
-		Replicas: cmp.Or(t.replicas, p.file.defaultReplicas,
-			min(topicdefaults.ReplicationFactor, p.cluster.nodeCount)),
-		Retention: client.Retention{Age: t.retention},
-		Settings:  t.config,
+		Partitions: cmp.Or(t.partitions, p.defaults.PartitionCount()),
+		Replicas:   cmp.Or(t.replicas, p.file.defaultReplicas, p.defaults.ReplicationFactor(int(p.cluster.nodeCount))),
+		Retention:  client.Retention{Age: age, Bytes: bytes},
+		Settings:   t.config,
 	}
 
 	config, err := changeConfig(nil, topic.Replicas, t.config, nil)

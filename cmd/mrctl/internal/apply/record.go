@@ -20,6 +20,9 @@ const recordFormat = 1
 const (
 	kindTopic = "topic"
 	kindUser  = "user"
+	// kindCluster has one item, defaultsItem, which stands for the cluster-wide defaults.
+	kindCluster  = "cluster"
+	defaultsItem = "defaults"
 )
 
 // record holds what earlier runs with one --name have applied.
@@ -29,6 +32,8 @@ type record struct {
 	exists bool
 	topics map[string]*topicEntry
 	users  map[string]*userEntry
+	// defaults has the form of a topic's entry. It is nil if the last file had no defaults.
+	defaults *topicEntry
 }
 
 // recordHeader is stored under the key NAME/header.
@@ -40,6 +45,8 @@ type recordHeader struct {
 type topicEntry struct {
 	// Values holds the result of topicSpec.values for the file that was last applied.
 	Values map[string]string `json:"values,omitempty"`
+	// InheritsRetention is true if the topic has the cluster-wide default as its retention time.
+	InheritsRetention bool `json:"inherits_retention,omitempty"`
 	// Unconfirmed lists the values that an unfinished run may have changed.
 	Unconfirmed []string `json:"unconfirmed,omitempty"`
 	// AwaitsFirstRun is true if the first run skipped the topic because its values were invalid.
@@ -84,6 +91,9 @@ func decodeRecord(name string, values map[string]logValue) (*record, error) {
 			err = json.Unmarshal(value.data, r.topics[topic])
 		} else if user, ok := strings.CutPrefix(key, entryKey(name, kindUser, "")); ok {
 			r.users[user], err = decodeUserEntry(value.data)
+		} else if key == entryKey(name, kindCluster, defaultsItem) {
+			r.defaults = &topicEntry{}
+			err = json.Unmarshal(value.data, r.defaults)
 		} else if key == headerKey(name) {
 			r.exists = true
 			err = checkHeader(value.data)

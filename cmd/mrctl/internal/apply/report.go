@@ -18,7 +18,7 @@ type Report struct {
 
 // Result is the outcome for one topic or user.
 type Result struct {
-	Kind    string   `json:"kind"` // "topic" or "user"
+	Kind    string   `json:"kind"` // "cluster", "topic" or "user"
 	Name    string   `json:"name"`
 	Changes []string `json:"changes,omitempty"` // made, or planned in a dry run
 	Notes   []string `json:"notes,omitempty"`

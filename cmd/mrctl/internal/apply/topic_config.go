@@ -29,8 +29,7 @@ func topicProperties(config *metav1.TopicConfig, replicas uint32) settings.Topic
 // liveConfig rebuilds the config that the cluster stores for a topic.
 func liveConfig(t *multiraftv1.TopicSummary) *metav1.TopicConfig {
 	limits := t.GetRetention()
-	return settings.StoredConfig(limits.GetRetentionMs(), limits.GetRetentionBytes(), t.GetCompacting(),
-		t.GetSettings())
+	return settings.StoredConfig(limits.GetRetentionMs(), limits.GetRetentionBytes(), t)
 }
 
 // liveValue returns the value in effect for a key of topicSpec.values, and whether it is set

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"os"
 	"os/exec"
@@ -22,6 +23,7 @@ import (
 	"github.com/multiraftd/multiraftd/client/backup"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 const (
@@ -181,6 +183,16 @@ func findMultiraftd() (string, error) {
 	return path, nil
 }
 
+// acceptLargestBatches raises message.max.bytes in the temporary cluster. A backup does not contain
+// the cluster-wide defaults, on which its topics may have relied.
+func acceptLargestBatches(ctx context.Context, c *client.Client) error {
+	_, err := c.AlterClusterDefaults(ctx, map[string]string{settings.MessageMaxBytes: fmt.Sprint(math.MaxInt32)})
+	if errors.Is(err, client.UpgradeIncomplete) {
+		return nil // --multiraftd names an earlier release, which has no such default
+	}
+	return err
+}
+
 // restoreAndCompare restores the backup into the temporary cluster and verifies the restored
 // records. To verify them, it runs backup.Restore a second time. Restore compares the records that
 // a topic already holds with the backup.
@@ -204,7 +216,12 @@ func (r *trialRestoreOptions) restoreAndCompare(
 
 	// A restored queue can append dead letters, so the queues follow the comparison of the records.
 	o.NoQueues = true
-	restored, took, err := once()
+	var restored []backup.Restored
+	var took float64
+	err = acceptLargestBatches(cluster.ctx, c)
+	if err == nil {
+		restored, took, err = once()
+	}
 	if err == nil {
 		res.RestoreSeconds = took
 		// Restore a second time to verify the first restore: Restore compares the records that a

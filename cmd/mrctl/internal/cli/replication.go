@@ -7,21 +7,27 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// CreateWithDefaultReplication calls create with the default replication factor. If the cluster has
-// too few nodes, it retries with the number of nodes. It returns the replication factor that it
-// used.
+// CreateWithDefaultReplication calls create with the default replication factor. If the cluster sets
+// none and has too few nodes for the built-in one, it retries with the number of nodes. It returns
+// the replication factor that it used.
 //
 // It counts the nodes only after the first attempt fails, because counting needs more permissions
 // than creating a topic does. Draining nodes are counted too, as they are for auto-created topics.
 // A drain therefore never lowers the replication factor of a new topic.
 func CreateWithDefaultReplication(
-	ctx context.Context, c *client.Client, create func(replicas uint32) error,
+	ctx context.Context, c *client.Client, defaults settings.ClusterDefaults, create func(replicas uint32) error,
 ) (uint32, error) {
-	rejected := create(topicdefaults.ReplicationFactor)
+	replicas := defaults.ReplicationFactor(topicdefaults.ReplicationFactor)
+	rejected := create(replicas)
 	if !errors.Is(rejected, client.NotEnoughNodes) {
-		return topicdefaults.ReplicationFactor, rejected
+		return replicas, rejected
+	}
+	if _, isSet := defaults[settings.DefaultReplicationFactor]; isSet {
+		return 0, fmt.Errorf("%w; use --replicas, or lower %s with mrctl cluster defaults", rejected,
+			settings.DefaultReplicationFactor)
 	}
 
 	status, err := c.ClusterStatus(ctx)

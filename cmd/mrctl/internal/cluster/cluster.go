@@ -27,7 +27,8 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	}
 
 	cmd.AddCommand(newStatusCommand(o), newHealthCommand(o), newRebalanceCommand(o), newFinalizeUpgradeCommand(o),
-		newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o), newSealingCommand(o))
+		newAuthorizationCommand(o), newAuthenticationCommand(o), newUndeletePeriodCommand(o), newSealingCommand(o),
+		newDefaultsCommand(o))
 	return cmd
 }
 

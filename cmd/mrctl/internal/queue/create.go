@@ -189,13 +189,7 @@ func enableDeadLetters(ctx context.Context, o *cli.Options, c *client.Client, to
 
 	settings := map[string]string{topicSettingDeadLetters: "true"}
 	if errors.Is(err, client.UnknownTopic) {
-		_, err = cli.CreateWithDefaultReplication(ctx, c, func(replicas uint32) error {
-			var requestID [client.RequestIDBytes]byte
-			rand.Read(requestID[:]) // never fails
-			t := client.NewTopic{Name: topic, Partitions: 1, Replicas: replicas, Settings: settings}
-			_, _, err := c.CreateTopicOf(ctx, requestID, t)
-			return err
-		})
+		err = createDeadLetterTopic(ctx, c, client.NewTopic{Name: topic, Partitions: 1, Settings: settings})
 		if err == nil {
 			fmt.Fprintf(o.Stderr, "mrctl: created topic %s for dead letters\n", topic)
 			return nil
@@ -209,5 +203,22 @@ func enableDeadLetters(ctx context.Context, o *cli.Options, c *client.Client, to
 	if err == nil {
 		fmt.Fprintf(o.Stderr, "mrctl: set %s=true on topic %s\n", topicSettingDeadLetters, topic)
 	}
+	return err
+}
+
+// createDeadLetterTopic creates t with the default replication factor and unlimited retention.
+func createDeadLetterTopic(ctx context.Context, c *client.Client, t client.NewTopic) error {
+	defaults, err := c.ClusterDefaults(ctx)
+	if err != nil {
+		return err
+	}
+
+	_, err = cli.CreateWithDefaultReplication(ctx, c, defaults, func(replicas uint32) error {
+		var requestID [client.RequestIDBytes]byte
+		rand.Read(requestID[:]) // never fails
+		t.Replicas = replicas
+		_, _, err := c.CreateTopicOf(ctx, requestID, t)
+		return err
+	})
 	return err
 }

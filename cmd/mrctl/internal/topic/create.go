@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 func newCreateCommand(o *cli.Options) *cobra.Command {
@@ -26,9 +27,9 @@ func newCreateCommand(o *cli.Options) *cobra.Command {
 		Short: "Create a topic",
 		Long: `Create a topic and wait until every partition has a leader.
 
-The default partition count and replication factor are the same as for topics that Kafka
-clients auto-create. The default retention differs: it is unlimited for topics that
-mrctl creates.
+A flag that is omitted takes the cluster-wide default, if "mrctl cluster defaults" has set
+one. Otherwise the partition count and replication factor are those of topics that Kafka
+clients auto-create, and the retention is unlimited.
 
 With --config cleanup.policy=compact, the topic is compacted: it keeps the latest record
 of each key, and rejects records without a key.`,
@@ -50,23 +51,31 @@ of each key, and rejects records without a key.`,
 			}
 
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) (err error) {
+				defaults, err := c.ClusterDefaults(ctx)
+				if err != nil {
+					return err
+				}
+
+				t := client.NewTopic{
+					Name:       args[0],
+					Partitions: partitions,
+					Retention:  client.Retention{Age: age, Bytes: bytes},
+					Settings:   settings,
+				}
+				applyClusterDefaults(cmd, defaults, &t)
+
 				var id uint64
 				var ready bool
 				create := func(n uint32) (err error) {
-					id, ready, err = createTopic(ctx, c, client.NewTopic{
-						Name:       args[0],
-						Partitions: partitions,
-						Replicas:   n,
-						Retention:  client.Retention{Age: age, Bytes: bytes},
-						Settings:   settings,
-					})
+					t.Replicas = n
+					id, ready, err = createTopic(ctx, c, t)
 					return err
 				}
 
 				if cmd.Flags().Changed("replicas") {
 					err = create(replicas)
 				} else {
-					replicas, err = cli.CreateWithDefaultReplication(ctx, c, create)
+					replicas, err = cli.CreateWithDefaultReplication(ctx, c, defaults, create)
 				}
 
 				if ifNotExists && errors.Is(err, client.TopicExists) {
@@ -77,7 +86,7 @@ of each key, and rejects records without a key.`,
 				}
 				if !cmd.Flags().Changed("partitions") || !cmd.Flags().Changed("replicas") {
 					fmt.Fprintf(o.Stderr, "mrctl: created topic %s with partition count %d and replication factor %d\n",
-						args[0], partitions, replicas)
+						args[0], t.Partitions, replicas)
 				}
 				return printCreatedTopic(o, cmd, args[0], id, ready)
 			})
@@ -92,6 +101,21 @@ of each key, and rejects records without a key.`,
 	retention.defineFlags(cmd)
 	configs.defineFlags(cmd)
 	return cmd
+}
+
+// applyClusterDefaults fills in the partition count and the retention limits of t that have no flag.
+func applyClusterDefaults(cmd *cobra.Command, defaults settings.ClusterDefaults, t *client.NewTopic) {
+	if !cmd.Flags().Changed("partitions") {
+		t.Partitions = defaults.PartitionCount()
+	}
+
+	age, bytes := defaults.Retention(t.Settings)
+	if !cmd.Flags().Changed("retention") {
+		t.Retention.Age = age
+	}
+	if !cmd.Flags().Changed("retention-bytes") {
+		t.Retention.Bytes = bytes
+	}
 }
 
 // createTopic creates a topic. It returns an error if the cluster does not apply the topic's

@@ -42,7 +42,7 @@ func (r *implicitRetentionCheck) confirm(o *cli.Options, cmd *cobra.Command) err
 
 	err := o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
 		t, err := c.Describe(ctx, r.topic, false)
-		r.before = settings.StoredConfig(t.GetRetentionMs(), t.GetRetentionBytes(), t.GetCompacting(), t.GetSettings())
+		r.before = settings.StoredConfig(t.GetRetentionMs(), t.GetRetentionBytes(), t)
 		return err
 	})
 	if err != nil {

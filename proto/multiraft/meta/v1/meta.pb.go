@@ -2014,6 +2014,8 @@ type AlterCluster struct {
 	KeepDeletedMs *int64 `protobuf:"varint,1,opt,name=keep_deleted_ms,json=keepDeletedMs,proto3,oneof" json:"keep_deleted_ms,omitempty"`
 	// Whether the nodes stop sealing old records. Absent means unchanged. Since version 10.
 	SealingPaused *bool `protobuf:"varint,2,opt,name=sealing_paused,json=sealingPaused,proto3,oneof" json:"sealing_paused,omitempty"`
+	// Changes of ClusterSettings.defaults. The proposer validates them. Since version 10.
+	Defaults      []*TopicSetting `protobuf:"bytes,3,rep,name=defaults,proto3" json:"defaults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2062,6 +2064,13 @@ func (x *AlterCluster) GetSealingPaused() bool {
 	return false
 }
 
+func (x *AlterCluster) GetDefaults() []*TopicSetting {
+	if x != nil {
+		return x.Defaults
+	}
+	return nil
+}
+
 // ClusterSettings holds the cluster-wide settings. Stored in the state machine since version 6.
 type ClusterSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2071,6 +2080,9 @@ type ClusterSettings struct {
 	Rebalancing *bool `protobuf:"varint,2,opt,name=rebalancing,proto3,oneof" json:"rebalancing,omitempty"`
 	// See AlterCluster.sealing_paused. Since version 10.
 	SealingPaused bool `protobuf:"varint,3,opt,name=sealing_paused,json=sealingPaused,proto3" json:"sealing_paused,omitempty"`
+	// Cluster-wide defaults that were set explicitly, under the names of Kafka's broker settings.
+	// Since version 10.
+	Defaults      map[string]string `protobuf:"bytes,4,rep,name=defaults,proto3" json:"defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2124,6 +2136,13 @@ func (x *ClusterSettings) GetSealingPaused() bool {
 		return x.SealingPaused
 	}
 	return false
+}
+
+func (x *ClusterSettings) GetDefaults() map[string]string {
+	if x != nil {
+		return x.Defaults
+	}
+	return nil
 }
 
 // DeletedTopic is a deleted topic that can still be restored. Its replicas are stopped, and the
@@ -3706,9 +3725,12 @@ type TopicConfig struct {
 	// True if the topic's partitions are compacted by key. Compaction requires a cleanup.policy that
 	// includes "compact". If that policy was set under a release without compaction, the topic is not
 	// compacted until this field is set. Since version 8.
-	Compacting    bool `protobuf:"varint,4,opt,name=compacting,proto3" json:"compacting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compacting bool `protobuf:"varint,4,opt,name=compacting,proto3" json:"compacting,omitempty"`
+	// The cluster-wide defaults of retention.ms and retention.bytes that were set when the topic was
+	// created. They never change. Since version 10.
+	RetentionDefaults map[string]string `protobuf:"bytes,5,rep,name=retention_defaults,json=retentionDefaults,proto3" json:"retention_defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TopicConfig) Reset() {
@@ -3767,6 +3789,13 @@ func (x *TopicConfig) GetCompacting() bool {
 		return x.Compacting
 	}
 	return false
+}
+
+func (x *TopicConfig) GetRetentionDefaults() map[string]string {
+	if x != nil {
+		return x.RetentionDefaults
+	}
+	return nil
 }
 
 // TopicSetting is one Kafka topic setting.
@@ -5594,16 +5623,21 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06blocks\x18\x01 \x03(\v2\".multiraft.meta.v1.AutoCreateBlockR\x06blocks\"9\n" +
 	"\x11UnblockAutoCreate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"\x8e\x01\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\xcb\x01\n" +
 	"\fAlterCluster\x12+\n" +
 	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12*\n" +
-	"\x0esealing_paused\x18\x02 \x01(\bH\x01R\rsealingPaused\x88\x01\x01B\x12\n" +
+	"\x0esealing_paused\x18\x02 \x01(\bH\x01R\rsealingPaused\x88\x01\x01\x12;\n" +
+	"\bdefaults\x18\x03 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bdefaultsB\x12\n" +
 	"\x10_keep_deleted_msB\x11\n" +
-	"\x0f_sealing_paused\"\xb0\x01\n" +
+	"\x0f_sealing_paused\"\xbb\x02\n" +
 	"\x0fClusterSettings\x12+\n" +
 	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12%\n" +
 	"\vrebalancing\x18\x02 \x01(\bH\x01R\vrebalancing\x88\x01\x01\x12%\n" +
-	"\x0esealing_paused\x18\x03 \x01(\bR\rsealingPausedB\x12\n" +
+	"\x0esealing_paused\x18\x03 \x01(\bR\rsealingPaused\x12L\n" +
+	"\bdefaults\x18\x04 \x03(\v20.multiraft.meta.v1.ClusterSettings.DefaultsEntryR\bdefaults\x1a;\n" +
+	"\rDefaultsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
 	"\x10_keep_deleted_msB\x0e\n" +
 	"\f_rebalancing\"\x9c\x01\n" +
 	"\fDeletedTopic\x12.\n" +
@@ -5732,14 +5766,18 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06mirror\x18\n" +
 	" \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\")\n" +
 	"\x11ReplicaAssignment\x12\x14\n" +
-	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"\xb6\x01\n" +
+	"\x05nodes\x18\x01 \x03(\x04R\x05nodes\"\xe2\x02\n" +
 	"\vTopicConfig\x12!\n" +
 	"\fretention_ms\x18\x01 \x01(\x03R\vretentionMs\x12'\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03R\x0eretentionBytes\x12;\n" +
 	"\bsettings\x18\x03 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bsettings\x12\x1e\n" +
 	"\n" +
 	"compacting\x18\x04 \x01(\bR\n" +
-	"compacting\"G\n" +
+	"compacting\x12d\n" +
+	"\x12retention_defaults\x18\x05 \x03(\v25.multiraft.meta.v1.TopicConfig.RetentionDefaultsEntryR\x11retentionDefaults\x1aD\n" +
+	"\x16RetentionDefaultsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
@@ -5894,7 +5932,7 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(NodeState)(0),               // 0: multiraft.meta.v1.NodeState
 	(MoveReason)(0),              // 1: multiraft.meta.v1.MoveReason
@@ -5965,6 +6003,8 @@ var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	nil,                          // 66: multiraft.meta.v1.ShareGroup.SettingsEntry
 	nil,                          // 67: multiraft.meta.v1.AlterShareGroup.SettingsEntry
 	(*PromoteMirrors_Entry)(nil), // 68: multiraft.meta.v1.PromoteMirrors.Entry
+	nil,                          // 69: multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	nil,                          // 70: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	40, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
@@ -6014,44 +6054,47 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	68, // 44: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
 	13, // 45: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
 	17, // 46: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	63, // 47: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	27, // 48: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	58, // 49: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	28, // 50: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	31, // 51: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	34, // 52: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	34, // 53: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	33, // 54: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	33, // 55: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	32, // 56: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	33, // 57: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	42, // 58: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	54, // 59: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	43, // 60: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	42, // 61: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	10, // 62: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	44, // 63: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	44, // 64: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	54, // 65: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 66: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 67: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 68: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	58, // 69: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 70: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	58, // 71: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	59, // 72: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	58, // 73: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	58, // 74: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	28, // 75: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	62, // 76: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	43, // 77: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	10, // 78: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	58, // 79: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	80, // [80:80] is the sub-list for method output_type
-	80, // [80:80] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	44, // 47: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
+	69, // 48: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	63, // 49: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	27, // 50: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	58, // 51: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	28, // 52: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	31, // 53: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	34, // 54: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	34, // 55: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	33, // 56: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	33, // 57: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	32, // 58: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	33, // 59: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	42, // 60: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	54, // 61: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	43, // 62: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	42, // 63: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	10, // 64: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	44, // 65: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	70, // 66: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	44, // 67: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	54, // 68: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 69: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 70: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 71: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	58, // 72: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 73: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	58, // 74: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	59, // 75: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	58, // 76: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	58, // 77: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	28, // 78: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	62, // 79: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	43, // 80: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	10, // 81: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	58, // 82: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	83, // [83:83] is the sub-list for method output_type
+	83, // [83:83] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -6106,7 +6149,7 @@ func file_multiraft_meta_v1_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   67,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -10,9 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/broker"
@@ -129,15 +127,14 @@ func (h *ConfigHandler) resourceConfigs(
 	case kmsg.ConfigResourceTypeGroupConfig:
 		return h.groupConfigs(name)
 	case kmsg.ConfigResourceTypeBroker:
-		// In Kafka, an empty broker name selects the cluster-wide dynamic configs. multiraftd has
-		// none.
+		// As in Kafka, an empty broker name selects the cluster-wide defaults that are set.
 		if name == "" {
-			return nil, nil
+			return h.clusterDefaultConfigs(), nil
 		}
 		if err := h.checkIsLocalBroker(name); err != nil {
 			return nil, err
 		}
-		return h.brokerConfigs(), nil
+		return h.withClusterDefaults(h.brokerConfigs()), nil
 	}
 	return nil, unsupportedResourceError(kind)
 }
@@ -220,7 +217,7 @@ func (h *ConfigHandler) checkIsLocalBroker(name string) error {
 }
 
 // brokerConfigs returns the Kafka broker configs that tools commonly read, with the equivalent
-// values of this node.
+// values of this node. It ignores the cluster-wide defaults.
 func (h *ConfigHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResourceConfig) {
 	add := func(name, value string, kind kmsg.ConfigType, source kmsg.ConfigSource, why string) {
 		d := kmsg.NewDescribeConfigsResponseResourceConfig()
@@ -247,13 +244,16 @@ func (h *ConfigHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		kmsg.ConfigSourceStaticBrokerConfig, "Whether topics are created on first use (--kafka-auto-create).")
 	add("delete.topic.enable", "true", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig,
 		"Whether topics can be deleted. Always true.")
-	add("num.partitions", strconv.Itoa(topicdefaults.PartitionCount), kmsg.ConfigTypeInt,
+
+	var builtIn settings.ClusterDefaults
+	nodeCount := len(h.broker.Table().Meta.Nodes())
+	add(settings.NumPartitions, fmt.Sprint(builtIn.PartitionCount()), kmsg.ConfigTypeInt,
 		kmsg.ConfigSourceDefaultConfig, "The default number of partitions of a new topic.")
-	add("default.replication.factor", strconv.Itoa(int(h.metadataLookup.DefaultReplicationFactor())),
+	add(settings.DefaultReplicationFactor, fmt.Sprint(builtIn.ReplicationFactor(nodeCount)),
 		kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "The default replication factor of a new topic.")
 	add("transaction.max.timeout.ms", strconv.Itoa(transaction.TimeoutMillisMax), kmsg.ConfigTypeInt,
 		kmsg.ConfigSourceDefaultConfig, "The longest transaction timeout that a producer may request.")
-	add("offsets.retention.minutes", strconv.Itoa(coordinator.OffsetRetentionMillis/60_000), kmsg.ConfigTypeInt,
+	add(settings.OffsetsRetentionMinutes, fmt.Sprint(builtIn.OffsetRetentionMinutes()), kmsg.ConfigTypeInt,
 		kmsg.ConfigSourceDefaultConfig, "How long a consumer group without members keeps its committed offsets.")
 
 	self, _ := h.broker.Table().Meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
@@ -275,7 +275,7 @@ func (h *ConfigHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 	t := h.broker.TopicProperties(nil, h.metadataLookup.DefaultReplicationFactor())
 	for i := range settings.KafkaTopicSettings {
 		if s := &settings.KafkaTopicSettings[i]; s.BrokerSettingName != "" {
-			add(s.BrokerSettingName, s.Default(t), kmsg.ConfigType(s.Type), kmsg.ConfigSourceDefaultConfig,
+			add(s.BrokerSettingName, s.BuiltInDefault(t), kmsg.ConfigType(s.Type), kmsg.ConfigSourceDefaultConfig,
 				s.Description)
 		}
 	}
@@ -315,8 +315,8 @@ var brokerSettingsWithoutDefault = []string{
 }
 
 // describeSetting converts a topic setting to a DescribeConfigs entry. The entry's synonyms list
-// where the value can come from: first the topic's own value, if it has one, and then the broker
-// default.
+// where the value can come from: first the topic's own value, if it has one, then the
+// cluster-wide default, and then the built-in default.
 func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.DescribeConfigsResponseResourceConfig {
 	value, set := s.EffectiveValue(t)
 	d := kmsg.NewDescribeConfigsResponseResourceConfig()
@@ -336,9 +336,18 @@ func describeSetting(s *settings.Setting, t settings.TopicProperties) kmsg.Descr
 		})
 	}
 
+	if clusterDefault, ok := s.ClusterDefault(t); ok {
+		d.ConfigSynonyms = append(d.ConfigSynonyms, clusterDefaultSynonym(s.BrokerSettingName, clusterDefault))
+		d.Source = d.ConfigSynonyms[0].Source
+		d.IsDefault = false
+	}
+
 	if s.BrokerSettingName != "" && !slices.Contains(brokerSettingsWithoutDefault, s.BrokerSettingName) {
 		d.ConfigSynonyms = append(d.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
-			Name: s.BrokerSettingName, Value: kmsg.StringPtr(s.Default(t)), Source: kmsg.ConfigSourceDefaultConfig})
+			Name:   s.BrokerSettingName,
+			Value:  new(s.BuiltInDefault(t)),
+			Source: kmsg.ConfigSourceDefaultConfig,
+		})
 	}
 	return d
 }

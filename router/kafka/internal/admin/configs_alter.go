@@ -143,7 +143,7 @@ func (h *ConfigHandler) alterResource(ctx context.Context, req kmsg.Request, u c
 	case kmsg.ConfigResourceTypeGroupConfig:
 		return h.alterGroupConfigs(ctx, u)
 	case kmsg.ConfigResourceTypeBroker:
-		return h.alterBrokerConfigs(u)
+		return h.alterBrokerConfigs(ctx, u)
 	}
 
 	return unsupportedResourceError(u.resourceType)
@@ -168,7 +168,7 @@ func checkConfigOps(ops []configOp) error {
 
 func (h *ConfigHandler) alterTopicConfigs(ctx context.Context, u configUpdate) error {
 	if u.name == "" {
-		return invalidConfigRequestError("the request must name a topic: there are no cluster-wide topic settings")
+		return invalidConfigRequestError("the request must name a topic: cluster-wide defaults are broker settings")
 	}
 	if err := checkConfigTopicName(u.name); err != nil {
 		return err
@@ -198,26 +198,6 @@ func (h *ConfigHandler) alterTopicConfigs(ctx context.Context, u configUpdate) e
 		return invalidConfigError("%v", err)
 	}
 	return mapAdminError(err)
-}
-
-// alterBrokerConfigs handles changes to broker configs, which are read-only. It rejects setting a
-// value. Deleting one succeeds without effect, because Kafka's tools delete the throttle configs
-// after a reassignment.
-func (h *ConfigHandler) alterBrokerConfigs(u configUpdate) error {
-	if u.name != "" {
-		if err := h.checkIsLocalBroker(u.name); err != nil {
-			return err
-		}
-	}
-
-	for _, o := range u.ops {
-		if o.Op != kmsg.IncrementalAlterConfigOpDelete {
-			return invalidConfigError("broker setting %.80s cannot be changed at run time: "+
-				"use the flags in docs/configuration.md and restart the node", o.Name)
-		}
-	}
-
-	return nil
 }
 
 // settingChanges converts the operations of u to changes of the settings of topic t.

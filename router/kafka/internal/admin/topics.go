@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/parallel"
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -87,16 +86,13 @@ func deduplicate[T any, K comparable](items []T, key func(T) K) (unique []T, rep
 	return unique, repeated
 }
 
-// defaultTopicConfig holds the default retention time. It applies to a topic that is created
-// without retention settings.
-var defaultTopicConfig = &metav1.TopicConfig{RetentionMs: settings.RetentionDefault.Milliseconds()}
-
 func (h *TopicHandler) defaultTopicSpec(name string) broker.TopicSpec {
+	defaults := settings.DefaultsOf(h.broker.Table().Meta)
 	return broker.TopicSpec{
 		Name:              name,
-		Partitions:        topicdefaults.PartitionCount,
+		Partitions:        defaults.PartitionCount(),
 		ReplicationFactor: h.metadataLookup.DefaultReplicationFactor(),
-		Retention:         defaultTopicConfig,
+		Retention:         defaults.KafkaTopicConfig(),
 	}
 }
 
@@ -180,7 +176,7 @@ func (h *TopicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t r
 
 	t.spec.Settings = parseNewTopicSettings(want.Configs)
 	placementErr := h.resolvePlacement(want, &t.spec)
-	t.properties = h.broker.TopicProperties(defaultTopicConfig, t.spec.ReplicationFactor)
+	t.properties = h.broker.TopicProperties(t.spec.Retention, t.spec.ReplicationFactor)
 	if placementErr != nil {
 		// The requested replication factor may be invalid. Validate the settings against the
 		// largest possible one, so that min.insync.replicas does not cause a misleading error.
@@ -188,6 +184,7 @@ func (h *TopicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t r
 	}
 
 	t.properties, err = applySettings(t.properties, t.spec.Settings)
+	t.spec.Retention = t.properties.Config // without the default limits that the cleanup policy ignores
 	return t, cmp.Or(err, placementErr)
 }
 

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -11,7 +12,6 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/router/reason"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // AutoCreateAndAudit calls autoCreateTopic, and logs the outcome.
@@ -103,7 +103,7 @@ func (h *TopicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 		_, err := h.broker.CreateTopicFromSpec(ctx, spec)
 		if err == nil {
 			h.logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", spec.Partitions,
-				"replicas", spec.ReplicationFactor, "retention", settings.RetentionDefault)
+				"replicas", spec.ReplicationFactor, "retention_ms", cmp.Or(spec.Retention.GetRetentionMs(), -1))
 		} else if reason.FromError(err) != reason.TopicExists {
 			h.logger.Warn("cannot auto-create topic for a Kafka client", "topic", name, "why", err)
 		}

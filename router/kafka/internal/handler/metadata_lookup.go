@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -133,9 +132,10 @@ func (c *MetadataLookup) TopicSettings(t *metav1.Topic) settings.TopicProperties
 	return c.broker.TopicProperties(t.GetConfig(), t.GetReplicas())
 }
 
-// DefaultReplicationFactor returns the default for new topics, capped at the number of nodes.
+// DefaultReplicationFactor returns the default for new topics.
 func (c *MetadataLookup) DefaultReplicationFactor() uint32 {
-	return uint32(min(topicdefaults.ReplicationFactor, len(c.broker.Table().Meta.Nodes())))
+	meta := c.broker.Table().Meta
+	return settings.DefaultsOf(meta).ReplicationFactor(len(meta.Nodes()))
 }
 
 // AdvertisedAddrs returns the Kafka address that each node advertises for this listener. It skips

@@ -1,0 +1,112 @@
+package admin
+
+import (
+	"context"
+	"maps"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/request"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/settings"
+)
+
+// DescribeClusterDefaults returns the cluster-wide defaults that are set. It uses the local metadata
+// if the metadata leader is unreachable.
+func (s *TopicAdmin) DescribeClusterDefaults(
+	ctx context.Context, req *multiraftv1.DescribeClusterDefaultsRequest,
+) (*multiraftv1.DescribeClusterDefaultsResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := request.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	resp, ok := request.QueryMetadataLeader[multiraftv1.DescribeClusterDefaultsResponse](ctx, s.deps.Routes, req)
+	if ok {
+		return resp, nil
+	}
+
+	defaults := metadata.ClusterDefaults(s.deps.Backend.Table().Meta)
+	return &multiraftv1.DescribeClusterDefaultsResponse{Defaults: maps.Clone(defaults)}, nil
+}
+
+// AlterClusterDefaults sets or resets cluster-wide defaults, and waits until the change is visible on
+// this node.
+func (s *TopicAdmin) AlterClusterDefaults(
+	ctx context.Context, req *multiraftv1.AlterClusterDefaultsRequest,
+) (*multiraftv1.AlterClusterDefaultsResponse, error) {
+	if err := s.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer s.deps.CallTracker.EndCall()
+
+	ctx, cancel := request.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	changes, err := s.validateDefaultChanges(toMetadataSettings(req.GetChanges()))
+	if err != nil {
+		return nil, err
+	}
+
+	_, err = request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
+		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterClusterDefaultsResponse, error) {
+			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
+				Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{Defaults: changes}},
+			})
+			return new(multiraftv1.AlterClusterDefaultsResponse), err
+		})
+	if err != nil {
+		return nil, err
+	}
+
+	meta := awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
+		now := metadata.ClusterDefaults(meta)
+		return maps.Equal(now, metadata.MergeClusterDefaults(now, changes))
+	})
+	defaults := metadata.MergeClusterDefaults(metadata.ClusterDefaults(meta), changes)
+	return &multiraftv1.AlterClusterDefaultsResponse{Defaults: defaults}, nil
+}
+
+// validateDefaultChanges returns the changes in normalized form.
+func (s *TopicAdmin) validateDefaultChanges(changes []*metav1.TopicSetting) ([]*metav1.TopicSetting, error) {
+	changes, err := settings.NormalizeDefaultChanges(changes)
+	if err != nil {
+		return nil, reason.InvalidField("changes", "%v", err)
+	}
+	if len(changes) == 0 {
+		return nil, reason.InvalidField("changes", "the request must set or reset at least one default")
+	}
+
+	// Check before forwarding too, because a metadata leader of an earlier release lacks the call.
+	if !s.deps.Backend.Version().Has(raftcore.FeatureClusterDefaults) {
+		return nil, request.NeedsUpgrade(s.deps.Backend, "changing cluster-wide defaults",
+			raftcore.FeatureClusterDefaults)
+	}
+
+	nodeCount := len(s.deps.Backend.Table().Meta.Nodes())
+	changed := settings.ClusterDefaults(metadata.MergeClusterDefaults(nil, changes))
+	if replicas := changed.ReplicationFactor(nodeCount); int(replicas) > nodeCount {
+		return nil, reason.Errorf(reason.NotEnoughNodes, "%s cannot be set to %d: the cluster's node count is %d",
+			settings.DefaultReplicationFactor, replicas, nodeCount)
+	}
+	return changes, nil
+}
+
+// AlterClusterDefaults sets or resets cluster-wide defaults. With validateOnly, it only checks the
+// changes.
+func (d *Direct) AlterClusterDefaults(ctx context.Context, changes []*metav1.TopicSetting, validateOnly bool) error {
+	if validateOnly {
+		_, err := d.admin.Topics.validateDefaultChanges(changes)
+		return err
+	}
+
+	req := &multiraftv1.AlterClusterDefaultsRequest{Changes: toAPISettings(changes)}
+	_, err := d.admin.Topics.AlterClusterDefaults(ctx, req)
+	return err
+}

@@ -1,0 +1,204 @@
+package settings
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/units"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// Names of the cluster-wide defaults, which are those of Kafka's broker settings.
+const (
+	DefaultReplicationFactor = "default.replication.factor"
+	LogRetentionBytes        = "log.retention.bytes"
+	LogRetentionMs           = "log.retention.ms"
+	MessageMaxBytes          = "message.max.bytes"
+	NumPartitions            = "num.partitions"
+	OffsetsRetentionMinutes  = "offsets.retention.minutes"
+)
+
+// ClusterDefaultNames lists the names of all cluster-wide defaults in ascending order.
+var ClusterDefaultNames = []string{
+	DefaultReplicationFactor, LogRetentionBytes, LogRetentionMs, MessageMaxBytes, NumPartitions,
+	OffsetsRetentionMinutes,
+}
+
+// clusterDefaultRules holds the type and the range of each cluster-wide default.
+var clusterDefaultRules = map[string]struct {
+	valueType    ValueType
+	checkValue   valueCheck
+	topicSetting string // the setting that overrides the default, or empty
+}{
+	DefaultReplicationFactor: {Int, checkRange(1, metadata.ReplicasMax), ""},
+	LogRetentionBytes:        {Long, checkAtLeast(-1), RetentionBytes},
+	LogRetentionMs:           {Long, checkAtLeast(-1), RetentionMs},
+	MessageMaxBytes:          {Int, checkAtLeast(0), MaxMessageBytes},
+	NumPartitions:            {Int, checkRange(1, metadata.PartitionsMax), ""},
+	OffsetsRetentionMinutes:  {Int, checkAtLeast(1), ""},
+}
+
+// ClusterDefaults holds the cluster-wide defaults that are set, by name. It may be nil.
+//
+// The message size and the offset retention apply immediately. The other defaults apply only when a
+// topic is created. A topic stores the retention defaults of that moment, and a reset returns to
+// those. A later change of a default therefore cannot delete the topic's records, even if a tool
+// resets every setting that it does not manage.
+type ClusterDefaults map[string]string
+
+// DefaultsOf returns the defaults of a cluster. The caller must not modify them.
+func DefaultsOf(meta *metadata.State) ClusterDefaults { return metadata.ClusterDefaults(meta) }
+
+func (d ClusterDefaults) integerOr(name string, builtIn int64) int64 {
+	if value, set := d[name]; set {
+		return parseIntOrMinInt64(value)
+	}
+	return builtIn
+}
+
+// PartitionCount returns the partition count of a new topic.
+func (d ClusterDefaults) PartitionCount() uint32 {
+	return uint32(d.integerOr(NumPartitions, topicdefaults.PartitionCount))
+}
+
+// ReplicationFactor returns the replication factor of a new topic. Only the built-in default is
+// lowered to the number of nodes, because an operator's value is a durability requirement.
+func (d ClusterDefaults) ReplicationFactor(nodeCount int) uint32 {
+	return uint32(d.integerOr(DefaultReplicationFactor, int64(min(topicdefaults.ReplicationFactor, nodeCount))))
+}
+
+// OffsetRetentionMinutes returns how long a consumer group without members keeps its offsets.
+func (d ClusterDefaults) OffsetRetentionMinutes() int64 {
+	return d.integerOr(OffsetsRetentionMinutes, coordinator.OffsetRetentionMillis/60_000)
+}
+
+// BatchBytesMax returns message.max.bytes, or math.MaxInt if it is not set.
+func (d ClusterDefaults) BatchBytesMax() int { return int(d.integerOr(MessageMaxBytes, math.MaxInt)) }
+
+// RetentionDefaults returns the value of TopicConfig.RetentionDefaults for a new topic.
+func (d ClusterDefaults) RetentionDefaults() (byTopicSetting map[string]string) {
+	for _, name := range []string{LogRetentionMs, LogRetentionBytes} {
+		value, set := d[name]
+		if !set {
+			continue
+		}
+
+		if byTopicSetting == nil {
+			byTopicSetting = map[string]string{}
+		}
+		byTopicSetting[clusterDefaultRules[name].topicSetting] = value
+	}
+	return byTopicSetting
+}
+
+// KafkaTopicConfig returns the config of a topic that a Kafka client creates without settings.
+func (d ClusterDefaults) KafkaTopicConfig() *metav1.TopicConfig {
+	c := &metav1.TopicConfig{RetentionDefaults: d.RetentionDefaults()}
+	c.RetentionMs = defaultLimitForPolicy(c, RetentionMs)
+	c.RetentionBytes = defaultLimitForPolicy(c, RetentionBytes)
+	return c
+}
+
+// Retention returns the limits for a topic that mrctl or the console creates with the given settings.
+// A limit is 0, which means unlimited, if it has no default or the cleanup policy would ignore it.
+func (d ClusterDefaults) Retention(topicSettings map[string]string) (age time.Duration, bytes int64) {
+	policy, set := topicSettings[metadata.SettingCleanupPolicy]
+	if set && !slices.Contains(SplitList(policy), metadata.DeletePolicy) {
+		return 0, 0
+	}
+
+	// A time beyond the 292 years of a time.Duration counts as unlimited.
+	if millis := metadata.ParseRetentionLimit(d[LogRetentionMs]); millis <= math.MaxInt64/int64(time.Millisecond) {
+		age = time.Duration(millis) * time.Millisecond
+	}
+	return age, metadata.ParseRetentionLimit(d[LogRetentionBytes])
+}
+
+// NormalizeDefaultChanges validates changes of cluster-wide defaults, and returns them with
+// normalized values. A change without a value is a reset. The error is an *InvalidSettingError.
+func NormalizeDefaultChanges(changes []*metav1.TopicSetting) (normalized []*metav1.TopicSetting, err error) {
+	for _, c := range changes {
+		name := c.GetName()
+		if err := CheckDefaultName(name); err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(normalized, func(other *metav1.TopicSetting) bool { return other.GetName() == name }) {
+			return nil, newInvalidSettingError(name, "is specified more than once")
+		}
+
+		if c.Value != nil {
+			value, err := normalizeDefault(name, c.GetValue())
+			if err != nil {
+				return nil, err
+			}
+			c = &metav1.TopicSetting{Name: name, Value: &value}
+		}
+		normalized = append(normalized, c)
+	}
+	return normalized, nil
+}
+
+// CheckDefaultName returns an *InvalidSettingError unless name is in ClusterDefaultNames.
+func CheckDefaultName(name string) error {
+	if slices.Contains(ClusterDefaultNames, name) {
+		return nil
+	}
+	return newInvalidSettingError(name, "is not one of the cluster-wide defaults, which are %s",
+		strings.Join(ClusterDefaultNames, ", "))
+}
+
+func normalizeDefault(name, text string) (string, error) {
+	rule := clusterDefaultRules[name]
+	value, err := rule.valueType.normalize(text)
+	if err == nil {
+		err = rule.checkValue(TopicProperties{}, value)
+	}
+
+	if err != nil {
+		return "", newInvalidSettingError(name, "cannot be set to %.40q: %v", text, err)
+	}
+	return value, nil
+}
+
+// ParseDefault returns the normalized value of a cluster-wide default. Besides Kafka's numbers, it
+// accepts values such as "30d", "16MiB" and "unlimited".
+func ParseDefault(name, text string) (string, error) {
+	if err := CheckDefaultName(name); err != nil {
+		return "", err
+	}
+
+	text = TrimValue(text)
+	_, notInteger := strconv.ParseInt(text, 10, 64)
+	switch topicSetting := clusterDefaultRules[name].topicSetting; {
+	case notInteger == nil:
+	case topicSetting != "":
+		number, err := units.ParseSetting(topicSetting, text)
+		if err != nil {
+			return "", fmt.Errorf("invalid %s: %w", name, err)
+		}
+		text = number
+	case name == OffsetsRetentionMinutes:
+		d, err := units.ParseDuration(text)
+		if err != nil || d%time.Minute != 0 {
+			return "", newInvalidSettingError(name,
+				"cannot be set to %.40q: the value must be a whole number of minutes, such as 43200 or 30d", text)
+		}
+		text = strconv.FormatInt(int64(d/time.Minute), 10)
+	}
+	return normalizeDefault(name, text)
+}
+
+// FormatDefault formats the value of a cluster-wide default for people, as in "7 days" or "16 MiB".
+func FormatDefault(name, value string) string {
+	if name == OffsetsRetentionMinutes {
+		return units.FormatMillis(parseIntOrMinInt64(value) * 60_000)
+	}
+	return units.FormatSetting(clusterDefaultRules[name].topicSetting, value)
+}
