@@ -30,7 +30,8 @@ func TestClusterDefaultsShapeNewTopics(t *testing.T) {
 			"cluster", "defaults", "log.retention.ms=1", "--reset", "num.partitions", "-o", "json")
 		wantOutput(`"retention_ms":259200000`, "topic", "describe", "plain", "-o", "json")
 		wantOutput(`"retention_ms":0`, "topic", "describe", "forever", "-o", "json")
-		wantOutput(`"retention_ms":259200000`, "topic", "alter", "plain", "--reset-config", "retention.ms", "-o", "json")
+		wantOutput(`"retention_ms":259200000`,
+			"topic", "alter", "plain", "--reset-config", "retention.ms", "-o", "json")
 		if got := parsePartitionsAndReplicas(t, g.runAsRoot("topic", "list", "-o", "json"))["plain"]; got[0] != '2' {
 			t.Errorf("topic plain has partitions x replicas %s, want 2 partitions", got)
 		}

@@ -35,7 +35,7 @@ func (a topicAdminPages) topicProperties(v *visitor, t *metav1.Topic) (settings.
 		ReplicationFactor: int(t.GetReplicas()),
 		RecordBytesMax:    int(described.GetRecordBytesMax()),
 		ClusterVersion:    a.console.cfg.Meta().Version(),
-		ClusterDefaults:   settings.DefaultsOf(a.console.cfg.Meta()),
+		MessageMaxBytes:   settings.DefaultsOf(a.console.cfg.Meta())[settings.MessageMaxBytes],
 	}, err
 }
 

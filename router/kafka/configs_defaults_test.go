@@ -133,7 +133,8 @@ func TestDefaultsAlterAndDescribe(t *testing.T) {
 			code, text := c.alterConfigs(cl, broker, x.name, x.change, x.validateOnly)
 			if x.wantErr == "" && code != 0 ||
 				x.wantErr != "" && (code != kerr.InvalidConfig.Code || !strings.Contains(text, x.wantErr)) {
-				t.Errorf("altering broker %q with %q = %d, %q, want the error %q", x.name, x.change, code, text, x.wantErr)
+				t.Errorf("altering broker %q with %q = %d, %q, want the error %q",
+					x.name, x.change, code, text, x.wantErr)
 			}
 		}
 

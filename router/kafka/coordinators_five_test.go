@@ -140,7 +140,8 @@ func TestCoordinatorsSurviveAnyTwoNodes(t *testing.T) {
 
 		c.ctx = testkit.Context(t)
 		must(t, c.kafkaClient().ProduceSync(c.ctx, &kgo.Record{Topic: "out", Value: []byte("end")}).FirstErr())
-		if got, want := len(c.readUntilValue("out", 0, kgo.ReadCommitted(), "end"))-1, 10*coordinatorCount; got != want {
+		copies := c.readUntilValue("out", 0, kgo.ReadCommitted(), "end")
+		if got, want := len(copies)-1, 10*coordinatorCount; got != want {
 			t.Errorf("topic out has %d committed copies, want %d", got, want)
 		}
 	})

@@ -68,11 +68,11 @@ func (s *Setting) Default(t TopicProperties) string {
 // ClusterDefault returns the cluster-wide default of s that applies to topic t, if there is one.
 func (s *Setting) ClusterDefault(t TopicProperties) (value string, ok bool) {
 	if s.Name == MaxMessageBytes {
-		value, ok = t.ClusterDefaults[MessageMaxBytes]
-	} else if !awaitsCompactionOptIn(t.Config) {
-		value, ok = t.Config.GetRetentionDefaults()[s.Name]
+		return t.MessageMaxBytes, t.MessageMaxBytes != ""
 	}
-	return value, ok
+
+	value, ok = t.Config.GetRetentionDefaults()[s.Name]
+	return value, ok && !awaitsCompactionOptIn(t.Config)
 }
 
 // BuiltInDefault returns the value that s has on topic t if it has no cluster-wide default either.

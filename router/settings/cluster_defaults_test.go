@@ -33,8 +33,10 @@ func TestParseDefault(t *testing.T) {
 		{"log.retention.hours", "1", "", LogRetentionMs},
 	} {
 		got, err := ParseDefault(c.name, c.text)
-		if got != c.want || (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
-			t.Errorf("ParseDefault(%s, %q) = %q, %v, want %q and the error %q", c.name, c.text, got, err, c.want, c.wantErr)
+		if got != c.want || (err == nil) != (c.wantErr == "") ||
+			err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("ParseDefault(%s, %q) = %q, %v, want %q and the error %q",
+				c.name, c.text, got, err, c.want, c.wantErr)
 		}
 	}
 }
@@ -56,11 +58,10 @@ func FuzzParseDefault(f *testing.F) {
 	})
 }
 
-// A topic returns to the limits under which it was created, whatever the defaults are now.
-func TestResetIgnoresLaterDefaults(t *testing.T) {
+// A topic returns to the limits under which it was created.
+func TestResetUsesStoredDefaults(t *testing.T) {
 	topic := TopicProperties{
 		Config:            ClusterDefaults{LogRetentionMs: "5000", LogRetentionBytes: "900"}.KafkaTopicConfig(),
-		ClusterDefaults:   ClusterDefaults{LogRetentionMs: "1", LogRetentionBytes: "1"},
 		ReplicationFactor: 3,
 		ClusterVersion:    raftcore.LatestSupportedVersion,
 	}

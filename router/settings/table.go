@@ -43,9 +43,10 @@ type TopicProperties struct {
 	Config            *metav1.TopicConfig
 	ReplicationFactor int
 	// RecordBytesMax is the nodes' record size limit.
-	RecordBytesMax  int
-	ClusterVersion  raftcore.Version
-	ClusterDefaults ClusterDefaults
+	RecordBytesMax int
+	ClusterVersion raftcore.Version
+	// MessageMaxBytes is the cluster-wide default of max.message.bytes, or empty.
+	MessageMaxBytes string
 }
 
 // Setting describes one Kafka topic setting.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -226,6 +227,10 @@ func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftc
 	}
 
 	placed, ok := meta.Group(g)
+	if placed.Coordinates() && needsFiveCoordinatorReplicas(meta) {
+		requested = 5
+	}
+
 	var nodes []raftcore.NodeID
 	for _, m := range placed.Current {
 		nodes = append(nodes, m.Node)
@@ -237,6 +242,22 @@ func (lc *livenessChecker) describeMissingReplicas(meta *metadata.State, g raftc
 			g, voters, nodes, requested)
 	}
 	return ""
+}
+
+// needsFiveCoordinatorReplicas reports whether a topic survives two node failures, and five nodes can
+// be chosen with at most two in any rack. It checks invariant 73 without the product's own rule.
+func needsFiveCoordinatorReplicas(meta *metadata.State) bool {
+	usableNodes := 0
+	nodesByRack := map[string]int{}
+	for _, n := range meta.Nodes() {
+		if n.GetState() != metav1.NodeState_NODE_STATE_DRAINING && (n.GetRack() == "" || nodesByRack[n.GetRack()] < 2) {
+			nodesByRack[n.GetRack()]++
+			usableNodes++
+		}
+	}
+
+	return usableNodes >= 5 && meta.Version().Has(raftcore.FeatureFiveCoordinatorReplicas) &&
+		slices.ContainsFunc(meta.Topics(), func(t *metav1.Topic) bool { return t.GetReplicas() >= 5 })
 }
 
 // hasWrongReplicaCount reports whether a Raft group's replica count differs from its replication

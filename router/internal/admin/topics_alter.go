@@ -68,7 +68,7 @@ func topicValidationProperties(s *Deps, c *metav1.TopicConfig, replicas uint32) 
 		ReplicationFactor: int(replicas),
 		RecordBytesMax:    s.Config.RecordBytesMax,
 		ClusterVersion:    version,
-		ClusterDefaults:   settings.DefaultsOf(s.Backend.Table().Meta),
+		MessageMaxBytes:   settings.DefaultsOf(s.Backend.Table().Meta)[settings.MessageMaxBytes],
 	}
 }
 

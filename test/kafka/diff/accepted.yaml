@@ -46,8 +46,10 @@
   cases:
     - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[eligible.leader.replicas.version | streams.version]", kafka: present, multiraftd: absent}
     - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[eligible.leader.replicas.version | kraft.version | streams.version]", kafka: present, multiraftd: absent}
-    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[metadata.version].M*VersionLevel", kafka: "*", multiraftd: "25"}
-    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[metadata.version].M*Version", kafka: "*", multiraftd: "25"}
+    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[metadata.version].MinVersionLevel", kafka: "33", multiraftd: "25"}
+    - {request: ApiVersions, versions: 3+, field: "FinalizedFeatures[metadata.version].MaxVersionLevel", kafka: "33", multiraftd: "25"}
+    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[metadata.version].MinVersion", kafka: "7", multiraftd: "25"}
+    - {request: ApiVersions, versions: 3+, field: "SupportedFeatures[metadata.version].MaxVersion", kafka: "33", multiraftd: "25"}
     - {request: ApiVersions, versions: "3", field: "SupportedFeatures[group.version | share.version | transaction.version]", kafka: absent, multiraftd: present}
     - {request: ApiVersions, versions: 4+, field: "SupportedFeatures[group.version | share.version | transaction.version].MinVersion", kafka: "0", multiraftd: "1"}
 
@@ -340,6 +342,13 @@
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[*].ReadOnly", kafka: "false", multiraftd: "true"}
     - {request: AlterConfigs, versions: 0+, field: "Resources[BROKER 1 | BROKER 2 | BROKER 3].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
     - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[BROKER 1 | BROKER 2 | BROKER 3].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
+
+- reason: >-
+    `num.partitions`, `default.replication.factor` and `offsets.retention.minutes` are not read-only.
+    `AlterConfigs` can replace the cluster-wide defaults without listing `min.insync.replicas`.
+  cases:
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[default.replication.factor | num.partitions | offsets.retention.minutes].ReadOnly", kafka: "true", multiraftd: "false"}
+    - {request: AlterConfigs, versions: 0+, field: "Resources[BROKER].ErrorCode", kafka: INVALID_CONFIG, multiraftd: NONE}
 
 - reason: >-
     `advertised.listeners` labels each address `PLAINTEXT` or `SSL`, even if clients use SASL there.

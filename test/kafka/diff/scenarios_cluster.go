@@ -11,6 +11,7 @@ import (
 // a time. The final one kills a broker.
 var clusterScenarios = []scriptSpec{
 	{name: "scenario/default-quota", run: defaultQuotaScenario, runsAlone: true},
+	{name: "scenario/cluster-defaults", run: clusterDefaultsScenario, runsAlone: true},
 	{name: "scenario/empty-group-id", run: emptyGroupIDScenario, runsAlone: true, hasIndependentRequests: true},
 	{name: "scenario/internal-topics", run: internalTopicsScenario, runsAlone: true, hasIndependentRequests: true},
 	{name: "scenario/broker-down", run: brokerDownScenario, runsAlone: true, hasIndependentRequests: true},

@@ -26,7 +26,6 @@ var topicScenarios = []scriptSpec{
 	{name: "scenario/setting-values", run: settingValuesScenario},
 	{name: "scenario/stored-settings", run: storedSettingsScenario, hasIndependentRequests: true},
 	{name: "scenario/other-settings", run: nonTopicSettingsScenario},
-	{name: "scenario/cluster-defaults", run: clusterDefaultsScenario, runsAlone: true},
 	{name: "scenario/unusual-acls", run: unusualACLsScenario, hasIndependentRequests: true},
 	{name: "scenario/unusual-quotas", run: unusualQuotasScenario},
 	{name: "scenario/unknown-version", run: unknownVersionScenario},
