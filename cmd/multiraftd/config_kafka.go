@@ -41,9 +41,10 @@ var settingsByKafkaKey = map[string]string{
 
 // adviceByKafkaKeyPrefix covers Kafka's broker settings that no setting replaces.
 var adviceByKafkaKeyPrefix = []struct{ prefixes, advice string }{
-	{"log.retention. log.cleanup. log.cleaner. log.message. log.segment. log.roll. compression.type",
+	{"num.partitions default.replication.factor log.retention. offsets.retention.minutes",
+		"set it with mrctl cluster defaults"},
+	{"log.cleanup. log.cleaner. log.message. log.segment. log.roll. compression.type",
 		"set it for each topic with mrctl topic alter --config"},
-	{"num.partitions default.replication.factor", "set it for each topic with mrctl topic create"},
 	{"delete.topic.enable", "topics can always be deleted; see mrctl cluster keep-deleted"},
 	{"sasl.", "SCRAM and PLAIN are always available, oauth-keys enables OAUTHBEARER, and kafka-sasl requires a login"},
 	{"listener.name.", "name the listener in kafka-addr, and use that name in kafka-tls, kafka-tls-cert, " +

@@ -5,6 +5,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // AppendRules holds the settings of a topic that affect an append.
@@ -74,6 +75,15 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 		r.TimestampFutureMillisMax = differenceMillisMax
 	}
 	return r
+}
+
+// EffectiveAppendRules is like AppendRulesOf, but applies the cluster-wide defaults too.
+func EffectiveAppendRules(meta *metadata.State, c *metav1.TopicConfig) AppendRules {
+	rules := AppendRulesOf(c)
+	if rules.BatchBytesMax == math.MaxInt {
+		rules.BatchBytesMax = DefaultsOf(meta).BatchBytesMax()
+	}
+	return rules
 }
 
 var codecsByCompressionType = map[string]recordbatch.Codec{

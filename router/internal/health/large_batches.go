@@ -14,7 +14,8 @@ import (
 func largeBatchNotes(meta *metadata.State) []*multiraftv1.HealthReason {
 	topic, wantedBytes := "", 0
 	for _, t := range meta.TopicsByName() {
-		if bytes := settings.AppendRulesOf(t.GetConfig()).BatchBytesMax; bytes != math.MaxInt && bytes > wantedBytes {
+		bytes := settings.EffectiveAppendRules(meta, t.GetConfig()).BatchBytesMax
+		if bytes != math.MaxInt && bytes > wantedBytes {
 			topic, wantedBytes = t.GetName(), bytes
 		}
 	}
