@@ -28,7 +28,6 @@ var settingsByKafkaKey = map[string]string{
 	"log.dir":                             "data-dir",
 	"log.dirs":                            "data-dir",
 	"max.connections":                     "client-connections-max",
-	"message.max.bytes":                   "record-bytes-max",
 	"node.id":                             "node-id",
 	"producer.id.expiration.ms":           "producer-expiry",
 	"ssl.client.auth":                     "client-tls-ca",
@@ -39,14 +38,15 @@ var settingsByKafkaKey = map[string]string{
 
 // adviceByKafkaKeyPrefix covers Kafka's broker settings that no setting replaces.
 var adviceByKafkaKeyPrefix = []struct{ prefixes, advice string }{
-	{"num.partitions default.replication.factor log.retention. offsets.retention.minutes",
+	{"num.partitions default.replication.factor log.retention. message.max.bytes offsets.retention.minutes",
 		"set it with mrctl cluster defaults"},
 	{"log.cleanup. log.cleaner. log.message. log.segment. log.roll. compression.type",
 		"set it for each topic with mrctl topic alter --config"},
 	{"delete.topic.enable", "topics can always be deleted; see mrctl cluster keep-deleted"},
 	{"sasl.", "authorization enables SCRAM and PLAIN, and oauth-keys enables OAUTHBEARER"},
 	{"process.roles replica.selector.class min.insync.replicas unclean.leader. auto.leader. log.flush. offsets. " +
-		"group.initial. num.network.threads num.io.threads zookeeper.", "multiraftd has no such setting, so remove it"},
+		"group.initial. num.network.threads num.io.threads zookeeper. transaction.state.log.",
+		"multiraftd has no such setting, so remove it"},
 }
 
 // kafkaKeyHint returns a suffix for an "unknown key" error if key is one of Kafka's broker settings,

@@ -388,7 +388,7 @@ func kafkaTopicCases(leader raftcore.NodeID) []auditCase {
 				Name:  "offsets.retention.minutes",
 				Value: text("20000"),
 			}},
-		}}}, `done alter-configs cluster type=BROKER name="" offsets.retention.minutes=20000`},
+		}}}, `done alter-configs cluster offsets.retention.minutes=20000`},
 		{
 			&kmsg.AlterConfigsRequest{
 				ValidateOnly: true,
