@@ -27,8 +27,8 @@ import (
 	"github.com/multiraftd/multiraftd/transport/packing"
 )
 
-// These constants set the sizes, limits and timeouts of a connection. The maximum request size is
-// defined elsewhere, by broker.Direct.RequestBytesMax, as half of the node's request buffer.
+// These constants set the sizes, limits and timeouts of a connection. The maximum size of a
+// request other than Produce follows from broker.Direct.RequestBytesMax.
 const (
 	requestPrefixBytes = 8 // the start of a request: size, API key and version
 	correlationIDBytes = 4 // the correlation ID follows the prefix
@@ -153,6 +153,14 @@ func (c *conn) readLoop(ctx context.Context) error {
 		if err != nil {
 			return ignoreDisconnect(ctx, err)
 		}
+		if r.unreadBytes > 0 {
+			if err := c.serveLargeProduce(ctx, r); errors.Is(err, errShuttingDown) {
+				return nil
+			} else if err != nil {
+				return ignoreDisconnect(ctx, err)
+			}
+			continue
+		}
 		if c.listener.broker.Enter() != nil {
 			return nil // the node is shutting down, and the client will use another one
 		}
@@ -162,13 +170,17 @@ func (c *conn) readLoop(ctx context.Context) error {
 			c.listener.broker.Exit()
 			return err
 		}
-		if c.enqueueRequest(p) {
-			c.responderWaitGroup.Go(c.respondLoop)
-		}
+		c.submit(p)
 		if p.closeAfterResponse {
 			<-ctx.Done() // respondLoop cancels ctx after the last response
 			return c.authSession.sasl.err
 		}
+	}
+}
+
+func (c *conn) submit(p pendingRequest) {
+	if c.enqueueRequest(p) {
+		c.responderWaitGroup.Go(c.respondLoop)
 	}
 }
 
@@ -248,7 +260,8 @@ type rawRequest struct {
 	headerlessSASL bool   // a SASL message without a Kafka header
 	body           []byte // starts at the correlation ID
 	reservedBytes  int    // memory reserved for the request in conn.requestBuffer
-	largeBytes     int    // the same in largeMessages.requestBuffer
+	// unreadBytes is the size of a large Produce request, which has no body yet.
+	unreadBytes int
 }
 
 // readRequest reads the next request. It first waits until the client is within its quota and the
@@ -282,17 +295,18 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 		return r, err
 	}
 
-	if r.key == kmsg.Produce && size > raftcore.OrdinaryEntryBytesMax {
-		return r, c.readLargeProduce(ctx, &r, size)
-	}
-
-	factor := decodeMemoryMultiplier
+	factor, limit := decodeMemoryMultiplier, c.listener.broker.RequestBytesMax()/decodeMemoryMultiplier
 	if r.key == kmsg.Produce {
-		factor = 1
+		factor, limit = 1, largeProduceBytesMax
 	}
-	if limit := c.listener.broker.RequestBytesMax() / factor; size < correlationIDBytes || size > limit {
+	if size < correlationIDBytes || size > limit {
 		return r, fmt.Errorf("invalid %s request of %d bytes: the size must be between %d and %d bytes",
 			r.key.Name(), size, correlationIDBytes, limit)
+	}
+
+	if r.key == kmsg.Produce && size > min(raftcore.OrdinaryEntryBytesMax, c.listener.broker.RequestBytesMax()) {
+		r.unreadBytes = size
+		return r, nil
 	}
 
 	r.body, r.reservedBytes, err = c.allocateBody(ctx, r.key, size, size*factor)
@@ -393,7 +407,7 @@ func (c *conn) readWithTimeout(b []byte, timeout time.Duration) (int, error) {
 // later, by the buildResponse function of the result.
 func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	p.callerCtx = c.authSession.callerCtx
-	p.reservedBytes, p.largeBytes = r.reservedBytes, r.largeBytes
+	p.reservedBytes = r.reservedBytes
 	p.headerlessSASL = r.headerlessSASL
 	p.version = r.version
 	defer func() { p.closeAfterResponse = c.authSession.sasl.err != nil }()

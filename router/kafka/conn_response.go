@@ -57,12 +57,12 @@ func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error
 	if p.headerlessSASL {
 		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))
 	}
-	return c.sendResponse(p, resp)
+	return c.sendResponse(ctx, p, resp)
 }
 
 // sendResponse writes a response. The records of a Fetch are written from their read buffers
 // without copying.
-func (c *conn) sendResponse(p pendingRequest, resp kmsg.Response) error {
+func (c *conn) sendResponse(ctx context.Context, p pendingRequest, resp kmsg.Response) error {
 	records, _ := resp.(*fetchResponse)
 	m := outgoing.NewMessage(records.batches())
 	defer m.Release()
@@ -80,9 +80,11 @@ func (c *conn) sendResponse(p pendingRequest, resp kmsg.Response) error {
 	}
 
 	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4))
-	buffer := c.responseBuffer
-	if c.large.responseBytes > 0 {
-		buffer = c.large.responseBuffer
+	if large := c.large.batch; large != nil {
+		before, after, batchBytes := large.detach(m.NetBuffers())
+		records.releaseRecordBuffers()
+		m.Reset()
+		return large.send(ctx, c.Conn, before, after, batchBytes)
 	}
-	return buffer.During(func() error { return guard.WriteBuffers(c.Conn, m.NetBuffers()) })
+	return c.responseBuffer.During(func() error { return guard.WriteBuffers(c.Conn, m.NetBuffers()) })
 }

@@ -94,9 +94,10 @@ type activeFetch struct {
 	// partition. It is cleared before each round of reading the partitions.
 	lastTopicLookup topicLookup
 	// How long the client must wait because its user has exceeded the fetch quota.
-	quotaThrottleTime time.Duration
-	hasWaited         bool
-	respondNow        bool
+	quotaThrottleTime      time.Duration
+	hasWaited              bool
+	respondNow             bool
+	hasWaitedForLargeEntry bool // in vain
 }
 
 // fetchResult is the latest result of reading one partition.
@@ -505,7 +506,7 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	from := raftcore.Offset(r.partition.Offset)
 	spaceLeft := f.responseBytesMax() - f.inMemoryRecordBytes
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
-	full := f.quotaThrottleTime > 0 || f.conn.large.responseBytes > 0 || f.inMemoryRecordBytes > 0 &&
+	full := f.quotaThrottleTime > 0 || f.conn.large.batch != nil || f.inMemoryRecordBytes > 0 &&
 		(limit == 0 || f.discardedBytes >= discardedBytesMax || f.broker.ShouldEndRead(f.reservedAt))
 	if full || !replica.MayHaveRecords(from) {
 		bounds, err := replica.ReadBoundsOnly(ctx, from)
@@ -524,8 +525,8 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	records, err := replica.ReadWithEntryLimit(ctx, from, limit, raftcore.OrdinaryEntryBytesMax)
 	if records.UnreadEntryBytes > 0 {
 		f.respondNow = true
-		if f.inMemoryRecordBytes == 0 {
-			records, err = f.readLargeEntry(ctx, replica, from, limit, records.UnreadEntryBytes)
+		if f.inMemoryRecordBytes == 0 && !f.hasWaitedForLargeEntry {
+			records, err = f.readLargeEntry(ctx, replica, from, records)
 		}
 	}
 	if err != nil {

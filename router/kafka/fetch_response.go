@@ -202,6 +202,7 @@ func (f *fetchResponse) releaseRecordBuffers() {
 	for _, r := range f.records {
 		if r != nil {
 			r.Release()
+			r.Batches = nil
 		}
 	}
 	clear(f.records)

@@ -1,235 +1,209 @@
 package kafka
 
 import (
-	"bufio"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 const (
-	// unreservedBytesMax is how much of a large request is read before any memory is reserved. It is
-	// enough for the header and the first topic.
-	unreservedBytesMax = 72 << 10
-	// rejectedBatchesMax bounds the memory for the errors of one request.
-	rejectedBatchesMax = 4096
-	// fieldsAllowanceBytes stays free for the fields that follow the last accepted batch.
-	fieldsAllowanceBytes = 512 << 10
+	// largeProduceBytesMax is well above Kafka's own default limit of 100 MiB.
+	largeProduceBytesMax = 256 << 20
+	// largeProduceStallTimeout is short, because other producers may be waiting for the memory.
+	largeProduceStallTimeout = 5 * time.Second
 )
 
-var (
-	errTooManyFields = errors.New("the request has too many topics or partitions for its size")
-	errRequestFull   = reason.Errorf(reason.Overloaded,
-		"the request is larger than this node has memory for, so this batch must be sent again; "+
-			"lower the producer's max.request.size")
-)
+var errShuttingDown = errors.New("the node is shutting down")
 
 // batchPosition locates a batch in the arrays of a Produce request.
 type batchPosition struct{ topic, partition int }
 
-// readLargeProduce reads a Produce request without the batches that cannot be accepted. Those are
-// discarded as they arrive, and produce reports their errors.
-func (c *conn) readLargeProduce(ctx context.Context, r *rawRequest, size int) error {
+// largeProduce serves a Produce request that may not fit in memory. It appends the batches in pieces as
+// they arrive, each like a request of its own, and merges the responses. A piece holds one large batch,
+// or several small ones. A batch above its topic's limit is discarded.
+type largeProduce struct {
+	*conn
+	ctx      context.Context
+	stream   produceStream
+	header   produceHeader
+	deadline time.Time // does not count the time in which the request waits for memory
+
+	// These fields describe the current piece.
+	topics                    []kmsg.ProduceRequestTopic
+	unusedBuffer              []byte
+	reservedBytes, largeBytes int
+
+	// Only the goroutine that writes responses uses these fields.
+	response kmsg.ProduceResponse
+	hasError bool
+}
+
+func (c *conn) serveLargeProduce(ctx context.Context, r rawRequest) error {
 	if r.version < r.minVersion || r.version > r.maxVersion {
-		return unsupportedVersionError(r)
+		return unsupportedVersionError(&r)
 	}
 
-	b := c.listener.broker
-	setDeadline := func() error { return c.SetReadDeadline(time.Now().Add(requestReadTimeout(size))) }
-	filter := produceFilter{
-		source: c.reader, bytesLeft: size, bytesMax: b.LargeRequestBytesMax(), version: r.version,
-		checkSize: func(topic produceTopicKey, bytes int) error {
-			// An unknown topic is nil, and has the default limits.
-			id := c.listener.recordHandler.metadataLookup.TopicIDFromUUID(topic.id)
-			if r.version < produceTopicIDMinVersion {
-				t, _ := b.Topic(topic.name)
-				id = t.GetTopicId()
-			}
-			return b.CheckBatchSize(id, bytes)
-		},
-		reserve: func(bytes int) error {
-			if err := c.large.requestBuffer.Take(ctx, bytes); err != nil {
-				return err
-			}
-			r.largeBytes = bytes
-			return setDeadline()
-		},
+	l := &largeProduce{conn: c, ctx: ctx, deadline: time.Now().Add(requestReadTimeout(r.unreadBytes))}
+	l.stream = produceStream{source: (*largeProduceReader)(l), bytesLeft: r.unreadBytes, version: r.version}
+	if l.header = l.stream.readHeader(); l.stream.err == nil {
+		c.clientID = l.header.clientID
+		c.listener.server.Counters.countRequest(r.key)
+		c.stuckClientObserver.ObserveRequest(&l.header.request, c.clientID)
+		c.identifyClientLibrary(&l.header.request)
 	}
 
-	if filter.err = setDeadline(); filter.err == nil {
-		filter.run()
+	l.stream.readTopics(l.readBatch)
+	l.startPiece(true)
+	if err := l.stream.err; err != nil {
+		return fmt.Errorf("cannot read a Produce request of %d bytes: %w", r.unreadBytes, err)
 	}
-	if filter.err != nil {
-		return fmt.Errorf("cannot read a Produce request of %d bytes: %w", size, filter.err)
-	}
-
-	r.body, c.large.rejections = filter.body, filter.rejections
 	return nil
 }
 
-// produceFilter copies a Produce request from a connection, and replaces the rejected batches with
-// null. After the first error, its methods do nothing.
-type produceFilter struct {
-	source    *bufio.Reader
-	bytesLeft int // of the request, from the correlation ID on
-	bytesMax  int // limit on body
-	version   int16
-	checkSize func(topic produceTopicKey, batchBytes int) error
-	// reserve is called at most once, with the capacity of body.
-	reserve func(bytes int) error
+// largeProduceReader reads from the connection within both time limits.
+type largeProduceReader largeProduce
 
-	isFlexible, isReserved bool
-	body                   []byte
-	rejections             map[batchPosition]error
-	err                    error
-}
-
-func (f *produceFilter) run() {
-	f.copy(correlationIDBytes)
-	f.copy(f.copyLength(2)) // the client ID, which is never compact
-	f.isFlexible = (&kmsg.ProduceRequest{Version: f.version}).IsFlexible()
-	f.copyTags()
-	f.copy(f.copyLength(2)) // the transactional ID
-	f.copy(2 + 4)           // acks and the timeout
-
-	for i, topics := 0, f.copyLength(4); i < topics && f.err == nil; i++ {
-		var topic produceTopicKey
-		if f.version >= produceTopicIDMinVersion {
-			copy(topic.id[:], f.copy(len(topic.id)))
-		} else {
-			topic.name = string(f.copy(f.copyLength(2)))
+// Read implements io.Reader.
+func (l *largeProduceReader) Read(b []byte) (int, error) {
+	if l.reader.Buffered() == 0 {
+		timeout := min(largeProduceStallTimeout, time.Until(l.deadline))
+		if err := l.SetReadDeadline(time.Now().Add(timeout)); err != nil {
+			return 0, err
 		}
+	}
+	return l.reader.Read(b)
+}
 
-		for j, partitions := 0, f.copyLength(4); j < partitions && f.err == nil; j++ {
-			f.copy(4)
-			f.copyOrRejectBatch(topic, batchPosition{i, j})
-			f.copyTags()
+func (l *largeProduce) readBatch(topic produceTopicKey, partition int32, bytes int) {
+	p := kmsg.ProduceRequestTopicPartition{Partition: partition}
+	rejection := l.listener.broker.CheckBatchSize(l.topicID(topic), bytes)
+	if rejection != nil {
+		l.stream.discard(bytes)
+	} else if bytes >= 0 {
+		p.Records = l.allocate(bytes)
+		l.stream.read(p.Records)
+	}
+
+	if n := len(l.topics); n == 0 || topic != (produceTopicKey{l.topics[n-1].Topic, l.topics[n-1].TopicID}) {
+		l.topics = append(l.topics, kmsg.ProduceRequestTopic{Topic: topic.name, TopicID: topic.id})
+	}
+
+	t := &l.topics[len(l.topics)-1]
+	if rejection != nil {
+		if l.large.rejections == nil {
+			l.large.rejections = map[batchPosition]error{}
 		}
-		f.copyTags()
+		l.large.rejections[batchPosition{len(l.topics) - 1, len(t.Partitions)}] = rejection
 	}
+	t.Partitions = append(t.Partitions, p)
 
-	f.copyTags()
-	f.discard(f.bytesLeft)
-}
-
-func (f *produceFilter) copyOrRejectBatch(topic produceTopicKey, at batchPosition) {
-	lengthAt := len(f.body)
-	size := f.copyLength(4)
-	if size <= 0 || f.err != nil {
-		return
-	}
-
-	rejection := f.checkSize(topic, size)
-	isFull := len(f.body)+f.bytesLeft > f.bytesMax && len(f.body)+size+fieldsAllowanceBytes > f.bytesMax
-	if rejection == nil && isFull {
-		rejection = errRequestFull
-	}
-	if rejection == nil {
-		f.reserveBody()
-		f.copy(size)
-		return
-	}
-
-	if f.rejections == nil {
-		f.rejections = map[batchPosition]error{}
-	}
-	if f.rejections[at] = rejection; len(f.rejections) > rejectedBatchesMax {
-		f.err = errTooManyFields
-	}
-
-	f.body = appendLength(f.body[:lengthAt], -1, f.isFlexible)
-	f.discard(size)
-}
-
-func (f *produceFilter) reserveBody() {
-	if f.isReserved || f.err != nil {
-		return
-	}
-
-	f.isReserved = true
-	capacity := min(len(f.body)+f.bytesLeft, f.bytesMax)
-	if f.err = f.reserve(capacity); f.err == nil {
-		f.body = append(make([]byte, 0, capacity), f.body...)
+	// The rest of the request could take long, and others may be waiting for the memory.
+	if l.largeBytes > 0 && l.stream.bytesLeft > readBufferBytes {
+		l.startPiece(false)
 	}
 }
 
-// copy adds the next n bytes to the body, and returns them. A negative n means null.
-func (f *produceFilter) copy(n int) []byte {
-	if len(f.body)+n > unreservedBytesMax {
-		f.reserveBody()
+// topicID returns 0 for an unknown topic, which has the default limits.
+func (l *largeProduce) topicID(topic produceTopicKey) uint64 {
+	if l.stream.version >= produceTopicIDMinVersion {
+		return l.listener.recordHandler.metadataLookup.TopicIDFromUUID(topic.id)
 	}
-	if f.err == nil && len(f.body)+n > f.bytesMax && n <= f.bytesLeft {
-		f.err = errTooManyFields
+
+	t, _ := l.listener.broker.Topic(topic.name) // produce reports the error
+	return t.GetTopicId()
+}
+
+// allocate starts the current piece before it waits for memory, so that connections cannot deadlock.
+func (l *largeProduce) allocate(bytes int) []byte {
+	if bytes > len(l.unusedBuffer) {
+		l.startPiece(false)
+		if l.stream.err == nil {
+			began := time.Now()
+			l.stream.err = l.reserveBuffer(bytes)
+			l.deadline = l.deadline.Add(time.Since(began))
+		}
 	}
-	if !f.consume(n) {
+	if l.stream.err != nil {
 		return nil
 	}
 
-	start := len(f.body)
-	f.body = slices.Grow(f.body, n)[:start+n]
-	_, f.err = io.ReadFull(f.source, f.body[start:])
-	return f.body[start:]
+	b := l.unusedBuffer[:bytes:bytes]
+	l.unusedBuffer = l.unusedBuffer[bytes:]
+	return b
 }
 
-func (f *produceFilter) discard(n int) {
-	if f.consume(n) {
-		_, f.err = io.CopyN(io.Discard, f.source, int64(n))
+func (l *largeProduce) reserveBuffer(batchBytes int) (err error) {
+	if batchBytes <= raftcore.OrdinaryEntryBytesMax {
+		size := max(batchBytes, min(l.stream.bytesLeft, pooledProduceBytesMax))
+		l.unusedBuffer, l.reservedBytes, err = l.allocateBody(l.ctx, kmsg.Produce, size, size)
+		return err
 	}
+
+	if l.largeBytes, err = l.large.requestBuffer.TakeUpToHostLimit(l.ctx, batchBytes); err == nil {
+		l.unusedBuffer = make([]byte, batchBytes)
+	}
+	return err
 }
 
-// consume reports whether there are n bytes to read, and counts them.
-func (f *produceFilter) consume(n int) bool {
-	if f.err == nil && n > f.bytesLeft {
-		f.err = errTruncated
+// startPiece starts the appends of the batches that have been read.
+func (l *largeProduce) startPiece(isLast bool) {
+	if l.stream.err != nil || len(l.topics) == 0 && !isLast {
+		return
 	}
-	if f.err != nil || n <= 0 {
-		return false
+	if l.listener.broker.Enter() != nil {
+		l.stream.err = errShuttingDown
+		return
 	}
 
-	f.bytesLeft -= n
-	return true
+	// With acks=0, an error closes the connection. That must wait for the last piece.
+	piece := l.header.request
+	if piece.Topics = l.topics; piece.Acks == 0 {
+		piece.Acks = 1
+	}
+
+	began, ctx := time.Now(), l.authSession.callerCtx
+	buildResponse := l.listener.recordHandler.produce(ctx, l.conn, &piece)
+	l.submit(pendingRequest{
+		correlationID: l.header.correlationID, version: piece.Version, flexibleHeader: piece.IsFlexible(),
+		callerCtx: ctx, reservedBytes: l.reservedBytes, largeBytes: l.largeBytes,
+		buildResponse: func(ctx context.Context) kmsg.Response {
+			l.mergeResponse(buildResponse(ctx).(*kmsg.ProduceResponse))
+			if !isLast {
+				return nil
+			}
+			return l.finishProduce(l.header.request.Acks, &l.response, l.hasError)
+		},
+	})
+
+	l.topics, l.unusedBuffer, l.reservedBytes, l.largeBytes = nil, nil, 0, 0
+	l.deadline = l.deadline.Add(time.Since(began))
 }
 
-// copyLength is like wireReader.readLength.
-func (f *produceFilter) copyLength(prefixBytes int) int {
-	if f.isFlexible {
-		return f.copyUvarint() - 1
-	}
+func (l *largeProduce) mergeResponse(piece *kmsg.ProduceResponse) {
+	all := &l.response
+	all.ThrottleMillis = piece.ThrottleMillis
+	for _, t := range piece.Topics {
+		for _, p := range t.Partitions {
+			l.hasError = l.hasError || p.ErrorCode != 0
+		}
 
-	r := wireReader{remaining: f.copy(prefixBytes)}
-	return r.readLength(prefixBytes)
-}
-
-func (f *produceFilter) copyUvarint() int {
-	start := len(f.body)
-	for range binary.MaxVarintLen32 {
-		if b := f.copy(1); len(b) == 0 || b[0] < 0x80 {
-			break
+		if n := len(all.Topics); n > 0 && all.Topics[n-1].Topic == t.Topic && all.Topics[n-1].TopicID == t.TopicID {
+			all.Topics[n-1].Partitions = append(all.Topics[n-1].Partitions, t.Partitions...)
+		} else {
+			all.Topics = append(all.Topics, t)
 		}
 	}
 
-	r := wireReader{remaining: f.body[start:]}
-	n := r.uvarint()
-	if r.failed && f.err == nil {
-		f.err = errTruncated
-	}
-	return n
-}
-
-func (f *produceFilter) copyTags() {
-	if !f.isFlexible {
-		return
-	}
-	for n := f.copyUvarint(); n > 0 && f.err == nil; n-- {
-		f.copyUvarint()
-		f.copy(f.copyUvarint())
+	for _, b := range piece.Brokers {
+		isSame := func(old kmsg.ProduceResponseBroker) bool { return old.NodeID == b.NodeID }
+		if !slices.ContainsFunc(all.Brokers, isSame) {
+			all.Brokers = append(all.Brokers, b)
+		}
 	}
 }

@@ -143,17 +143,22 @@ func (h *recordHandler) produce(ctx context.Context, c *conn, r kmsg.Request) bu
 
 		c.unansweredProduces.Add(-1)
 		resp.ThrottleMillis = millisUntil(throttledUntil)
-		if acks != 0 {
-			return resp
-		}
-
-		// With acks=0, closing the connection is the only way to report an error. The client then
-		// refreshes its metadata.
-		if failed {
-			_ = c.Conn.Close()
-		}
-		return nil
+		return c.finishProduce(acks, resp, failed)
 	}
+}
+
+// finishProduce returns the response to send, or nil if the client expects none.
+func (c *conn) finishProduce(acks int16, resp *kmsg.ProduceResponse, hasError bool) kmsg.Response {
+	if acks != 0 {
+		return resp
+	}
+
+	// With acks=0, closing the connection is the only way to report an error. The client then
+	// refreshes its metadata.
+	if hasError {
+		_ = c.Conn.Close()
+	}
+	return nil
 }
 
 // startProduce adds each batch of a request to appends. If a partition is listed twice, both

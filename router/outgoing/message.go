@@ -105,6 +105,9 @@ func (m *Message) NetBuffers() net.Buffers {
 	return all
 }
 
+// Reset empties the message, so that it no longer refers to any slice.
+func (m *Message) Reset() { m.CopiedBytes, m.uncopiedSlices = m.CopiedBytes[:0], nil }
+
 // Release returns the buffer of CopiedBytes to the pool.
 func (m *Message) Release() {
 	*m.copiedBytesBuffer = m.CopiedBytes

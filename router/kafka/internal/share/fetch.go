@@ -122,7 +122,9 @@ func (r *sessionRequest) fetchWithinQuota(ctx context.Context, req *kmsg.ShareFe
 
 		isOpen := r.sessions.keepLocks(r.session, key, fetched.Partition)
 		if isOpen {
-			result.records = bytes.Join(fetched.Batches, nil)
+			if result.records = fetched.Batches[0]; len(fetched.Batches) > 1 {
+				result.records = bytes.Join(fetched.Batches, nil)
+			}
 			result.acquired = fetched.Acquired
 			recordBytes += len(result.records)
 		}
