@@ -123,12 +123,38 @@ func TestFeaturesWorkWithLargeRecords(t *testing.T) {
 			return slices.Equal(l.readOffsets("jobs"), []int64{3, 4, 5})
 		})
 
-		dir := filepath.Join(t.TempDir(), "backup")
-		_, err := backup.Backup(l.ctx, l.Client, backup.Options{Dir: dir, Topics: []string{"jobs"}})
-		must(t, err)
-		_, err = backup.Restore(l.ctx, l.Client, backup.RestoreOptions{Dir: dir, As: "again"})
-		must(t, err)
+		l.backUpAndRestore()
 		l.wantOffsets("again", 3, 4, 5)
+	})
+}
+
+func (l *largeTopic) backUpAndRestore() (dir string) {
+	dir = filepath.Join(l.TempDir(), "backup")
+	_, err := backup.Backup(l.ctx, l.Client, backup.Options{Dir: dir, Topics: []string{"jobs"}})
+	must(l, err)
+	_, err = backup.Restore(l.ctx, l.Client, backup.RestoreOptions{Dir: dir, As: "again"})
+	must(l, err)
+	return dir
+}
+
+func TestRestoreOfLargeRecordsNeedsOnlyMemory(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 1)
+		l := &largeTopic{jobQueue: q}
+		q.create(1, 1)
+		l.alterTopic("jobs", map[string]string{"max.message.bytes": "20000000"})
+		l.appendBatch(recordbatch.Zstd, "a")
+		l.appendBatch(recordbatch.Plain, "b")
+		l.alterTopic("jobs", map[string]string{"max.message.bytes": "1000000"})
+		dir := l.backUpAndRestore()
+		l.wantOffsets("again", 0, 1, 2, 3)
+
+		_, small := startJobCluster(t, 1, func(cfg *Config) { cfg.MemoryBytes = 256 << 20 })
+		_, err := backup.Restore(l.ctx, small.Client, backup.RestoreOptions{Dir: dir})
+		if !strings.Contains(fmt.Sprint(err), "--memory") {
+			t.Errorf("Restore() onto a small node = %v, want an error that names --memory", err)
+		}
+		(&largeTopic{jobQueue: small}).wantOffsets("jobs")
 	})
 }
 

@@ -200,7 +200,7 @@ func (r *restoreRun) run(ctx context.Context) ([]Restored, error) {
 	if err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
-	if err := r.appendMissingRecords(ctx, restored, found.largestRecordBytesByTopic); err != nil {
+	if err := r.appendMissingRecords(ctx, restored, found.largestSizesByTopic); err != nil {
 		return restored, cancellationCause(ctx, err)
 	}
 	if err := r.restoreCommittedOffsets(ctx, restored); err != nil {

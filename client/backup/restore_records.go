@@ -18,7 +18,7 @@ const mergedBatchBytesMax = 256 << 10
 
 // appendMissingRecords appends the records that the restored topics lack, one topic at a time.
 func (r *restoreRun) appendMissingRecords(
-	ctx context.Context, restored []Restored, largestRecordBytes map[uint64]int,
+	ctx context.Context, restored []Restored, largest map[uint64]largestSizes,
 ) error {
 	var total int64
 	partitions := 0
@@ -29,14 +29,14 @@ func (r *restoreRun) appendMissingRecords(
 
 	r.progress.startPhase("appending", total, partitions)
 	for i := range restored {
-		if err := r.restoreTopicRecords(ctx, &restored[i], largestRecordBytes[restored[i].Topic.ID]); err != nil {
+		if err := r.restoreTopicRecords(ctx, &restored[i], largest[restored[i].Topic.ID]); err != nil {
 			return fmt.Errorf("cannot restore topic %s: %w", restored[i].As, err)
 		}
 	}
 	return nil
 }
 
-func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, largestRecordBytes int) error {
+func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, largest largestSizes) error {
 	tracker := newAckTracker(topic, r.progress)
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
@@ -56,14 +56,8 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 			return errors.New("the topic was deleted and re-created during the restore")
 		}
 
-		// Fail early if the largest record exceeds the cluster's size limit. Skip this check if the
-		// topic is restored with max.message.bytes, and let the node check the size. In that case
-		// RecordBytesMax is a limit on compressed batches, so a larger record may still fit.
-		_, limitsBatches := topic.Topic.Settings["max.message.bytes"]
-		if n := p.RecordBytesMax(); largestRecordBytes > n && (!limitsBatches || r.options.NoSettings) {
-			return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; "+
-				"raise the restored topic's max.message.bytes above that size, or the nodes' --record-bytes-max, "+
-				"then restore again", largestRecordBytes, n)
+		if err := r.checkSizesFit(ctx, p, topic, largest); err != nil {
+			return err
 		}
 
 		ctx, fail := context.WithCancelCause(ctx)
@@ -104,6 +98,42 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 		err = r.checkOffsetGapsAreEmpty(ctx, topic)
 	}
 	return err
+}
+
+// checkSizesFit fails before the first append, because the batches after a rejected one would be stored
+// at the wrong offsets.
+func (r *restoreRun) checkSizesFit(
+	ctx context.Context, p *client.Producer, topic *Restored, largest largestSizes,
+) error {
+	ctx, cancel := withTimeout(ctx, r.options.Timeout)
+	defer cancel()
+
+	desc, err := r.client.Describe(ctx, topic.As, false)
+	if err != nil {
+		return err
+	}
+
+	// A cluster that reports this limit exempts restored batches from all others.
+	if limit := int(desc.GetBatchBytesMax()); limit > 0 {
+		if largest.batch <= limit {
+			return nil
+		}
+		return fmt.Errorf("the backup contains a batch of %d bytes, but the nodes have memory only for %d bytes; "+
+			"give every node 32 times the size of the batch as --memory, then restore again", largest.batch, limit)
+	}
+
+	// With max.message.bytes, RecordBytesMax limits compressed batches, so a larger record may fit.
+	_, limitsBatches := topic.Topic.Settings["max.message.bytes"]
+	switch n := p.RecordBytesMax(); {
+	case largest.batch > recordbatch.InflatedBytesMax:
+		return fmt.Errorf("the backup contains a batch of %d bytes, which needs cluster version 10; "+
+			"upgrade all nodes and run mrctl cluster finalize, then restore again", largest.batch)
+	case largest.record > n && (!limitsBatches || r.options.NoSettings):
+		return fmt.Errorf("the backup contains a record of %d bytes, but the cluster's limit is %d bytes; "+
+			"restart the nodes with --record-bytes-max %d or more, then restore again",
+			largest.record, n, largest.record)
+	}
+	return nil
 }
 
 // checkEndOffsets checks that the restored partitions hold no extra records, by comparing their end
@@ -157,7 +187,7 @@ func (r *restoreRun) restorePartitionRecords(
 					b, err = toStandardSnappy(b)
 				}
 				if err == nil {
-					_, err = p.AppendBatch(ctx, int(part.Partition), b)
+					err = appendRestoredBatch(ctx, p, int(part.Partition), b)
 				}
 				return err
 			},
@@ -367,6 +397,15 @@ func (tracker *ackTracker) checkAllRecordsAcked() error {
 	}
 
 	return nil
+}
+
+// appendRestoredBatch waits for the result of a batch that the topic may reject for its size.
+func appendRestoredBatch(ctx context.Context, p *client.Producer, partition int, b []byte) error {
+	ticket, err := p.AppendBatch(ctx, partition, b)
+	if err == nil && len(b) > p.RecordBytesMax() {
+		_, err = ticket.Wait(ctx)
+	}
+	return err
 }
 
 // toStandardSnappy recompresses a batch as standard Snappy if it uses S2, a nonstandard extension

@@ -88,26 +88,32 @@ func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, pr
 
 // verifyResult is the result of reading and checking a backup's segments.
 type verifyResult struct {
-	problems []error
-	// largestRecordBytesByTopic maps each topic ID to the size of its largest record, counting key,
-	// value and headers.
-	largestRecordBytesByTopic map[uint64]int
-	recordSummaryByPartition  map[*Partition]partitionRecordSummary
+	problems                 []error
+	largestSizesByTopic      map[uint64]largestSizes
+	recordSummaryByPartition map[*Partition]partitionRecordSummary
 }
 
 // partitionRecordSummary summarizes the records that verification found in one partition's segment
 // files, counting only those within the partition's offset range.
 type partitionRecordSummary struct {
-	recordCount        int64
-	endOffset          int64 // offset after the last record, or the start offset if there is none
-	largestRecordBytes int
+	recordCount int64
+	endOffset   int64 // offset after the last record, or the start offset if there is none
+	largest     largestSizes
+}
+
+// largestSizes holds the size of the largest record, counting key, value and headers, and that of the
+// largest batch before or after decompression.
+type largestSizes struct{ record, batch int }
+
+func (s largestSizes) with(other largestSizes) largestSizes {
+	return largestSizes{max(s.record, other.record), max(s.batch, other.batch)}
 }
 
 // verifyTopics reads and checks all segments of the given topics.
 func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verifyResult, error) {
 	s := verifyResult{
-		largestRecordBytesByTopic: map[uint64]int{},
-		recordSummaryByPartition:  map[*Partition]partitionRecordSummary{},
+		largestSizesByTopic:      map[uint64]largestSizes{},
+		recordSummaryByPartition: map[*Partition]partitionRecordSummary{},
 	}
 	var todo []*partitionReader
 	var total int64
@@ -129,8 +135,7 @@ func (a *openedBackup) verifyTopics(ctx context.Context, topics []*Topic) (verif
 		mu.Lock()
 		defer mu.Unlock()
 
-		s.largestRecordBytesByTopic[src.topic.ID] = max(s.largestRecordBytesByTopic[src.topic.ID],
-			found.largestRecordBytes)
+		s.largestSizesByTopic[src.topic.ID] = s.largestSizesByTopic[src.topic.ID].with(found.largest)
 		s.recordSummaryByPartition[src.partition] = found
 		s.problems = append(s.problems, problems[:min(len(problems), reportedProblemsMax-len(s.problems))]...)
 		a.progress.markPartitionDone()
@@ -164,33 +169,37 @@ func (a *openedBackup) verifyPartition(
 			return found, problems, errors.Join(err, src.close())
 		}
 
-		size, err := largestRecordSize(b)
+		sizes, err := measureBatch(b)
 		if err != nil {
 			problems = append(problems,
 				corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
 
 		found.recordCount = found.recordCount + int64(info.Count)
-		found.largestRecordBytes = max(found.largestRecordBytes, size)
+		found.largest = found.largest.with(sizes)
 		a.progress.addRecordsAndBytes(int64(info.Count), 0)
 	}
 }
 
-// largestRecordSize returns the size of the largest record in a batch. It returns an error if the
-// batch is malformed.
-func largestRecordSize(b []byte) (largest int, err error) {
+// measureBatch returns an error if the batch is malformed.
+func measureBatch(b []byte) (sizes largestSizes, err error) {
 	info, err := recordbatch.ParseStoredHeader(b)
+	plain := b
+	if err == nil && info.Compression != 0 {
+		plain, err = recordbatch.InflateLarge(b)
+	}
 	if err != nil {
-		return 0, err
+		return sizes, err
 	}
 
-	records, err := decodeBatch(b)
+	records, err := recordbatch.Decode(plain)
 	if err == nil && records[len(records)-1].Offset != info.EndOffset()-1 {
-		return 0, fmt.Errorf("%w: the batch's last offset has no record", recordbatch.ErrMalformed)
+		return sizes, fmt.Errorf("%w: the batch's last offset has no record", recordbatch.ErrMalformed)
 	}
 
+	sizes.batch = max(len(b), len(plain))
 	for i := range records {
-		largest = max(largest, records[i].Bytes())
+		sizes.record = max(sizes.record, records[i].Bytes())
 	}
-	return largest, err
+	return sizes, err
 }

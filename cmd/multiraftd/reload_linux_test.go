@@ -124,7 +124,7 @@ func TestHangupReloadsConfig(t *testing.T) {
 		{"log-level: error\nclient-tls-cert: /none\nclient-tls-key: /none\n",
 			[]string{"cannot reload", "/none: no such file"}, nil},
 		{newCert + secretURL + ":port\n", []string{"cannot reload", "--otlp-endpoint"}, []string{"hunter2"}},
-		// The flag and the variable still override the file, and the failed reloads have changed nothing.
+		// The flag and the variable still override the file, and the failed reloads changed nothing.
 		{newCert + "snapshot-rate: 2MiB\nrack: b\ncompaction-rate: 3MiB\n",
 			[]string{"reloaded TLS", "compaction-rate old=32MiB new=3MiB", "applied=3 need_restart=0"}, nil},
 		{newCert + "log-level: error\n" + secretURL + ":1\n",

@@ -129,6 +129,10 @@ func (s *Appender) prepareAppend(
 		rules.RequiresKeys = false
 	}
 
+	if s.isRestoredBatch(ctx, item) {
+		rules.BatchBytesMax = recordbatch.LargeBatchBytesMax
+	}
+
 	batch, err := s.validator.validateAppendItem(item, &rules)
 	if err != nil {
 		return err

@@ -78,6 +78,17 @@ func (s *Appender) authorizeRestoredBatch(ctx context.Context, op acl.Operation,
 	return request.AuthorizeTopic(ctx, s.deps, op, topicID)
 }
 
+// isRestoredBatch reports whether an append is exempt from max.message.bytes, which may have been
+// higher when the backup's records were written. Its caller could also raise that setting.
+func (s *Appender) isRestoredBatch(ctx context.Context, it *multiraftv1.AppendItem) bool {
+	if !it.GetKeepTimestamps() || !s.validator.allowsLargeBatches() {
+		return false
+	}
+
+	t, _ := s.deps.Backend.Table().Meta.Topic(it.GetTopicId()) // an unknown topic is nil and has no name
+	return s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
+}
+
 // checkKeysPresent returns an INVALID_BATCH error if a record of an uncompressed batch has no key.
 // The batch must have base offset 0.
 func checkKeysPresent(batch []byte) error {

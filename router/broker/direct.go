@@ -32,12 +32,11 @@ type directAdmin = admin.Direct
 // client host may use half of it.
 func (b *Broker) NewDirect(requestBytesMax int) *Direct {
 	return &Direct{
-		directAdmin:   b.directAdmin,
-		broker:        b,
-		deps:          b.deps,
-		requestBuffer: flow.NewBufferLimiter(requestBytesMax),
-		largeRequestBuffer: flow.NewLargeBufferLimiter(
-			max(flow.LargeMessageBytes(b.deps.Config.LargeBatchBytesMax), requestBytesMax/flow.HostBufferLimitDivisor)),
+		directAdmin:        b.directAdmin,
+		broker:             b,
+		deps:               b.deps,
+		requestBuffer:      flow.NewBufferLimiter(requestBytesMax),
+		largeRequestBuffer: flow.NewLargeBufferLimiter(flow.LargeMessageBytes(b.deps.Config.LargeBatchBytesMax)),
 	}
 }
 
@@ -57,9 +56,6 @@ func (d *Direct) Cluster() string { return d.deps.Config.ClusterID }
 
 // RequestBytesMax returns the size of the largest request that fits in the request buffer.
 func (d *Direct) RequestBytesMax() int { return int(d.requestBuffer.HostBytesMax()) }
-
-// LargeRequestBytesMax is like RequestBytesMax, for Direct.LargeInflow.
-func (d *Direct) LargeRequestBytesMax() int { return int(d.largeRequestBuffer.HostBytesMax()) }
 
 // RecordBytesMax returns the size of the largest record that this node accepts.
 func (d *Direct) RecordBytesMax() int { return d.deps.Config.RecordBytesMax }

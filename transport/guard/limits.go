@@ -30,6 +30,8 @@ type Limits struct {
 	// DecompressedBytesMax limits the memory that all calls together hold for decompressed
 	// messages. One host may use at most half of the part that other hosts are not using.
 	MessageBytesMax, DecompressedBytesMax int
+	// PlainMessageBytesMax, if higher than MessageBytesMax, applies to messages as they are received.
+	PlainMessageBytesMax int
 	// WriteTimeout is how long a write may stay blocked before the connection is closed. If
 	// Config.NonHTTP2 is set, the timeout restarts whenever the write makes progress.
 	WriteTimeout time.Duration

@@ -151,7 +151,7 @@ func (l *Listener) ServerOptions() []grpc.ServerOption {
 		grpc.InTapHandle(l.admitCall),
 		grpc.ForceServerCodecV2(Codec()),
 		experimental.BufferPool(packing.BufferPool()),
-		grpc.MaxRecvMsgSize(l.limits.MessageBytesMax),
+		grpc.MaxRecvMsgSize(max(l.limits.MessageBytesMax, l.limits.PlainMessageBytesMax)),
 		passthrough,
 	}
 }
