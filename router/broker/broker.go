@@ -58,7 +58,7 @@ func New(cfg Config) *Broker {
 	reader := &Reader{deps: d, packLayouts: new(packLayoutCache), responseBuffer: responseBuffer}
 
 	appender := &Appender{deps: d, validator: validator}
-	queueService := queues.New(d, queueLogs{appender, reader})
+	queueService := queues.New(d, queueLogs{appender, reader, make(chan struct{}, 1)})
 
 	lagTracker := lag.NewTracker(cfg.LagMeasurementInterval)
 	groups, monitor := consumergroups.New(d, lagTracker)

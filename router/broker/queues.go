@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -39,14 +40,30 @@ func (d *Direct) QueueAdmin() *queues.Admin { return d.broker.QueueAdmin }
 type queueLogs struct {
 	*Appender
 	reader *Reader
+	// largeReadSlot is held with a large entry. The monitor reads many partitions at once.
+	largeReadSlot chan struct{}
 }
 
 func (l queueLogs) Read(
 	ctx context.Context, h *dispatch.Hosted, from raftcore.Offset, bytesMax int, committedOnly bool,
 ) (partition.Chunk, func(), error) {
 	leader := &Led{reader: l.reader, replica: h, Uncommitted: !committedOnly}
-	records, err := leader.readLocal(ctx, from, bytesMax, 0)
-	return records.Chunk, records.Release, err
+	records, err := leader.readLocal(ctx, from, bytesMax, raftcore.OrdinaryEntryBytesMax)
+	if records.UnreadEntryBytes == 0 {
+		return records.Chunk, records.Release, err
+	}
+
+	select {
+	case l.largeReadSlot <- struct{}{}:
+	case <-ctx.Done():
+		return partition.Chunk{}, func() {}, ctx.Err()
+	}
+
+	records, err = leader.readLocal(ctx, from, bytesMax, 0)
+	return records.Chunk, sync.OnceFunc(func() {
+		records.Release()
+		<-l.largeReadSlot
+	}), err
 }
 
 func (l queueLogs) ShouldEndRead(began time.Time) bool { return l.reader.shouldEndRead(began) }
