@@ -228,8 +228,9 @@ type journaledDisk struct {
 	// journalEndByCommit holds the journal position at which the commit ends.
 	fileWriteCountByCommit []uint64
 	journalEndByCommit     []journal.Position
-	syncedFileWriteCount   uint64 // file writes before the first unsynced commit
-	crashed                bool   // power was lost since the last node start
+	syncedFileWriteCount   uint64                  // file writes before the first unsynced commit
+	flippedValues          map[string]flippedValue // by key
+	crashed                bool                    // power was lost since the last node start
 }
 
 // openJournal opens the node's journal when the node starts. On the first start, it copies the
@@ -242,12 +243,13 @@ func (n *node) openJournal() {
 	j := n.journaledDisk
 	if j == nil {
 		j = &journaledDisk{
-			sim:         n.sim,
-			node:        n,
-			rnd:         rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)),
-			fileSystem:  journal.NewMemFS(),
-			sealedFiles: journal.NewMemFS(),
-			indexStore:  store.NewMem(),
+			sim:           n.sim,
+			node:          n,
+			rnd:           rand.New(rand.NewPCG(n.sim.seed, 1000+n.id)),
+			fileSystem:    journal.NewMemFS(),
+			sealedFiles:   journal.NewMemFS(),
+			indexStore:    store.NewMem(),
+			flippedValues: map[string]flippedValue{},
 		}
 
 		j.open()
@@ -268,6 +270,7 @@ func (n *node) openJournal() {
 	}
 
 	j.crashed = false
+	j.trackUndeletedCorruption()
 	if !slices.EqualFunc(n.dumpIntact(j.kv), n.dumpIntact(n.memStore), bytes.Equal) {
 		n.sim.failf("journal", "node %d starts with something else than what was committed", n.id)
 	}
@@ -285,7 +288,7 @@ func (j *journaledDisk) open() {
 
 	j.kv = kv
 	kv.OnCorruption(func(e *store.CorruptionError) {
-		if !j.node.corruptValues.byKey[string(e.Key)].isOnDisk {
+		if !j.node.corruptValues.byKey[string(e.Key)].isOnDisk && !j.isCorruptOnlyInOldViews(string(e.Key)) {
 			j.sim.failf("journal", "node %d reports intact key %x as corrupt: %v", j.node.id, e.Key, e)
 		} else if j.node.up && j.node.disk.onCorruption != nil {
 			j.node.disk.onCorruption(e)

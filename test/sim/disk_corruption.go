@@ -47,7 +47,9 @@ func (d *disk) Restore(key, value []byte) (bool, error) {
 	}
 
 	if d.node.corruptValues.byKey[string(key)].isOnDisk {
-		if isRestored, err := d.node.journaledDisk.kv.Restore(key, value); err != nil || !isRestored {
+		j := d.node.journaledDisk
+		j.flippedValues[string(key)] = flippedValue{j.flippedValues[string(key)].span, true}
+		if isRestored, err := j.kv.Restore(key, value); err != nil || !isRestored {
 			d.node.sim.failf("journal", "node %d does not accept the intact value of key %x: %v", d.node.id, key, err)
 		}
 	}

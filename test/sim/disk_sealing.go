@@ -2,7 +2,9 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
@@ -40,10 +42,42 @@ func (j *journaledDisk) corruptIfSealed(key string) bool {
 		// Without the flush, a crash could bring back the intact source.
 		err = errors.Join(j.kv.Flush(), j.sealedFiles.FlipBit(journal.SegmentFileName(file), at, 0))
 		j.sim.recordFault(sealedEntryCorrupted, "")
+		j.flippedValues[key] = flippedValue{span: span}
 	}
 
 	if err != nil {
 		j.sim.failf("journal", "%v", err)
 	}
 	return journal.IsSealed(file)
+}
+
+// flippedValue is the place at which corruptIfSealed has last corrupted a key.
+type flippedValue struct {
+	span       journal.ValueSpan
+	isRepaired bool
+}
+
+func (j *journaledDisk) isStillAt(key string, v flippedValue) bool {
+	span, err := j.kv.Locate([]byte(key))
+	if err != nil {
+		j.sim.failf("journal", "%v", err)
+	}
+	return span == v.span
+}
+
+// isCorruptOnlyInOldViews reports whether a key was repaired. An older view reads the old place.
+func (j *journaledDisk) isCorruptOnlyInOldViews(key string) bool {
+	v := j.flippedValues[key]
+	return v.isRepaired && !j.isStillAt(key, v)
+}
+
+// trackUndeletedCorruption finds the corrupt values whose deletion a power loss has undone.
+func (j *journaledDisk) trackUndeletedCorruption() {
+	tracker := &j.node.corruptValues
+	for _, key := range slices.Sorted(maps.Keys(j.flippedValues)) {
+		if v := j.flippedValues[key]; !v.isRepaired && !tracker.byKey[key].isOnDisk && j.isStillAt(key, v) {
+			tracker.byKey[key] = corruptValue{isOnDisk: true}
+			j.sim.eventLoop.scheduleAfter(electionTimeout, func() { tracker.scrubUntilRepaired(groupOfKey(key)) })
+		}
+	}
 }
