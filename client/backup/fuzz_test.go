@@ -274,8 +274,8 @@ func FuzzSegment(f *testing.F) {
 					continue
 				}
 
-				if _, err := largestRecordSize(b); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
-					t.Errorf("largestRecordSize() = %v, want nil or ErrMalformed", err)
+				if _, err := measureBatch(b); err != nil && !errors.Is(err, recordbatch.ErrMalformed) {
+					t.Errorf("measureBatch() = %v, want nil or ErrMalformed", err)
 				}
 			}
 

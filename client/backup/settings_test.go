@@ -163,7 +163,7 @@ func TestLargestRecordSizeInCompressedBatch(t *testing.T) {
 	if err != nil || len(b) > 1000 {
 		t.Fatalf("Compress(batch of 100000 zero bytes) = %d bytes, %v, want at most 1000", len(b), err)
 	}
-	if n, err := largestRecordSize(b); n != 100_000 || err != nil {
-		t.Errorf("largestRecordSize(compressed batch) = %d, %v, want 100000", n, err)
+	if n, err := measureBatch(b); n.record != 100_000 || n.batch <= n.record || err != nil {
+		t.Errorf("measureBatch(compressed batch) = %+v, %v, want a record of 100000 bytes", n, err)
 	}
 }
