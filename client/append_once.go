@@ -51,9 +51,9 @@ type unaryAppender struct {
 func (a *unaryAppender) append(ctx context.Context, topic string, u unaryAppend) (Receipt, error) {
 	receipt, cached, err := a.lookupTopicAndAppend(ctx, topic, u)
 	isMissing := errors.Is(err, UnknownTopic) || errors.Is(err, UnknownPartition)
-	if cached && (isMissing || errors.Is(err, UpgradeIncomplete)) {
-		// The cached metadata may be stale, for example if the topic was re-created. Nothing was
-		// stored, so a retry is safe.
+	if cached && (isMissing || errors.Is(err, UpgradeIncomplete) || errors.Is(err, RecordTooLarge)) {
+		// The cached metadata may be stale, for example if the topic was re-created or its limit was
+		// raised. Nothing was stored, so a retry is safe.
 		receipt, _, err = a.lookupTopicAndAppend(ctx, topic, u)
 	}
 	return receipt, err

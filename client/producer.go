@@ -224,7 +224,8 @@ func (p *Producer) Partitions() int {
 	return len(p.partitionQueues)
 }
 
-// RecordBytesMax returns the cluster's size limit for one record, counting key, value and headers.
+// RecordBytesMax returns the size limit for one record, counting key, value and headers. It is the
+// limit that the topic had when the Producer was created.
 func (p *Producer) RecordBytesMax() int { return p.recordBytesMax }
 
 // Append copies r into the Producer's buffer and returns without waiting for the acknowledgment.
