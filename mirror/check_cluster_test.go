@@ -59,18 +59,19 @@ func TestCheckScansForLargeRecords(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
 		old := startNodeWith(t)
-		here := startNodeWith(t, func(cfg *node.Config) { cfg.RecordBytesMax = 1 << 20 })
+		here := startNodeWith(t, func(cfg *node.Config) { cfg.MemoryBytes = smallMemoryBytes })
 		scanUntil := func(deadline time.Time) Findings {
 			return runCheckStep(t, here.withSource(old), deadline, checkAllRecords)
 		}
 
 		old.createTopic("orders", 3)
+		old.allowLargeRecords()
 		for partition := range 3 {
 			old.produceSized(partition, 1<<20)
 			old.produceSized(partition, 1<<20)
 		}
-		old.produceSized(0, 1, 1<<20+1, 2<<20)
-		old.produceSized(2, 2<<20)
+		old.produceSized(0, 1, 8<<20+1, largeRecordBytes)
+		old.produceSized(2, largeRecordBytes)
 
 		f := scanUntil(time.Now().Add(time.Minute))
 		wantFinding(t, f.Problems, "partition 0: the record at offset 3 cannot be copied")

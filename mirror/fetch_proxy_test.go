@@ -164,7 +164,7 @@ func (p *fetchProxy) respond(node net.Conn, frame []byte) (response []byte, mute
 
 	response = encode(resp)
 	if f.isOversized {
-		binary.BigEndian.PutUint32(response, source.ResponseBytesMax+1)
+		binary.BigEndian.PutUint32(response, source.FetchResponseBytesMax+1)
 	}
 	return response, f.muteFor
 }

@@ -97,15 +97,16 @@ func TestCheckFixesWork(t *testing.T) {
 			s.wantAutoCreation("after", false)
 		},
 		"large records": func(s *scene) {
-			s.limitRecordBytes(1 << 20)
-			s.old.produceSized(0, 2<<20)
-			s.wantFix(s.runCheck(CheckConfig{ScanTime: time.Nanosecond}).Notes, "raise --record-bytes-max")
+			s.limitMemory(smallMemoryBytes)
+			s.old.allowLargeRecords()
+			s.old.produceSized(0, largeRecordBytes)
+			s.wantFix(s.runCheck(CheckConfig{ScanTime: time.Nanosecond}).Notes, "their size as --memory")
 			s.wantFix(runCheckStep(s.t, s.here.withSource(s.old), time.Now(), checkAllRecords).Notes,
 				"run the command again with a higher --timeout")
 
 			longer := CheckConfig{ScanTime: time.Minute}
 			s.wantFix(s.runCheck(longer).Problems, safety.RaiseLimitOrSkip.For("orders"))
-			s.limitRecordBytes(7 << 20)
+			s.limitMemory(4 * smallMemoryBytes)
 			s.wantSolved(s.runCheck(longer).Findings, "record")
 		},
 		"open transaction": func(s *scene) {

@@ -266,10 +266,11 @@ var remedyCases = map[string]func(s *scene){
 		s.exclude("orders")
 	},
 	"RaiseLimitOrSkip": func(s *scene) {
-		s.limitRecordBytes(1000)
-		s.old.put("large", make([]byte, 2000))
+		s.limitMemory(smallMemoryBytes)
+		s.old.allowLargeRecords()
+		s.old.put("large", make([]byte, largeRecordBytes))
 		s.wantAdvice(safety.RaiseLimitOrSkip)
-		s.limitRecordBytes(4 << 20)
+		s.limitMemory(2 * smallMemoryBytes)
 		s.finish()
 	},
 	"ChangeSource/change": func(s *scene) {

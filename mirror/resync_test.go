@@ -267,8 +267,9 @@ func TestExistingEmptyTopicMissesNothing(t *testing.T) {
 
 func TestSkipGivesUpOnlyLargeRecords(t *testing.T) {
 	withScene(t, func(s *scene) {
-		s.limitRecordBytes(1000)
-		large := client.Record{Value: make([]byte, 2000)}
+		s.limitMemory(smallMemoryBytes)
+		s.old.allowLargeRecords()
+		large := client.Record{Value: make([]byte, largeRecordBytes)}
 		_, err := s.old.AppendOnce(s.t.Context(), "orders", 0, client.Record{}, large, large, client.Record{})
 		testkit.Must(s.t, err)
 
@@ -291,9 +292,16 @@ func TestSkipGivesUpOnlyLargeRecords(t *testing.T) {
 	})
 }
 
-func (s *scene) limitRecordBytes(bytes int) {
+// A node with smallMemoryBytes accepts batches of up to 8 MiB, and so no record of largeRecordBytes.
+const smallMemoryBytes, largeRecordBytes = 256 << 20, 9 << 20
+
+func (c *testCluster) allowLargeRecords() {
+	c.configureOrders(map[string]string{"max.message.bytes": "32000000"})
+}
+
+func (s *scene) limitMemory(bytes int64) {
 	cfg := s.here.nodes.Configs[1]
-	cfg.RecordBytesMax = bytes
+	cfg.MemoryBytes = bytes
 	s.here.nodes.Configs[1] = cfg
 	s.here.nodes.Stop(1)
 	s.here.nodes.Start(1)

@@ -40,7 +40,8 @@ const (
 
 	SkipRecords Remedy = "give up the records that cannot be copied with `mrctl mirror skip %s --source FILE`, " +
 		"or leave the topic out with --exclude-topic"
-	RaiseLimitOrSkip Remedy = "raise --record-bytes-max on all nodes, to at most 7MiB. Otherwise " + SkipRecords
+	RaiseLimitOrSkip Remedy = "finalize any upgrade, and give every node 32 times the record's size as --memory; " +
+		"a record can have at most 64 MiB. Otherwise " + SkipRecords
 	ChangeSource     Remedy = "change the topic at the source, or leave it out with --exclude-topic"
 	GrantAtSource    Remedy = "at the source, allow the copier's user to Read and DescribeConfigs on the topic"
 	ShowCoordinators Remedy = "start all brokers of the source, and allow the user to Describe its topic " +
