@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -83,11 +84,15 @@ func yamlMappingToFlagText(n *yaml.Node) (text, problem string) {
 			return "", problem
 		}
 
-		value, problem := yamlValueToFlagText(n.Content[i+1], false)
-		if problem != "" {
-			return "", problem
+		switch value := resolveYAMLAlias(n.Content[i+1]); {
+		case value.Kind != yaml.ScalarNode:
+			return "", fmt.Sprintf("the entry %q needs one value, not a YAML list or mapping; "+
+				"join SASL mechanisms with +", key)
+		case value.ShortTag() == "!!null":
+			return "", fmt.Sprintf("the entry %q has no value; write NAME: VALUE, with a space after the colon", key)
+		default:
+			parts = append(parts, key+"="+value.Value)
 		}
-		parts = append(parts, key+"="+value)
 	}
 	return strings.Join(parts, ","), ""
 }

@@ -28,6 +28,8 @@ func TestConfigFileAcceptsYAMLLists(t *testing.T) {
 
 	for written, want := range map[string]string{
 		"\n  - a:1\n  - b:2": "",
+		"{1:a}":              `the entry "1:a" has no value; write NAME: VALUE`,
+		"{1: [a, b]}":        `the entry "1" needs one value`,
 		"[a:1, [b:2]]":       "join: invalid list element: want one value, not a YAML list",
 		"\n  - a:1\n  -":     "invalid list element: the setting has no value",
 		"&x [*x]":            "join",
