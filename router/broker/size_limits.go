@@ -89,8 +89,8 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 			lim.RecordBytesMax) + s.adviceForLargerBatches(rules)
 	case f.Reason != reason.BatchTooLarge:
 	case !isDecompressed && lim.BatchBytesMax == rules.BatchBytesMax && lim.BatchBytesMax < lim.decompressedBytesMax:
-		f.Message += fmt.Sprintf("; the topic's %s limits batches to at most %d bytes",
-			settings.MaxMessageBytes, lim.BatchBytesMax)
+		f.Message += fmt.Sprintf("; the topic's %s limits batches to at most %d bytes (its default is %s)",
+			settings.MaxMessageBytes, lim.BatchBytesMax, settings.MessageMaxBytes)
 	case lim.limitingNode != 0:
 		f.Message += fmt.Sprintf("; node %d has memory only for batches of at most %d bytes: "+
 			"give every node %d times the size of a batch as --memory",
@@ -114,5 +114,6 @@ func (s *batchValidator) adviceForLargerBatches(rules *settings.AppendRules) str
 	case !s.allowsLargeBatches() && rules.BatchBytesMax != math.MaxInt:
 		return "; a higher " + settings.MaxMessageBytes + " takes effect after mrctl cluster finalize"
 	}
-	return fmt.Sprintf("; to allow more, set the topic's %s above %d", settings.MaxMessageBytes, s.cfg.RecordBytesMax)
+	return fmt.Sprintf("; to allow more, set the topic's %s above %d and above the size of the batch",
+		settings.MaxMessageBytes, s.cfg.RecordBytesMax)
 }

@@ -230,6 +230,7 @@ func (m *monitor) probeIfUnattended(
 	}
 
 	c, readErr := m.service.collect(ctx, p.replica, t, share.Source{NowMillis: res.NowMillis}, res.Deliveries, 1)
+	c.Batches = nil // free them while the settlement waits
 	err = m.service.run(ctx, t, func(reply func(error)) share.Request {
 		return res.NewSettle(share.Findings{Empty: c.Empty, Delayed: c.Delayed}, reply)
 	})
