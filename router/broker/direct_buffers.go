@@ -49,6 +49,9 @@ func (s Share) TakeSpare(n, keepFree int) bool {
 	return s.share.HasSpace(int64(n+keepFree)) && s.share.TryTake(int64(n))
 }
 
+// HasWaiters reports whether any connection is waiting for space in the buffer.
+func (s Share) HasWaiters() bool { return s.share.HasWaiters() }
+
 // Give releases n bytes of buffer space that Take reserved.
 func (s Share) Give(n int) { s.share.Give(int64(n)) }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -138,6 +139,32 @@ func TestRequestBeyondMemoryIsStoredInOrder(t *testing.T) {
 
 		stored := slices.Delete(sizes, 3, 4)
 		c.wantValueSizes("t", slices.Concat([]int{1}, stored, stored)...)
+	})
+}
+
+func TestSlowUploadEndsOnlyIfOthersWait(t *testing.T) {
+	runWithLittleMemory(t, func(c *cluster) {
+		const large, sentFirst = 15_000_000, 1 << 20
+		produce := newProduceOfSizes(t, "t", -1, large)
+		rest := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, produce, 1)[sentFirst:]
+
+		paused := c.dialWithRequest(produce, sentFirst)
+		testkit.AdvanceClock(c.t, 15*time.Second)
+		paused.send(rest)
+		paused.readResponse()
+
+		trickling := c.dialWithRequest(produce, sentFirst)
+		for i := range 4 {
+			testkit.AdvanceClock(c.t, 2*time.Second)
+			trickling.send(rest[i : i+1])
+		}
+
+		began := time.Now()
+		c.dialWithRequest(produce, 0).readResponse()
+		if waited := time.Since(began); waited > 2*time.Second || !trickling.isClosedByNode() {
+			t.Errorf("a producer waited for %v, want the slow one to be disconnected at once", waited)
+		}
+		c.wantValueSizes("t", 1, large, large)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -15,11 +16,17 @@ import (
 const (
 	// largeProduceBytesMax is well above Kafka's own default limit of 100 MiB.
 	largeProduceBytesMax = 256 << 20
-	// largeProduceStallTimeout is short, because other producers may be waiting for the memory.
-	largeProduceStallTimeout = 5 * time.Second
+	// largeProduceLagMax is how far a client may fall behind requestBytesPerSecondMin while it holds
+	// memory that other producers are waiting for.
+	largeProduceLagMax = 5 * time.Second
+	// largeProduceCheckInterval is how often a paused upload looks for such producers.
+	largeProduceCheckInterval = time.Second
 )
 
-var errShuttingDown = errors.New("the node is shutting down")
+var (
+	errShuttingDown  = errors.New("the node is shutting down")
+	errUploadTooSlow = errors.New("the client sends less than 1 MiB/s, and other producers are waiting for its memory")
+)
 
 // batchPosition locates a batch in the arrays of a Produce request.
 type batchPosition struct{ topic, partition int }
@@ -38,6 +45,7 @@ type largeProduce struct {
 	topics                    []kmsg.ProduceRequestTopic
 	unusedBuffer              []byte
 	reservedBytes, largeBytes int
+	yieldAt                   time.Time // when the memory goes to waiting producers; moves with each read
 
 	// Only the goroutine that writes responses uses these fields.
 	response kmsg.ProduceResponse
@@ -71,13 +79,38 @@ type largeProduceReader largeProduce
 
 // Read implements io.Reader.
 func (l *largeProduceReader) Read(b []byte) (int, error) {
-	if l.reader.Buffered() == 0 {
-		timeout := min(largeProduceStallTimeout, time.Until(l.deadline))
-		if err := l.SetReadDeadline(time.Now().Add(timeout)); err != nil {
+	if l.reader.Buffered() > 0 {
+		return l.readWithCredit(b)
+	}
+
+	for {
+		if time.Now().After(l.yieldAt) && l.blocksOthers() {
+			return 0, errUploadTooSlow
+		}
+
+		checkAt := time.Now().Add(min(largeProduceCheckInterval, time.Until(l.deadline)))
+		if err := l.SetReadDeadline(checkAt); err != nil {
 			return 0, err
 		}
+
+		n, err := l.readWithCredit(b)
+		isTimeToCheck := errors.Is(err, os.ErrDeadlineExceeded) && !time.Now().Before(checkAt)
+		if n > 0 || !isTimeToCheck || !checkAt.Before(l.deadline) {
+			return n, err
+		}
 	}
-	return l.reader.Read(b)
+}
+
+// readWithCredit postpones yieldAt by the time that the bytes would take at the minimum rate.
+func (l *largeProduceReader) readWithCredit(b []byte) (int, error) {
+	n, err := l.reader.Read(b)
+	credit := time.Until(l.yieldAt) + time.Duration(n)*time.Second/requestBytesPerSecondMin
+	l.yieldAt = time.Now().Add(min(credit, largeProduceLagMax))
+	return n, err
+}
+
+func (l *largeProduceReader) blocksOthers() bool {
+	return l.largeBytes > 0 && l.large.requestBuffer.HasWaiters() || l.reservedBytes > 0 && l.requestBuffer.HasWaiters()
 }
 
 func (l *largeProduce) readBatch(topic produceTopicKey, partition int32, bytes int) {
@@ -126,7 +159,7 @@ func (l *largeProduce) allocate(bytes int) []byte {
 		if l.stream.err == nil {
 			began := time.Now()
 			l.stream.err = l.reserveBuffer(bytes)
-			l.deadline = l.deadline.Add(time.Since(began))
+			l.deadline, l.yieldAt = l.deadline.Add(time.Since(began)), time.Now().Add(largeProduceLagMax)
 		}
 	}
 	if l.stream.err != nil {

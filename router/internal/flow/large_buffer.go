@@ -23,3 +23,6 @@ func (s *BufferReservation) TakeUpToHostLimit(ctx context.Context, n int64) (int
 	}
 	return n, nil
 }
+
+// HasWaiters reports whether a call is waiting for space in the buffer that s belongs to.
+func (s *BufferReservation) HasWaiters() bool { return s.limiter.HasWaiters() }
