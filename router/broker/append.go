@@ -129,11 +129,7 @@ func (s *Appender) prepareAppend(
 		rules.RequiresKeys = false
 	}
 
-	if s.isRestoredBatch(ctx, item) {
-		rules.BatchBytesMax = recordbatch.LargeBatchBytesMax
-	}
-
-	batch, err := s.validator.validateAppendItem(item, &rules)
+	batch, err := s.validateWithRestoreExemption(ctx, item, &rules)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -78,15 +79,27 @@ func (s *Appender) authorizeRestoredBatch(ctx context.Context, op acl.Operation,
 	return request.AuthorizeTopic(ctx, s.deps, op, topicID)
 }
 
-// isRestoredBatch reports whether an append is exempt from max.message.bytes, which may have been
-// higher when the backup's records were written. Its caller could also raise that setting.
-func (s *Appender) isRestoredBatch(ctx context.Context, it *multiraftv1.AppendItem) bool {
+// validateWithRestoreExemption exempts a restored batch from max.message.bytes, which may have been
+// higher when the backup's records were written, if the caller could also raise that setting.
+func (s *Appender) validateWithRestoreExemption(
+	ctx context.Context, it *multiraftv1.AppendItem, rules *settings.AppendRules,
+) (validatedBatch, error) {
 	if !it.GetKeepTimestamps() || !s.validator.allowsLargeBatches() {
-		return false
+		return s.validator.validateAppendItem(it, rules)
 	}
 
 	t, _ := s.deps.Backend.Table().Meta.Topic(it.GetTopicId()) // an unknown topic is nil and has no name
-	return s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()})
+	if s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
+		rules.BatchBytesMax = recordbatch.LargeBatchBytesMax
+		return s.validator.validateAppendItem(it, rules)
+	}
+
+	batch, err := s.validator.validateAppendItem(it, rules)
+	if f, ok := errors.AsType[*reason.Error](err); ok &&
+		(f.Reason == reason.BatchTooLarge || f.Reason == reason.RecordTooLarge) {
+		f.Message += "; a restore may exceed the topic's limit if its user has alter-configs on the topic"
+	}
+	return batch, err
 }
 
 // checkKeysPresent returns an INVALID_BATCH error if a record of an uncompressed batch has no key.
