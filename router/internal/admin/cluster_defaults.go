@@ -110,3 +110,14 @@ func (d *Direct) AlterClusterDefaults(ctx context.Context, changes []*metav1.Top
 	_, err := d.admin.Topics.AlterClusterDefaults(ctx, req)
 	return err
 }
+
+// CurrentDefaults returns the cluster-wide defaults for a new topic. It asks the metadata leader,
+// because this node may not yet have applied a change that another node has acknowledged.
+func (d *Direct) CurrentDefaults(ctx context.Context) (settings.ClusterDefaults, error) {
+	if !d.admin.Topics.deps.Backend.Version().Has(raftcore.FeatureClusterDefaults) {
+		return nil, nil
+	}
+
+	resp, err := d.admin.Topics.DescribeClusterDefaults(ctx, new(multiraftv1.DescribeClusterDefaultsRequest))
+	return resp.GetDefaults(), err
+}

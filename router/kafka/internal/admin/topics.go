@@ -86,12 +86,11 @@ func deduplicate[T any, K comparable](items []T, key func(T) K) (unique []T, rep
 	return unique, repeated
 }
 
-func (h *TopicHandler) defaultTopicSpec(name string) broker.TopicSpec {
-	defaults := settings.DefaultsOf(h.broker.Table().Meta)
+func (h *TopicHandler) defaultTopicSpec(name string, defaults settings.ClusterDefaults) broker.TopicSpec {
 	return broker.TopicSpec{
 		Name:              name,
 		Partitions:        defaults.PartitionCount(),
-		ReplicationFactor: h.metadataLookup.DefaultReplicationFactor(),
+		ReplicationFactor: defaults.ReplicationFactor(len(h.broker.Table().Meta.Nodes())),
 		Retention:         defaults.KafkaTopicConfig(),
 	}
 }
@@ -108,12 +107,15 @@ func (h *TopicHandler) CreateTopics(ctx context.Context, req *kmsg.CreateTopicsR
 	wanted, repeated := deduplicate(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	topics := make([]requestedTopic, len(wanted))
 	errs := make([]error, len(wanted))
+	defaults, defaultsErr := h.broker.CurrentDefaults(ctx)
 	for i, t := range wanted {
 		topics[i].spec.Name = t.Topic
 		if repeated[t.Topic] {
 			errs[i] = errDuplicateTopic
+		} else if defaultsErr != nil {
+			errs[i] = mapCreateTopicError(defaultsErr)
 		} else if errs[i] = h.authorizer.AuthorizeCreateTopic(ctx, t.Topic); errs[i] == nil {
-			topics[i], errs[i] = h.validateNewTopic(t)
+			topics[i], errs[i] = h.validateNewTopic(t, defaults)
 		}
 	}
 
@@ -162,8 +164,10 @@ func (h *TopicHandler) describeNewTopic(
 
 // validateNewTopic checks one topic of a CreateTopics request and fills in the defaults. It checks
 // in Kafka's order: the name, the settings, the replication factor and the partition count.
-func (h *TopicHandler) validateNewTopic(want kmsg.CreateTopicsRequestTopic) (t requestedTopic, err error) {
-	t.spec = h.defaultTopicSpec(want.Topic)
+func (h *TopicHandler) validateNewTopic(
+	want kmsg.CreateTopicsRequestTopic, defaults settings.ClusterDefaults,
+) (t requestedTopic, err error) {
+	t.spec = h.defaultTopicSpec(want.Topic, defaults)
 	if err := h.validateNewTopicName(want.Topic); err != nil {
 		return t, err
 	}

@@ -98,9 +98,12 @@ func (h *TopicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 		ctx, cancel := context.WithTimeout(ctx, autoCreateTimeout)
 		defer cancel()
 
-		spec := h.defaultTopicSpec(name)
+		defaults, err := h.broker.CurrentDefaults(ctx)
+		spec := h.defaultTopicSpec(name, defaults)
 		spec.AutoCreate = true
-		_, err := h.broker.CreateTopicFromSpec(ctx, spec)
+		if err == nil {
+			_, err = h.broker.CreateTopicFromSpec(ctx, spec)
+		}
 		if err == nil {
 			h.logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", spec.Partitions,
 				"replicas", spec.ReplicationFactor, "retention_ms", cmp.Or(spec.Retention.GetRetentionMs(), -1))
