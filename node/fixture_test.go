@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
 )
 
 // testCluster is an in-process cluster with the same defaults as package test/testkit/nodes. Tests
