@@ -81,7 +81,8 @@ func TestDecompressionStopsAtLimit(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		l := startInProcessCluster(t)
+		// The largest message grows with the node's memory, and has 17 MiB here.
+		l := startInProcessCluster(t, func(cfg *Config) { cfg.MemoryBytes = 512 << 20 })
 		for addr, path := range map[string]string{
 			l.clientAddr(1): appendPath,
 			l.peerAddr(1):   "/multiraft.raft.v1.RaftService/Exchange",
