@@ -28,9 +28,10 @@ const (
 )
 
 type options struct {
-	binDir    string
-	producers int
-	phase     time.Duration
+	binDir     string
+	producers  int
+	batchBytes int
+	phase      time.Duration
 }
 
 // Run runs the benchmark.
@@ -38,6 +39,7 @@ func Run(ctx context.Context, args []string) (err error) {
 	var o options
 	f := harness.NewFlags("large-batches", &o.binDir)
 	f.IntVar(&o.producers, "producers", 20, "producers of 16 MB batches")
+	f.IntVar(&o.batchBytes, "batch-bytes", batchBytes, "largest batch of those producers; lower it for a control")
 	f.DurationVar(&o.phase, "phase", 30*time.Second, "duration of the load")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -77,7 +79,7 @@ func measure(ctx context.Context, o *options, c *harness.Cluster, t *harness.Tab
 		return err
 	}
 
-	l := &load{cluster: c, end: time.Now().Add(o.phase)}
+	l := &load{cluster: c, batchBytes: int32(o.batchBytes), end: time.Now().Add(o.phase)}
 	loadErr := make(chan error, 1)
 	go func() { loadErr <- l.run(ctx, o.producers) }()
 	beside, err := probe(ctx, client, o.phase)
@@ -127,10 +129,11 @@ func probe(ctx context.Context, client *kgo.Client, d time.Duration) (latencies 
 
 // load writes large batches until end, while consumers read them all.
 type load struct {
-	cluster *harness.Cluster
-	end     time.Time
-	written atomic.Int64 // records
-	elapsed time.Duration
+	cluster    *harness.Cluster
+	batchBytes int32
+	end        time.Time
+	written    atomic.Int64 // records
+	elapsed    time.Duration
 }
 
 func (l *load) run(ctx context.Context, producers int) error {
@@ -148,7 +151,7 @@ func (l *load) run(ctx context.Context, producers int) error {
 }
 
 func (l *load) produce(ctx context.Context, number int) error {
-	client, err := l.cluster.Connect(kgo.ProducerBatchMaxBytes(batchBytes), kgo.ProducerLinger(time.Second),
+	client, err := l.cluster.Connect(kgo.ProducerBatchMaxBytes(l.batchBytes), kgo.ProducerLinger(time.Second),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProduceRequestTimeout(30*time.Second))
 	if err != nil {
