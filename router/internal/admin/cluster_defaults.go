@@ -113,7 +113,7 @@ func (d *Direct) AlterClusterDefaults(ctx context.Context, changes []*metav1.Top
 
 // CurrentDefaults returns the cluster-wide defaults for a new topic. It asks the metadata leader,
 // because this node may not yet have applied a change that another node has acknowledged.
-func (d *Direct) CurrentDefaults(ctx context.Context) (settings.ClusterDefaults, error) {
+func (d *Direct) CurrentDefaults(ctx context.Context) (map[string]string, error) {
 	if !d.admin.Topics.deps.Backend.Version().Has(raftcore.FeatureClusterDefaults) {
 		return nil, nil
 	}
