@@ -29,6 +29,11 @@ var ErrNoRemoteStorage = errors.New("this node has no remote storage: start it w
 // it does not make package tiering part of the public API.
 func SetRemoteStorage(c *ReplicaConfig, s *tiering.Storage) { c.remoteStorage = s }
 
+// LacksRemoteStorage reports whether the replicas with configuration c have no usable remote storage.
+func LacksRemoteStorage(c *ReplicaConfig) bool {
+	return c.remoteStorage == nil || c.remoteStorage.IsMisconfigured()
+}
+
 // SetTieringPolicy sets a partition's tiering policy, until a SetRetention message replaces it.
 func SetTieringPolicy(c *ReplicaConfig, p tiering.Policy) { c.tieringPolicy = p }
 
@@ -45,7 +50,7 @@ type TieringStatus struct {
 }
 
 // offloader takes the steps of package tiering on a leader. It keeps its uncommitted objects only in
-// memory, so a new leader uploads those records again.
+// memory, so another leader uploads those records again.
 type offloader struct {
 	*partitionHost
 	settingsChecker *retentionSettingsChecker
@@ -55,13 +60,16 @@ type offloader struct {
 	// isStepRunning outlasts a term, so that a slow bucket cannot accumulate a partition's steps.
 	isStepRunning   bool
 	commandInFlight bool
+	// uncommitted is in offset order. It outlasts a term, because records could otherwise never leave
+	// the disks while the terms are shorter than the wait for verification.
+	uncommitted []uploadedObject
 	offloaderTerm
 }
 
 // offloaderTerm is the state that ends with the leader's term.
 type offloaderTerm struct {
-	uncommitted  []uploadedObject // in offset order
 	backlogBytes int64
+	verified     *partition.Offload // the uncommitted object that has just been read back
 	// A failed sweep must not keep records on the disk, so it has its own problem and retry time.
 	uploadProblem, sweepProblem string
 	sweepRetryTick              int
@@ -70,7 +78,6 @@ type offloaderTerm struct {
 type uploadedObject struct {
 	offload      *partition.Offload
 	uploadMillis int64 // by the monotonic clock
-	isVerified   bool
 }
 
 func (o *offloader) advanceTicks(ticks int) {
@@ -84,11 +91,16 @@ func (o *offloader) advanceTicks(ticks int) {
 
 // takeNextStep runs at each periodic check, and after each step that has made progress.
 func (o *offloader) takeNextStep() {
-	if o.machine == nil || !isCaughtUpLeader(o) || o.isStepRunning || o.commandInFlight {
+	if o.machine == nil || o.isStepRunning || o.commandInFlight {
 		return
 	}
 
 	state := o.machine.Summary()
+	o.dropStaleObjects(&state)
+	if !isCaughtUpLeader(o) {
+		return
+	}
+
 	policy := o.cfg.tieringPolicy
 	if !policy.Enabled {
 		o.uncommitted, o.backlogBytes, o.uploadProblem = nil, 0, ""
@@ -106,7 +118,6 @@ func (o *offloader) takeNextStep() {
 		return
 	}
 
-	o.dropStaleObjects(&state)
 	if o.advanceOldestObject() || o.advanceSweep(&state) {
 		return
 	}
@@ -143,9 +154,9 @@ func (o *offloader) advanceOldestObject() bool {
 		return false
 	}
 
-	if oldest.isVerified {
+	if o.verified == oldest.offload {
 		// If this proposal fails, the object is verified again before the next.
-		o.uncommitted[0].isVerified = false
+		o.verified = nil
 		o.proposeCommand(oldest.offload.Command(), func() { storage.Counters.OffloadedObjects.Add(1) })
 		return true
 	}
@@ -153,8 +164,8 @@ func (o *offloader) advanceOldestObject() bool {
 	o.startStep(&o.uploadProblem, func() error { return storage.Verify(&oldest.offload.Object) }, func(err error) bool {
 		if tiering.IsLost(err) {
 			o.uncommitted = nil // the later objects were uploaded no longer ago
-		} else if err == nil && len(o.uncommitted) > 0 {
-			o.uncommitted[0].isVerified = true
+		} else if err == nil {
+			o.verified = oldest.offload
 		}
 		return err == nil
 	})

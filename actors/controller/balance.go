@@ -69,8 +69,7 @@ func (l *leaderPlanner) balanceLeaders() {
 		if c.nowTicks < c.nodeReports[id].stallExpiryTick {
 			continue
 		}
-		if !l.isDraining(id) && !slices.Contains(c.latestClusterTick.StoppingNodes, id) &&
-			!slices.Contains(c.latestClusterTick.PossiblyDownNodes, id) && !rep.GetDiskFull() {
+		if !l.isDraining(id) && l.isAvailable(id) && !rep.GetDiskFull() {
 			leaders[id] = 0
 		}
 	}
@@ -240,19 +239,25 @@ func (l *leaderPlanner) successorOn(id raftcore.GroupID, to raftcore.NodeID) (ra
 	}
 
 	i := slices.IndexFunc(g.Current, func(m metadata.Member) bool { return m.Node == to })
-	if i < 0 || !slices.Contains(report.GetConfState().GetVoters(), uint64(g.Current[i].ID)) ||
-		slices.Contains(report.GetLagging(), uint64(g.Current[i].ID)) {
+	if i < 0 || !l.canLead(g, g.Current[i], report) {
 		return 0, false
 	}
-
-	key := replicaKey{id, g.Current[i].ID}
-	_, corrupt := c.corruptReplicas[key]
-	_, failed := c.failedReplicas[key]
-	if corrupt || failed {
-		return 0, false
-	}
-
 	return g.Current[i].ID, i == 0
+}
+
+// canLead reports whether m is an intact, caught-up voter that could serve all records of g.
+func (l *leaderPlanner) canLead(g metadata.Group, m metadata.Member, report *groupLeaderReport) bool {
+	_, corrupt := l.controller.corruptReplicas[replicaKey{g.ID, m.ID}]
+	_, failed := l.controller.failedReplicas[replicaKey{g.ID, m.ID}]
+	return !corrupt && !failed && slices.Contains(report.GetConfState().GetVoters(), uint64(m.ID)) &&
+		!slices.Contains(report.GetLagging(), uint64(m.ID)) && !l.lacksRemoteStorage(m.Node, g)
+}
+
+// isAvailable reports whether a node is alive, has a recent report, and is not about to stop.
+func (l *leaderPlanner) isAvailable(n raftcore.NodeID) bool {
+	c := l.controller
+	return c.isAlive(n) && c.recentNodeReport(n) != nil && !slices.Contains(c.latestClusterTick.StoppingNodes, n) &&
+		!slices.Contains(c.latestClusterTick.PossiblyDownNodes, n)
 }
 
 // collectHealthFindings adds warnings to the cluster health report for replicas that cannot be

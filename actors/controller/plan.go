@@ -108,6 +108,7 @@ func (p *planningRound) runPlanners() {
 
 	p.planReplacedNodeRemovals()
 	p.planAutomaticMoves()
+	p.moveLeadersToRemoteStorage()
 	p.balanceLeaders()
 	p.collectHealthFindings()
 	p.planDeletedTopicPurges()

@@ -68,7 +68,13 @@ func (s *Storage) claimEpoch() uint64 {
 
 // CheckUpload returns an error unless Bucket is the one that the cluster has claimed, and that a
 // majority of the nodes share.
-func (s *Storage) CheckUpload() error {
+func (s *Storage) CheckUpload() (err error) {
+	defer func() {
+		if err != nil && !errors.Is(err, ErrNotClaimed) {
+			s.hasFailedCheck.Store(true)
+		}
+	}()
+
 	if err := s.Announce(); err != nil {
 		return err
 	}
@@ -80,6 +86,10 @@ func (s *Storage) CheckUpload() error {
 	}
 	return s.checkShared()
 }
+
+// IsMisconfigured reports whether CheckUpload has failed and has never succeeded. An outage that begins
+// later does not count, because it usually affects all nodes, which notice it at different times.
+func (s *Storage) IsMisconfigured() bool { return s.hasFailedCheck.Load() && s.sharedEpoch.Load() == 0 }
 
 // checkShared detects a directory that exists separately on each node, where an object would be the
 // only copy of its records.

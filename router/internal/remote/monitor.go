@@ -140,8 +140,8 @@ func (m *Monitor) recordProblem(problem *string, err error) {
 }
 
 func (m *Monitor) checkBucket(_ context.Context, in inputs) error {
-	if err := m.storage.Announce(); err != nil || !in.isUsed {
-		return err
+	if !in.isUsed {
+		return m.storage.Announce()
 	}
 
 	err := m.storage.CheckUpload()

@@ -1889,9 +1889,12 @@ type NodeReport struct {
 	Corrupt []*CorruptReplica `protobuf:"bytes,11,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
 	// Total number of corrupt replicas on the node. 0 means that NodeReport.corrupt is the complete
 	// list.
-	CorruptCount  uint32 `protobuf:"varint,12,opt,name=corrupt_count,json=corruptCount,proto3" json:"corrupt_count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	CorruptCount uint32 `protobuf:"varint,12,opt,name=corrupt_count,json=corruptCount,proto3" json:"corrupt_count,omitempty"`
+	// True if the cluster has a bucket, but the node has none, or has not been able to use it since it
+	// started. Since cluster version 10.
+	LacksRemoteStorage bool `protobuf:"varint,13,opt,name=lacks_remote_storage,json=lacksRemoteStorage,proto3" json:"lacks_remote_storage,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -2006,6 +2009,13 @@ func (x *NodeReport) GetCorruptCount() uint32 {
 		return x.CorruptCount
 	}
 	return 0
+}
+
+func (x *NodeReport) GetLacksRemoteStorage() bool {
+	if x != nil {
+		return x.LacksRemoteStorage
+	}
+	return false
 }
 
 // CorruptReplica is a replica that has corrupt data and may still vote.
@@ -3222,7 +3232,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"entryBytes\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x127\n" +
-	"\benvelope\x18\x04 \x01(\v2\x1b.multiraft.raft.v1.EnvelopeR\benvelope\"\x80\x04\n" +
+	"\benvelope\x18\x04 \x01(\v2\x1b.multiraft.raft.v1.EnvelopeR\benvelope\"\xb2\x04\n" +
 	"\n" +
 	"NodeReport\x12-\n" +
 	"\x03led\x18\x01 \x03(\v2\x1b.multiraft.raft.v1.LedGroupR\x03led\x128\n" +
@@ -3238,7 +3248,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\ffailed_count\x18\n" +
 	" \x01(\rR\vfailedCount\x12;\n" +
 	"\acorrupt\x18\v \x03(\v2!.multiraft.raft.v1.CorruptReplicaR\acorrupt\x12#\n" +
-	"\rcorrupt_count\x18\f \x01(\rR\fcorruptCount\"\x80\x01\n" +
+	"\rcorrupt_count\x18\f \x01(\rR\fcorruptCount\x120\n" +
+	"\x14lacks_remote_storage\x18\r \x01(\bR\x12lacksRemoteStorage\"\x80\x01\n" +
 	"\x0eCorruptReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
