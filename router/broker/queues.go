@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/queues"
 )
@@ -74,9 +76,15 @@ const queueRemoteWaitMax = time.Second
 func (l *Led) readForQueue(ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int) (Records, error) {
 	for {
 		records, err := l.readLocal(ctx, from, bytesMax, entryBytesMax)
-		if !awaitRemoteSection(ctx, err, queueRemoteWaitMax) {
-			return records, err
+		if awaitRemoteSection(ctx, err, queueRemoteWaitMax) {
+			continue
 		}
+
+		// While the bucket is down, trying each section in turn would never reach the local jobs.
+		if remote, ok := errors.AsType[*partition.RemoteError](err); ok && !tiering.IsLost(err) {
+			remote.End = max(remote.End, l.replica.Board.Load().Tiering.End)
+		}
+		return records, err
 	}
 }
 
