@@ -84,7 +84,7 @@ func startTieredCluster(t *testing.T, size int, options ...func(*Config)) *tiere
 }
 
 func createTieredTopic(q *jobQueue, replicas uint32) error {
-	_, _, err := q.CreateTopicOf(q.ctx, [client.RequestIDBytes]byte{1}, client.NewTopic{
+	_, _, err := q.CreateTopicOf(q.ctx, [client.RequestIDBytes]byte{2}, client.NewTopic{
 		Name: "jobs", Partitions: 1, Replicas: replicas,
 		Settings: map[string]string{
 			"remote.storage.enable": "true", "local.retention.ms": "1000", "segment.ms": "1000",

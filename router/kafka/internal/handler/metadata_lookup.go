@@ -2,6 +2,7 @@ package handler
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -129,7 +130,11 @@ func FindLiveOrDeletedTopic(meta *metadata.State, name string) *metav1.Topic {
 // TopicSettings returns a topic's configs, along with the values needed to validate changes to
 // them: the replication factor and a size limit.
 func (c *MetadataLookup) TopicSettings(t *metav1.Topic) settings.TopicProperties {
-	return c.broker.TopicProperties(t.GetConfig(), t.GetReplicas())
+	p := c.broker.TopicProperties(t.GetConfig(), t.GetReplicas())
+	if t.GetWasCompacted() || t.GetConfig().GetCompacting() {
+		p.RemoteStorageError = errors.New("the topic is or was compacted")
+	}
+	return p
 }
 
 // DefaultReplicationFactor returns the default for new topics.

@@ -1,0 +1,132 @@
+package node
+
+import (
+	"context"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestNodeWithoutBucketGivesUpTieredLeaders(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 3)
+		c.produce(4)
+		c.awaitAllRemote()
+
+		unreachable := &faultyStore{RemoteStore: c.store.RemoteStore}
+		unreachable.isHanging.Store(true)
+		unmounted := renamedStore{newTestStore(t), c.store.String()}
+		for _, store := range []RemoteStore{nil, newTestStore(t), unreachable, unmounted} {
+			c.cluster.Stop(3)
+			cfg := c.cluster.Configs[3]
+			cfg.RemoteStorage = store
+			c.cluster.Configs[3] = cfg
+			c.cluster.Start(3)
+
+			c.await("node 3 takes the leadership", func() bool {
+				_, err := c.TransferLeader(c.ctx, "jobs", 0, 3)
+				return err == nil
+			})
+			c.wantKafkaRecords(c.newKafkaConsumer(kgo.NewOffset().AtStart()), 0)
+			c.produce(2)
+			c.awaitAllRemote()
+		}
+	})
+}
+
+func TestShortTermsStillOffload(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 3, func(cfg *Config) { cfg.RemoteVerifyAfter = 20 * time.Second })
+		c.produce(4)
+		for term := range uint64(12) {
+			_, err := c.TransferLeader(c.ctx, "jobs", 0, term%3+1)
+			must(t, err)
+			testkit.AdvanceClock(t, 5*time.Second)
+		}
+
+		if ends := c.remoteEnds(); slices.Min(ends) != c.produced {
+			t.Errorf("the replicas have deleted the records before %v, want %d", ends, c.produced)
+		}
+		c.wantRecordsFrom(0)
+	})
+}
+
+func TestLocalJobsPassRemoteBacklogDuringOutage(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1)
+		_, err := c.Queues().Create(c.ctx, "q", []string{"jobs"}, nil)
+		must(t, err)
+		c.produce(60)
+		c.awaitAllRemote()
+
+		c.store.isHanging.Store(true)
+		c.produce(1)
+		ctx, cancel := context.WithTimeout(c.ctx, 20*time.Second)
+		defer cancel()
+		resp, err := c.Queues().Receive(ctx, &multiraftv1.ReceiveRequest{Group: "q", WaitMs: 5000})
+		if jobs := resp.GetRecords(); len(jobs) == 0 || jobs[0].GetOffset() != 600 {
+			t.Fatalf("Receive() = %d jobs, %v, want the local ones from offset 600", len(jobs), err)
+		}
+	})
+}
+
+func TestLostObjectBlocksNoOtherDeadLetters(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1)
+		_, err := c.Queues().Create(c.ctx, "q", []string{"jobs"}, nil)
+		must(t, err)
+		c.configureMissingDeadLetterTopic()
+		c.produce(4)
+		c.rejectAll(40)
+		c.awaitAllRemote()
+
+		path := c.objects()[0]
+		must(t, os.Rename(path, path+".away"))
+		c.createDeadLetterTopic()
+		awaitDeadLetters := func(want int64) {
+			c.await("the readable dead letters are written", func() bool {
+				topic, err := c.Describe(c.ctx, "dead", true, 0)
+				must(t, err)
+				return topic.GetPartitions()[0].GetHighWatermark() == want
+			})
+		}
+		awaitDeadLetters(20)
+
+		must(t, os.Rename(path+".away", path))
+		awaitDeadLetters(40)
+	})
+}
+
+func TestValidateOnlyRejectsTieringAfterCompaction(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1)
+		c.purgeTopic("jobs")
+		_, _, err := c.CreateTopic(c.ctx, "jobs", 1, 1)
+		must(t, err)
+		must(t, c.set(map[string]string{"cleanup.policy": "compact"}))
+		must(t, c.set(map[string]string{"cleanup.policy": "delete"}))
+
+		req := &kmsg.IncrementalAlterConfigsRequest{
+			ValidateOnly: true,
+			Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "jobs",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+					{Name: "remote.storage.enable", Value: new("true")},
+				},
+			}},
+		}
+		resp, err := req.RequestWith(c.ctx, c.newKafkaConsumer(kgo.NewOffset()))
+		must(t, err)
+		if got := kerr.ErrorForCode(resp.Resources[0].ErrorCode); got != kerr.InvalidConfig {
+			t.Errorf("IncrementalAlterConfigs() = %v, want INVALID_CONFIG", got)
+		}
+	})
+}
