@@ -29,7 +29,9 @@ const (
 	dialTimeout     = 10 * time.Second
 	responseTimeout = time.Minute
 	// requestTriesMax limits the attempts for a request that gets no response or a retriable error.
-	requestTriesMax = 5
+	// The waits between them should exceed a second, because Google Cloud Storage and R2 accept only one
+	// write of a name per second.
+	requestTriesMax = 8
 
 	defaultRegion = "us-east-1"
 )

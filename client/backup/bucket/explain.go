@@ -49,7 +49,7 @@ func (b *Bucket) adviceForS3Error(r *minio.ErrorResponse) string {
 	case "NoSuchBucket":
 		return fmt.Sprintf("bucket %s does not exist at %s; create the bucket or choose another one",
 			b.bucketName, b.endpoint)
-	case "InvalidAccessKeyId":
+	case "InvalidAccessKeyId", "Unauthorized":
 		return fmt.Sprintf("the object store at %s does not recognize the access key; check AWS_ACCESS_KEY_ID",
 			b.endpoint)
 	case "SignatureDoesNotMatch":
@@ -65,14 +65,16 @@ func (b *Bucket) adviceForS3Error(r *minio.ErrorResponse) string {
 		return "this machine's clock differs too much from the object store's clock; synchronize the clock"
 	case "AccessDenied":
 		return fmt.Sprintf("access to bucket %s was denied; the access key needs s3:ListBucket, s3:GetObject, "+
-			"s3:PutObject and s3:DeleteObject", b.bucketName)
+			"s3:PutObject and s3:DeleteObject, and with SSE-KMS kms:GenerateDataKey and kms:Decrypt", b.bucketName)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "IllegalLocationConstraintException":
 		if r.Region != "" {
-			return fmt.Sprintf("bucket %s is in another region; set AWS_REGION=%s", b.bucketName, r.Region)
+			return fmt.Sprintf("bucket %s is in another region; set AWS_REGION=%s, or --s3-region if it is given",
+				b.bucketName, r.Region)
 		}
-		return fmt.Sprintf("bucket %s is in another region; set AWS_REGION to the bucket's region", b.bucketName)
+		return fmt.Sprintf("bucket %s is in another region; set AWS_REGION or --s3-region to its region", b.bucketName)
 	case "InvalidObjectState":
-		return "the object is archived; restore it, and remove the lifecycle rule that archives objects"
+		return "the object is archived; restore it, and remove the lifecycle rule or the Intelligent-Tiering " +
+			"configuration that archives objects"
 	case "InvalidBucketName":
 		return fmt.Sprintf("%q is not a valid bucket name", b.bucketName)
 	}

@@ -50,8 +50,8 @@ func (b *Bucket) ReadRange(ctx context.Context, name string, offset, length int6
 	return data, errors.Join(err, body.Close())
 }
 
-// rangeError lets only the object store's own response say that an object is missing or short. A
-// connection that closes early yields io.EOF too.
+// rangeError lets only a response say that an object is missing or short, because a connection that
+// closes early yields io.EOF too. minio-go reports any 404 response without an S3 error as NoSuchKey.
 func (b *Bucket) rangeError(err error) error {
 	switch response := minio.ToErrorResponse(err); {
 	case response.StatusCode == http.StatusRequestedRangeNotSatisfiable:
