@@ -21,7 +21,7 @@ bin/jaeger: test/tools/jaeger/go.mod test/tools/jaeger/go.sum
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
 	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/e2e/jaeger $(ARGS)
 
-test-s3: build deps bin/seaweedfs bin/kafka/server ## back up and tier a cluster under load to a real object store while both are killed (TEST_LONG=1: 100 kills and 6 GB)
+test-s3: build deps bin/seaweedfs bin/kafka/server ## back up and tier a cluster under load to a real object store while both are killed (TEST_LONG=1: 100 kills, and 6 GB on disks of 600 MB; needs root)
 	@test/tools/need kcat=kcat java=default-jre-headless
 	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 40m -v ./test/e2e/objectstore $(ARGS)
 

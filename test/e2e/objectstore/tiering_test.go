@@ -36,7 +36,13 @@ type tieredFixture struct {
 }
 
 func newTieredFixture(t *testing.T, secret string, flags ...string) *tieredFixture {
-	r := &tieredFixture{fixture: &fixture{objectStore: newObjectStore(t), binDir: os.Getenv("S3_TEST_BIN")}}
+	return startTieredCluster(newObjectStore(t), 0, secret, flags...)
+}
+
+// startTieredCluster gives each node a file system of diskBytes, unless that is 0. Those need root.
+func startTieredCluster(store *objectStore, diskBytes int, secret string, flags ...string) *tieredFixture {
+	t := store.T
+	r := &tieredFixture{fixture: &fixture{objectStore: store, binDir: os.Getenv("S3_TEST_BIN")}}
 	r.ctx = t.Context()
 	kafkaPort, err := localcluster.FreePorts(3)
 	testkit.Must(t, err)
@@ -53,6 +59,14 @@ func newTieredFixture(t *testing.T, secret string, flags ...string) *tieredFixtu
 
 	r.cluster, err = localcluster.New(config)
 	testkit.Must(t, err)
+	for id := 1; id <= 3 && diskBytes > 0; id++ {
+		dir := r.cluster.DataDir(id)
+		testkit.Must(t, os.MkdirAll(dir, 0o700))
+		mount := exec.Command("mount", "-t", "tmpfs", "-o", fmt.Sprint("mode=700,size=", diskBytes), "tmpfs", dir)
+		testkit.Must(t, mount.Run())
+		t.Cleanup(func() { testkit.Must(t, exec.Command("umount", dir).Run()) })
+	}
+
 	t.Cleanup(func() { testkit.Must(t, r.cluster.Close()) })
 	testkit.Must(t, r.cluster.StartAll())
 	testkit.Must(t, r.cluster.WaitHealthy(r.ctx))
@@ -242,12 +256,14 @@ func (r *tieredFixture) killWhileProducing(rounds, recordsPerRound int) (peakByt
 }
 
 func TestTieredRecordsSurviveKills(t *testing.T) {
-	r := newTieredFixture(t, secretKey, "--remote-storage", "s3://"+bucket+"/prod", "--remote-verify-after", "2s")
-	r.mustRunMrctl(r.cluster, "topic", "create", "events", "--partitions", fmt.Sprint(tieredPartitions),
-		"--local-retention", "1s", "--config", "segment.ms=5s", "--config", "segment.bytes=8MiB")
-
 	rounds, recordsPerRound := testkit.QuickOrLong(10, 100), testkit.QuickOrLong(1500, 6000)
 	total := rounds * recordsPerRound
+	diskBytes := testkit.QuickOrLong(0, total*tieredValueBytes/10)
+	flags := []string{"--remote-storage", "s3://" + bucket + "/prod", "--remote-verify-after", "2s"}
+
+	r := startTieredCluster(newObjectStore(t), diskBytes, secretKey, flags...)
+	r.mustRunMrctl(r.cluster, "topic", "create", "events", "--partitions", fmt.Sprint(tieredPartitions),
+		"--local-retention", "1s", "--config", "segment.ms=5s", "--config", "segment.bytes=8MiB")
 	peakBytes := r.killWhileProducing(rounds, recordsPerRound)
 	t.Logf("wrote %d MB through %d kills; the largest data directory had %d MB",
 		total*tieredValueBytes/1e6, rounds, peakBytes/1e6)
@@ -285,5 +301,36 @@ func TestTieredRecordsSurviveKills(t *testing.T) {
 				t.Errorf("read %d records, want %d", c.count, total)
 			}
 		})
+	}
+
+	startTieredCluster(r.objectStore, diskBytes, secretKey, flags...).mirrorAndPromote(brokers, total)
+}
+
+// mirrorAndPromote copies the source's topic. Its local retention is a day, so only a filling disk
+// causes uploads.
+func (r *tieredFixture) mirrorAndPromote(sourceBrokers string, total int) {
+	dir := r.TempDir()
+	source, log := filepath.Join(dir, "source.properties"), filepath.Join(dir, "copier.log")
+	testkit.Must(r, os.WriteFile(source, []byte("bootstrap.servers="+sourceBrokers), 0o600))
+	copier, err := localcluster.StartProcess(r.mrctlCommand(r.cluster, "mirror", "run", "--source", source), log)
+	testkit.Must(r, err)
+	defer func() {
+		testkit.Must(r, copier.Stop())
+		r.Log(localcluster.ReadLogTail(log))
+	}()
+
+	r.waitUntil("the copier has created the topic", func() error {
+		_, _, err := r.runMrctl(r.cluster, "topic", "describe", "events")
+		return err
+	})
+	r.mustRunMrctl(r.cluster, "topic", "alter", "events", "--local-retention", "1d")
+	r.mustRunMrctl(r.cluster, "mirror", "promote", "--source", source, "--all", "--quiet", "2s")
+	r.Logf("the mirror has %d of %d records in the bucket", r.remoteRecords(), total)
+
+	r.produce(r.newKafkaClient(), total, total+tieredPartitions)
+	c := &recordChecker{T: r.T}
+	c.checkOutput(r.cluster.MrctlCommand(r.ctx, "consume", "events", "--from", "earliest"))
+	if c.count != total+tieredPartitions {
+		r.Errorf("read %d records from the mirror, want %d", c.count, total+tieredPartitions)
 	}
 }
