@@ -19,6 +19,10 @@ func checkOutsideRemoteStorage(p Place, remote string) error {
 		}
 	}
 
+	if filepath.IsAbs(location) && filepath.IsAbs(remote) {
+		location, remote = resolveLinks(location), resolveLinks(remote)
+	}
+
 	asPrefix := func(path string) string { return strings.TrimSuffix(filepath.ToSlash(path), "/") + "/" }
 	a, b := asPrefix(location), asPrefix(remote)
 	if remote != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a)) {
@@ -26,4 +30,15 @@ func checkOutsideRemoteStorage(p Place, remote string) error {
 			"choose another location, preferably in another bucket", location, remote)
 	}
 	return nil
+}
+
+// resolveLinks resolves the symbolic links in the part of an absolute path that exists on this machine.
+func resolveLinks(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(resolveLinks(parent), filepath.Base(path))
+	}
+	return path
 }

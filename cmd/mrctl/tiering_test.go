@@ -70,6 +70,9 @@ func TestBackupHasRemoteRecords(t *testing.T) {
 		dir, backupDir := t.TempDir(), t.TempDir()
 		f := startWithTwoObjects(t, dir)
 		f.wantOutput("backup "+filepath.Join(dir, "backup"), cli.ExitFailed, "overlaps with the cluster's")
+		link := filepath.Join(t.TempDir(), "link")
+		testkit.Must(t, os.Symlink(dir, link))
+		f.wantOutput("backup "+filepath.Join(link, "backup"), cli.ExitFailed, "overlaps with the cluster's")
 		f.wantOutput("backup "+backupDir, cli.ExitOK, "")
 
 		plain := multiRackClusterFixture{nodes.Start(t, 1), t}
