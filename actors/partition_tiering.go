@@ -31,7 +31,7 @@ func SetRemoteStorage(c *ReplicaConfig, s *tiering.Storage) { c.remoteStorage = 
 
 // LacksRemoteStorage reports whether the replicas with configuration c have no usable remote storage.
 func LacksRemoteStorage(c *ReplicaConfig) bool {
-	return c.remoteStorage == nil || c.remoteStorage.IsMisconfigured()
+	return c.remoteStorage == nil || c.remoteStorage.IsFailing()
 }
 
 // SetTieringPolicy sets a partition's tiering policy, until a SetRetention message replaces it.

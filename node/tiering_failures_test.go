@@ -35,10 +35,32 @@ func TestNodeWithoutBucketGivesUpTieredLeaders(t *testing.T) {
 				_, err := c.TransferLeader(c.ctx, "jobs", 0, 3)
 				return err == nil
 			})
-			c.wantKafkaRecords(c.newKafkaConsumer(kgo.NewOffset().AtStart()), 0)
 			c.produce(2)
 			c.awaitAllRemote()
+			c.wantKafkaRecords(c.newKafkaConsumer(kgo.NewOffset().AtStart()), 0)
 		}
+	})
+}
+
+func TestNodeThatLosesBucketGivesUpTieredLeaders(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		var third *faultyStore
+		c := startTieredCluster(t, 3, func(cfg *Config) {
+			cfg.remoteSweepAfter = 0 // only the failed read makes the node check the bucket
+			if cfg.ID == 3 {
+				third = &faultyStore{RemoteStore: cfg.RemoteStorage}
+				cfg.RemoteStorage = third
+			}
+		})
+		c.produce(4)
+		c.awaitAllRemote()
+		_, err := c.TransferLeader(c.ctx, "jobs", 0, 3)
+		must(t, err)
+
+		third.isHanging.Store(true)
+		consumer := c.newKafkaConsumer(kgo.NewOffset().AtStart())
+		c.await("the consumer has records", func() bool { return consumer.BufferedFetchRecords() > 0 })
+		c.wantKafkaRecords(consumer, 0)
 	})
 }
 

@@ -61,15 +61,10 @@ func (l *leaderPlanner) balanceLeaders() {
 		if !c.isAlive(id) {
 			continue
 		}
-
-		rep := c.recentNodeReport(id)
-		if rep == nil {
+		if c.recentNodeReport(id) == nil {
 			return
 		}
-		if c.nowTicks < c.nodeReports[id].stallExpiryTick {
-			continue
-		}
-		if !l.isDraining(id) && l.isAvailable(id) && !rep.GetDiskFull() {
+		if l.acceptsLeaders(id) {
 			leaders[id] = 0
 		}
 	}
@@ -245,18 +240,21 @@ func (l *leaderPlanner) successorOn(id raftcore.GroupID, to raftcore.NodeID) (ra
 	return g.Current[i].ID, i == 0
 }
 
-// canLead reports whether m is an intact, caught-up voter that could serve all records of g.
+// canLead reports whether m is an intact, caught-up voter that can serve as many records of g as the leader.
 func (l *leaderPlanner) canLead(g metadata.Group, m metadata.Member, report *groupLeaderReport) bool {
 	_, corrupt := l.controller.corruptReplicas[replicaKey{g.ID, m.ID}]
 	_, failed := l.controller.failedReplicas[replicaKey{g.ID, m.ID}]
 	return !corrupt && !failed && slices.Contains(report.GetConfState().GetVoters(), uint64(m.ID)) &&
-		!slices.Contains(report.GetLagging(), uint64(m.ID)) && !l.lacksRemoteStorage(m.Node, g)
+		!slices.Contains(report.GetLagging(), uint64(m.ID)) &&
+		(!l.lacksRemoteStorage(m.Node, g) || l.lacksRemoteStorage(report.leaderNode, g))
 }
 
-// isAvailable reports whether a node is alive, has a recent report, and is not about to stop.
-func (l *leaderPlanner) isAvailable(n raftcore.NodeID) bool {
+// acceptsLeaders reports whether a node may be given leaders. See balanceLeaders.
+func (l *leaderPlanner) acceptsLeaders(n raftcore.NodeID) bool {
 	c := l.controller
-	return c.isAlive(n) && c.recentNodeReport(n) != nil && !slices.Contains(c.latestClusterTick.StoppingNodes, n) &&
+	rep := c.recentNodeReport(n)
+	return rep != nil && c.isAlive(n) && !l.isDraining(n) && !rep.GetDiskFull() &&
+		c.nowTicks >= c.nodeReports[n].stallExpiryTick && !slices.Contains(c.latestClusterTick.StoppingNodes, n) &&
 		!slices.Contains(c.latestClusterTick.PossiblyDownNodes, n)
 }
 
@@ -294,7 +292,10 @@ func (l *leaderPlanner) addHealthFinding(f actors.Finding) {
 
 // addNodeAdvice returns how to add a node that takes the replicas of node n. rack may be empty.
 func (l *leaderPlanner) addNodeAdvice(n raftcore.NodeID, rack string) string {
-	return remedy.Platform{InKubernetes: l.controller.cfg.InKubernetes}.AddNode(l.otherLiveNodeAddr(n), rack)
+	return remedy.Platform{
+		InKubernetes:  l.controller.cfg.InKubernetes,
+		RemoteStorage: metadata.RemoteStorageOf(l.clusterMetadata).GetLocation(),
+	}.AddNode(l.otherLiveNodeAddr(n), rack)
 }
 
 // otherLiveNodeAddr returns the client address of a live node other than n, for use in a health

@@ -95,6 +95,8 @@ type nodeReport struct {
 	report       *raftv1.NodeReport
 	// stallExpiryTick is one minute after the node last reported a stalled disk, or 0.
 	stallExpiryTick int
+	// remoteStorageTick is when the node last reported that it has the bucket, or first reported at all.
+	remoteStorageTick int
 }
 
 // groupLeaderReport is the latest status of a Raft group, as reported by the group's leader.
@@ -254,11 +256,15 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 		return
 	}
 
-	latest := &nodeReport{receivedTick: c.nowTicks, report: rep}
+	latest := &nodeReport{receivedTick: c.nowTicks, report: rep, remoteStorageTick: c.nowTicks}
+	previous := c.nodeReports[from]
 	if rep.GetDiskStalled() {
 		latest.stallExpiryTick = c.nowTicks + c.cfg.MinuteTicks
-	} else if previous := c.nodeReports[from]; previous != nil {
+	} else if previous != nil {
 		latest.stallExpiryTick = previous.stallExpiryTick
+	}
+	if previous != nil && rep.GetLacksRemoteStorage() {
+		latest.remoteStorageTick = previous.remoteStorageTick
 	}
 
 	c.nodeReports[from] = latest

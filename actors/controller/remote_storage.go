@@ -14,7 +14,8 @@ func (s *sharedPlannerState) lacksRemoteStorage(n raftcore.NodeID, g metadata.Gr
 }
 
 // moveLeadersToRemoteStorage moves the leaders of tiered partitions off the nodes that lack the bucket.
-// Unlike leader balancing, it waits for nothing else, because Kafka consumers are stalled meanwhile.
+// It waits half a minute, in which the other nodes notice an outage that affects them too. Unlike leader
+// balancing, it waits for nothing else, because Kafka consumers are stalled meanwhile.
 func (l *leaderPlanner) moveLeadersToRemoteStorage() {
 	c := l.controller
 	if !slices.ContainsFunc(l.clusterMetadata.Nodes(), func(n *metav1.Node) bool {
@@ -27,6 +28,7 @@ func (l *leaderPlanner) moveLeadersToRemoteStorage() {
 		report := c.leaderReport(g.ID)
 		last, hasMoved := c.lastLeaderChangeTick[g.ID]
 		if report == nil || !l.lacksRemoteStorage(report.leaderNode, g) ||
+			c.nowTicks-c.nodeReports[report.leaderNode].remoteStorageTick < c.cfg.MinuteTicks/2 ||
 			hasMoved && c.nowTicks-last < c.cfg.ElectionTicks {
 			return true
 		}
@@ -34,7 +36,7 @@ func (l *leaderPlanner) moveLeadersToRemoteStorage() {
 		// Each partition starts at another replica, so that no node gets all the leaders.
 		for i := range g.Current {
 			m := g.Current[(i+int(g.Partition))%len(g.Current)]
-			if l.isAvailable(m.Node) && !l.isDraining(m.Node) && l.canLead(g, m, report) {
+			if l.acceptsLeaders(m.Node) && !l.lacksRemoteStorage(m.Node, g) && l.canLead(g, m, report) {
 				l.moveLeader(report, m.ID, m.Node)
 				break
 			}

@@ -12,6 +12,8 @@ import (
 // service manager starts.
 type Platform struct {
 	InKubernetes bool
+	// RemoteStorage is the location that a new node needs, or "".
+	RemoteStorage string
 }
 
 // AddNode returns how to add a node. joinAddr is the address of a running node. rack may be empty.
@@ -28,6 +30,9 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 		"--http-addr HOST:PORT --join " + quote.Word(joinAddr)
 	if rack != "" {
 		command += " --rack " + quote.Word(rack)
+	}
+	if p.RemoteStorage != "" {
+		command += " --remote-storage " + quote.Word(p.RemoteStorage)
 	}
 	return command
 }

@@ -69,11 +69,7 @@ func (s *Storage) claimEpoch() uint64 {
 // CheckUpload returns an error unless Bucket is the one that the cluster has claimed, and that a
 // majority of the nodes share.
 func (s *Storage) CheckUpload() (err error) {
-	defer func() {
-		if err != nil && !errors.Is(err, ErrNotClaimed) {
-			s.hasFailedCheck.Store(true)
-		}
-	}()
+	defer func() { s.isFailing.Store(err != nil && !errors.Is(err, ErrNotClaimed)) }()
 
 	if err := s.Announce(); err != nil {
 		return err
@@ -87,9 +83,8 @@ func (s *Storage) CheckUpload() (err error) {
 	return s.checkShared()
 }
 
-// IsMisconfigured reports whether CheckUpload has failed and has never succeeded. An outage that begins
-// later does not count, because it usually affects all nodes, which notice it at different times.
-func (s *Storage) IsMisconfigured() bool { return s.hasFailedCheck.Load() && s.sharedEpoch.Load() == 0 }
+// IsFailing reports whether the latest CheckUpload has failed.
+func (s *Storage) IsFailing() bool { return s.isFailing.Load() }
 
 // checkShared detects a directory that exists separately on each node, where an object would be the
 // only copy of its records.

@@ -45,7 +45,7 @@ type Storage struct {
 
 	// These hold the value of claimEpoch at which Announce and checkShared last succeeded.
 	announcedEpoch, sharedEpoch atomic.Uint64
-	hasFailedCheck              atomic.Bool
+	isFailing                   atomic.Bool
 }
 
 // Counters counts a node's work on the bucket.

@@ -88,7 +88,9 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		localClusterVersion: in.ClusterVersion,
 		statusByNode:        in.StatusByNode,
 		nowMillis:           in.NowMillis,
-		platform:            remedy.Platform{InKubernetes: in.InKubernetes},
+		platform: remedy.Platform{
+			InKubernetes: in.InKubernetes, RemoteStorage: metadata.RemoteStorageOf(in.Meta).GetLocation(),
+		},
 	}
 
 	c.stoppingNodes = in.StoppingNodes

@@ -76,9 +76,9 @@ func (m *Monitor) Run(ctx context.Context) {
 
 // inputs holds the facts whose change makes a step due.
 type inputs struct {
-	isLeader, isUsed, hasAgreedTime bool
-	revision                        uint64
-	purgedTopics                    int
+	isLeader, isUsed, isFailing, hasAgreedTime bool
+	revision                                   uint64
+	purgedTopics                               int
 }
 
 func (m *Monitor) currentInputs() inputs {
@@ -86,6 +86,7 @@ func (m *Monitor) currentInputs() inputs {
 	return inputs{
 		isLeader:      m.deps.Backend.Leader(raftcore.MetadataGroup).Node == m.storage.Node,
 		isUsed:        metadata.UsesRemoteStorage(meta),
+		isFailing:     m.storage.IsFailing(),
 		hasAgreedTime: m.deps.Backend.Time().Agreed,
 		revision:      metadata.RemoteStorageOf(meta).GetRevision(),
 		purgedTopics:  len(metadata.PurgedTopics(meta)),

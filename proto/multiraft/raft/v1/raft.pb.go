@@ -1890,8 +1890,8 @@ type NodeReport struct {
 	// Total number of corrupt replicas on the node. 0 means that NodeReport.corrupt is the complete
 	// list.
 	CorruptCount uint32 `protobuf:"varint,12,opt,name=corrupt_count,json=corruptCount,proto3" json:"corrupt_count,omitempty"`
-	// True if the cluster has a bucket, but the node has none, or has not been able to use it since it
-	// started. Since cluster version 10.
+	// True if the cluster has a bucket, but the node has none, or its latest check of the bucket has
+	// failed. Since cluster version 10.
 	LacksRemoteStorage bool `protobuf:"varint,13,opt,name=lacks_remote_storage,json=lacksRemoteStorage,proto3" json:"lacks_remote_storage,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
