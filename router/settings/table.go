@@ -51,6 +51,8 @@ type TopicProperties struct {
 	MessageMaxBytes string
 	// RemoteStorageError is why no further topic can be tiered, or nil.
 	RemoteStorageError error
+	// FollowsSource is true if the changes come from a mirror's source, which has no local retention.
+	FollowsSource bool
 }
 
 // Setting describes one Kafka topic setting.

@@ -35,6 +35,9 @@ func (t TopicProperties) checkTiering(next *metav1.TopicConfig, changes []*metav
 		return newInvalidSettingError(RemoteStorageEnable, "cannot be true while %s includes %s",
 			metadata.SettingCleanupPolicy, metadata.CompactPolicy)
 	}
+	if t.FollowsSource {
+		return nil
+	}
 
 	for _, names := range [][2]string{{LocalRetentionMs, RetentionMs}, {LocalRetentionBytes, RetentionBytes}} {
 		isChanged := slices.ContainsFunc(changes, func(c *metav1.TopicSetting) bool {

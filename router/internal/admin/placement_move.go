@@ -118,7 +118,7 @@ func (s *PlacementAdmin) checkMoveReplicaCount(g raftcore.GroupID, nodes []uint6
 	if !ok || len(nodes) == 0 || len(t.GetConfig().GetSettings()) == 0 {
 		return nil
 	}
-	_, _, err := applyTopicSettingChanges(s.deps, t.GetConfig(), uint32(len(nodes)), nil)
+	_, _, err := applyTopicSettingChanges(topicValidationProperties(s.deps, t.GetConfig(), uint32(len(nodes))), nil)
 	return err
 }
 

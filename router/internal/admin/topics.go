@@ -138,7 +138,7 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 		return nil, request.NeedsUpgrade(s.deps.Backend, featureNameTopicSettings, raftcore.FeatureTopicSettings)
 	}
 
-	config, _, err := applyTopicSettingChanges(s.deps, config, req.GetReplicas(),
+	config, _, err := applyTopicSettingChanges(topicValidationProperties(s.deps, config, req.GetReplicas()),
 		toMetadataSettings(req.GetSettings()))
 	if err != nil {
 		return nil, err

@@ -77,9 +77,9 @@ func topicValidationProperties(s *Deps, c *metav1.TopicConfig, replicas uint32) 
 // applyTopicSettingChanges validates changes to a topic's Kafka configs. It returns the resulting
 // topic config, and the changes in the normalized form that is proposed to the metadata Raft group.
 func applyTopicSettingChanges(
-	s *Deps, c *metav1.TopicConfig, replicas uint32, changes []*metav1.TopicSetting,
+	t settings.TopicProperties, changes []*metav1.TopicSetting,
 ) (*metav1.TopicConfig, []*metav1.TopicSetting, error) {
-	next, normalized, err := settings.ApplyChanges(topicValidationProperties(s, c, replicas), changes)
+	next, normalized, err := settings.ApplyChanges(t, changes)
 	if invalid, ok := errors.AsType[*settings.InvalidSettingError](err); ok && invalid.NeedsUpgrade {
 		return nil, nil, reason.Errorf(reason.UpgradeIncomplete, "%v", err)
 	}
@@ -216,8 +216,9 @@ func (s *TopicAdmin) buildAlterCommand(id uint64, req *multiraftv1.AlterTopicReq
 	}
 
 	before := topic.GetConfig()
-	next, normalized, err := applyTopicSettingChanges(s.deps, before,
-		cmp.Or(req.GetReplicas(), topic.GetReplicas()), c.GetSettings())
+	properties := topicValidationProperties(s.deps, before, cmp.Or(req.GetReplicas(), topic.GetReplicas()))
+	properties.FollowsSource = req.GetFromSource()
+	next, normalized, err := applyTopicSettingChanges(properties, c.GetSettings())
 	if err != nil {
 		return nil, err
 	}

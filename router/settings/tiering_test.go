@@ -1,0 +1,25 @@
+package settings
+
+import (
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+func TestOnlySourceLowersRetentionBelowLocalRetention(t *testing.T) {
+	t.Parallel()
+	for _, followsSource := range []bool{false, true} {
+		topic := TopicProperties{
+			Config: &metav1.TopicConfig{WasTiered: true, Settings: []*metav1.TopicSetting{
+				{Name: LocalRetentionMs, Value: new("2000")}, {Name: RemoteStorageEnable, Value: new("true")},
+			}},
+			ReplicationFactor: 3, ClusterVersion: raftcore.Version10, FollowsSource: followsSource,
+		}
+
+		_, _, err := ApplyChanges(topic, []*metav1.TopicSetting{{Name: RetentionMs, Value: new("1000")}})
+		if (err == nil) != followsSource {
+			t.Errorf("ApplyChanges() with FollowsSource = %v returns the error %v", followsSource, err)
+		}
+	}
+}
