@@ -15,6 +15,9 @@ const (
 	// unreadProtection is how long a section that has not been read cannot be evicted. Otherwise many
 	// readers would evict each other's sections before using them.
 	unreadProtection = 2 * time.Second
+	// readProtection keeps a section for the next of a reader's small fetches. A consumer with more
+	// partitions than fit would otherwise download each section again for every fetch.
+	readProtection = 100 * time.Millisecond
 	// failureLifetime is how long reads get the error of a failed load, instead of a new load.
 	failureLifetime = time.Second
 )
@@ -67,12 +70,13 @@ type Cache struct {
 	source   partition.SectionSource
 	bytesMax int64
 
-	mu      sync.Mutex
-	entries map[key]*entry
-	queued  []*entry  // wait for memory, in order of arrival
-	lru     list.List // the loaded entries, least recently used first
-	bytes   int64     // of the loaded entries and the running loads
-	loads   int
+	mu               sync.Mutex
+	entries          map[key]*entry
+	queued           []*entry  // wait for memory, in order of arrival
+	lru              list.List // the loaded entries, least recently used first
+	bytes            int64     // of the loaded entries and the running loads
+	loads            int
+	isRetryScheduled bool // for the queued entries
 }
 
 // New returns a cache that uses at most bytesMax, or the size of one section if that is larger.
@@ -90,8 +94,11 @@ func (c *Cache) Section(o *partition.RemoteObject, i int) ([]byte, error) {
 		e = c.newEntry(o, i)
 		c.queued = append(c.queued, e)
 	} else if e.inLRU != nil {
-		e.protectedUntil = time.Time{}
+		e.protectedUntil = time.Now().Add(readProtection)
 		c.lru.MoveToBack(e.inLRU)
+	}
+	if previous := c.entries[key{o.Name, i - 1}]; previous != nil && previous.inLRU != nil {
+		previous.protectedUntil = time.Time{}
 	}
 
 	data, err := e.data, e.err
@@ -149,6 +156,14 @@ func (c *Cache) startQueuedLoads() {
 		c.queued[0] = nil
 		c.queued = c.queued[1:]
 	}
+
+	if len(c.queued) > 0 && !c.isRetryScheduled {
+		c.isRetryScheduled = true
+		c.runLater(readProtection, func() {
+			c.isRetryScheduled = false
+			c.startQueuedLoads()
+		})
+	}
 }
 
 // makeRoom evicts sections until bytes more fit, and reports whether they do.
@@ -193,7 +208,6 @@ func (c *Cache) finishLoad(e *entry, data []byte, err error) (waiters map[any]fu
 	} else {
 		e.protectedUntil = time.Now().Add(unreadProtection)
 		e.inLRU = c.lru.PushBack(e)
-		c.runLater(unreadProtection, c.startQueuedLoads)
 	}
 
 	c.startQueuedLoads()
