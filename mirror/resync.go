@@ -47,6 +47,7 @@ type resync struct {
 	sourceTopic *sourceTopic
 	described   *multiraftv1.DescribeResponse
 	replicas    uint32
+	tiering     map[string]string          // the topic's settings of tiered storage, which the source does not provide
 	mirrored    *multiraftv1.MirroredTopic // has only a name and an ID if the topic is not mirrored
 	// hasSameSource is true if the topic is or was a mirror of the source topic.
 	hasSameSource bool
@@ -119,7 +120,7 @@ func (r *resync) describeTopic(ctx context.Context) (err error) {
 	summaries, err := r.listLocalTopics(ctx)
 	for _, t := range summaries {
 		if t.GetTopicId() == r.described.GetTopicId() {
-			r.replicas = t.GetReplicas()
+			r.replicas, r.tiering = t.GetReplicas(), tieringSettingsOf(t.GetSettings())
 		}
 	}
 	return err
@@ -332,7 +333,23 @@ func (r *resync) replaceTopic(ctx context.Context) (*multiraftv1.MirroredTopic, 
 		// The cause is not wrapped, because its own remedy may not apply to a deleted topic.
 		return nil, fmt.Errorf("the topic is deleted, but was not created again: %v; run the command again", err)
 	}
-	return created, nil
+	return created, r.restoreTiering(ctx)
+}
+
+// restoreTiering is a separate step, because a running copier may have created the topic.
+func (r *resync) restoreTiering(ctx context.Context) error {
+	if len(r.tiering) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	if _, err := r.local.AlterTopicWith(ctx, r.cfg.Topic, client.TopicChange{Settings: r.tiering}); err != nil {
+		return fmt.Errorf("the new topic lacks the settings %v: %v; set them with mrctl topic alter, "+
+			"and run the command again", r.tiering, err)
+	}
+	return nil
 }
 
 func (r *resync) createTopic(ctx context.Context, topic client.NewTopic) (*multiraftv1.MirroredTopic, error) {

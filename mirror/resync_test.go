@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -112,6 +113,30 @@ func TestResyncRefusesNearlyFullDisk(t *testing.T) {
 		addSpace()
 		s.resync()
 		s.finish()
+	})
+}
+
+func TestResyncKeepsTieredStorage(t *testing.T) {
+	withScene(t, func(s *scene) {
+		store, err := node.RemoteDirectory(s.t.TempDir())
+		testkit.Must(s.t, err)
+		s.here.restartWith(func(cfg *node.Config) { cfg.RemoteStorage = store })
+
+		tiering := map[string]string{"remote.storage.enable": "true", "local.retention.ms": "60000"}
+		s.here.await("the topic is tiered", func() error {
+			_, err := s.here.AlterTopicWith(s.t.Context(), "orders", client.TopicChange{Settings: tiering})
+			return err
+		})
+
+		s.diverge()
+		if plan, _ := s.resync(); !plan.CopiesAgain {
+			s.t.Fatalf("the plan %+v keeps the topic", plan)
+		}
+		for name, want := range tiering {
+			if got := s.here.settingOfOrders(name); got != want {
+				s.t.Errorf("%s = %q after the resync, want %q", name, got, want)
+			}
+		}
 	})
 }
 

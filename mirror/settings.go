@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -129,4 +130,14 @@ func (c *Clusters) copySettings(ctx context.Context, topicID uint64, change sett
 		return nil
 	}
 	return c.local.Mirrors().CopySettings(ctx, topicID, change.values, &change.isCompacting)
+}
+
+func tieringSettingsOf(all []*multiraftv1.TopicSetting) map[string]string {
+	values := map[string]string{}
+	for _, s := range all {
+		if strings.HasPrefix(s.GetName(), "local.") || strings.HasPrefix(s.GetName(), "remote.") {
+			values[s.GetName()] = s.GetValue()
+		}
+	}
+	return values
 }
