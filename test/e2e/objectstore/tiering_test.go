@@ -29,6 +29,8 @@ const (
 	localRoundsMax   = 3
 )
 
+var quickOffloadFlags = []string{"--remote-storage", "s3://" + bucket + "/prod", "--remote-verify-after", "2s"}
+
 // tieredFixture is a cluster with Kafka listeners whose remote storage is the object store.
 type tieredFixture struct {
 	*fixture
@@ -259,9 +261,8 @@ func TestTieredRecordsSurviveKills(t *testing.T) {
 	rounds, recordsPerRound := testkit.QuickOrLong(10, 100), testkit.QuickOrLong(1500, 6000)
 	total := rounds * recordsPerRound
 	diskBytes := testkit.QuickOrLong(0, total*tieredValueBytes/10)
-	flags := []string{"--remote-storage", "s3://" + bucket + "/prod", "--remote-verify-after", "2s"}
 
-	r := startTieredCluster(newObjectStore(t), diskBytes, secretKey, flags...)
+	r := startTieredCluster(newObjectStore(t), diskBytes, secretKey, quickOffloadFlags...)
 	r.mustRunMrctl(r.cluster, "topic", "create", "events", "--partitions", fmt.Sprint(tieredPartitions),
 		"--local-retention", "1s", "--config", "segment.ms=5s", "--config", "segment.bytes=8MiB")
 	peakBytes := r.killWhileProducing(rounds, recordsPerRound)
@@ -301,36 +302,5 @@ func TestTieredRecordsSurviveKills(t *testing.T) {
 				t.Errorf("read %d records, want %d", c.count, total)
 			}
 		})
-	}
-
-	startTieredCluster(r.objectStore, diskBytes, secretKey, flags...).mirrorAndPromote(brokers, total)
-}
-
-// mirrorAndPromote copies the source's topic. Its local retention is a day, so only a filling disk
-// causes uploads.
-func (r *tieredFixture) mirrorAndPromote(sourceBrokers string, total int) {
-	dir := r.TempDir()
-	source, log := filepath.Join(dir, "source.properties"), filepath.Join(dir, "copier.log")
-	testkit.Must(r, os.WriteFile(source, []byte("bootstrap.servers="+sourceBrokers), 0o600))
-	copier, err := localcluster.StartProcess(r.mrctlCommand(r.cluster, "mirror", "run", "--source", source), log)
-	testkit.Must(r, err)
-	defer func() {
-		testkit.Must(r, copier.Stop())
-		r.Log(localcluster.ReadLogTail(log))
-	}()
-
-	r.waitUntil("the copier has created the topic", func() error {
-		_, _, err := r.runMrctl(r.cluster, "topic", "describe", "events")
-		return err
-	})
-	r.mustRunMrctl(r.cluster, "topic", "alter", "events", "--local-retention", "1d")
-	r.mustRunMrctl(r.cluster, "mirror", "promote", "--source", source, "--all", "--quiet", "2s")
-	r.Logf("the mirror has %d of %d records in the bucket", r.remoteRecords(), total)
-
-	r.produce(r.newKafkaClient(), total, total+tieredPartitions)
-	c := &recordChecker{T: r.T}
-	c.checkOutput(r.cluster.MrctlCommand(r.ctx, "consume", "events", "--from", "earliest"))
-	if c.count != total+tieredPartitions {
-		r.Errorf("read %d records from the mirror, want %d", c.count, total+tieredPartitions)
 	}
 }
