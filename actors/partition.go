@@ -126,6 +126,7 @@ func (p *partitionKind) fillStatus(s *Status) {
 	if p.machine != nil {
 		s.LogTimeMillis = p.machine.LogTimeMillis()
 		s.Tiering = p.offloader.status()
+		s.Tiering.BacklogBytes = min(s.Tiering.BacklogBytes, s.Bytes) // an Offload may have followed the check
 		s.OldestTransaction = p.machine.Transactions().OldestWithRecords()
 	}
 }

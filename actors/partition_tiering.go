@@ -25,6 +25,9 @@ const (
 // ErrNoRemoteStorage is the problem of a tiered partition on a node without remote storage.
 var ErrNoRemoteStorage = errors.New("this node has no remote storage: start it with --remote-storage")
 
+const openTransactionProblem = "the disk is nearly full, and the records after an open transaction cannot " +
+	"be uploaded: wait for its timeout, or find it with mrctl txn list and abort it"
+
 // SetRemoteStorage gives the replicas with configuration c their node's remote storage. Unlike a field,
 // it does not make package tiering part of the public API.
 func SetRemoteStorage(c *ReplicaConfig, s *tiering.Storage) { c.remoteStorage = s }
@@ -276,8 +279,9 @@ func (o *offloader) startStep(problem *string, step func() error, done func(erro
 }
 
 func (o *offloader) recordStepResult(problem *string, err error) {
-	// The metadata leader reports why it cannot claim the bucket.
-	if err == nil || errors.Is(err, partition.ErrStaleOffload) || errors.Is(err, tiering.ErrNotClaimed) {
+	// The metadata leader reports why it cannot claim the bucket, and each node whether it is shared.
+	if err == nil || errors.Is(err, partition.ErrStaleOffload) || errors.Is(err, tiering.ErrNotClaimed) ||
+		errors.Is(err, tiering.ErrNotShared) {
 		*problem = ""
 		return
 	}
@@ -319,10 +323,16 @@ func (r tieringReply) OnProposalResult(res ProposeResult) {
 
 func (o *offloader) status() TieringStatus {
 	state := o.machine.Summary()
-	return TieringStatus{
+	s := TieringStatus{
 		End: state.Remote.End, Bytes: state.RemoteBytes,
 		BacklogBytes: o.backlogBytes, Problem: cmp.Or(o.uploadProblem, o.sweepProblem),
 	}
+
+	if s.Problem == "" && o.cfg.tieringPolicy.Enabled && state.LastStable < state.HighWatermark &&
+		o.termAsLeader() != 0 && o.cfg.Space.Level() != DiskSpaceEnough {
+		s.Problem = openTransactionProblem
+	}
+	return s
 }
 
 func (o *offloader) onLeadershipChanged() { o.offloaderTerm = offloaderTerm{} }

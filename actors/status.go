@@ -262,7 +262,7 @@ func (s *Status) equal(o *Status) bool {
 		s.LogStart == o.LogStart && s.HighWatermark == o.HighWatermark &&
 		s.FirstStoredIndex == o.FirstStoredIndex &&
 		s.FirstIndex == o.FirstIndex && s.Quiet == o.Quiet && s.Target == o.Target && s.Stalled == o.Stalled &&
-		s.Bytes == o.Bytes && s.DeadBytes == o.DeadBytes &&
+		s.Bytes == o.Bytes && s.DeadBytes == o.DeadBytes && s.Tiering == o.Tiering &&
 		s.Failure == o.Failure && s.Damage == o.Damage && s.Repair == o.Repair && s.Joint == o.Joint &&
 		s.FollowedTarget == o.FollowedTarget && s.Told == o.Told && s.Transfer == o.Transfer && s.Waits == o.Waits &&
 		s.WaitsFor == o.WaitsFor &&

@@ -116,6 +116,7 @@ func (n *Node) newRemoteStorage(ctx context.Context) *tiering.Storage {
 		Recovery:          n.self.Recovery,
 		Location:          n.cfg.remoteLocation(),
 		Node:              n.self.NodeID,
+		StartNumber:       n.self.Start,
 		Metadata:          func() *metadata.State { return n.core.Table().Meta }, // first called after a tick
 		VerifyAfterMillis: max(0, cmp.Or(n.cfg.RemoteVerifyAfter, remoteVerifyAfterDefault).Milliseconds()),
 		SweepAfterMillis:  cmp.Or(n.cfg.remoteSweepAfter, remoteSweepAfter).Milliseconds(),

@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -150,5 +152,81 @@ func TestValidateOnlyRejectsTieringAfterCompaction(t *testing.T) {
 		if got := kerr.ErrorForCode(resp.Resources[0].ErrorCode); got != kerr.InvalidConfig {
 			t.Errorf("IncrementalAlterConfigs() = %v, want INVALID_CONFIG", got)
 		}
+	})
+}
+
+func TestNodeWithCopyOfBucketUploadsNothing(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 3, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
+		c.produce(2)
+		c.awaitAllRemote()
+
+		c.cluster.Stop(3)
+		copied := newTestStore(t)
+		must(t, os.CopyFS(copied.String(), os.DirFS(c.store.String())))
+		cfg := c.cluster.Configs[3]
+		cfg.RemoteStorage = renamedStore{copied, c.store.String()}
+		c.cluster.Configs[3] = cfg
+		c.cluster.Start(3)
+
+		c.await("node 3 takes the leadership", func() bool {
+			_, err := c.TransferLeader(c.ctx, "jobs", 0, 3)
+			return err == nil
+		})
+		c.produce(2)
+		c.awaitAllRemote()
+		if n := len(c.objects()); n != 2 {
+			t.Errorf("the shared bucket has %d objects, want 2", n)
+		}
+		c.awaitHealthReport("it may be a copy")
+	})
+}
+
+func TestHealthNamesTransactionThatBlocksUploads(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		var freeMiB atomic.Uint64
+		freeMiB.Store(900)
+		c := startTieredCluster(t, 1, func(cfg *Config) {
+			cfg.DataDir, cfg.Development = t.TempDir(), true
+			cfg.FreeSpace = func(string) (uint64, uint64, error) { return freeMiB.Load() << 20, 1000 << 20, nil }
+		})
+		producer, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.Configs[1].KafkaAddrs...),
+			kgo.Dialer(testkit.NetworkOf(c).DialContext), kgo.TransactionalID("t"),
+			kgo.TransactionTimeout(10*time.Minute))
+		must(t, err)
+		defer producer.Close()
+
+		must(t, producer.BeginTransaction())
+		must(t, producer.ProduceSync(c.ctx, &kgo.Record{Topic: "jobs"}).FirstErr())
+		freeMiB.Store(100)
+		c.awaitHealthReport("after an open transaction")
+	})
+}
+
+func TestLostObjectIsReportedAfterRestart(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
+		c.produce(100)
+		c.awaitAllRemote()
+
+		path := c.objects()[1]
+		must(t, os.Rename(path, path+".away"))
+		if _, err := c.read(20, 20*time.Second); err == nil {
+			t.Fatal("read(20) succeeds without its object")
+		}
+
+		c.cluster.Stop(1)
+		c.cluster.Start(1)
+		testkit.AdvanceClock(t, 5*time.Second)
+		if lost := c.cluster.Nodes[1].broker.RemoteMonitor.Status().Lost; len(lost) != 1 {
+			t.Fatalf("the lost objects after a restart are %v, want one", lost)
+		}
+
+		must(t, os.Rename(path+".away", path))
+		c.await("the marker is deleted", func() bool {
+			markers, err := filepath.Glob(filepath.Join(c.store.String(), "*", "lost", "*", "*", "*", "*"))
+			must(t, err)
+			return len(markers) == 0
+		})
 	})
 }

@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -20,8 +18,6 @@ import (
 const (
 	ownerObject    = "owner"
 	conflictObject = "conflict"
-	// Every node writes one object under nodesPrefix, to show that it has the same bucket as the others.
-	nodesPrefix = "nodes/"
 
 	tokenBytes = 16
 	// tokensPerSweepWait is how many tokens are used within Storage.SweepAfterMillis.
@@ -43,74 +39,6 @@ func (s *Storage) CheckLocation() error {
 		return fmt.Errorf("the cluster's remote storage is %s, but this node has %s: restart it with "+
 			"--remote-storage %[1]s", claimed.GetLocation(), s.Location)
 	}
-	return nil
-}
-
-// Announce writes the node's object, unless it has done so for the current claim. That also shows
-// whether the node can write to the bucket.
-func (s *Storage) Announce() error {
-	epoch := s.claimEpoch()
-	if err := s.CheckLocation(); err != nil || s.announcedEpoch.Load() == epoch {
-		return err
-	}
-	if err := s.Bucket.Put(fmt.Sprint(nodesPrefix, s.Node), []byte("\n")); err != nil {
-		return fmt.Errorf("write to %s: %w", s.Location, err)
-	}
-
-	s.announcedEpoch.Store(epoch)
-	return nil
-}
-
-// claimEpoch is never 0, and changes with each claim and token. A claim may be for an emptied bucket.
-func (s *Storage) claimEpoch() uint64 {
-	return metadata.RemoteStorageOf(s.Metadata()).GetRevision() + 1
-}
-
-// CheckUpload returns an error unless Bucket is the one that the cluster has claimed, and that a
-// majority of the nodes share.
-func (s *Storage) CheckUpload() (err error) {
-	defer func() { s.isFailing.Store(err != nil && !errors.Is(err, ErrNotClaimed)) }()
-
-	if err := s.Announce(); err != nil {
-		return err
-	}
-	if claimed := metadata.RemoteStorageOf(s.Metadata()); claimed == nil || claimed.GetIsClaiming() {
-		return ErrNotClaimed
-	}
-	if _, err := s.readToken(ownerObject); err != nil {
-		return err
-	}
-	return s.checkShared()
-}
-
-// IsFailing reports whether the latest CheckUpload has failed.
-func (s *Storage) IsFailing() bool { return s.isFailing.Load() }
-
-// checkShared detects a directory that exists separately on each node, where an object would be the
-// only copy of its records.
-func (s *Storage) checkShared() error {
-	epoch := s.claimEpoch()
-	if s.sharedEpoch.Load() == epoch {
-		return nil
-	}
-
-	meta := s.Metadata()
-	var seen []uint64
-	if err := s.Bucket.List(nodesPrefix, func(name string) error {
-		id, err := strconv.ParseUint(strings.TrimPrefix(name, nodesPrefix), 10, 64)
-		if _, isMember := meta.Node(raftcore.NodeID(id)); err == nil && isMember {
-			seen = append(seen, id)
-		}
-		return nil
-	}); err != nil {
-		return fmt.Errorf("list %s: %w", s.Location, err)
-	}
-
-	if len(seen) < raftcore.QuorumSize(len(meta.Nodes())) {
-		return fmt.Errorf("only nodes %v of %d have written to %s, so it may not be shared: "+
-			"give all nodes the same object store or mounted directory", seen, len(meta.Nodes()), s.Location)
-	}
-	s.sharedEpoch.Store(epoch)
 	return nil
 }
 

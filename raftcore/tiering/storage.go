@@ -29,8 +29,9 @@ type Storage struct {
 	Random   func() uint64
 	Recovery uint64 // the cluster's number of disaster recoveries
 
-	Location string // the URL or directory of Bucket
-	Node     raftcore.NodeID
+	Location    string // the URL or directory of Bucket
+	Node        raftcore.NodeID
+	StartNumber uint64
 	// Metadata returns the node's current copy of the cluster metadata, which may be stale.
 	Metadata func() *metadata.State
 
@@ -43,8 +44,8 @@ type Storage struct {
 
 	Counters Counters
 
-	// These hold the value of claimEpoch at which Announce and checkShared last succeeded.
-	announcedEpoch, sharedEpoch atomic.Uint64
+	// These hold the Epoch in which Announce and checkShared last succeeded.
+	announcedEpoch, sharedEpoch atomic.Pointer[Epoch]
 	isFailing                   atomic.Bool
 }
 

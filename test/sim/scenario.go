@@ -518,7 +518,7 @@ func (sc *standardScenario) checkLeaderBalancing() {
 	for end := sim.eventLoop.now + 3*minute + 2*electionTimeout; sim.eventLoop.now < end && sim.violation == nil; {
 		for _, g := range sim.activeRaftGroups() {
 			n := sim.leaderOf(g)
-			if n == nil {
+			if n == nil || sim.tiering.isWithoutBucket(g) {
 				continue
 			}
 

@@ -126,6 +126,12 @@ func (d *tieringDriver) maybeKeepBucketDown() {
 	}
 }
 
+// isWithoutBucket reports whether g is tiered during an outage. Its leader then leaves the nodes that have
+// noticed the outage, however recently it has moved.
+func (d *tieringDriver) isWithoutBucket(g raftcore.GroupID) bool {
+	return d != nil && d.checker.IsDown && d.partitions[g] != nil
+}
+
 func (d *tieringDriver) alterSettingsLoop() {
 	sim := d.sim
 	if sim.faultPhaseOver || d.recovered != nil {

@@ -58,6 +58,7 @@ func (d *tieringDriver) configureNode(n *node, c *dispatch.Config) {
 		isRunning: nodeIncarnation{n, n.incarnation}.IsRunning,
 	}
 	d.startUser(c, n.storedIdentity, user, client, n.disk.runInBackground)
+	user.storage.StartNumber = n.storedIdentity.Start
 }
 
 // configureRecoveredNode is configureNode after a disaster recovery. Its requests take no time.
@@ -99,6 +100,10 @@ func (u *bucketUser) scheduleMaintenance() {
 func (u *bucketUser) maintain() error {
 	if err := u.storage.Announce(); err != nil {
 		return err
+	}
+
+	if u.storage.IsFailing() {
+		u.driver.sim.logf("node %d checks the bucket again: %v", u.storage.Node, u.storage.CheckUpload())
 	}
 
 	now := u.core().Time()

@@ -134,8 +134,9 @@ func (m *Monitor) recordLoss(o *partition.RemoteObject, section int, cause error
 		"topic", topic, "partition", index, "err", cause)
 }
 
-// probeObjects reads the lost objects again, because an operator may have restored them. It also reads
-// the oldest object of a few partitions that this node leads, which a lifecycle rule would delete first.
+// probeObjects reads the lost objects again, because an operator may have restored them. In a few
+// partitions that this node leads, it also reads a random object, and the oldest one, which a lifecycle
+// rule would delete first.
 func (m *Monitor) probeObjects() error {
 	if err := m.repeatFailedRead(); err != nil {
 		return err
@@ -150,6 +151,10 @@ func (m *Monitor) probeObjects() error {
 		}
 	}
 
+	if err := m.syncLossMarkers(); err != nil {
+		return err
+	}
+
 	groups := slices.DeleteFunc(slices.Clone(table.Groups()), func(g raftcore.GroupID) bool {
 		h, _ := table.Hosted(g)
 		s := h.Board.Load()
@@ -157,7 +162,9 @@ func (m *Monitor) probeObjects() error {
 	})
 	for _, i := range rand.Perm(len(groups))[:min(len(groups), probedObjectsMax)] {
 		h, _ := table.Hosted(groups[i])
-		if err := m.probe(h, h.Board.Load().LogStart, 0); err != nil {
+		s := h.Board.Load()
+		random := s.LogStart + rand.N(max(1, s.Tiering.End-s.LogStart))
+		if err := errors.Join(m.probe(h, s.LogStart, 0), m.probe(h, random, 0)); err != nil {
 			return err
 		}
 	}

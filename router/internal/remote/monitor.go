@@ -20,7 +20,8 @@ const (
 	// pollInterval is the time between two looks at the metadata, which cause no request.
 	pollInterval = time.Second
 	// retryInterval is the wait after a failure. After a success, it is the lifetime of a token.
-	retryInterval = 15 * time.Second
+	retryInterval  = 15 * time.Second
+	sharedPollsMax = 5
 	// diskSamplesMax is the number of minutes from which the growth of the disk's use is estimated.
 	diskSamplesMax = 15
 )
@@ -77,7 +78,7 @@ func (m *Monitor) Run(ctx context.Context) {
 // inputs holds the facts whose change makes a step due.
 type inputs struct {
 	isLeader, isUsed, isFailing, hasAgreedTime bool
-	revision                                   uint64
+	epoch                                      tiering.Epoch
 	purgedTopics                               int
 }
 
@@ -88,7 +89,7 @@ func (m *Monitor) currentInputs() inputs {
 		isUsed:        metadata.UsesRemoteStorage(meta),
 		isFailing:     m.storage.IsFailing(),
 		hasAgreedTime: m.deps.Backend.Time().Agreed,
-		revision:      metadata.RemoteStorageOf(meta).GetRevision(),
+		epoch:         tiering.EpochOf(meta),
 		purgedTopics:  len(metadata.PurgedTopics(meta)),
 	}
 }
@@ -140,12 +141,16 @@ func (m *Monitor) recordProblem(problem *string, err error) {
 	*problem = err.Error()
 }
 
-func (m *Monitor) checkBucket(_ context.Context, in inputs) error {
+func (m *Monitor) checkBucket(ctx context.Context, in inputs) error {
 	if !in.isUsed {
 		return m.storage.Announce()
 	}
 
+	// The other nodes need a moment to notice a new epoch.
 	err := m.storage.CheckUpload()
+	for i := 0; i < sharedPollsMax && errors.Is(err, tiering.ErrNotShared) && sleep.For(ctx, pollInterval); i++ {
+		err = m.storage.CheckUpload()
+	}
 	if errors.Is(err, tiering.ErrNotClaimed) {
 		return nil // the metadata leader reports the cause
 	}
