@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/client/backup"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -228,5 +230,34 @@ func TestLostObjectIsReportedAfterRestart(t *testing.T) {
 			must(t, err)
 			return len(markers) == 0
 		})
+	})
+}
+
+func TestRestoreWaitsForUploadsAndLeavesRoom(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		const batches, diskMiB, lowMiB = 20, 400, 100
+		source := startTieredCluster(t, 1)
+		must(t, source.set(map[string]string{"local.retention.ms": "86400000", "segment.bytes": "1048576"}))
+		for range batches {
+			_, err := source.AppendOnce(source.ctx, "jobs", 0, client.Record{Value: make([]byte, 900<<10)})
+			must(t, err)
+		}
+
+		dir := t.TempDir()
+		_, err := backup.Backup(source.ctx, source.Client, backup.Options{Dir: dir})
+		must(t, err)
+
+		// The disk stays just above the level at which it rejects all appends.
+		_, q := startJobCluster(t, 1, withRemoteStore(newTestStore(t)), func(cfg *Config) {
+			cfg.DataDir, cfg.Development, cfg.RemoteVerifyAfter = t.TempDir(), true, 40*time.Second
+			cfg.FreeSpace = func(string) (uint64, uint64, error) { return (lowMiB + 1) << 20, diskMiB << 20, nil }
+		})
+
+		began := time.Now()
+		_, err = backup.Restore(q.ctx, q.Client, backup.RestoreOptions{Dir: dir, Timeout: 10 * time.Second})
+		must(t, err)
+		if got, took := q.partition().GetHighWatermark(), time.Since(began); got != batches || took < 40*time.Second {
+			t.Errorf("restored %d records in %v, want %d after a wait for the uploads", got, took, batches)
+		}
 	})
 }

@@ -1,9 +1,15 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
+
+	"github.com/multiraftd/multiraftd/internal/sleep"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 const remoteStorageConfig = "remote.storage.enable"
@@ -41,4 +47,31 @@ func resolveLinks(path string) string {
 		return filepath.Join(resolveLinks(parent), filepath.Base(path))
 	}
 	return path
+}
+
+// countUploadsAsProgress keeps the watchdog from ending a restore while the cluster frees its disks by
+// moving the topic's records to the bucket.
+func (r *restoreRun) countUploadsAsProgress(ctx context.Context, topic string) (stop func()) {
+	// A smaller backlog may wait for more records, and does not pause a restore.
+	const backlogBytesMin = 1 << 20
+	isUploading := func(p *multiraftv1.PartitionInfo) bool {
+		return p.GetTiering().GetBacklogBytes() >= backlogBytesMin && p.GetTiering().GetProblem() == ""
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for sleep.For(ctx, r.options.Timeout/watchdogChecksPerTimeout) {
+			// An error is no progress, which the watchdog reports.
+			if d, err := r.client.Describe(ctx, topic, true); err == nil &&
+				slices.ContainsFunc(d.GetPartitions(), isUploading) {
+				r.progress.progressEventCount.Add(1)
+			}
+		}
+	})
+
+	return func() {
+		cancel()
+		watcher.Wait()
+	}
 }

@@ -41,8 +41,14 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
+	deliveryTimeout := r.options.Timeout
+	if deliveryTimeout > 0 && r.topicConfigs(topic.Topic, topic.Topic.Replicas)[remoteStorageConfig] == "true" {
+		deliveryTimeout = 0 // the watchdog ends the restore instead
+		defer r.countUploadsAsProgress(ctx, topic.As)()
+	}
+
 	p, err := r.client.NewProducer(open, topic.As, client.ProducerConfig{
-		DeliveryTimeout: r.options.Timeout,
+		DeliveryTimeout: deliveryTimeout,
 		KeepTimestamps:  true,
 		KeepOffsets:     tracker.producerChoosesOffsets,
 		OnAck:           tracker.onAck,

@@ -98,6 +98,9 @@ func (s *Appender) prepareAppend(
 	if err := s.deps.Backend.RoomFor(a.Replica); err != nil {
 		return err
 	}
+	if err := s.checkRoomForCopy(a.Replica, item); err != nil {
+		return err
+	}
 
 	if err := s.validator.checkExpectedOffset(item); err != nil {
 		return err
