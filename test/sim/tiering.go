@@ -126,10 +126,15 @@ func (d *tieringDriver) maybeKeepBucketDown() {
 	}
 }
 
-// isWithoutBucket reports whether g is tiered during an outage. Its leader then leaves the nodes that have
-// noticed the outage, however recently it has moved.
+// isWithoutBucket reports whether g is a topic's partition during an outage. If it is tiered, its leader
+// leaves the nodes that have noticed the outage, however recently it has moved.
 func (d *tieringDriver) isWithoutBucket(g raftcore.GroupID) bool {
-	return d != nil && d.checker.IsDown && d.partitions[g] != nil
+	if d == nil || !d.checker.IsDown {
+		return false
+	}
+
+	t, _ := findPartition(d.committedMetadata(), g)
+	return t != nil
 }
 
 func (d *tieringDriver) alterSettingsLoop() {
