@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -27,7 +28,10 @@ func (b *benchmark) measurePause(ctx context.Context) error {
 	if _, err := harness.CreateTopic(ctx, client, "live", 3, tieredSettings...); err != nil {
 		return err
 	}
-	if _, _, err := runLoad(ctx, client, 5*time.Second); err != nil { // the client finds the leaders
+
+	// The client finds the leaders, and the nodes and the disk finish the work of the earlier steps.
+	syscall.Sync()
+	if _, _, err := runLoad(ctx, client, b.phase); err != nil {
 		return err
 	}
 
