@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"net"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -79,12 +80,19 @@ func (c *conn) sendResponse(ctx context.Context, p pendingRequest, resp kmsg.Res
 		m.CopiedBytes = resp.AppendTo(m.CopiedBytes)
 	}
 
-	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4))
+	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4+records.deferredBytes()))
 	if large := c.large.batch; large != nil {
 		before, after, batchBytes := large.detach(m.NetBuffers())
 		records.releaseRecordBuffers()
 		m.Reset()
 		return large.send(ctx, c.Conn, before, after, batchBytes)
 	}
-	return c.responseBuffer.During(func() error { return guard.WriteBuffers(c.Conn, m.NetBuffers()) })
+	if records.deferredBytes() > 0 {
+		return c.sendWithDeferredParts(m.NetBuffers(), records.deferred)
+	}
+	return c.writeResponseBytes(m.NetBuffers())
+}
+
+func (c *conn) writeResponseBytes(b net.Buffers) error {
+	return c.responseBuffer.During(func() error { return guard.WriteBuffers(c.Conn, b) })
 }

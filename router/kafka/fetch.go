@@ -83,7 +83,9 @@ type activeFetch struct {
 	// dropped from memory while the Fetch waited.
 	foundRecordBytes    int
 	inMemoryRecordBytes int // bytes of the records that the Fetch currently holds in memory
-	discardedBytes      int // bytes of the batches that were read but did not fit in the response
+	// The total and the largest size of the reads that are deferred until the response is sent.
+	deferredBytes, largestDeferredBytes int
+	discardedBytes                      int // bytes of the batches that were read but did not fit in the response
 
 	// unreadPartitions holds the partitions that the Fetch has not read yet.
 	// awaitAcknowledgedRecords waits for their pending writes and then empties the list, so that
@@ -109,6 +111,7 @@ type fetchResult struct {
 	// Nil if no records were read, or if their memory was released.
 	records          *broker.Records
 	recordBytes      int
+	deferred         *broker.DeferredRead // replaces records and recordBytes
 	divergence       *broker.Divergence
 	errorCode        int16
 	preferredReplica int32 // the node to which the consumer is redirected, or 0
@@ -171,8 +174,8 @@ func (f *activeFetch) buildResponse(ctx context.Context) kmsg.Response {
 	}
 
 	f.rereadReleasedRecords(ctx)
-	f.conn.ShrinkResponse(f.inMemoryRecordBytes)
-	f.conn.listener.server.Counters.countFetchedBytes(f.consumerLocation, f.inMemoryRecordBytes)
+	f.conn.ShrinkResponse(f.responseMemoryBytes())
+	f.conn.listener.server.Counters.countFetchedBytes(f.consumerLocation, f.recordBytes())
 	return f.responseFromResults(ctx)
 }
 
@@ -264,7 +267,7 @@ func (f *activeFetch) rereadReleasedRecords(ctx context.Context) {
 // reserved memory, it tries to reserve more.
 func (f *activeFetch) responseBytesMax() int {
 	c := f.conn
-	if c.reservedResponseBytes == fetchReservationBytes && f.inMemoryRecordBytes >= fetchReservationBytes/2 &&
+	if c.reservedResponseBytes == fetchReservationBytes && f.recordBytes() >= fetchReservationBytes/2 &&
 		f.bytesMax > fetchReservationBytes {
 		if more := f.bytesMax - fetchReservationBytes; c.responseBuffer.TakeSpare(more, fetchReservationBytes) {
 			c.reservedResponseBytes += more
@@ -504,7 +507,7 @@ type partitionReader interface {
 // pointless, because batches cannot be split and the next one does not fit.
 func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, r *fetchResult) error {
 	from := raftcore.Offset(r.partition.Offset)
-	spaceLeft := f.responseBytesMax() - f.inMemoryRecordBytes
+	spaceLeft := f.responseBytesMax() - f.recordBytes()
 	limit := max(0, min(int(r.partition.BytesMax), spaceLeft))
 	full := f.quotaThrottleTime > 0 || f.conn.large.batch != nil || f.inMemoryRecordBytes > 0 &&
 		(limit == 0 || f.discardedBytes >= discardedBytesMax || f.broker.ShouldEndRead(f.reservedAt))
@@ -520,6 +523,10 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 			return err // the connection has closed
 		}
 		f.reservedAt = time.Now()
+	}
+
+	if isDeferred, err := f.deferRead(ctx, replica, r, limit); isDeferred || err != nil {
+		return err
 	}
 
 	records, err := replica.ReadWithEntryLimit(ctx, from, limit, raftcore.OrdinaryEntryBytesMax)

@@ -95,7 +95,7 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 			LogStart:      r.logStart,
 			LastStable:    r.lastStable,
 			HighWatermark: r.highWatermark,
-			HasRecords:    r.records != nil,
+			HasRecords:    r.records != nil || r.deferred != nil,
 			Failed:        r.errorCode != 0 || r.divergence != nil || r.preferredReplica != 0,
 		}
 		if !f.session.RecordReadResult(r.partition, outcome) {
@@ -109,6 +109,9 @@ func (f *activeFetch) responseFromResults(ctx context.Context) *fetchResponse {
 		}
 
 		partitions = append(partitions, f.responsePartition(r, resp))
+		if r.deferred != nil {
+			resp.deferred = append(resp.deferred, deferredPart{read: r.deferred, partitionIndex: len(resp.records)})
+		}
 		resp.records = append(resp.records, r.records)
 		resp.Topics[len(resp.Topics)-1].Partitions = partitions[firstOfTopic:]
 	}
@@ -179,7 +182,16 @@ func (f *activeFetch) addLeaderHint(
 type fetchResponse struct {
 	*kmsg.FetchResponse
 	// One element per partition, in response order; nil if the partition has no records.
-	records []*broker.Records
+	records  []*broker.Records
+	deferred []deferredPart // in response order; encodeInto sets their positions
+}
+
+// deferredBytes returns the size of the records that encodeInto leaves out. The receiver may be nil.
+func (f *fetchResponse) deferredBytes() (n int) {
+	for i := 0; f != nil && i < len(f.deferred); i++ {
+		n += f.deferred[i].read.Bytes
+	}
+	return n
 }
 
 // batches returns the record batches of all partitions. The receiver may be nil.
@@ -219,7 +231,7 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 	}
 
 	m.CopiedBytes = appendLength(m.CopiedBytes, len(f.Topics), flexible)
-	records := f.records
+	index, deferred := 0, f.deferred
 	for i := range f.Topics {
 		t := &f.Topics[i]
 		switch {
@@ -233,8 +245,17 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 
 		m.CopiedBytes = appendLength(m.CopiedBytes, len(t.Partitions), flexible)
 		for j := range t.Partitions {
-			encodeFetchPartition(m, &t.Partitions[j], records[0], f.Version, flexible)
-			records = records[1:]
+			encodeFetchPartitionHeader(m, &t.Partitions[j], f.Version, flexible)
+			if len(deferred) > 0 && deferred[0].partitionIndex == index {
+				m.CopiedBytes = appendLength(m.CopiedBytes, deferred[0].read.Bytes, flexible)
+				deferred[0].position, deferred = m.Len(), deferred[1:]
+			} else {
+				encodeRecords(m, f.records[index], flexible)
+			}
+
+			if index++; flexible {
+				m.CopiedBytes = appendFetchPartitionTags(m.CopiedBytes, &t.Partitions[j])
+			}
 		}
 		m.CopiedBytes = appendEmptyTags(m.CopiedBytes, flexible)
 	}
@@ -244,8 +265,8 @@ func (f *fetchResponse) encodeInto(m *outgoing.Message) {
 	}
 }
 
-func encodeFetchPartition(
-	m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, records *broker.Records, version int16, flexible bool,
+func encodeFetchPartitionHeader(
+	m *outgoing.Message, p *kmsg.FetchResponseTopicPartition, version int16, flexible bool,
 ) {
 	m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(p.Partition))
 	m.CopiedBytes = binary.BigEndian.AppendUint16(m.CopiedBytes, uint16(p.ErrorCode))
@@ -266,7 +287,9 @@ func encodeFetchPartition(
 	if version >= 11 {
 		m.CopiedBytes = binary.BigEndian.AppendUint32(m.CopiedBytes, uint32(p.PreferredReadReplica))
 	}
+}
 
+func encodeRecords(m *outgoing.Message, records *broker.Records, flexible bool) {
 	var batches [][]byte
 	if records != nil {
 		batches = records.Batches
@@ -276,10 +299,6 @@ func encodeFetchPartition(
 	m.CopiedBytes = appendLength(m.CopiedBytes, totalBytes(batches), flexible)
 	for _, b := range batches {
 		m.AppendBytes(b)
-	}
-
-	if flexible {
-		m.CopiedBytes = appendFetchPartitionTags(m.CopiedBytes, p)
 	}
 }
 

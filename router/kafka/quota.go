@@ -93,8 +93,8 @@ func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
 // response has no records and nothing is charged.
 func (f *activeFetch) chargeFetchQuota(ctx context.Context) int32 {
 	wait := f.quotaThrottleTime
-	if f.inMemoryRecordBytes > 0 {
-		wait = f.broker.Quotas().Count(ctx, access.Reads, f.inMemoryRecordBytes)
+	if f.recordBytes() > 0 {
+		wait = f.broker.Quotas().Count(ctx, access.Reads, f.recordBytes())
 	}
 	return millisUntil(f.conn.throttleForFetchQuota(wait))
 }

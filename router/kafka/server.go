@@ -67,6 +67,7 @@ type Server struct {
 	shareMembers   *share.Members
 	shareSessions  *share.Sessions
 	redirectBudget redirect.Budget
+	deferral       deferralSwitch
 	// lastConnID is the ID of the newest connection on any listener. IDs are assigned in increasing
 	// order.
 	lastConnID atomic.Uint64

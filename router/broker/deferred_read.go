@@ -1,0 +1,71 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// DeferredRead is a read whose size is known before its records are loaded. It can be completed after
+// the replica has lost its leadership, because the records are committed.
+type DeferredRead struct {
+	Bounds partition.Chunk // has no batches
+	Bytes  int
+	cursor *readCursor
+}
+
+// DeferRead prepares a read with markers. It returns nil if the size cannot be predicted; see
+// partition.PredictRead.
+func (l *Led) DeferRead(ctx context.Context, from raftcore.Offset, bytesMax int) (*DeferredRead, error) {
+	r, err := l.newCursor(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	r.nextOffset = from
+	r.entryBytesMax = raftcore.OrdinaryEntryBytesMax
+	r.isReadCommitted = !l.Uncommitted
+	r.includesTransactionMarkers = true
+
+	d := &DeferredRead{cursor: r}
+	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
+		opts := partition.ReadOptions{MaxBytes: bytesMax, ReadCommitted: r.isReadCommitted}
+		d.Bounds, d.Bytes, err = partition.PredictRead(v, prefix, from, opts)
+		return err
+	})
+	if err != nil || d.Bytes == 0 {
+		return nil, l.reader.readError(err)
+	}
+	return d, nil
+}
+
+// Load returns verified batches of exactly d.Bytes. As in Kafka, the last one can be incomplete, but not
+// the first. The caller must release the records, even after an error, and must call Load only once.
+func (d *DeferredRead) Load() (all []Records, err error) {
+	r := d.cursor
+	for r.chunkBytesMax = d.Bytes; r.chunkBytesMax > 0; {
+		c, err := r.readChunk()
+		if awaitRemoteSection(r.ctx, err, remoteWaitMax) {
+			continue
+		}
+
+		all = append(all, c)
+		if err != nil {
+			return all, fmt.Errorf("read Raft group %d from offset %d: %w", r.replica.Group, r.nextOffset, err)
+		}
+		if len(c.Batches) == 0 || len(all) == 1 && len(c.Batches[0]) > d.Bytes {
+			return all, errors.New("the records do not have the predicted size")
+		}
+
+		for i, b := range c.Batches {
+			c.Batches[i] = b[:min(len(b), r.chunkBytesMax)]
+			r.chunkBytesMax -= len(c.Batches[i])
+		}
+		r.nextOffset = c.Next
+	}
+	return all, nil
+}

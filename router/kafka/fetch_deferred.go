@@ -1,0 +1,171 @@
+package kafka
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/broker"
+	"github.com/multiraftd/multiraftd/router/outgoing"
+)
+
+// A Fetch from a backlog reads only its first partitions before it responds. It takes the sizes of the
+// others from the offset index, and reads them while it sends the response.
+const (
+	// readBytesBeforeDeferring is enough to estimate the speed of the remaining reads.
+	readBytesBeforeDeferring = 256 << 10
+	// Reads with a limit outside this range are not deferred.
+	deferredBytesMin = 64 << 10
+	deferredBytesMax = 2 << 20
+	// deferredReadsAhead is how many reads run while one partition is being sent.
+	deferredReadsAhead = 2
+
+	// A response that has begun can neither report an error nor end early. After a deferred read has
+	// failed, or a response has waited deferredWaitMax for its reads, the node defers none for
+	// deferralPause. The consumers then get the error, or shorter responses.
+	deferredWaitMax = time.Second
+	deferralPause   = 10 * time.Minute
+)
+
+// deferralSwitch pauses the deferred reads of a node.
+type deferralSwitch struct{ pausedAt atomic.Pointer[time.Time] }
+
+func (s *deferralSwitch) pause() { s.pausedAt.Store(new(time.Now())) }
+
+func (s *deferralSwitch) isPaused() bool {
+	at := s.pausedAt.Load()
+	return at != nil && time.Since(*at) < deferralPause
+}
+
+// deferRead reports whether it has given r a deferred read of at most limit bytes.
+func (f *activeFetch) deferRead(ctx context.Context, replica partitionReader, r *fetchResult, limit int) (bool, error) {
+	led, isLeader := replica.(*broker.Led)
+	if !isLeader || f.inMemoryRecordBytes < max(readBytesBeforeDeferring, f.bytesMin) ||
+		limit < deferredBytesMin || limit > deferredBytesMax || f.conn.listener.server.deferral.isPaused() {
+		return false, nil
+	}
+
+	// The time limit of a Fetch also applies to the estimated time of its deferred reads.
+	slowdown := float64(f.recordBytes()+limit) / float64(f.inMemoryRecordBytes)
+	if f.broker.ShouldEndRead(time.Now().Add(-time.Duration(slowdown * float64(time.Since(f.reservedAt))))) {
+		return false, nil
+	}
+
+	d, err := led.DeferRead(ctx, raftcore.Offset(r.partition.Offset), limit)
+	if d == nil || d.Bytes < deferredBytesMin {
+		return false, err
+	}
+
+	r.setOffsetBounds(d.Bounds.LogStart, d.Bounds.LastStable, d.Bounds.HighWatermark)
+	r.deferred = d
+	f.deferredBytes += d.Bytes
+	f.largestDeferredBytes = max(f.largestDeferredBytes, d.Bytes)
+	f.respondNow = true
+	return true, nil
+}
+
+// recordBytes returns the size of the records in the response.
+func (f *activeFetch) recordBytes() int { return f.inMemoryRecordBytes + f.deferredBytes }
+
+// responseMemoryBytes returns how much memory the records need at most while they are sent.
+func (f *activeFetch) responseMemoryBytes() int {
+	return f.inMemoryRecordBytes + min(f.deferredBytes, (deferredReadsAhead+1)*f.largestDeferredBytes)
+}
+
+// deferredPart is the place of a deferred read in an encoded response.
+type deferredPart struct {
+	read           *broker.DeferredRead
+	partitionIndex int // in fetchResponse.records
+	position       int // counts only the bytes that were encoded
+	loaded         chan loadedPart
+}
+
+type loadedPart struct {
+	records []broker.Records
+	err     error
+}
+
+func (p *deferredPart) startLoading() {
+	p.loaded = make(chan loadedPart, 1)
+	go func() {
+		records, err := p.read.Load()
+		p.loaded <- loadedPart{records, err}
+	}()
+}
+
+func (l loadedPart) release() {
+	for i := range l.records {
+		l.records[i].Release()
+	}
+}
+
+// sendWithDeferredParts writes an encoded response, and inserts the records of parts. After an error,
+// the response is incomplete, so the connection must be closed.
+func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) error {
+	for i := range min(deferredReadsAhead, len(parts)) {
+		parts[i].startLoading()
+	}
+	defer func() {
+		for i := 0; i < len(parts) && parts[i].loaded != nil; i++ {
+			(<-parts[i].loaded).release()
+		}
+	}()
+
+	sent, waitLeft := 0, deferredWaitMax
+	for len(parts) > 0 {
+		if err := c.writeResponseBytes(takeBytes(&encoded, parts[0].position-sent)); err != nil {
+			return err
+		}
+		if deferredReadsAhead < len(parts) {
+			parts[deferredReadsAhead].startLoading()
+		}
+
+		began := time.Now()
+		timer := time.AfterFunc(waitLeft, c.listener.server.deferral.pause)
+		part := <-parts[0].loaded
+		timer.Stop()
+		sent, waitLeft, parts = parts[0].position, waitLeft-time.Since(began), parts[1:]
+
+		if err := c.sendLoadedPart(part); err != nil {
+			return err
+		}
+	}
+	return c.writeResponseBytes(encoded)
+}
+
+func (c *conn) sendLoadedPart(part loadedPart) error {
+	defer part.release()
+	if part.err != nil {
+		c.listener.server.deferral.pause()
+		c.listener.server.Logger.Warn("closing a Kafka connection, because a read failed after its response had begun",
+			"client", c.remoteAddr, "err", part.err)
+		return part.err
+	}
+
+	var batches [][]byte
+	for _, r := range part.records {
+		batches = append(batches, r.Batches...)
+	}
+
+	m := outgoing.NewMessage(batches)
+	defer m.Release()
+	for _, b := range batches {
+		m.AppendBytes(b)
+	}
+	return c.writeResponseBytes(m.NetBuffers())
+}
+
+// takeBytes removes the first n bytes from b, and returns them.
+func takeBytes(b *net.Buffers, n int) (taken net.Buffers) {
+	for n > 0 {
+		first := (*b)[0]
+		count := min(n, len(first))
+		taken, n = append(taken, first[:count]), n-count
+		if (*b)[0] = first[count:]; count == len(first) {
+			*b = (*b)[1:]
+		}
+	}
+	return taken
+}
