@@ -55,7 +55,12 @@ type Servers struct {
 	// TLS changes the broker listeners to SSL and SASL_SSL, and so also encrypts replication.
 	// Settings must then name the key store and the trust store.
 	TLS bool
+	// Replication, if set, gives each server a separate listener for the other brokers, without TLS.
+	Replication []Listener
 }
+
+// Listener is a listener that is reached at another address, such as that of a proxy.
+type Listener struct{ Addr, AdvertisedAddr string }
 
 // Format writes each server's properties file, and formats its data directory with Kafka's
 // StorageTool.
@@ -63,13 +68,14 @@ func (s *Servers) Format(ctx context.Context) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(s.BrokerAddrs))
 	for i := range s.BrokerAddrs {
-		wg.Go(func() { errs[i] = s.formatServer(ctx, i) })
+		wg.Go(func() { errs[i] = s.FormatServer(ctx, i) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-func (s *Servers) formatServer(ctx context.Context, i int) error {
+// FormatServer is like Format for server i, counting from 0.
+func (s *Servers) FormatServer(ctx context.Context, i int) error {
 	if err := os.WriteFile(s.propertiesFilePath(i), []byte(s.propertiesFileContent(i)), 0o644); err != nil {
 		return err
 	}
@@ -122,14 +128,22 @@ func (s *Servers) propertiesFileContent(i int) string {
 		brokerListeners += ",SASL_" + protocol + "://" + s.SASLBrokerAddrs[i]
 	}
 
+	advertised := brokerListeners
+	if s.Replication != nil {
+		brokerListeners += ",REPLICATION://" + s.Replication[i].Addr
+		advertised += ",REPLICATION://" + s.Replication[i].AdvertisedAddr
+		settings = slices.Concat([]string{"inter.broker.listener.name=REPLICATION"}, settings)
+	}
+
 	return strings.Join(append([]string{
 		"process.roles=broker,controller",
 		fmt.Sprintf("node.id=%d", i+1),
 		"controller.quorum.voters=" + strings.Join(voters, ","),
 		fmt.Sprintf("listeners=%s,CONTROLLER://%s", brokerListeners, s.ControllerAddrs[i]),
-		"advertised.listeners=" + brokerListeners,
+		"advertised.listeners=" + advertised,
 		"controller.listener.names=CONTROLLER",
-		fmt.Sprintf("listener.security.protocol.map=CONTROLLER:PLAINTEXT,%[1]s:%[1]s,SASL_%[1]s:SASL_%[1]s", protocol),
+		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT," +
+			fmt.Sprintf("%[1]s:%[1]s,SASL_%[1]s:SASL_%[1]s", protocol),
 		"log.dirs=" + filepath.Join(s.DataDir, fmt.Sprintf("kafka%d", i+1)),
 	}, settings...), "\n") + "\n"
 }

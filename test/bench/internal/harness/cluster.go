@@ -9,10 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
+	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
@@ -33,6 +35,11 @@ type Config struct {
 
 	// TLS encrypts the traffic of clients and of replication, and enables SCRAM-SHA-256.
 	TLS bool
+
+	// Volume, if set, gives each server its own cloud volume.
+	Volume *cloudvolume.Config
+	// RoundTrip is added to the replication between the servers. It cannot be combined with TLS.
+	RoundTrip time.Duration
 }
 
 // Cluster is a running Apache Kafka or multiraftd cluster. Its broker IDs start at 1.
@@ -49,7 +56,9 @@ type Cluster struct {
 
 	tlsConfig    *tls.Config // for clients; nil without Config.TLS
 	dir          string
+	kafka        apachekafka.Servers
 	kafkaServers []*localcluster.Process // an element is nil after Kill
+	cleanups     []func() error
 }
 
 // Start starts the servers in a new temporary directory. Apache Kafka may not be ready when it
@@ -89,7 +98,7 @@ func (c *Cluster) start(ctx context.Context, config Config, firstPort int) error
 	}
 
 	if config.UseApacheKafka {
-		return c.startKafka(ctx, config, loopbackAddrs(firstPort+ServerCount))
+		return c.startKafka(ctx, config, loopbackAddrs(firstPort+ServerCount), loopbackAddrs(firstPort+2*ServerCount))
 	}
 	return c.startMultiraftd(ctx, config)
 }
@@ -124,11 +133,25 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 	}
 
 	for id := 1; id <= ServerCount; id++ {
+		c.DataDirs = append(c.DataDirs, c.Nodes.DataDir(id))
+		if config.RoundTrip > 0 {
+			addr, err := c.delayedAddr(c.Nodes.PeerAddr(id), config)
+			if err != nil {
+				return err
+			}
+			c.Nodes.SetAdvertisedPeerAddr(id, addr)
+		}
+	}
+	if err := c.mountVolumes(config.Volume); err != nil {
+		return err
+	}
+
+	for id := 1; id <= ServerCount; id++ {
 		c.Nodes.SetBinary(id, config.Binary)
 		if err := c.Nodes.Start(id); err != nil {
 			return err
 		}
-		c.PIDs, c.DataDirs = append(c.PIDs, c.Nodes.PID(id)), append(c.DataDirs, c.Nodes.DataDir(id))
+		c.PIDs = append(c.PIDs, c.Nodes.PID(id))
 	}
 
 	return c.WaitHealthy(ctx)
@@ -144,8 +167,9 @@ func (c *Cluster) WaitHealthy(ctx context.Context) error {
 // KafkaJARDir returns the directory of Apache Kafka's JAR files.
 func KafkaJARDir(binDir string) string { return filepath.Join(binDir, "kafka", "server") }
 
-func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []string) error {
-	servers := apachekafka.Servers{
+func (c *Cluster) startKafka(ctx context.Context, config Config, controllers, spareAddrs []string) error {
+	servers := &c.kafka
+	*servers = apachekafka.Servers{
 		JARDir:          KafkaJARDir(config.BinDir),
 		Dir:             c.dir,
 		DataDir:         c.dir,
@@ -164,6 +188,21 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []s
 		servers.Settings = slices.Concat(tlsSettings, servers.Settings)
 	}
 
+	for i := range ServerCount {
+		c.DataDirs = append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
+		if config.RoundTrip > 0 {
+			addr, err := c.delayedAddr(spareAddrs[i], config)
+			if err != nil {
+				return err
+			}
+			servers.Replication = append(servers.Replication,
+				apachekafka.Listener{Addr: spareAddrs[i], AdvertisedAddr: addr})
+		}
+	}
+	if err := c.mountVolumes(config.Volume); err != nil {
+		return err
+	}
+
 	if err := servers.Format(ctx); err != nil {
 		return err
 	}
@@ -175,7 +214,6 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers []s
 		}
 		c.kafkaServers = append(c.kafkaServers, p)
 		c.PIDs = append(c.PIDs, p.PID())
-		c.DataDirs = append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
 	}
 
 	return nil
@@ -215,6 +253,11 @@ func (c *Cluster) Close() (err error) {
 	for i := range c.kafkaServers {
 		err = errors.Join(err, c.Kill(i+1))
 	}
+	for _, cleanup := range c.cleanups {
+		err = errors.Join(err, cleanup())
+	}
+
+	c.cleanups = nil
 	return errors.Join(err, os.RemoveAll(c.dir))
 }
 

@@ -44,6 +44,10 @@ const (
 	diskReadMB         = "disk_read_mb"
 	deletedRecords     = "deleted_records"
 	otherClustersCPU   = "other_clusters_cores"
+	serverCPUPerBatch  = "server_cpu_us_per_batch"
+	batchesPerRequest  = "batches_per_request"
+	sealedMBPerSecond  = "sealed_mb_per_s"
+	seconds            = "seconds"
 )
 
 // scaleFactor multiplies the record count or the duration of a measurement. 1 is the full size.
@@ -63,14 +67,13 @@ var allCases = []benchmarkCase{
 			unit:           "records/s",
 			metric:         recordsPerSecond,
 			higherIsBetter: true,
-			goalRatio:      1.5,
 		},
 		{
-			label:     "producer-perf-test, 100 B: server CPU",
-			unit:      "µs per record",
-			metric:    serverCPUPerRecord,
-			goalRatio: 1.0 / 3,
+			label:  "producer-perf-test, 100 B: server CPU",
+			unit:   "µs per record",
+			metric: serverCPUPerRecord,
 		},
+		{label: "producer-perf-test, 100 B: batches per request", metric: batchesPerRequest, isNeutral: true},
 	}},
 	{"produce-1KiB", prepareProducerTool(kib, 300_000), []row{
 		{
@@ -78,15 +81,14 @@ var allCases = []benchmarkCase{
 			unit:           "records/s",
 			metric:         recordsPerSecond,
 			higherIsBetter: true,
-			goalRatio:      1.4,
 		},
 		{
-			label:     "producer-perf-test, 1 KiB: server CPU",
-			unit:      "µs per record",
-			metric:    serverCPUPerRecord,
-			goalRatio: 0.5,
+			label:  "producer-perf-test, 1 KiB: server CPU",
+			unit:   "µs per record",
+			metric: serverCPUPerRecord,
 		},
-		{label: "Memory per node after producer-perf-test", unit: "MB", metric: memoryPerNode, goalRatio: 1.0 / 3},
+		{label: "producer-perf-test, 1 KiB: batches per request", metric: batchesPerRequest, isNeutral: true},
+		{label: "Memory per node after producer-perf-test", unit: "MB", metric: memoryPerNode},
 	}},
 	{"consume", prepareConsumerTool, []row{
 		{
@@ -94,20 +96,26 @@ var allCases = []benchmarkCase{
 			unit:           "MiB/s",
 			metric:         fetchMiBPerSecond,
 			higherIsBetter: true,
-			goalRatio:      1,
 		},
 	}},
+	{"light-produce", prepareLightProducer, []row{
+		{label: "Light client, producing", unit: "MB/s", metric: mbPerSecond, higherIsBetter: true},
+		{label: "Light client, producing: server CPU", unit: "µs per batch", metric: serverCPUPerBatch},
+	}},
+	{"light-consume", prepareLightConsumer, []row{
+		{label: "Light client, consuming", unit: "MB/s", metric: mbPerSecond, higherIsBetter: true},
+		{label: "Light client, consuming: server CPU", unit: "µs per batch", metric: serverCPUPerBatch},
+	}},
 	{"e2e", prepareLatencyTool, []row{
-		{label: "e2e-latency: average", unit: "ms", metric: latencyMean, goalRatio: 1},
-		{label: "e2e-latency: p50", unit: "whole ms", metric: latencyP50, valuesAreRoundedDown: true, goalRatio: 1},
-		{label: "e2e-latency: p99", unit: "whole ms", metric: latencyP99, valuesAreRoundedDown: true, goalRatio: 1},
+		{label: "e2e-latency: average", unit: "ms", metric: latencyMean},
+		{label: "e2e-latency: p50", unit: "whole ms", metric: latencyP50, valuesAreRoundedDown: true},
+		{label: "e2e-latency: p99", unit: "whole ms", metric: latencyP99, valuesAreRoundedDown: true},
 	}},
 	{"tail", prepareTailingConsumers, []row{
 		{
-			label:     "100 tailing consumers: server CPU",
-			unit:      "µs per record",
-			metric:    serverCPUPerRecord,
-			goalRatio: 1.0 / 3,
+			label:  "100 tailing consumers: server CPU",
+			unit:   "µs per record",
+			metric: serverCPUPerRecord,
 		},
 	}},
 	{"keys", prepareRandomKeys, []row{
@@ -143,7 +151,22 @@ var allCases = []benchmarkCase{
 			higherIsBetter: true,
 		},
 		{label: "5,000 busy partitions, relative to 50", metric: metricKey(manyPartitionsStepName, recordsPerSecond),
-			divisorMetric: metricKey(fewPartitionsStepName, recordsPerSecond), higherIsBetter: true, goalRatio: 0.8},
+			divisorMetric: metricKey(fewPartitionsStepName, recordsPerSecond), higherIsBetter: true},
+	}},
+	{"cloud-throughput", prepareCloudThroughput, []row{
+		{label: "Cloud: producing", unit: "MB/s", metric: mbPerSecond, higherIsBetter: true},
+		{label: "Cloud: producing, until sealed", unit: "MB/s", metric: sealedMBPerSecond, higherIsBetter: true},
+	}},
+	{"cloud-latency", prepareCloudLatency, []row{
+		{label: "Cloud: produce latency at 10 MB/s: p50", unit: "ms", metric: latencyP50},
+		{label: "Cloud: produce latency at 10 MB/s: p99", unit: "ms", metric: latencyP99},
+	}},
+	{"cloud-replay", prepareCloudReplay, []row{
+		{label: "Cloud: draining a backlog", unit: "MB/s", metric: mbPerSecond, higherIsBetter: true},
+		{label: "Cloud: draining a backlog: produce p99", unit: "ms", metric: latencyP99},
+	}},
+	{"cloud-replace", prepareCloudReplacement, []row{
+		{label: "Cloud: replacing a node", unit: "s", metric: seconds},
 	}},
 }
 

@@ -41,26 +41,18 @@ const (
 type bar struct {
 	label string
 	ratioEstimate
-	goalRatio float64 // the target for the ratio, or 0 if there is none
 }
 
 func (r *results) bars() (bars []bar) {
 	for _, row := range r.rows() {
-		e := row.ratio()
-		if e == nil {
+		e := row.ratioTo(kafka)
+		if e == nil || row.isNeutral {
 			continue
 		}
 
 		b := bar{label: row.label, ratioEstimate: *e}
-		if row.divisorMetric == "" {
-			b.goalRatio = row.goalRatio
-		}
-
 		if !row.higherIsBetter {
 			b.ratioEstimate = ratioEstimate{1 / e.ratio, 1 / e.high, 1 / e.low}
-			if b.goalRatio != 0 {
-				b.goalRatio = 1 / b.goalRatio
-			}
 		}
 
 		bars = append(bars, b)
@@ -71,13 +63,13 @@ func (r *results) bars() (bars []bar) {
 // logAxis is a logarithmic chart axis that runs from 2^minExponent to 2^maxExponent.
 type logAxis struct{ minExponent, maxExponent float64 }
 
-// newLogAxis returns an axis that covers the ratios, goals and confidence intervals of all bars. A
+// newLogAxis returns an axis that covers the ratios and confidence intervals of all bars. A
 // very wide interval counts only from ratio/2 to 2*ratio.
 func newLogAxis(bars []bar) logAxis {
 	a := logAxis{-1, 1}
 	for _, b := range bars {
 		a.minExponent = min(a.minExponent, math.Floor(math.Log2(max(b.low, b.ratio/2))))
-		a.maxExponent = max(a.maxExponent, math.Ceil(math.Log2(max(min(b.high, b.ratio*2), b.goalRatio))))
+		a.maxExponent = max(a.maxExponent, math.Ceil(math.Log2(min(b.high, b.ratio*2))))
 	}
 	return logAxis{max(a.minExponent, -axisLog2Max), min(a.maxExponent, axisLog2Max)}
 }
@@ -107,10 +99,6 @@ func (w *svgWriter) line(x1, y1, x2, y2 float64, color string) {
 func (w *svgWriter) box(x1, x2, y float64, color string) {
 	w.element(`<rect x="%.1f" y="%.1f" width="%.1f" height="%d" fill="%s"/>`,
 		min(x1, x2), y-barHeight/2, math.Abs(x2-x1), barHeight, color)
-}
-
-func (w *svgWriter) diamond(x, y float64) {
-	w.element(`<path d="M%.1f %.1f l5 5 -5 5 -5 -5z" fill="%s" stroke="%s"/>`, x, y-5, colorBackground, colorText)
 }
 
 // chart returns an SVG image of the ratios, or "" if no row has a ratio.
@@ -163,8 +151,6 @@ func (w *svgWriter) drawLegend(y float64) {
 	w.text(200, y+4, "start", colorText, "Kafka is better")
 	w.drawWhisker(312, 342, y)
 	w.text(352, y+4, "start", colorText, "95% confidence interval")
-	w.diamond(530, y)
-	w.text(542, y+4, "start", colorText, "Goal")
 }
 
 // drawWhisker draws a confidence interval as a line with a cap at each end. An end that reaches the
@@ -188,9 +174,6 @@ func (w *svgWriter) drawBar(b bar, axis logAxis, y float64) {
 	w.box(axis.xPosition(1), axis.xPosition(b.ratio), y, color)
 	if b.hasInterval() {
 		w.drawWhisker(axis.xPosition(b.low), axis.xPosition(b.high), y)
-	}
-	if b.goalRatio != 0 {
-		w.diamond(axis.xPosition(b.goalRatio), y)
 	}
 	w.text(chartWidth-chartMargin, y+4, "end", colorText, harness.FormatSignificantDigits(b.ratio)+"×")
 }

@@ -32,16 +32,24 @@ var (
 // cluster is a running Kafka or multiraftd cluster, with an admin client.
 type cluster struct {
 	*harness.Cluster
-	admin  *kgo.Client
-	topics []string // names of the topics that currently exist
+	admin      *kgo.Client
+	topics     []string // names of the topics that currently exist
+	hasVolumes bool
 }
 
 // sharedClusters returns the multiraftd and Kafka clusters that the benchmark cases share, after
 // creating the given topics in them. The first call starts the clusters.
 func (r *runner) sharedClusters(ctx context.Context, topics ...topic) ([]*cluster, error) {
-	if r.longLivedClusters == nil {
-		_, err := r.startClusters(ctx, &r.longLivedClusters, harness.Config{KafkaSettings: sharedKafkaSettings})
-		if err != nil {
+	return r.sharedClustersOf(ctx, harness.Config{KafkaSettings: sharedKafkaSettings}, topics)
+}
+
+// sharedClustersOf replaces the shared clusters if they are not on the disks that config asks for.
+func (r *runner) sharedClustersOf(ctx context.Context, config harness.Config, topics []topic) ([]*cluster, error) {
+	if r.longLivedClusters == nil || r.longLivedClusters[0].hasVolumes != (config.Volume != nil) {
+		if err := closeClusters(&r.longLivedClusters); err != nil {
+			return nil, err
+		}
+		if _, err := r.startClusters(ctx, &r.longLivedClusters, config); err != nil {
 			return nil, err
 		}
 	}
@@ -58,16 +66,16 @@ func (r *runner) startClusters(
 	ctx context.Context, owner *[]*cluster, config harness.Config,
 ) (started []*cluster, err error) {
 	config.BinDir = r.binDir
-	config.Binary = r.binary
 	config.KafkaSettings = slices.Concat(kafkaSettings, config.KafkaSettings)
-	for _, system := range []string{multiraftd, kafka} {
-		if !slices.Contains(r.systems, system) {
-			continue
+	for _, system := range r.systems {
+		config.Binary = r.binary
+		if system == baseline {
+			config.Binary = r.baselineBinary
 		}
 
 		config.Name = system
 		config.UseApacheKafka = system == kafka
-		c := new(cluster)
+		c := &cluster{hasVolumes: config.Volume != nil}
 		c.Cluster, err = harness.Start(ctx, config)
 		if err != nil {
 			return nil, err

@@ -21,6 +21,8 @@ const (
 	caseDiskBytesMax    = 26e9
 	freeDiskBytesMin    = 2e9
 	unfreedDiskBytesMax = 2e9
+	// unfreedVolumeBytesMax replaces unfreedDiskBytesMax on the small cloud volumes.
+	unfreedVolumeBytesMax = 1e9
 
 	diskPollInterval = 500 * time.Millisecond
 	statBlockBytes   = 512
@@ -71,7 +73,7 @@ func (c *cluster) waitUntilSpaceIsFreed(ctx context.Context) error {
 			allocated += stat.Blocks * statBlockBytes
 			return err
 		})
-		if err != nil || allocated <= unfreedDiskBytesMax {
+		if err != nil || allocated <= unfreedVolumeBytesMax || !c.hasVolumes && allocated <= unfreedDiskBytesMax {
 			return err
 		}
 		if err := harness.Sleep(ctx, diskPollInterval); err != nil {

@@ -1,6 +1,6 @@
 // Package kafka compares three multiraftd nodes with three Apache Kafka brokers, with Kafka's own
 // performance tools and under loads that are hard for a log broker. It writes each round's results
-// to a JSON file, prints a Markdown table of ratios and goals, and draws the ratios as an SVG
+// to a JSON file, prints a Markdown table of ratios, and draws the ratios as an SVG
 // chart. `make bench CASE=kafka` builds and runs it, and docs/benchmark-methods.md describes the
 // method.
 //
@@ -8,5 +8,5 @@
 //	bin/bench kafka -report -chart docs/kafka-comparison.svg first.json second.json
 //
 // A case fails if a client reports an error or a record is missing. The other cases still run, and
-// the command then exits with code 1. A missed goal does not change the exit code.
+// the command then exits with code 1.
 package kafka

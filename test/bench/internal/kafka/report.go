@@ -21,10 +21,8 @@ type row struct {
 	// valuesAreRoundedDown is true if the measured values were rounded down to integers. The ratio
 	// then adds 0.5 to each value, which corrects the bias and avoids a division by 0.
 	valuesAreRoundedDown bool
-	// goalRatio is the target for the row's ratio, or 0 if there is none. Without divisorMetric,
-	// the ratio is multiraftd's value divided by Kafka's. With divisorMetric, it is multiraftd's
-	// metric divided by multiraftd's divisorMetric.
-	goalRatio float64
+	// isNeutral is true if neither a higher nor a lower value is better. The chart omits the row.
+	isNeutral bool
 }
 
 // ratioEstimate is the geometric mean of the per-round ratios of two measurements, with its 95%
@@ -97,13 +95,13 @@ func (r measuredRow) valuesForRatio(system string) []float64 {
 	return values
 }
 
-// ratio returns multiraftd's value divided by Kafka's. It returns nil if the benchmark case failed
-// or a value is missing.
-func (r measuredRow) ratio() *ratioEstimate {
+// ratioTo returns multiraftd's value divided by another system's. It returns nil if the benchmark case
+// failed or a value is missing.
+func (r measuredRow) ratioTo(system string) *ratioEstimate {
 	if r.result.Error != "" {
 		return nil
 	}
-	return estimateRatio(r.valuesForRatio(multiraftd), r.valuesForRatio(kafka))
+	return estimateRatio(r.valuesForRatio(multiraftd), r.valuesForRatio(system))
 }
 
 func (r measuredRow) formatValue(system string) string {
@@ -125,47 +123,14 @@ func addThousandsSeparators(number string) string {
 	return addThousandsSeparators(number[:len(number)-3]) + "," + number[len(number)-3:]
 }
 
-func (r row) formatGoal() string {
-	switch {
-	case r.goalRatio == 0:
-		return ""
-	case r.divisorMetric != "":
-		return fmt.Sprintf("multiraftd at least %.2g", r.goalRatio)
-	case r.higherIsBetter:
-		return fmt.Sprintf("at least %.2g", r.goalRatio)
-	}
-	return fmt.Sprintf("at most %.2g", r.goalRatio)
-}
-
-func (r row) meetsGoal(ratio float64) bool {
-	if r.higherIsBetter {
-		return ratio >= r.goalRatio
-	}
-	return ratio <= r.goalRatio
-}
-
-func (r measuredRow) formatOutcome() string {
-	e := r.ratio()
-	if r.divisorMetric != "" {
-		e = r.ratioToDivisorMetric(multiraftd)
-	}
-	if r.goalRatio == 0 || e == nil {
-		return ""
-	}
-
-	outcome := "missed"
-	if r.meetsGoal(e.ratio) {
-		outcome = "met"
-	}
-	if e.hasInterval() && r.meetsGoal(e.low) != r.meetsGoal(e.high) {
-		outcome += ", but the interval includes the goal"
-	}
-	return outcome
-}
-
 // markdown returns the benchmark results as a Markdown table followed by notes, or "" if there are
 // no results.
 func (r *results) markdown() string {
+	header := []string{"Case", "multiraftd", "Kafka", "Ratio"}
+	if slices.ContainsFunc(r.Cases, func(c caseResult) bool { return c.Samples[baseline] != nil }) {
+		header = append(header, "Ratio to the baseline")
+	}
+
 	var table harness.Table
 	var notes []string
 	for _, row := range r.rows() {
@@ -174,12 +139,14 @@ func (r *results) markdown() string {
 			label += " (" + row.unit + ")"
 		}
 
-		if row.result.Error != "" {
-			table.Add(label, "", "", "", row.formatGoal(), "failed")
-		} else {
-			table.Add(label, row.formatValue(multiraftd), row.formatValue(kafka), row.ratio().String(),
-				row.formatGoal(), row.formatOutcome())
+		cells := []string{"failed", "", "", ""}
+		if row.result.Error == "" {
+			cells = []string{
+				row.formatValue(multiraftd), row.formatValue(kafka), row.ratioTo(kafka).String(),
+				row.ratioTo(baseline).String(),
+			}
 		}
+		table.Add(label, cells[:len(header)-1]...)
 
 		for _, note := range row.notes() {
 			if !slices.Contains(notes, note) {
@@ -190,7 +157,7 @@ func (r *results) markdown() string {
 
 	return table.Markdown(
 		"Medians of the rounds. The ratio is multiraftd's value divided by Kafka's, with its 95% confidence interval.",
-		"Case", "multiraftd", "Kafka", "Ratio", "Goal", "Result") + strings.Join(notes, "")
+		header...) + strings.Join(notes, "")
 }
 
 // notes returns the row's footnotes, as Markdown list items to print below the table.

@@ -41,15 +41,17 @@ func TestReportRows(t *testing.T) {
 		newCaseResult("tail", serverCPUPerRecord, []float64{1500}, nil),
 	}}
 
+	for _, value := range []float64{15000, 30000} {
+		all.Cases[2].record(baseline, "", metrics{recordsPerSecond: value})
+	}
+
 	got := all.markdown()
 	for _, want := range []string{
-		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | at least 1.4 | met |",
-		"| at least 1 | missed, but the interval includes the goal |",
-		"p50 (whole ms) | 1 | 0 | 3.00 | at most 1 | missed |",
-		"(µs per record) | 1,500 |  |  | at most 0.33 |  |",
-		"relative to 50 | 0.60 (0.60 to 0.60) | 0.20 (0.20 to 0.20) | 3.00 (3.00 to 3.00) | multiraftd at " +
-			"least 0.8 | missed |",
-		"random keys (records/s) |  |  |  |  | failed |",
+		"1 KiB (records/s) | 45,000 | 15,000 | 3.00 (3.00 to 3.00) | 2.00 (2.00 to 2.00) |",
+		"p50 (whole ms) | 1 | 0 | 3.00 |  |",
+		"(µs per record) | 1,500 |  |  |  |",
+		"relative to 50 | 0.60 (0.60 to 0.60) | 0.20 (0.20 to 0.20) | 3.00 (3.00 to 3.00) |",
+		"random keys (records/s) | failed |  |  |  |",
 		`The case keys failed: "a broker exited"`,
 	} {
 		if !strings.Contains(got, want) {
@@ -91,8 +93,8 @@ func TestChartBarsPointRightWhenBetter(t *testing.T) {
 		newCaseResult("keys", recordsPerSecond, []float64{1}, []float64{2}),
 	}}
 	b := all.bars()[0]
-	if math.Round(b.ratio) != 4 || math.Round(b.goalRatio) != 3 || b.low >= b.ratio || b.high <= b.ratio {
-		t.Errorf("CPU bar = %+v, want a ratio of 4 within its interval and a goal of 3", b)
+	if math.Round(b.ratio) != 4 || b.low >= b.ratio || b.high <= b.ratio {
+		t.Errorf("CPU bar = %+v, want a ratio of 4 within its interval", b)
 	}
 
 	var image struct {

@@ -14,15 +14,16 @@ import (
 const (
 	multiraftd = harness.Multiraftd
 	kafka      = harness.Kafka
+	baseline   = "baseline" // another build of multiraftd
 
 	scaleMax = 10
 )
 
 // options holds the command's flags.
 type options struct {
-	binDir, binary, profileDir string
-	resultsFile, chartFile     string
-	systems, cases             []string
+	binDir, binary, baselineBinary, profileDir string
+	resultsFile, chartFile                     string
+	systems, cases                             []string
 	// Results files of earlier runs to report on; set only with -report.
 	reportFiles []string
 
@@ -38,10 +39,12 @@ func parseFlags(args []string) (*options, error) {
 	f.AllowArgs = true
 	f.Systems(&o.systems, multiraftd, kafka)
 	f.List(&o.cases, "cases", caseNames(), "cases to run", caseNames()...)
-	f.Short("-rounds=1", "-scale=0.1", "-warmup=4s", "-cases=produce-1KiB,consume,e2e,tail,keys,latency")
+	f.Short("-rounds=1", "-scale=0.1", "-warmup=4s",
+		"-cases=produce-1KiB,consume,light-produce,light-consume,e2e,tail,keys,latency")
 	report := f.Bool("report", false, "measure nothing, and report the results files that follow the flags; "+
 		"a later file replaces the cases of earlier ones")
 	f.StringVar(&o.binary, "multiraftd", "", "multiraftd binary to measure instead of the one in -bin")
+	f.StringVar(&o.baselineBinary, "baseline", "", "another multiraftd binary to compare with")
 	f.StringVar(&o.profileDir, "profile", "",
 		"directory for CPU profiles of the multiraftd nodes, which are taken in additional runs")
 	f.StringVar(&o.resultsFile, "out", "bin/kafka-comparison-"+time.Now().Format("20060102-150405")+".json",
@@ -55,6 +58,10 @@ func parseFlags(args []string) (*options, error) {
 		"peak rate of the case latency, in records/s (default: the lowest peak of the measured systems)")
 	if err := f.Parse(args); err != nil {
 		return nil, err
+	}
+
+	if o.baselineBinary != "" {
+		o.systems = append(o.systems, baseline)
 	}
 
 	o.reportFiles = f.Args()

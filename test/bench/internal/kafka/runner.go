@@ -109,7 +109,7 @@ func (r *runner) runCase(ctx context.Context, c benchmarkCase) error {
 	}
 
 	for _, run := range runs {
-		if r.profileDir != "" && run.cluster.Nodes != nil {
+		if r.profileDir != "" && run.cluster.Name == multiraftd {
 			if err := r.saveCPUProfiles(ctx, run); err != nil {
 				return err
 			}
@@ -195,10 +195,10 @@ func (r *runner) pidsExcept(excluded *cluster) (pids []int) {
 // saveCPUProfiles repeats a measurement while it saves a CPU profile of every node. The metrics of
 // that measurement are discarded.
 func (r *runner) saveCPUProfiles(ctx context.Context, run *stepRun) error {
-	seconds := max(1, int(run.lastDuration.Seconds()))
-	profiled := *run
+	profileSeconds := max(1, int(run.lastDuration.Seconds()))
+	profiled, prefix := *run, filepath.Join(r.profileDir, r.runName(run))
 	profiled.step.measure = func(ctx context.Context, c *cluster, s scaleFactor) (m metrics, err error) {
-		err = c.SaveCPUProfilesDuring(ctx, seconds, filepath.Join(r.profileDir, r.runName(run)), func() (err error) {
+		err = c.SaveCPUProfilesDuring(ctx, profileSeconds, prefix, func() (err error) {
 			m, err = run.step.measure(ctx, c, s)
 			return err
 		})

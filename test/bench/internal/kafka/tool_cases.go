@@ -97,7 +97,7 @@ func (r *runner) producerToolSteps(clusters []*cluster, t topic, recordBytes, re
 		n := s.count(records)
 		err := c.verifyAppends(ctx, []topic{t}, func() (_ int, err error) {
 			run, err = r.runTool(ctx, c, "ProducerPerformance", t, n, "--record-size", fmt.Sprint(recordBytes),
-				"--throughput", "-1")
+				"--throughput", "-1", "--print-metrics")
 			return n, err
 		})
 		if err != nil {

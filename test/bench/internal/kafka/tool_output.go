@@ -26,6 +26,10 @@ var (
 	// the same way, but have no percentiles.
 	producerSummaryPattern = compileSummaryPattern(`# records sent, # records/sec .*, # ms 50th, .*, # ms 99th, .*`)
 
+	// These match two lines of producer-perf-test's --print-metrics.
+	batchSizePattern   = compileSummaryPattern(`producer-metrics:batch-size-avg:\S+ +: #`)
+	requestSizePattern = compileSummaryPattern(`producer-metrics:request-size-avg:\S+ +: #`)
+
 	// consumerSummaryPattern matches the result of consumer-perf-test. It includes the header line,
 	// so that it stops matching if a Kafka release changes the columns.
 	consumerSummaryPattern = compileSummaryPattern(
@@ -71,7 +75,15 @@ func parseProducerOutput(output string, records int) (metrics, error) {
 	if n[0] != float64(records) {
 		return nil, fmt.Errorf("the tool sent %.0f of %d records", n[0], records)
 	}
-	return metrics{recordsPerSecond: n[1], latencyP50: n[2], latencyP99: n[3]}, nil
+
+	batchBytes, batchErr := findNumbers(batchSizePattern, output)
+	requestBytes, requestErr := findNumbers(requestSizePattern, output)
+	if batchErr != nil || requestErr != nil || batchBytes[0] == 0 {
+		return nil, errors.New("the tool's output lacks the sizes of its batches and requests")
+	}
+	return metrics{
+		recordsPerSecond: n[1], latencyP50: n[2], latencyP99: n[3], batchesPerRequest: requestBytes[0] / batchBytes[0],
+	}, nil
 }
 
 // parseConsumerOutput parses the output of consumer-perf-test, which must have read all records.

@@ -10,6 +10,8 @@ import (
 const (
 	producerOutput = `4001 records sent, 800.2 records/sec (0.78 MB/sec), 12.5 ms avg latency, 310.0 ms max latency.
 12000 records sent, 8528.784648 records/sec (8.33 MB/sec), 184.21 ms avg latency, 455.00 ms max latency, 178 ms 50th, 330 ms 95th, 352 ms 99th, 360 ms 99.9th.
+producer-metrics:batch-size-avg:{client-id=perf-producer-client}      : 15000.000
+producer-metrics:request-size-avg:{client-id=perf-producer-client}    : 60000.000
 `
 	consumerHeader = "start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, " +
 		"rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec\n"
@@ -29,7 +31,7 @@ func TestToolOutputParsers(t *testing.T) {
 		wantErr string
 	}{
 		{"producer", parseProducerOutput, producerOutput, 12000,
-			metrics{recordsPerSecond: 8528.784648, latencyP50: 178, latencyP99: 352}, ""},
+			metrics{recordsPerSecond: 8528.784648, latencyP50: 178, latencyP99: 352, batchesPerRequest: 4}, ""},
 		{"producer with failed records", parseProducerOutput, producerOutput, 12001, nil, "sent 12000 of 12001"},
 		{"producer with progress only",
 			parseProducerOutput, strings.SplitAfter(producerOutput, "\n")[0], 4001, nil, "no summary"},
