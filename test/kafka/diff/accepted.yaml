@@ -238,7 +238,7 @@
     - {request: Fetch, versions: 7+, field: "Topics[*]", kafka: present, multiraftd: absent, when: 'SessionID:session.* Topics:\[.*ForgottenTopics:\[', whole: true, intermittent: true}
 
 - reason: >-
-    A response contains only whole batches. Where Kafka uses up the byte limit with part of a batch,
+    A response contains only whole batches, except in a backlog with transaction markers. Where Kafka uses up the byte limit with part of a batch,
     multiraftd may return a batch of another partition.
   cases:
     - {request: Fetch, versions: 4+, field: "Topics[*].Partitions[*].RecordBatches[*]", kafka: absent, multiraftd: present, when: ' MaxBytes:\d{3} .*PartitionMaxBytes:\d{3} .*PartitionMaxBytes', whole: true}
