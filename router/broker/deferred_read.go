@@ -19,8 +19,8 @@ type DeferredRead struct {
 }
 
 // DeferRead prepares a read with markers. It returns nil if the size cannot be predicted; see
-// partition.PredictRead.
-func (l *Led) DeferRead(ctx context.Context, from raftcore.Offset, bytesMax int) (*DeferredRead, error) {
+// partition.PredictRead. Unlike a method, it does not become part of the public API.
+func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) (*DeferredRead, error) {
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return nil, err
