@@ -60,7 +60,10 @@ func New(cfg Config) *Broker {
 	d := request.NewDeps(cfg)
 	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
 	responseBuffer := flow.NewBufferLimiter(cfg.ResponseBufferBytesMax)
-	reader := &Reader{deps: d, packLayouts: new(packLayoutCache), responseBuffer: responseBuffer}
+	reader := &Reader{
+		deps: d, packLayouts: new(packLayoutCache), pausedDeferrals: new(pausedDeferrals),
+		responseBuffer: responseBuffer,
+	}
 	var remoteMonitor *remote.Monitor
 	if cfg.RemoteStorage != nil {
 		remoteMonitor = remote.NewMonitor(d, partitionLogs{reader})

@@ -4,11 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
+
+// DeferralPause is how long reads are not deferred after that has gone wrong.
+const DeferralPause = 10 * time.Minute
+
+// pausedDeferrals holds the Raft groups whose reads are not deferred.
+type pausedDeferrals struct{ groups sync.Map }
+
+func (p *pausedDeferrals) add(g raftcore.GroupID) {
+	if _, isKnown := p.groups.LoadOrStore(g, true); !isKnown {
+		time.AfterFunc(DeferralPause, func() { p.groups.Delete(g) })
+	}
+}
+
+func (p *pausedDeferrals) has(g raftcore.GroupID) bool {
+	_, ok := p.groups.Load(g)
+	return ok
+}
 
 // DeferredRead is a read whose size is known before its records are loaded. It can be completed after
 // the replica has lost its leadership, because the records are committed.
@@ -21,6 +40,10 @@ type DeferredRead struct {
 // DeferRead prepares a read with markers. It returns nil if the size cannot be predicted; see
 // partition.PredictRead. Unlike a method, it does not become part of the public API.
 func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) (*DeferredRead, error) {
+	if l.reader.pausedDeferrals.has(l.replica.Group) || l.replica.Board.Load().Damage != "" {
+		return nil, nil
+	}
+
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return nil, err
@@ -45,8 +68,17 @@ func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) 
 
 // Load returns verified batches of exactly d.Bytes. As in Kafka, the last one can be incomplete, but not
 // the first. The caller must release the records, even after an error, and must call Load only once.
+//
+// A failure pauses the partition's deferred reads, so that the client's retry gets the error. So does an
+// incomplete batch, which the client has to fetch again.
 func (d *DeferredRead) Load() (all []Records, err error) {
-	r := d.cursor
+	r, isCut := d.cursor, false
+	defer func() {
+		if err != nil || isCut {
+			r.reader.pausedDeferrals.add(r.replica.Group)
+		}
+	}()
+
 	for r.chunkBytesMax = d.Bytes; r.chunkBytesMax > 0; {
 		c, err := r.readChunk()
 		if awaitRemoteSection(r.ctx, err, remoteWaitMax) {
@@ -62,6 +94,7 @@ func (d *DeferredRead) Load() (all []Records, err error) {
 		}
 
 		for i, b := range c.Batches {
+			isCut = isCut || len(b) > r.chunkBytesMax
 			c.Batches[i] = b[:min(len(b), r.chunkBytesMax)]
 			r.chunkBytesMax -= len(c.Batches[i])
 		}

@@ -36,6 +36,7 @@ type Reader struct {
 	RackCounters     RackCounters
 	tailCache        tailcache.Cache
 	packLayouts      *packLayoutCache // a pointer, so that Reader stays comparable
+	pausedDeferrals  *pausedDeferrals
 	responseBuffer   *flow.BufferLimiter
 	sections         *sectioncache.Cache // nil without remote storage
 }

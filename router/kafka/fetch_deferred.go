@@ -22,11 +22,9 @@ const (
 	// deferredReadsAhead is how many reads run while one partition is being sent.
 	deferredReadsAhead = 2
 
-	// A response that has begun can neither report an error nor end early. After a deferred read has
-	// failed, or a response has waited deferredWaitMax for its reads, the node defers none for
-	// deferralPause. The consumers then get the error, or shorter responses.
+	// A response that has begun cannot end early. Once one has waited deferredWaitMax for its reads, the
+	// node pauses all deferred reads, so that a slow disk leads to shorter responses.
 	deferredWaitMax = time.Second
-	deferralPause   = 10 * time.Minute
 )
 
 // deferralSwitch pauses the deferred reads of a node.
@@ -36,7 +34,7 @@ func (s *deferralSwitch) pause() { s.pausedAt.Store(new(time.Now())) }
 
 func (s *deferralSwitch) isPaused() bool {
 	at := s.pausedAt.Load()
-	return at != nil && time.Since(*at) < deferralPause
+	return at != nil && time.Since(*at) < broker.DeferralPause
 }
 
 // deferRead reports whether it has given r a deferred read of at most limit bytes.
@@ -138,7 +136,6 @@ func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) 
 func (c *conn) sendLoadedPart(part loadedPart) error {
 	defer part.release()
 	if part.err != nil {
-		c.listener.server.deferral.pause()
 		c.listener.server.Logger.Warn("closing a Kafka connection, because a read failed after its response had begun",
 			"client", c.remoteAddr, "err", part.err)
 		return part.err
