@@ -197,6 +197,11 @@ func (d *diskWriteTracker) lacksSpaceFor(m *raftpb.Message) bool {
 		return !d.catchUp.admit(m, d.cfg.Space, d.cfg.ElectionTicks, d.isNeededForQuorum)
 	}
 
+	// A node that misses metadata can neither become ready nor learn of a change that frees space.
+	if d.cfg.Group == raftcore.MetadataGroup && !d.cfg.Space.isExhausted() {
+		return false
+	}
+
 	bytes := 0
 	for _, e := range m.GetEntries() {
 		// A follower that has missed many acknowledgements must still reach the next truncation.

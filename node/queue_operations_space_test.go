@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -118,6 +119,23 @@ func TestQueueAcknowledgesOnCriticalDisks(t *testing.T) {
 
 		q.setFreeSpace(200*mib, actors.DiskSpaceLow)
 		q.wantReleasedThird()
+	})
+}
+
+// The missed changes exceed the largest append of records that a critically full follower accepts.
+func TestMetadataCatchesUpOnCriticalDisk(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		q := newFullDiskQueue(t)
+		q.cluster.Stop(3)
+		for i := range 200 {
+			change := client.TopicChange{Settings: map[string]string{"segment.ms": fmt.Sprint(1_000_000 + i)}}
+			_, err := q.AlterTopicWith(q.ctx, "jobs", change)
+			must(t, err)
+		}
+
+		q.setFreeSpace(32*mib, actors.DiskSpaceCritical)
+		q.cluster.Start(3)
+		must(t, q.cluster.Nodes[3].Ready(q.ctx))
 	})
 }
 
