@@ -164,10 +164,8 @@ func TestNodeWithCopyOfBucketUploadsNothing(t *testing.T) {
 		c.awaitAllRemote()
 
 		c.cluster.Stop(3)
-		copied := newTestStore(t)
-		must(t, os.CopyFS(copied.String(), os.DirFS(c.store.String())))
 		cfg := c.cluster.Configs[3]
-		cfg.RemoteStorage = renamedStore{copied, c.store.String()}
+		cfg.RemoteStorage = renamedStore{c.copyBucket(), c.store.String()}
 		c.cluster.Configs[3] = cfg
 		c.cluster.Start(3)
 
@@ -181,6 +179,71 @@ func TestNodeWithCopyOfBucketUploadsNothing(t *testing.T) {
 			t.Errorf("the shared bucket has %d objects, want 2", n)
 		}
 		c.awaitHealthReport("it may be a copy")
+	})
+}
+
+// startClusterWithSwap returns a function that replaces the bucket of the running node 3.
+func startClusterWithSwap(t *testing.T) (c *tieredCluster, swap func(RemoteStore)) {
+	third := new(swappableStore)
+	swap = func(s RemoteStore) { third.current.Store(&s) }
+	return startTieredCluster(t, 3, func(cfg *Config) {
+		cfg.remoteSweepAfter = 0 // no periodic check notices the swap
+		if cfg.ID == 3 {
+			third.location = cfg.RemoteStorage.String()
+			swap(cfg.RemoteStorage)
+			cfg.RemoteStorage = third
+		}
+	}), swap
+}
+
+func (c *tieredCluster) offloadOnThirdNode() {
+	_, err := c.TransferLeader(c.ctx, "jobs", 0, 3)
+	must(c, err)
+	c.produce(2)
+	c.awaitAllRemote()
+}
+
+func (c *tieredCluster) copyBucket() RemoteStore {
+	copied := newTestStore(c.T)
+	must(c, os.CopyFS(copied.String(), os.DirFS(c.store.String())))
+	return copied
+}
+
+func TestBucketSwapUnderRunningNodeLosesNothing(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c, swap := startClusterWithSwap(t)
+		c.offloadOnThirdNode()
+
+		swap(c.copyBucket())
+		c.offloadOnThirdNode()
+		if n := len(c.objects()); n != 2 {
+			t.Fatalf("the shared bucket has %d objects, want 2", n)
+		}
+		c.awaitHealthReport("it may be a copy")
+
+		swap(c.store)
+		c.await("node 3 uses the bucket again", func() bool { return !c.cluster.Nodes[3].remoteStorage.IsFailing() })
+		c.offloadOnThirdNode()
+		c.wantRecordsFrom(0)
+	})
+}
+
+// Health must not advise deleting records that only a copy of the bucket lacks.
+func TestStaleCopyOfBucketReportsNoLoss(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c, swap := startClusterWithSwap(t)
+		c.offloadOnThirdNode()
+		stale := c.copyBucket()
+		c.offloadOnThirdNode()
+
+		swap(stale)
+		consumer := c.newKafkaConsumer(kgo.NewOffset().At(20))
+		c.await("the consumer has records", func() bool { return consumer.BufferedFetchRecords() > 0 })
+		c.wantKafkaRecords(consumer, 20)
+		c.awaitHealthReport("it may be a copy")
+		if lost := c.cluster.Nodes[3].broker.RemoteMonitor.Status().Lost; len(lost) > 0 {
+			t.Errorf("the lost objects are %v, want none", lost)
+		}
 	})
 }
 

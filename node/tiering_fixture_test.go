@@ -52,6 +52,30 @@ func (s *faultyStore) ReadRange(ctx context.Context, name string, offset, length
 	return s.RemoteStore.ReadRange(ctx, name, offset, length)
 }
 
+// swappableStore is a mount point or an endpoint whose content can be replaced.
+type swappableStore struct {
+	location string
+	current  atomic.Pointer[RemoteStore]
+}
+
+func (s *swappableStore) String() string { return s.location }
+
+func (s *swappableStore) PutObject(ctx context.Context, name string, data []byte) error {
+	return (*s.current.Load()).PutObject(ctx, name, data)
+}
+
+func (s *swappableStore) ReadRange(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	return (*s.current.Load()).ReadRange(ctx, name, offset, length)
+}
+
+func (s *swappableStore) ListPrefix(ctx context.Context, prefix string, each func(string) error) error {
+	return (*s.current.Load()).ListPrefix(ctx, prefix, each)
+}
+
+func (s *swappableStore) Remove(ctx context.Context, name string) error {
+	return (*s.current.Load()).Remove(ctx, name)
+}
+
 func newTestStore(t *testing.T) *faultyStore {
 	dir, err := RemoteDirectory(t.TempDir())
 	must(t, err)

@@ -5,7 +5,7 @@
 //
 //  1. Storage.Upload builds an object from the records that are beyond local retention.
 //  2. After Storage.VerifyAfterMillis, Storage.Verify reads the object back. The wait covers stores
-//     that acknowledge a write before it is durable.
+//     that acknowledge a write before it is durable. A majority of the nodes must also find it.
 //  3. The leader proposes a partition.Offload, which deletes the local copies.
 //  4. Storage.Sweep later deletes the objects that have expired or were never committed.
 //

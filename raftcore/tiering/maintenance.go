@@ -19,8 +19,7 @@ func (s *Storage) Maintain(nowMillis int64) (*metav1.Command, error) {
 		return nil, nil
 	}
 
-	// A bucket that does not work is never claimed, so a mistyped name can still be corrected.
-	if err := s.Announce(); err != nil {
+	if err := s.CheckLocation(); err != nil {
 		return nil, err
 	}
 	if c, err := s.advanceOwnership(claimed, nowMillis); c != nil || err != nil || claimed.GetHasConflict() {

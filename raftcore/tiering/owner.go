@@ -144,6 +144,10 @@ func changeClaim(claimed *metav1.RemoteStorage, change func(next *metav1.RemoteS
 func (s *Storage) advanceOwnership(claimed *metav1.RemoteStorage, nowMillis int64) (*metav1.Command, error) {
 	switch {
 	case claimed == nil:
+		// A bucket that does not work is never claimed, so a mistyped name can still be corrected.
+		if err := s.CheckWrite(); err != nil {
+			return nil, err
+		}
 		return s.ClaimCommand(nil, nowMillis), nil
 	case claimed.GetIsClaiming():
 		return s.finishClaim(claimed)

@@ -3,125 +3,147 @@ package tiering
 import (
 	"errors"
 	"fmt"
-	"hash/fnv"
-	"slices"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// A node can have a directory that the others do not share, or a copy of their bucket. It would then
-// upload the only copy of some records to a place where no other node finds it. Each node therefore
-// writes an object under nodesPrefix, whose name changes whenever any node starts. A node uploads only
-// once it has seen the current objects of a majority.
-const nodesPrefix = "nodes/"
+// A node can have a directory that the others do not share, or a copy of their bucket, and that can
+// change while it runs. It would then upload the only copy of some records to a place where no other
+// node finds it. An object is therefore committed only after a majority of the nodes have found it.
+//
+// A node applies the same test to a probe, which is a short-lived object under probePrefix. That shows a
+// wrong bucket before any upload, and shows when it has been corrected.
+const (
+	probePrefix     = "probes/"
+	probeNameFormat = probePrefix + "%d/%d-%016x" // node ID, start number, random number
+)
 
-// ErrNotShared also occurs for a moment after a node has started.
+// ErrNotShared also occurs while most other nodes are down or starting.
 var ErrNotShared = errors.New("give all nodes the same object store or mounted directory")
 
-// Epoch holds the facts whose change makes a node write its object again.
-type Epoch struct {
-	revision uint64 // of the claim, which may be for an emptied bucket
-	starts   uint64 // hash of the nodes' start numbers; 0 before the first claim
-}
-
-// EpochOf returns the current Epoch of a cluster.
-func EpochOf(meta *metadata.State) Epoch {
-	claimed := metadata.RemoteStorageOf(meta)
-	if claimed == nil {
-		return Epoch{}
+// IsFindable reports whether name is that of a probe or of an object with records. A node looks for no
+// other name on request.
+func IsFindable(name string) bool {
+	var node, start, random uint64
+	if _, err := fmt.Sscanf(name, probeNameFormat, &node, &start, &random); err == nil {
+		return name == fmt.Sprintf(probeNameFormat, node, start, random)
 	}
 
-	starts := fnv.New64a()
-	for _, n := range meta.Nodes() {
-		fmt.Fprintln(starts, n.GetNodeId(), n.GetStartNumber())
-	}
-	return Epoch{claimed.GetRevision(), starts.Sum64()}
+	topicID, partition, isOfPartition := PartitionOfObject(name)
+	_, isName := ParseObjectName(strings.TrimPrefix(name, PartitionPrefix(topicID, partition)))
+	return isOfPartition && isName
 }
 
-func (e Epoch) objectOf(node uint64) string {
-	return fmt.Sprintf("%s%d/%016x", nodesPrefix, node, e.starts)
-}
-
-// Announce writes the node's object, unless it has done so in the current Epoch. That also shows
-// whether the node can write to the bucket.
-func (s *Storage) Announce() error {
-	meta := s.Metadata()
-	epoch, last := EpochOf(meta), s.announcedEpoch.Load()
-	if err := s.CheckLocation(); err != nil || last != nil && *last == epoch {
+// Find returns nil if the node's bucket has the object.
+func (s *Storage) Find(name string) error {
+	if err := s.CheckLocation(); err != nil {
 		return err
 	}
 
-	current := epoch.objectOf(uint64(s.Node))
-	if err := s.Bucket.Put(current, []byte("\n")); err != nil {
+	_, err := s.Bucket.GetRange(name, 0, 1)
+	return err
+}
+
+// findAtMajority returns nil if a majority of the nodes find an object that this node's bucket has.
+func (s *Storage) findAtMajority(name string) error {
+	var peers []raftcore.NodeID
+	for _, n := range s.Metadata().Nodes() {
+		if id := raftcore.NodeID(n.GetNodeId()); id != s.Node {
+			peers = append(peers, id)
+		}
+	}
+	if len(peers) == 0 {
+		return nil
+	}
+
+	if err := s.FindAtPeers(name, peers, raftcore.QuorumSize(len(peers)+1)-1); err != nil {
+		return fmt.Errorf("no majority of the nodes finds what this node writes to %s (%v), "+
+			"so it may be a copy or not shared", s.Location, err)
+	}
+	return nil
+}
+
+// CheckWrite returns an error unless the node can write and delete an object.
+func (s *Storage) CheckWrite() error { return s.withProbe(func(string) error { return nil }) }
+
+// withProbe writes a new probe, calls f, and deletes the probe.
+func (s *Storage) withProbe(f func(name string) error) error {
+	if err := s.CheckLocation(); err != nil {
+		return err
+	}
+
+	name := fmt.Sprintf(probeNameFormat, s.Node, s.StartNumber, s.Random())
+	if err := s.Bucket.Put(name, []byte("\n")); err != nil {
 		return fmt.Errorf("write to %s: %w", s.Location, err)
 	}
 
-	// During a conflict, the node's other objects may be those of a clone.
-	if claimed := metadata.RemoteStorageOf(meta); claimed != nil && !claimed.GetHasConflict() &&
-		(last == nil || last.starts != epoch.starts) {
-		if err := s.Bucket.List(fmt.Sprint(nodesPrefix, s.Node, "/"), func(name string) error {
-			if name == current || name == EpochOf(s.Metadata()).objectOf(uint64(s.Node)) {
-				return nil
-			}
-			return s.Bucket.Delete(name)
-		}); err != nil {
-			return fmt.Errorf("delete from %s: %w", s.Location, err)
-		}
+	result := f(name)
+	if err := s.Bucket.Delete(name); err != nil {
+		return fmt.Errorf("delete from %s: %w", s.Location, err)
 	}
+	return result
+}
 
-	s.announcedEpoch.Store(&epoch)
+// DeleteOldProbes deletes the probes that earlier starts of the node have left in the bucket.
+func (s *Storage) DeleteOldProbes() error {
+	prefix := fmt.Sprint(probePrefix, s.Node, "/")
+	if err := s.Bucket.List(prefix, func(name string) error {
+		if strings.HasPrefix(name, fmt.Sprint(prefix, s.StartNumber, "-")) {
+			return nil
+		}
+		return s.Bucket.Delete(name)
+	}); err != nil {
+		return fmt.Errorf("delete old probes from %s: %w", s.Location, err)
+	}
 	return nil
 }
 
-// CheckUpload returns an error unless Bucket is the one that the cluster has claimed, and that a
-// majority of the nodes share.
-func (s *Storage) CheckUpload() (err error) {
-	defer func() { s.isFailing.Store(err != nil && !errors.Is(err, ErrNotClaimed)) }()
+// CheckShared returns an error unless Bucket is the one that the cluster has claimed, and a majority of
+// the nodes find a new probe in it.
+func (s *Storage) CheckShared() error {
+	err := s.checkClaimed()
+	if err == nil {
+		err = s.withProbe(func(name string) error {
+			if err := s.findAtMajority(name); err != nil {
+				return fmt.Errorf("%w: %w", err, ErrNotShared)
+			}
+			return nil
+		})
+	}
+	return s.recordCheck(err)
+}
 
-	if err := s.Announce(); err != nil {
+// CheckUpload is like CheckShared, but writes no probe if the latest check has succeeded.
+func (s *Storage) CheckUpload() error {
+	if !s.isShared.Load() {
+		return s.CheckShared()
+	}
+	if err := s.checkClaimed(); err != nil {
+		return s.recordCheck(err)
+	}
+	return nil
+}
+
+func (s *Storage) checkClaimed() error {
+	if err := s.CheckLocation(); err != nil {
 		return err
 	}
-
-	// Until the node is registered, the Epoch may be from before its start.
-	meta := s.Metadata()
-	self, _ := meta.Node(s.Node)
-	if claimed := metadata.RemoteStorageOf(meta); claimed == nil || claimed.GetIsClaiming() ||
-		self.GetStartNumber() < s.StartNumber {
+	if claimed := metadata.RemoteStorageOf(s.Metadata()); claimed == nil || claimed.GetIsClaiming() {
 		return ErrNotClaimed
 	}
 
-	if _, err := s.readToken(ownerObject); err != nil {
-		return err
-	}
-	return s.checkShared(meta)
+	_, err := s.readToken(ownerObject)
+	return err
 }
 
-// IsFailing reports whether the latest CheckUpload has failed.
+// recordCheck returns its argument.
+func (s *Storage) recordCheck(err error) error {
+	s.isShared.Store(err == nil)
+	s.isFailing.Store(err != nil && !errors.Is(err, ErrNotClaimed))
+	return err
+}
+
+// IsFailing reports whether the latest check of the bucket has failed.
 func (s *Storage) IsFailing() bool { return s.isFailing.Load() }
-
-func (s *Storage) checkShared(meta *metadata.State) error {
-	epoch := EpochOf(meta)
-	if last := s.sharedEpoch.Load(); last != nil && *last == epoch {
-		return nil
-	}
-
-	var seen []uint64
-	if err := s.Bucket.List(nodesPrefix, func(name string) error {
-		for _, n := range meta.Nodes() {
-			if id := n.GetNodeId(); name == epoch.objectOf(id) && !slices.Contains(seen, id) {
-				seen = append(seen, id)
-			}
-		}
-		return nil
-	}); err != nil {
-		return fmt.Errorf("list %s: %w", s.Location, err)
-	}
-
-	if len(seen) < raftcore.QuorumSize(len(meta.Nodes())) {
-		return fmt.Errorf("only nodes %v of %d have recently written to %s, so it may be a copy or not shared: %w",
-			seen, len(meta.Nodes()), s.Location, ErrNotShared)
-	}
-	s.sharedEpoch.Store(&epoch)
-	return nil
-}

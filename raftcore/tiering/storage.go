@@ -34,6 +34,8 @@ type Storage struct {
 	StartNumber uint64
 	// Metadata returns the node's current copy of the cluster metadata, which may be stale.
 	Metadata func() *metadata.State
+	// FindAtPeers calls Find on other nodes, and returns nil once it has succeeded on the needed number.
+	FindAtPeers func(name string, peers []raftcore.NodeID, needed int) error
 
 	// VerifyAfterMillis is the time between the upload of an object and its verification.
 	VerifyAfterMillis int64
@@ -44,9 +46,8 @@ type Storage struct {
 
 	Counters Counters
 
-	// These hold the Epoch in which Announce and checkShared last succeeded.
-	announcedEpoch, sharedEpoch atomic.Pointer[Epoch]
-	isFailing                   atomic.Bool
+	// These hold the result of the latest check of the bucket. Neither is set before the claim.
+	isShared, isFailing atomic.Bool
 }
 
 // Counters counts a node's work on the bucket.
@@ -133,8 +134,16 @@ func (s *Storage) Upload(r Replica, policy Policy, after raftcore.Offset, nowMil
 // verifyRangeBytes is how much one request of Verify reads, unless a section is larger.
 const verifyRangeBytes = 16 << 20
 
-// Verify reads a whole object, and checks every section. See IsLost for the error.
+// Verify reads a whole object, and checks every section. See IsLost for the error. It also checks that
+// a majority of the nodes find the object.
 func (s *Storage) Verify(o *partition.RemoteObject) error {
+	// A probe is cheaper to repeat than the whole read.
+	if s.IsFailing() {
+		if err := s.CheckShared(); err != nil {
+			return err
+		}
+	}
+
 	rangeBytes := min(verifyRangeBytes, cmp.Or(s.ObjectBytesMax, ObjectBytesMax))
 	for first, end := 0, 0; first < len(o.Sections); first = end {
 		for end++; end < len(o.Sections) && o.Position(end+1)-o.Position(first) <= rangeBytes; {
@@ -143,6 +152,10 @@ func (s *Storage) Verify(o *partition.RemoteObject) error {
 		if _, err := s.readSections(o, first, end); err != nil {
 			return err
 		}
+	}
+
+	if err := s.findAtMajority(o.Name); err != nil {
+		return s.recordCheck(err)
 	}
 	return nil
 }

@@ -33,4 +33,9 @@ func (r *rpcErrorFixture) addTieringCases() {
 	r.addCase(verifyRemoteRPC, reason.UnknownTopic, r.verifyRemoteCall("missing", 0, 0))
 	r.addCase(verifyRemoteRPC, reason.UnknownPartition, r.verifyRemoteCall("t", 9, 0))
 	r.addCase(verifyRemoteRPC, reason.InvalidArgument, r.verifyRemoteCall("t", 0, -1))
+
+	r.addCase("AdminService.FindRemoteObject", reason.InvalidArgument, func() error {
+		_, err := r.adminClient.FindRemoteObject(r.ctx, &multiraftv1.FindRemoteObjectRequest{Name: "../owner"})
+		return err
+	})
 }

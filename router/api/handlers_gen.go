@@ -281,6 +281,13 @@ func (s *Services) VerifyRemoteObjects(
 	return callBroker(ctx, req, s.broker.RemoteAdmin.VerifyRemoteObjects)
 }
 
+// FindRemoteObject implements AdminService.FindRemoteObject.
+func (s *Services) FindRemoteObject(
+	ctx context.Context, req *multiraftv1.FindRemoteObjectRequest,
+) (*multiraftv1.FindRemoteObjectResponse, error) {
+	return callBroker(ctx, req, s.broker.RemoteAdmin.FindRemoteObject)
+}
+
 // ClaimRemoteStorage implements AdminService.ClaimRemoteStorage.
 func (s *Services) ClaimRemoteStorage(
 	ctx context.Context, req *multiraftv1.ClaimRemoteStorageRequest,

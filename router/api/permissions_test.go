@@ -216,6 +216,8 @@ func (g *authFixture) permissionCases() []permissionCase {
 			bindUnaryCall(g.adminClient.JoinNode, &multiraftv1.JoinNodeRequest{})},
 		{"AdminService.DescribeRebalancing", overview,
 			bindUnaryCall(g.adminClient.DescribeRebalancing, &multiraftv1.DescribeRebalancingRequest{})},
+		{"AdminService.FindRemoteObject", overview,
+			bindUnaryCall(g.adminClient.FindRemoteObject, &multiraftv1.FindRemoteObjectRequest{})},
 		{"AdminService.VerifyRemoteObjects", []string{"read topic:none"},
 			bindUnaryCall(g.adminClient.VerifyRemoteObjects, &multiraftv1.VerifyRemoteObjectsRequest{Topic: "none"})},
 		{"AdminService.FindCorruptPack", []string{"delete topic:none"},

@@ -22,7 +22,8 @@ var nonAdminRequests = map[string]string{
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
 		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
-		DescribeClusterDefaults FindCorruptPack VerifyRemoteObjects ListMirrors CopyOffsets ReportMirrors
+		DescribeClusterDefaults FindCorruptPack VerifyRemoteObjects FindRemoteObject
+		ListMirrors CopyOffsets ReportMirrors
 		ListQueues DescribeQueue DescribeQueuePartition Receive Acknowledge`,
 	"Kafka": `Produce Fetch ListOffsets OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
 		ListGroups ApiVersions SASLHandshake SASLAuthenticate InitProducerID OffsetForLeaderEpoch DescribeACLs DescribeConfigs

@@ -33,7 +33,9 @@ func (d *tieringDriver) startUser(
 	u.driver = d
 	u.storage = &tiering.Storage{
 		Bucket: b, Run: run, Random: d.rnd.Uint64, Recovery: self.Recovery, Location: bucketLocation, Node: self.NodeID,
-		Metadata:          func() *metadata.State { return u.core().Table().Meta },
+		Metadata: func() *metadata.State { return u.core().Table().Meta },
+		// All nodes have the same bucket, so one request stands for those of the peers.
+		FindAtPeers:       func(name string, _ []raftcore.NodeID, _ int) error { return u.storage.Find(name) },
 		VerifyAfterMillis: d.verifyAfter.Milliseconds(), SweepAfterMillis: d.sweepAfter.Milliseconds(),
 		ObjectBytesMax: d.objectBytes, SectionBytes: d.sectionBytes,
 	}
@@ -98,10 +100,6 @@ func (u *bucketUser) scheduleMaintenance() {
 // maintain does a node's periodic work on the bucket. It also plays the operator who ends a conflict,
 // which a late write of an old token causes even without a clone.
 func (u *bucketUser) maintain() error {
-	if err := u.storage.Announce(); err != nil {
-		return err
-	}
-
 	if u.storage.IsFailing() {
 		u.driver.sim.logf("node %d checks the bucket again: %v", u.storage.Node, u.storage.CheckUpload())
 	}

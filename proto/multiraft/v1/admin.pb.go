@@ -7764,7 +7764,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"!AUTOMATIC_MOVE_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_RACK\x10\x01\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
-	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\xa7\x19\n" +
+	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\x8a\x1a\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -7800,7 +7800,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"SetSealing\x12\x1f.multiraft.v1.SetSealingRequest\x1a .multiraft.v1.SetSealingResponse\x12^\n" +
 	"\x0fUnpinPartitions\x12$.multiraft.v1.UnpinPartitionsRequest\x1a%.multiraft.v1.UnpinPartitionsResponse\x12j\n" +
-	"\x13VerifyRemoteObjects\x12(.multiraft.v1.VerifyRemoteObjectsRequest\x1a).multiraft.v1.VerifyRemoteObjectsResponse\x12g\n" +
+	"\x13VerifyRemoteObjects\x12(.multiraft.v1.VerifyRemoteObjectsRequest\x1a).multiraft.v1.VerifyRemoteObjectsResponse\x12a\n" +
+	"\x10FindRemoteObject\x12%.multiraft.v1.FindRemoteObjectRequest\x1a&.multiraft.v1.FindRemoteObjectResponse\x12g\n" +
 	"\x12ClaimRemoteStorage\x12'.multiraft.v1.ClaimRemoteStorageRequest\x1a(.multiraft.v1.ClaimRemoteStorageResponse\x12^\n" +
 	"\x0fFindCorruptPack\x12$.multiraft.v1.FindCorruptPackRequest\x1a%.multiraft.v1.FindCorruptPackResponse\x12^\n" +
 	"\x0fDropCorruptPack\x12$.multiraft.v1.DropCorruptPackRequest\x1a%.multiraft.v1.DropCorruptPackResponse\x12X\n" +
@@ -7925,9 +7926,11 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*PartitionTiering)(nil),                // 100: multiraft.v1.PartitionTiering
 	(*RemoteStorageStatus)(nil),             // 101: multiraft.v1.RemoteStorageStatus
 	(*VerifyRemoteObjectsRequest)(nil),      // 102: multiraft.v1.VerifyRemoteObjectsRequest
-	(*ClaimRemoteStorageRequest)(nil),       // 103: multiraft.v1.ClaimRemoteStorageRequest
-	(*VerifyRemoteObjectsResponse)(nil),     // 104: multiraft.v1.VerifyRemoteObjectsResponse
-	(*ClaimRemoteStorageResponse)(nil),      // 105: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),         // 103: multiraft.v1.FindRemoteObjectRequest
+	(*ClaimRemoteStorageRequest)(nil),       // 104: multiraft.v1.ClaimRemoteStorageRequest
+	(*VerifyRemoteObjectsResponse)(nil),     // 105: multiraft.v1.VerifyRemoteObjectsResponse
+	(*FindRemoteObjectResponse)(nil),        // 106: multiraft.v1.FindRemoteObjectResponse
+	(*ClaimRemoteStorageResponse)(nil),      // 107: multiraft.v1.ClaimRemoteStorageResponse
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	8,   // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -8021,48 +8024,50 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	65,  // 88: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
 	90,  // 89: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
 	102, // 90: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	103, // 91: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	92,  // 92: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	95,  // 93: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,   // 94: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	6,   // 95: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	41,  // 96: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	18,  // 97: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	20,  // 98: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	22,  // 99: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	24,  // 100: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	27,  // 101: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	29,  // 102: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	31,  // 103: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	33,  // 104: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	36,  // 105: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	38,  // 106: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	40,  // 107: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	44,  // 108: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	47,  // 109: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	50,  // 110: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	58,  // 111: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	61,  // 112: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	68,  // 113: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	70,  // 114: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	72,  // 115: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	74,  // 116: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	76,  // 117: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	78,  // 118: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	80,  // 119: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	82,  // 120: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	87,  // 121: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	89,  // 122: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	66,  // 123: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	91,  // 124: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	104, // 125: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	105, // 126: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	93,  // 127: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	96,  // 128: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	5,   // 129: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	9,   // 130: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	96,  // [96:131] is the sub-list for method output_type
-	61,  // [61:96] is the sub-list for method input_type
+	103, // 91: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	104, // 92: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	92,  // 93: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	95,  // 94: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,   // 95: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	6,   // 96: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	41,  // 97: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	18,  // 98: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	20,  // 99: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	22,  // 100: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	24,  // 101: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	27,  // 102: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	29,  // 103: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	31,  // 104: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	33,  // 105: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	36,  // 106: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	38,  // 107: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	40,  // 108: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	44,  // 109: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	47,  // 110: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	50,  // 111: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	58,  // 112: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	61,  // 113: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	68,  // 114: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	70,  // 115: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	72,  // 116: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	74,  // 117: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	76,  // 118: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	78,  // 119: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	80,  // 120: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	82,  // 121: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	87,  // 122: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	89,  // 123: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	66,  // 124: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	91,  // 125: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	105, // 126: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	106, // 127: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	107, // 128: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	93,  // 129: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	96,  // 130: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	5,   // 131: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	9,   // 132: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	97,  // [97:133] is the sub-list for method output_type
+	61,  // [61:97] is the sub-list for method input_type
 	61,  // [61:61] is the sub-list for extension type_name
 	61,  // [61:61] is the sub-list for extension extendee
 	0,   // [0:61] is the sub-list for field type_name

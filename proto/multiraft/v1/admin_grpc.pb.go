@@ -51,6 +51,7 @@ const (
 	AdminService_SetSealing_FullMethodName              = "/multiraft.v1.AdminService/SetSealing"
 	AdminService_UnpinPartitions_FullMethodName         = "/multiraft.v1.AdminService/UnpinPartitions"
 	AdminService_VerifyRemoteObjects_FullMethodName     = "/multiraft.v1.AdminService/VerifyRemoteObjects"
+	AdminService_FindRemoteObject_FullMethodName        = "/multiraft.v1.AdminService/FindRemoteObject"
 	AdminService_ClaimRemoteStorage_FullMethodName      = "/multiraft.v1.AdminService/ClaimRemoteStorage"
 	AdminService_FindCorruptPack_FullMethodName         = "/multiraft.v1.AdminService/FindCorruptPack"
 	AdminService_DropCorruptPack_FullMethodName         = "/multiraft.v1.AdminService/DropCorruptPack"
@@ -199,6 +200,9 @@ type AdminServiceClient interface {
 	// VerifyRemoteObjects reads and checks the next part of a tiered partition's objects. Before cluster
 	// version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	VerifyRemoteObjects(ctx context.Context, in *VerifyRemoteObjectsRequest, opts ...grpc.CallOption) (*VerifyRemoteObjectsResponse, error)
+	// FindRemoteObject reports whether the receiving node's bucket has an object. Nodes call it to check
+	// that they share one bucket.
+	FindRemoteObject(ctx context.Context, in *FindRemoteObjectRequest, opts ...grpc.CallOption) (*FindRemoteObjectResponse, error)
 	// ClaimRemoteStorage makes this cluster the owner of its bucket, so that it deletes objects again
 	// after a conflict with a clone. It is safe to retry. Before cluster version 10, the call fails with
 	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
@@ -527,6 +531,16 @@ func (c *adminServiceClient) VerifyRemoteObjects(ctx context.Context, in *Verify
 	return out, nil
 }
 
+func (c *adminServiceClient) FindRemoteObject(ctx context.Context, in *FindRemoteObjectRequest, opts ...grpc.CallOption) (*FindRemoteObjectResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FindRemoteObjectResponse)
+	err := c.cc.Invoke(ctx, AdminService_FindRemoteObject_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ClaimRemoteStorage(ctx context.Context, in *ClaimRemoteStorageRequest, opts ...grpc.CallOption) (*ClaimRemoteStorageResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClaimRemoteStorageResponse)
@@ -718,6 +732,9 @@ type AdminServiceServer interface {
 	// VerifyRemoteObjects reads and checks the next part of a tiered partition's objects. Before cluster
 	// version 10, the call fails with FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
 	VerifyRemoteObjects(context.Context, *VerifyRemoteObjectsRequest) (*VerifyRemoteObjectsResponse, error)
+	// FindRemoteObject reports whether the receiving node's bucket has an object. Nodes call it to check
+	// that they share one bucket.
+	FindRemoteObject(context.Context, *FindRemoteObjectRequest) (*FindRemoteObjectResponse, error)
 	// ClaimRemoteStorage makes this cluster the owner of its bucket, so that it deletes objects again
 	// after a conflict with a clone. It is safe to retry. Before cluster version 10, the call fails with
 	// FAILED_PRECONDITION (UPGRADE_INCOMPLETE).
@@ -835,6 +852,9 @@ func (UnimplementedAdminServiceServer) UnpinPartitions(context.Context, *UnpinPa
 }
 func (UnimplementedAdminServiceServer) VerifyRemoteObjects(context.Context, *VerifyRemoteObjectsRequest) (*VerifyRemoteObjectsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method VerifyRemoteObjects not implemented")
+}
+func (UnimplementedAdminServiceServer) FindRemoteObject(context.Context, *FindRemoteObjectRequest) (*FindRemoteObjectResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FindRemoteObject not implemented")
 }
 func (UnimplementedAdminServiceServer) ClaimRemoteStorage(context.Context, *ClaimRemoteStorageRequest) (*ClaimRemoteStorageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClaimRemoteStorage not implemented")
@@ -1412,6 +1432,24 @@ func _AdminService_VerifyRemoteObjects_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_FindRemoteObject_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FindRemoteObjectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).FindRemoteObject(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_FindRemoteObject_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).FindRemoteObject(ctx, req.(*FindRemoteObjectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ClaimRemoteStorage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClaimRemoteStorageRequest)
 	if err := dec(in); err != nil {
@@ -1628,6 +1666,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "VerifyRemoteObjects",
 			Handler:    _AdminService_VerifyRemoteObjects_Handler,
+		},
+		{
+			MethodName: "FindRemoteObject",
+			Handler:    _AdminService_FindRemoteObject_Handler,
 		},
 		{
 			MethodName: "ClaimRemoteStorage",

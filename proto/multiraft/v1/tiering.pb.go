@@ -500,6 +500,116 @@ func (x *ClaimRemoteStorageResponse) GetLocation() string {
 	return ""
 }
 
+// FindRemoteObjectRequest names an object.
+type FindRemoteObjectRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name, relative to the cluster's prefix in the bucket.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRemoteObjectRequest) Reset() {
+	*x = FindRemoteObjectRequest{}
+	mi := &file_multiraft_v1_tiering_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRemoteObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRemoteObjectRequest) ProtoMessage() {}
+
+func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_tiering_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRemoteObjectRequest.ProtoReflect.Descriptor instead.
+func (*FindRemoteObjectRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_tiering_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FindRemoteObjectRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// FindRemoteObjectResponse is the result of reading the object's first byte.
+type FindRemoteObjectResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the responding node.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// True if the node's bucket has the object.
+	Found bool `protobuf:"varint,2,opt,name=found,proto3" json:"found,omitempty"`
+	// Why the object was not found.
+	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRemoteObjectResponse) Reset() {
+	*x = FindRemoteObjectResponse{}
+	mi := &file_multiraft_v1_tiering_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRemoteObjectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRemoteObjectResponse) ProtoMessage() {}
+
+func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_tiering_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRemoteObjectResponse.ProtoReflect.Descriptor instead.
+func (*FindRemoteObjectResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_tiering_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FindRemoteObjectResponse) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *FindRemoteObjectResponse) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
+func (x *FindRemoteObjectResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 var File_multiraft_v1_tiering_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_tiering_proto_rawDesc = "" +
@@ -540,7 +650,13 @@ const file_multiraft_v1_tiering_proto_rawDesc = "" +
 	"\x19ClaimRemoteStorageRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\"8\n" +
 	"\x1aClaimRemoteStorageResponse\x12\x1a\n" +
-	"\blocation\x18\x01 \x01(\tR\blocationBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
+	"\blocation\x18\x01 \x01(\tR\blocation\"-\n" +
+	"\x17FindRemoteObjectRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"c\n" +
+	"\x18FindRemoteObjectResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
+	"\x05found\x18\x02 \x01(\bR\x05found\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblemBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
 	file_multiraft_v1_tiering_proto_rawDescOnce sync.Once
@@ -554,7 +670,7 @@ func file_multiraft_v1_tiering_proto_rawDescGZIP() []byte {
 	return file_multiraft_v1_tiering_proto_rawDescData
 }
 
-var file_multiraft_v1_tiering_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_multiraft_v1_tiering_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_multiraft_v1_tiering_proto_goTypes = []any{
 	(*PartitionTiering)(nil),            // 0: multiraft.v1.PartitionTiering
 	(*RemoteStorageStatus)(nil),         // 1: multiraft.v1.RemoteStorageStatus
@@ -563,6 +679,8 @@ var file_multiraft_v1_tiering_proto_goTypes = []any{
 	(*VerifyRemoteObjectsResponse)(nil), // 4: multiraft.v1.VerifyRemoteObjectsResponse
 	(*ClaimRemoteStorageRequest)(nil),   // 5: multiraft.v1.ClaimRemoteStorageRequest
 	(*ClaimRemoteStorageResponse)(nil),  // 6: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),     // 7: multiraft.v1.FindRemoteObjectRequest
+	(*FindRemoteObjectResponse)(nil),    // 8: multiraft.v1.FindRemoteObjectResponse
 }
 var file_multiraft_v1_tiering_proto_depIdxs = []int32{
 	2, // 0: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
@@ -586,7 +704,7 @@ func file_multiraft_v1_tiering_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_tiering_proto_rawDesc), len(file_multiraft_v1_tiering_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -32,11 +32,12 @@ type Admin struct {
 	monitor *Monitor // nil if the node has no remote storage
 	// verifySlot limits the memory of all verifications to that of one.
 	verifySlot chan struct{}
+	findSlots  chan struct{}
 }
 
 // NewAdmin returns the Admin of a node. monitor is nil if the node has no remote storage.
 func NewAdmin(d *request.Deps, logs PartitionLogs, monitor *Monitor) *Admin {
-	return &Admin{d, logs, monitor, make(chan struct{}, 1)}
+	return &Admin{d, logs, monitor, make(chan struct{}, 1), make(chan struct{}, concurrentFindsMax)}
 }
 
 // checkSupported runs before a call is forwarded, because a node of an earlier release lacks it.

@@ -64,8 +64,13 @@ func (m *Monitor) Section(o *partition.RemoteObject, i int) ([]byte, error) {
 	}
 
 	if tiering.IsLost(err) {
-		// In a wrong or unmounted bucket, every object seems to be lost.
-		bucketErr := m.storage.CheckUpload()
+		// In a wrong, copied or unmounted bucket, intact objects seem to be lost.
+		checkBucket := m.storage.CheckShared
+		if m.isLost(o.Name) {
+			checkBucket = m.storage.CheckUpload
+		}
+
+		bucketErr := checkBucket()
 		if bucketErr == nil {
 			m.recordLoss(o, i, err)
 			return nil, err

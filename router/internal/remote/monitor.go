@@ -47,9 +47,12 @@ type Monitor struct {
 	failedRead *sectionRef
 }
 
-// NewMonitor returns a Monitor for d.Config.RemoteStorage. The caller must call Run.
+// NewMonitor returns a Monitor for d.Config.RemoteStorage, and sets its FindAtPeers. The caller must
+// call Run.
 func NewMonitor(d *request.Deps, logs PartitionLogs) *Monitor {
-	return &Monitor{deps: d, storage: d.Config.RemoteStorage, logs: logs, lostByName: map[string]lostObject{}}
+	m := &Monitor{deps: d, storage: d.Config.RemoteStorage, logs: logs, lostByName: map[string]lostObject{}}
+	m.storage.FindAtPeers = m.findAtPeers
+	return m
 }
 
 // Status sends no request. The lost objects are sorted by name.
@@ -78,7 +81,7 @@ func (m *Monitor) Run(ctx context.Context) {
 // inputs holds the facts whose change makes a step due.
 type inputs struct {
 	isLeader, isUsed, isFailing, hasAgreedTime bool
-	epoch                                      tiering.Epoch
+	claimRevision                              uint64
 	purgedTopics                               int
 }
 
@@ -89,7 +92,7 @@ func (m *Monitor) currentInputs() inputs {
 		isUsed:        metadata.UsesRemoteStorage(meta),
 		isFailing:     m.storage.IsFailing(),
 		hasAgreedTime: m.deps.Backend.Time().Agreed,
-		epoch:         tiering.EpochOf(meta),
+		claimRevision: metadata.RemoteStorageOf(meta).GetRevision(),
 		purgedTopics:  len(metadata.PurgedTopics(meta)),
 	}
 }
@@ -143,18 +146,22 @@ func (m *Monitor) recordProblem(problem *string, err error) {
 
 func (m *Monitor) checkBucket(ctx context.Context, in inputs) error {
 	if !in.isUsed {
-		return m.storage.Announce()
+		return m.storage.CheckWrite()
 	}
 
-	// The other nodes need a moment to notice a new epoch.
-	err := m.storage.CheckUpload()
+	// The other nodes may still be starting.
+	err := m.storage.CheckShared()
 	for i := 0; i < sharedPollsMax && errors.Is(err, tiering.ErrNotShared) && sleep.For(ctx, pollInterval); i++ {
-		err = m.storage.CheckUpload()
+		err = m.storage.CheckShared()
 	}
 	if errors.Is(err, tiering.ErrNotClaimed) {
-		return nil // the metadata leader reports the cause
+		return m.storage.CheckWrite() // the metadata leader reports why there is no claim
 	}
 	if err != nil {
+		return err
+	}
+
+	if err := m.storage.DeleteOldProbes(); err != nil {
 		return err
 	}
 	return m.probeObjects()

@@ -317,6 +317,13 @@ var adminService = newService("AdminService", []*RPC{
 			reason.InvalidArgument, reason.UnknownTopic, reason.UnknownPartition, reason.UpgradeIncomplete),
 	},
 	{
+		Name:      "FindRemoteObject",
+		Purpose:   "Reports whether the node's bucket has an object. Nodes call it to check that they share one bucket.",
+		HandledBy: "RemoteAdmin",
+		Requires:  []Permission{describeAll},
+		Reasons:   nodeReasons(reason.InvalidArgument),
+	},
+	{
 		Name:      "ClaimRemoteStorage",
 		Purpose:   "Makes the cluster the owner of its bucket, after a conflict with a clone. It is safe to retry.",
 		HandledBy: "RemoteAdmin",

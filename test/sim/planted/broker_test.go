@@ -46,7 +46,7 @@ func TestUnitMutationsMatchSource(t *testing.T) {
 func TestUnitTestsFindMutations(t *testing.T) {
 	testkit.SkipUnlessLong(t, "builds several packages with all mutations")
 
-	checkTestsFindMutations(t, "unit", "-run", "Offload|Clone|Token|Unreadable",
+	checkTestsFindMutations(t, "unit", "-run", "Offload|Clone|Token|Majority|Unreadable",
 		"./actors", "./raftcore/partition", "./raftcore/share", "./raftcore/tiering")
 }
 

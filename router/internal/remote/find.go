@@ -1,0 +1,102 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/tiering"
+	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/internal/request"
+	"github.com/multiraftd/multiraftd/router/reason"
+)
+
+const (
+	// concurrentFindsMax bounds the requests to the bucket that FindRemoteObject has in flight.
+	concurrentFindsMax = 32
+	// reportedPeersMax is how many peers an error of findAtPeers names.
+	reportedPeersMax = 3
+)
+
+// FindRemoteObject reports whether this node's bucket has an object.
+func (a *Admin) FindRemoteObject(
+	ctx context.Context, req *multiraftv1.FindRemoteObjectRequest,
+) (*multiraftv1.FindRemoteObjectResponse, error) {
+	if err := a.deps.CallTracker.BeginCall(); err != nil {
+		return nil, err
+	}
+	defer a.deps.CallTracker.EndCall()
+
+	ctx, cancel := request.WithDefaultTimeout(ctx)
+	defer cancel()
+
+	if !tiering.IsFindable(req.GetName()) {
+		return nil, reason.InvalidField("name", "%.80q is not the name of an object of tiered storage", req.GetName())
+	}
+
+	err := a.find(ctx, req.GetName())
+	resp := &multiraftv1.FindRemoteObjectResponse{NodeId: uint64(a.deps.Backend.Node()), Found: err == nil}
+	if err != nil {
+		resp.Problem = err.Error()
+	}
+	return resp, nil
+}
+
+func (a *Admin) find(ctx context.Context, name string) error {
+	if a.monitor == nil {
+		return errors.New("the node has no --remote-storage")
+	}
+
+	select {
+	case a.findSlots <- struct{}{}:
+	case <-ctx.Done():
+		return errors.New("the node is waiting for too many requests to its object store")
+	}
+	defer func() { <-a.findSlots }()
+
+	return a.monitor.storage.Find(name)
+}
+
+// findAtPeers implements tiering.Storage.FindAtPeers.
+func (m *Monitor) findAtPeers(name string, peers []raftcore.NodeID, needed int) error {
+	ctx, cancel := request.WithDefaultTimeout(access.ContextWithoutCaller(m.deps.CallTracker.DrainStartedCtx))
+	defer cancel()
+
+	results := make(chan error, len(peers))
+	for _, n := range peers {
+		go func() { results <- m.findAtPeer(ctx, name, n) }()
+	}
+
+	var failures []string
+	for found := 0; found < needed; {
+		if len(peers)-len(failures) < needed {
+			slices.Sort(failures)
+			return errors.New(strings.Join(failures[:min(len(failures), reportedPeersMax)], "; "))
+		}
+
+		if err := <-results; err != nil {
+			failures = append(failures, err.Error())
+		} else {
+			found++
+		}
+	}
+	return nil
+}
+
+func (m *Monitor) findAtPeer(ctx context.Context, name string, n raftcore.NodeID) error {
+	resp, err := request.ForwardToNode[multiraftv1.FindRemoteObjectResponse](ctx, m.deps.Routes, request.Origin{}, n,
+		request.ConnLostSafeToRetry, &multiraftv1.FindRemoteObjectRequest{Name: name})
+	switch {
+	case err != nil:
+		return fmt.Errorf("node %d does not respond: %w", n, err)
+	case resp.GetNodeId() != uint64(n):
+		return fmt.Errorf("the client address of node %d leads to node %d", n, resp.GetNodeId())
+	case !resp.GetFound():
+		return fmt.Errorf("node %d: %s", n, resp.GetProblem())
+	}
+	return nil
+}
