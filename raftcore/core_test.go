@@ -90,6 +90,21 @@ func TestProposeRequiresLeader(t *testing.T) {
 	}
 }
 
+// A replica reuses its proposal buffer, which is safe only while etcd/raft clones the entries.
+func TestProposeCopiesData(t *testing.T) {
+	c := newNetworkWithLeader(t, 3, 1).core(1)
+	data := []byte("entry")
+	if err := c.Propose([][]byte{data}); err != nil {
+		t.Fatal(err)
+	}
+	clear(data)
+
+	effects, _ := c.Effects()
+	if got := effects.StorageAppend.GetEntries(); len(got) != 1 || string(got[0].GetData()) != "entry" {
+		t.Errorf("the entries to store are %v, want one with the proposed data", got)
+	}
+}
+
 func TestProposeAppendsNothingOnError(t *testing.T) {
 	n := newTestNetwork(t, 3)
 	n.adjustConfig = func(c *Config) {

@@ -5,11 +5,16 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // indexBufferBytesMax limits the total size of the keys and values in an indexBuffer. A full buffer
 // holds about 4,000 operations, which Pebble applies in a few milliseconds.
 const indexBufferBytesMax = 256 << 10
+
+// indexBufferSlots is about the number of operations in a full indexBuffer.
+const indexBufferSlots = 4096
 
 // indexBuffer delays writes to a JournalIndex until the index is read or the buffer is full. The
 // delay is safe, because the journal already makes commits durable.
@@ -26,6 +31,9 @@ type indexBuffer struct {
 	ops           []bufferedOp
 	keyValueBytes []byte // keys and values of ops
 	sortedBatch   Batch
+	// latestOp holds, by the hash of a key, the position in ops of the latest operation with that hash.
+	// It is never cleared, so a position can be out of range or belong to another key.
+	latestOp [indexBufferSlots]int32
 	// First error from the index; after it, the index is missing a commit and must not be read.
 	failure error
 }
@@ -47,11 +55,29 @@ func (g *indexBuffer) bufferCommit(b *Batch) error {
 	}
 
 	for _, op := range b.Ops() {
-		at := len(g.keyValueBytes)
-		g.keyValueBytes = append(append(append(g.keyValueBytes, op.Key...), op.Head...), op.Value...)
-		g.ops = append(g.ops, bufferedOp{op.Kind, at, at + len(op.Key), len(g.keyValueBytes)})
+		g.bufferOp(op)
 	}
 	return g.failure
+}
+
+// bufferOp overwrites the key's latest operation if op has the same kind and size, as a replica's
+// applied state usually does. That leaves less to sort, and fills the buffer more slowly.
+func (g *indexBuffer) bufferOp(op Op) {
+	latest := &g.latestOp[xxhash.Sum64(op.Key)%indexBufferSlots]
+	if int(*latest) < len(g.ops) {
+		old := g.ops[*latest]
+		value := g.keyValueBytes[old.valueOffset:old.endOffset]
+		if old.kind == op.Kind && len(value) == len(op.Head)+len(op.Value) && bytes.Equal(g.keyOf(old), op.Key) {
+			copy(value, op.Head)
+			copy(value[len(op.Head):], op.Value)
+			return
+		}
+	}
+
+	*latest = int32(len(g.ops))
+	at := len(g.keyValueBytes)
+	g.keyValueBytes = append(append(append(g.keyValueBytes, op.Key...), op.Head...), op.Value...)
+	g.ops = append(g.ops, bufferedOp{op.Kind, at, at + len(op.Key), len(g.keyValueBytes)})
 }
 
 // isRangeDeletion reports whether op is a range deletion, which must not be reordered with other

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 )
 
@@ -50,6 +51,32 @@ func TestIndexBufferSortsAndDeduplicates(t *testing.T) {
 	must(t, v.Close())
 	if got := fmt.Sprint(index.commits); got != "[[a b c]]" {
 		t.Fatalf("the index received the commits %s, want [[a b c]]", got)
+	}
+}
+
+// The keys collide in latestOp, change their kind and size, and recur after the buffer was emptied.
+func TestIndexBufferMatchesDirectWrites(t *testing.T) {
+	g, _ := newTestIndexBuffer()
+	direct := NewMem()
+	rnd := rand.New(rand.NewPCG(1, 0))
+	for range 20 {
+		for range rnd.IntN(3000) {
+			b, key := new(Batch), fmt.Append(nil, "k", rnd.IntN(500))
+			if value := fmt.Append(nil, 100+rnd.IntN(900))[:rnd.IntN(4)]; rnd.IntN(4) > 0 {
+				cut := rnd.IntN(len(value) + 1)
+				b.add(Op{Kind: Set, Key: key, Head: value[:cut:cut], Value: value[cut:]})
+			} else {
+				b.Delete(key)
+			}
+			must(t, errors.Join(g.bufferCommit(b), direct.Commit(b, false)))
+		}
+
+		got, err := g.View()
+		must(t, err)
+		want, err := direct.View()
+		must(t, err)
+		wantDump(t, dumpRange(t, got, "a", "z", false), dumpRange(t, want, "a", "z", false)...)
+		must(t, errors.Join(got.Close(), want.Close()))
 	}
 }
 
