@@ -58,7 +58,7 @@ multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 
 Run 'config check' as the user that runs the node, because the result depends on file permissions. The command exits with code 2 if it finds a problem. To check the configuration of another machine, pass '--settings-only', which skips the checks in the table.
 
-'config check' changes no files and contacts no other node, but binds each listen address for a moment. You can run it while the node is running: its own ports then count as free, and the store is not opened. Before [cluster version](upgrade.md#cluster-version) 8, the check of a running node also skips the node ID, the 'bootstrap' list and ports that are in use.
+'config check' changes no files and contacts no other node, but binds each listen address for a moment. You can run it while the node is running: its own ports then count as free, and the store is not opened. Before [cluster version](upgrade.md#cluster-versions) 8, the check of a running node also skips the node ID, the 'bootstrap' list and ports that are in use.
 
 ## Reloading
 

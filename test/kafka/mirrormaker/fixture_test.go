@@ -64,7 +64,7 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 		Settings: []string{"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 			"log.cleaner.dedupe.buffer.size=2097152",
 			// This broker-wide default must not appear on the copied topics. MirrorMaker does not
-			// copy such defaults, as docs/mirrormaker.md warns.
+			// copy such defaults, as docs/mirror.md warns.
 			"log.retention.hours=720"},
 	}
 	testkit.Must(t, servers.Format(testkit.Context(t)))
@@ -76,14 +76,14 @@ func (f *fixture) startKafka(t *testing.T, lib string) *harness.JVM {
 	return broker
 }
 
-var propertiesBlockPattern = regexp.MustCompile("(?s)```properties\n(.*?)```")
+var propertiesBlockPattern = regexp.MustCompile("(?s)# MirrorMaker 2 configuration\n.*?```properties\n(.*?)```")
 
 func (f *fixture) startMirrorMaker(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/mirrormaker.md")
+	page, err := os.ReadFile("../../../docs/mirror.md")
 	testkit.Must(t, err)
 	documented := propertiesBlockPattern.FindSubmatch(page)
 	if documented == nil {
-		t.Fatal("docs/mirrormaker.md has no properties block")
+		t.Fatal("docs/mirror.md has no MirrorMaker 2 configuration")
 	}
 
 	// The documented configuration excludes rejectedSetting, a topic setting that multiraftd

@@ -27,7 +27,7 @@ var kafkaJSFailoverErrors = []string{
 }
 
 // clientRaces may list only bugs that have also stopped the client on Kafka, and whose cause
-// docs/client-survival.md gives.
+// docs/kafka.md#client-failures gives.
 var clientRaces = []clientRace{
 	{"librdkafka", []string{"restart", "kill"}, transactionalRoles, "offset does not return", nil},
 	{"KafkaJS", []string{"restart", "kill"}, []string{roleBusy}, "transaction once ended", kafkaJSFailoverErrors},

@@ -63,7 +63,7 @@ const commands = {
   },
 
   // Each call of send() has one partition, and each partition has one call in progress. Otherwise
-  // the retries of KafkaJS lose records on any broker. See docs/client-survival.md.
+  // the retries of KafkaJS lose records on any broker. See docs/kafka.md#client-failures.
   async send(name, numbers) {
     const sender = transactions.get(name) ?? find(producers, name);
     const sends = Array.from({ length: PARTITIONS }, async (_, partition) => {
