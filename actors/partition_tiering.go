@@ -34,7 +34,7 @@ func SetRemoteStorage(c *ReplicaConfig, s *tiering.Storage) { c.remoteStorage = 
 
 // LacksRemoteStorage reports whether the replicas with configuration c have no usable remote storage.
 func LacksRemoteStorage(c *ReplicaConfig) bool {
-	return c.remoteStorage == nil || c.remoteStorage.IsFailing()
+	return c.remoteStorage == nil || c.remoteStorage.IsUnreadable()
 }
 
 // SetTieringPolicy sets a partition's tiering policy, until a SetRetention message replaces it.
@@ -76,6 +76,7 @@ type offloaderTerm struct {
 	// A failed sweep must not keep records on the disk, so it has its own problem and retry time.
 	uploadProblem, sweepProblem string
 	sweepRetryTick              int
+	claimDeadlineTick           int // when the wait for a claim of the bucket becomes a problem, or 0
 }
 
 type uploadedObject struct {
@@ -279,9 +280,15 @@ func (o *offloader) startStep(problem *string, step func() error, done func(erro
 }
 
 func (o *offloader) recordStepResult(problem *string, err error) {
-	// The metadata leader reports why it cannot claim the bucket, and each node whether it is shared.
-	if err == nil || errors.Is(err, partition.ErrStaleOffload) || errors.Is(err, tiering.ErrNotClaimed) ||
-		errors.Is(err, tiering.ErrNotShared) {
+	// A claim of the bucket normally takes seconds.
+	isUnclaimed := errors.Is(err, tiering.ErrNotClaimed)
+	if !isUnclaimed {
+		o.claimDeadlineTick = 0
+	} else if o.claimDeadlineTick == 0 {
+		o.claimDeadlineTick = o.nowTicks + o.cfg.MinuteTicks
+	}
+
+	if err == nil || errors.Is(err, partition.ErrStaleOffload) || o.nowTicks < o.claimDeadlineTick {
 		*problem = ""
 		return
 	}

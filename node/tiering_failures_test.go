@@ -228,6 +228,40 @@ func TestBucketSwapUnderRunningNodeLosesNothing(t *testing.T) {
 	})
 }
 
+func TestFollowerWithCopyOfBucketIsReported(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c, swap := startClusterWithSwap(t)
+		c.offloadOnThirdNode()
+		_, err := c.TransferLeader(c.ctx, "jobs", 0, 1)
+		must(t, err)
+
+		swap(c.copyBucket())
+		c.produce(2)
+		c.awaitAllRemote()
+		c.awaitHealthReport("node 3 cannot use the remote storage")
+	})
+}
+
+// Node 1 cannot upload without a majority, but is the only node that can serve the consumers.
+func TestLastNodeWithBucketGetsTieredLeaders(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c, swap := startClusterWithSwap(t)
+		c.offloadOnThirdNode()
+		c.cluster.Stop(2)
+		swap(newTestStore(t))
+		if err := c.cluster.Nodes[1].remoteStorage.CheckShared(); err == nil {
+			t.Fatal("CheckShared() succeeds without a majority")
+		}
+
+		consumer := c.newKafkaConsumer(kgo.NewOffset().AtStart())
+		c.await("the consumer has records", func() bool { return consumer.BufferedFetchRecords() > 0 })
+		c.wantKafkaRecords(consumer, 0)
+
+		c.produce(2)
+		c.awaitHealthReport("the nodes keep an upload backlog")
+	})
+}
+
 // Health must not advise deleting records that only a copy of the bucket lacks.
 func TestStaleCopyOfBucketReportsNoLoss(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {

@@ -42,9 +42,9 @@ func (s *Storage) CheckLocation() error {
 	return nil
 }
 
-// CheckDelete is like CheckUpload, and also checks that no clone of the cluster uses the bucket.
+// CheckDelete is like CheckShared, and also checks that no clone of the cluster uses the bucket.
 func (s *Storage) CheckDelete() error {
-	if err := s.CheckUpload(); err != nil {
+	if err := s.CheckShared(); err != nil {
 		return err
 	}
 
@@ -93,6 +93,14 @@ func (s *Storage) writeToken(name string, token uint64) error {
 		return fmt.Errorf("write to %s: %w", s.Location, err)
 	}
 	return nil
+}
+
+// writeOwner does not write to a copy of the bucket, which would leave an outdated token in the original.
+func (s *Storage) writeOwner(claimed *metav1.RemoteStorage) error {
+	if err := s.ProbeMajority(); err != nil {
+		return err
+	}
+	return s.writeToken(ownerObject, claimed.GetOwnerToken())
 }
 
 // IsEmpty reports whether the bucket has neither the owner object nor an object with records, like an
@@ -163,7 +171,7 @@ func (s *Storage) advanceOwnership(claimed *metav1.RemoteStorage, nowMillis int6
 	case hasConflict: // with a stale claim, the command has no effect
 		return changeClaim(claimed, func(next *metav1.RemoteStorage) { next.HasConflict = true }), nil
 	case token != claimed.GetOwnerToken():
-		return nil, s.writeToken(ownerObject, claimed.GetOwnerToken())
+		return nil, s.writeOwner(claimed)
 	case max(age, -age) >= s.TokenLifetimeMillis(): // a wrong clock can have dated the token in the future
 		return changeClaim(claimed, func(next *metav1.RemoteStorage) { s.replaceToken(next, nowMillis) }), nil
 	}
@@ -171,7 +179,7 @@ func (s *Storage) advanceOwnership(claimed *metav1.RemoteStorage, nowMillis int6
 }
 
 func (s *Storage) finishClaim(claimed *metav1.RemoteStorage) (*metav1.Command, error) {
-	if err := s.writeToken(ownerObject, claimed.GetOwnerToken()); err != nil {
+	if err := s.writeOwner(claimed); err != nil {
 		return nil, err
 	}
 	if err := s.Bucket.Delete(conflictObject); err != nil {

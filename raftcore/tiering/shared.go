@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -23,6 +24,9 @@ const (
 // ErrNotShared also occurs while most other nodes are down or starting.
 var ErrNotShared = errors.New("give all nodes the same object store or mounted directory")
 
+// errUnconfirmed means that too few nodes could look for an object, which does not show a wrong bucket.
+var errUnconfirmed = errors.New("too few nodes are running and can use their bucket")
+
 // IsFindable reports whether name is that of a probe or of an object with records. A node looks for no
 // other name on request.
 func IsFindable(name string) bool {
@@ -36,13 +40,18 @@ func IsFindable(name string) bool {
 	return isOfPartition && isName
 }
 
-// Find returns nil if the node's bucket has the object.
+// Find returns nil if the node's bucket has the object. The error matches ErrObjectMissing only if the
+// bucket works and is not empty, so that it or the writer's bucket is a copy.
 func (s *Storage) Find(name string) error {
 	if err := s.CheckLocation(); err != nil {
 		return err
 	}
 
 	_, err := s.Bucket.GetRange(name, 0, 1)
+	if errors.Is(err, ErrObjectMissing) {
+		_, ownerErr := s.readToken(ownerObject)
+		return cmp.Or(ownerErr, err)
+	}
 	return err
 }
 
@@ -58,20 +67,37 @@ func (s *Storage) findAtMajority(name string) error {
 		return nil
 	}
 
-	if err := s.FindAtPeers(name, peers, raftcore.QuorumSize(len(peers)+1)-1); err != nil {
-		return fmt.Errorf("no majority of the nodes finds what this node writes to %s (%v), "+
-			"so it may be a copy or not shared", s.Location, err)
+	err := s.FindAtPeers(name, peers, raftcore.QuorumSize(len(peers)+1)-1)
+	if err == nil {
+		return nil
 	}
-	return nil
+
+	// The object is not lost, so the result must not match ErrObjectMissing.
+	cause := errUnconfirmed
+	if errors.Is(err, ErrObjectMissing) {
+		cause = errors.New("it may be a copy")
+	}
+	return fmt.Errorf("no majority of the nodes finds what this node writes to %s (%v): %w; %w",
+		s.Location, err, cause, ErrNotShared)
 }
 
 // CheckWrite returns an error unless the node can write and delete an object.
 func (s *Storage) CheckWrite() error { return s.withProbe(func(string) error { return nil }) }
 
+// ProbeMajority returns an error unless a majority of the nodes find a new probe.
+func (s *Storage) ProbeMajority() error { return s.withProbe(s.findAtMajority) }
+
 // withProbe writes a new probe, calls f, and deletes the probe.
 func (s *Storage) withProbe(f func(name string) error) error {
 	if err := s.CheckLocation(); err != nil {
 		return err
+	}
+
+	// Probes must not accumulate while the bucket refuses deletions.
+	if name := s.undeletedProbe.Swap(nil); name != nil {
+		if err := s.deleteProbe(*name); err != nil {
+			return err
+		}
 	}
 
 	name := fmt.Sprintf(probeNameFormat, s.Node, s.StartNumber, s.Random())
@@ -80,10 +106,15 @@ func (s *Storage) withProbe(f func(name string) error) error {
 	}
 
 	result := f(name)
+	return cmp.Or(s.deleteProbe(name), result)
+}
+
+func (s *Storage) deleteProbe(name string) error {
 	if err := s.Bucket.Delete(name); err != nil {
+		s.undeletedProbe.Store(&name)
 		return fmt.Errorf("delete from %s: %w", s.Location, err)
 	}
-	return result
+	return nil
 }
 
 // DeleteOldProbes deletes the probes that earlier starts of the node have left in the bucket.
@@ -105,12 +136,7 @@ func (s *Storage) DeleteOldProbes() error {
 func (s *Storage) CheckShared() error {
 	err := s.checkClaimed()
 	if err == nil {
-		err = s.withProbe(func(name string) error {
-			if err := s.findAtMajority(name); err != nil {
-				return fmt.Errorf("%w: %w", err, ErrNotShared)
-			}
-			return nil
-		})
+		err = s.ProbeMajority()
 	}
 	return s.recordCheck(err)
 }
@@ -141,9 +167,14 @@ func (s *Storage) checkClaimed() error {
 // recordCheck returns its argument.
 func (s *Storage) recordCheck(err error) error {
 	s.isShared.Store(err == nil)
-	s.isFailing.Store(err != nil && !errors.Is(err, ErrNotClaimed))
+	isFailing := err != nil && !errors.Is(err, ErrNotClaimed)
+	s.isFailing.Store(isFailing)
+	s.isUnreadable.Store(isFailing && !errors.Is(err, errUnconfirmed))
 	return err
 }
 
 // IsFailing reports whether the latest check of the bucket has failed.
 func (s *Storage) IsFailing() bool { return s.isFailing.Load() }
+
+// IsUnreadable is like IsFailing, but false if the cause lies with the other nodes.
+func (s *Storage) IsUnreadable() bool { return s.isUnreadable.Load() }

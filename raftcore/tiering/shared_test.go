@@ -11,12 +11,16 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
+func (c *testCluster) addNode(id uint64) {
+	node := &metav1.Node{NodeId: id, StoreId: fmt.Sprint(id), StartNumber: 1, RemoteStorage: "test"}
+	c.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}}})
+}
+
 func TestVerifyNeedsMajorityOfNodes(t *testing.T) {
 	_, c := newClaimedBucket(t, 1)
 	for i, peersNeeded := range []int{1, 1, 2, 2} {
 		size := uint64(i + 2)
-		node := &metav1.Node{NodeId: size, StoreId: fmt.Sprint(size), StartNumber: 1, RemoteStorage: "test"}
-		c.apply(&metav1.Command{Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}}})
+		c.addNode(size)
 
 		for _, sharing := range []int{peersNeeded - 1, peersNeeded} {
 			c.FindAtPeers = func(_ string, _ []raftcore.NodeID, needed int) error {
@@ -34,6 +38,29 @@ func TestVerifyNeedsMajorityOfNodes(t *testing.T) {
 	}
 }
 
+func TestNodeWithCopyKeepsOwnerToken(t *testing.T) {
+	b, c := newClaimedBucket(t, 1)
+	c.addNode(2)
+	c.FindAtPeers = func(string, []raftcore.NodeID, int) error { return ErrObjectMissing }
+	before := string(b.objects[ownerObject])
+
+	var err error
+	for range 6 {
+		b.nowMillis += hourMillis
+		var command *metav1.Command
+		if command, err = c.Maintain(b.nowMillis); command != nil {
+			c.apply(command)
+		}
+	}
+
+	if got := string(b.objects[ownerObject]); got != before || !errors.Is(err, ErrNotShared) {
+		t.Errorf("Maintain() = %v with the token %q, want ErrNotShared and %q", err, got, before)
+	}
+	if err := c.CheckDelete(); !errors.Is(err, ErrNotShared) {
+		t.Errorf("CheckDelete() = %v, want ErrNotShared", err)
+	}
+}
+
 func TestProbesAreDeleted(t *testing.T) {
 	b, c := newClaimedBucket(t, 1)
 	c.StartNumber = 2
@@ -42,6 +69,25 @@ func TestProbesAreDeleted(t *testing.T) {
 	err := c.withProbe(func(name string) error { return errors.Join(c.DeleteOldProbes(), c.Find(name)) })
 	if err != nil || len(b.objects) != 2 {
 		t.Errorf("withProbe() = %v, and the bucket has %q, want only the owner and the records", err, b.objects)
+	}
+}
+
+type undeletingBucket struct{ Bucket }
+
+func (undeletingBucket) Delete(string) error { return errInjected }
+
+func TestProbesDoNotAccumulate(t *testing.T) {
+	b, c := newClaimedBucket(t, 1)
+	c.Bucket = undeletingBucket{b}
+	for range 3 {
+		if err := c.CheckShared(); !errors.Is(err, errInjected) {
+			t.Fatalf("CheckShared() = %v, want the error of the deletion", err)
+		}
+	}
+
+	c.Bucket = b
+	if err := c.CheckShared(); err != nil || len(b.objects) != 2 {
+		t.Errorf("CheckShared() = %v, and the bucket has %q, want only the owner and the records", err, b.objects)
 	}
 }
 

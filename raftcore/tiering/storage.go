@@ -35,6 +35,7 @@ type Storage struct {
 	// Metadata returns the node's current copy of the cluster metadata, which may be stale.
 	Metadata func() *metadata.State
 	// FindAtPeers calls Find on other nodes, and returns nil once it has succeeded on the needed number.
+	// The error matches ErrObjectMissing if that of any node does.
 	FindAtPeers func(name string, peers []raftcore.NodeID, needed int) error
 
 	// VerifyAfterMillis is the time between the upload of an object and its verification.
@@ -46,8 +47,10 @@ type Storage struct {
 
 	Counters Counters
 
-	// These hold the result of the latest check of the bucket. Neither is set before the claim.
-	isShared, isFailing atomic.Bool
+	// These hold the result of the latest check of the bucket. None is set before the claim.
+	isShared, isFailing, isUnreadable atomic.Bool
+
+	undeletedProbe atomic.Pointer[string]
 }
 
 // Counters counts a node's work on the bucket.

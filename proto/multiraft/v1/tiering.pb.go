@@ -554,7 +554,9 @@ type FindRemoteObjectResponse struct {
 	// True if the node's bucket has the object.
 	Found bool `protobuf:"varint,2,opt,name=found,proto3" json:"found,omitempty"`
 	// Why the object was not found.
-	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// True if the node's bucket works and has been used by this cluster, but lacks the object.
+	Missing       bool `protobuf:"varint,4,opt,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -610,6 +612,13 @@ func (x *FindRemoteObjectResponse) GetProblem() string {
 	return ""
 }
 
+func (x *FindRemoteObjectResponse) GetMissing() bool {
+	if x != nil {
+		return x.Missing
+	}
+	return false
+}
+
 var File_multiraft_v1_tiering_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_tiering_proto_rawDesc = "" +
@@ -652,11 +661,12 @@ const file_multiraft_v1_tiering_proto_rawDesc = "" +
 	"\x1aClaimRemoteStorageResponse\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\"-\n" +
 	"\x17FindRemoteObjectRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"c\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"}\n" +
 	"\x18FindRemoteObjectResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05found\x18\x02 \x01(\bR\x05found\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblemBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x18\n" +
+	"\amissing\x18\x04 \x01(\bR\amissingBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
 	file_multiraft_v1_tiering_proto_rawDescOnce sync.Once

@@ -98,6 +98,9 @@ func (c *ClusterView) diskForecast() string {
 	if node == 0 {
 		return ""
 	}
+	if soonest > 3*time.Hour {
+		soonest = soonest.Truncate(time.Hour)
+	}
 	return fmt.Sprintf(". At the recent rate, the disk of node %d is full in %s",
 		node, units.FormatMillis(max(time.Minute, soonest.Round(time.Minute)).Milliseconds()))
 }
@@ -116,7 +119,8 @@ func (c *ClusterView) lostObjectProblems() []*multiraftv1.HealthReason {
 			found.Add(fmt.Sprintf("offsets %d to %d of topic %s partition %d cannot be read from the bucket",
 				o.GetFirstOffset(), o.GetEndOffset()-1, topic.GetName(), partition),
 				o.GetProblem()+". Consumers that reach these offsets wait, and skip nothing",
-				"restore the object, for example from an earlier version, and check the bucket's lifecycle rules. "+
+				"restore the object, for example from an earlier version or from a copy of the bucket "+
+					"that the nodes have used, and check the bucket's lifecycle rules. "+
 					"To delete these records and all earlier ones, run "+
 					quote.Command("mrctl topic delete-records %s", topic.GetName())+
 					fmt.Sprintf(" --partition %d --before %d", partition, o.GetEndOffset()))

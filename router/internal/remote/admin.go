@@ -113,6 +113,11 @@ func (a *Admin) claim(ctx context.Context, h *dispatch.Hosted, force bool) error
 			storage.Location, storage.Node)
 	}
 
+	// No node uploads until the claim is complete.
+	if err := storage.ProbeMajority(); err != nil {
+		return reason.Errorf(reason.ReplicaFailed, "node %d: %v", storage.Node, err)
+	}
+
 	result, err := a.deps.Proposer.ProposeCommand(ctx, h, storage.ClaimCommand(claimed, a.deps.Backend.Time().Millis))
 	if outcome.IsUnknown(err) || err == nil && result.Verdict != raftcore.Accepted {
 		return reason.Errorf(reason.ReplicaFailed, "the claim may not have been recorded")

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -15,12 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
-const (
-	// concurrentFindsMax bounds the requests to the bucket that FindRemoteObject has in flight.
-	concurrentFindsMax = 32
-	// reportedPeersMax is how many peers an error of findAtPeers names.
-	reportedPeersMax = 3
-)
+// concurrentFindsMax bounds the requests to the bucket that FindRemoteObject has in flight.
+const concurrentFindsMax = 32
 
 // FindRemoteObject reports whether this node's bucket has an object.
 func (a *Admin) FindRemoteObject(
@@ -41,7 +35,12 @@ func (a *Admin) FindRemoteObject(
 	err := a.find(ctx, req.GetName())
 	resp := &multiraftv1.FindRemoteObjectResponse{NodeId: uint64(a.deps.Backend.Node()), Found: err == nil}
 	if err != nil {
-		resp.Problem = err.Error()
+		resp.Problem, resp.Missing = err.Error(), errors.Is(err, tiering.ErrObjectMissing)
+	}
+
+	// The caller may find a majority without this node. A probe can be missing because its test has ended.
+	if _, _, hasRecords := tiering.PartitionOfObject(req.GetName()); err != nil && hasRecords && a.monitor != nil {
+		a.monitor.failedFinds.Add(1)
 	}
 	return resp, nil
 }
@@ -63,31 +62,31 @@ func (a *Admin) find(ctx context.Context, name string) error {
 
 // findAtPeers implements tiering.Storage.FindAtPeers.
 func (m *Monitor) findAtPeers(name string, peers []raftcore.NodeID, needed int) error {
+	// The remaining requests continue after the return, so that every node notices a miss.
+	results := make(chan error, len(peers))
+	for _, n := range peers {
+		go func() { results <- m.findAtPeer(name, n) }()
+	}
+
+	var cause error
+	for range peers {
+		switch err := <-results; {
+		case err == nil:
+			needed--
+		case !errors.Is(cause, tiering.ErrObjectMissing):
+			cause = err
+		}
+		if needed == 0 {
+			return nil
+		}
+	}
+	return cause
+}
+
+func (m *Monitor) findAtPeer(name string, n raftcore.NodeID) error {
 	ctx, cancel := request.WithDefaultTimeout(access.ContextWithoutCaller(m.deps.CallTracker.DrainStartedCtx))
 	defer cancel()
 
-	results := make(chan error, len(peers))
-	for _, n := range peers {
-		go func() { results <- m.findAtPeer(ctx, name, n) }()
-	}
-
-	var failures []string
-	for found := 0; found < needed; {
-		if len(peers)-len(failures) < needed {
-			slices.Sort(failures)
-			return errors.New(strings.Join(failures[:min(len(failures), reportedPeersMax)], "; "))
-		}
-
-		if err := <-results; err != nil {
-			failures = append(failures, err.Error())
-		} else {
-			found++
-		}
-	}
-	return nil
-}
-
-func (m *Monitor) findAtPeer(ctx context.Context, name string, n raftcore.NodeID) error {
 	resp, err := request.ForwardToNode[multiraftv1.FindRemoteObjectResponse](ctx, m.deps.Routes, request.Origin{}, n,
 		request.ConnLostSafeToRetry, &multiraftv1.FindRemoteObjectRequest{Name: name})
 	switch {
@@ -95,6 +94,8 @@ func (m *Monitor) findAtPeer(ctx context.Context, name string, n raftcore.NodeID
 		return fmt.Errorf("node %d does not respond: %w", n, err)
 	case resp.GetNodeId() != uint64(n):
 		return fmt.Errorf("the client address of node %d leads to node %d", n, resp.GetNodeId())
+	case resp.GetMissing():
+		return fmt.Errorf("node %d: %w", n, tiering.ErrObjectMissing)
 	case !resp.GetFound():
 		return fmt.Errorf("node %d: %s", n, resp.GetProblem())
 	}

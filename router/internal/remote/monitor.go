@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
@@ -37,6 +38,8 @@ type Monitor struct {
 	deps    *request.Deps
 	storage *tiering.Storage
 	logs    PartitionLogs
+	// failedFinds counts the objects of other nodes that this node has not found.
+	failedFinds atomic.Uint64
 
 	mu                          sync.Mutex
 	problem, maintenanceProblem string
@@ -81,7 +84,7 @@ func (m *Monitor) Run(ctx context.Context) {
 // inputs holds the facts whose change makes a step due.
 type inputs struct {
 	isLeader, isUsed, isFailing, hasAgreedTime bool
-	claimRevision                              uint64
+	claimRevision, failedFinds                 uint64
 	purgedTopics                               int
 }
 
@@ -93,6 +96,7 @@ func (m *Monitor) currentInputs() inputs {
 		isFailing:     m.storage.IsFailing(),
 		hasAgreedTime: m.deps.Backend.Time().Agreed,
 		claimRevision: metadata.RemoteStorageOf(meta).GetRevision(),
+		failedFinds:   m.failedFinds.Load(),
 		purgedTopics:  len(metadata.PurgedTopics(meta)),
 	}
 }
