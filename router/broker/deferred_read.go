@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -15,17 +16,18 @@ import (
 // DeferralPause is how long reads are not deferred after that has gone wrong.
 const DeferralPause = 10 * time.Minute
 
-// pausedDeferrals holds the Raft groups whose reads are not deferred.
-type pausedDeferrals struct{ groups sync.Map }
+// pausedDeferrals holds the IDs of the topics whose reads are not deferred. A cause such as retention
+// usually affects all partitions of a topic, and would otherwise end one response for each.
+type pausedDeferrals struct{ topics sync.Map }
 
-func (p *pausedDeferrals) add(g raftcore.GroupID) {
-	if _, isKnown := p.groups.LoadOrStore(g, true); !isKnown {
-		time.AfterFunc(DeferralPause, func() { p.groups.Delete(g) })
+func (p *pausedDeferrals) add(topicID uint64) {
+	if _, isKnown := p.topics.LoadOrStore(topicID, true); !isKnown {
+		time.AfterFunc(DeferralPause, func() { p.topics.Delete(topicID) })
 	}
 }
 
-func (p *pausedDeferrals) has(g raftcore.GroupID) bool {
-	_, ok := p.groups.Load(g)
+func (p *pausedDeferrals) has(topicID uint64) bool {
+	_, ok := p.topics.Load(topicID)
 	return ok
 }
 
@@ -34,13 +36,17 @@ func (p *pausedDeferrals) has(g raftcore.GroupID) bool {
 type DeferredRead struct {
 	Bounds partition.Chunk // has no batches
 	Bytes  int
-	cursor *readCursor
+
+	cursor    *readCursor
+	topic     *metav1.Topic
+	partition uint32
 }
 
 // DeferRead prepares a read with markers. It returns nil if the size cannot be predicted; see
 // partition.PredictRead. Unlike a method, it does not become part of the public API.
 func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) (*DeferredRead, error) {
-	if l.reader.pausedDeferrals.has(l.replica.Group) || l.replica.Board.Load().Damage != "" {
+	topic, index, ok := l.reader.deps.Backend.Table().Meta.Partition(l.replica.Group)
+	if !ok || l.reader.pausedDeferrals.has(topic.GetTopicId()) || l.replica.Board.Load().Damage != "" {
 		return nil, nil
 	}
 
@@ -54,7 +60,7 @@ func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) 
 	r.isReadCommitted = !l.Uncommitted
 	r.includesTransactionMarkers = true
 
-	d := &DeferredRead{cursor: r}
+	d := &DeferredRead{cursor: r, topic: topic, partition: index}
 	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
 		opts := partition.ReadOptions{MaxBytes: bytesMax, ReadCommitted: r.isReadCommitted}
 		d.Bounds, d.Bytes, err = partition.PredictRead(v, prefix, from, opts)
@@ -68,18 +74,24 @@ func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) 
 
 // Load returns verified batches of exactly d.Bytes. As in Kafka, the last one can be incomplete, but not
 // the first. The caller must release the records, even after an error, and must call Load only once.
+// Load fails soon after shouldGiveUp has become true.
 //
-// A failure pauses the partition's deferred reads, so that the client's retry gets the error. So does an
+// A failure pauses the topic's deferred reads, so that the client's retry gets the error. So does an
 // incomplete batch, which the client has to fetch again.
-func (d *DeferredRead) Load() (all []Records, err error) {
+func (d *DeferredRead) Load(shouldGiveUp func() bool) (all []Records, err error) {
 	r, isCut := d.cursor, false
+	r.shouldGiveUp = shouldGiveUp
 	defer func() {
 		if err != nil || isCut {
-			r.reader.pausedDeferrals.add(r.replica.Group)
+			r.reader.pausedDeferrals.add(d.topic.GetTopicId())
 		}
 	}()
 
 	for r.chunkBytesMax = d.Bytes; r.chunkBytesMax > 0; {
+		if shouldGiveUp() {
+			return all, fmt.Errorf("read %s/%d: the disk is too slow", d.topic.GetName(), d.partition)
+		}
+
 		c, err := r.readChunk()
 		if awaitRemoteSection(r.ctx, err, remoteWaitMax) {
 			continue
@@ -87,7 +99,7 @@ func (d *DeferredRead) Load() (all []Records, err error) {
 
 		all = append(all, c)
 		if err != nil {
-			return all, fmt.Errorf("read Raft group %d from offset %d: %w", r.replica.Group, r.nextOffset, err)
+			return all, fmt.Errorf("read %s/%d from offset %d: %w", d.topic.GetName(), d.partition, r.nextOffset, err)
 		}
 		if len(c.Batches) == 0 || len(all) == 1 && len(c.Batches[0]) > d.Bytes {
 			return all, errors.New("the records do not have the predicted size")

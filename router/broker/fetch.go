@@ -108,6 +108,9 @@ type readCursor struct {
 	// offset below it, the replica is lagging. Higher offsets may simply not have been written yet.
 	highWatermarkAtStart    raftcore.Offset
 	lastStableOffsetAtStart raftcore.Offset // like highWatermarkAtStart, for the last stable offset
+
+	// shouldGiveUp replaces the time limit of a chunk in a deferred read, which needs all of its bytes.
+	shouldGiveUp func() bool
 }
 
 // Records holds record batches in pooled memory. The caller may release the memory when it no
@@ -178,6 +181,9 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 
 	began := time.Now()
 	opts.ShouldEnd = func() bool { return r.reader.shouldEndRead(began) }
+	if r.shouldGiveUp != nil {
+		opts.ShouldEnd = r.shouldGiveUp
+	}
 
 	var c Records
 	err := r.withStoreView(func(v store.View, prefix []byte, generation uint64) (err error) {

@@ -25,6 +25,9 @@ const (
 	// A response that has begun cannot end early. Once one has waited deferredWaitMax for its reads, the
 	// node pauses all deferred reads, so that a slow disk leads to shorter responses.
 	deferredWaitMax = time.Second
+	// That response is then overdue. Its connection closes after overdueTimeMax, or as soon as another
+	// request needs its buffer space, if it still has records to read.
+	overdueTimeMax = 5 * time.Second
 )
 
 // deferralSwitch pauses the deferred reads of a node.
@@ -85,10 +88,10 @@ type loadedPart struct {
 	err     error
 }
 
-func (p *deferredPart) startLoading() {
+func (p *deferredPart) startLoading(shouldGiveUp func() bool) {
 	p.loaded = make(chan loadedPart, 1)
 	go func() {
-		records, err := p.read.Load()
+		records, err := p.read.Load(shouldGiveUp)
 		p.loaded <- loadedPart{records, err}
 	}()
 }
@@ -102,8 +105,18 @@ func (l loadedPart) release() {
 // sendWithDeferredParts writes an encoded response, and inserts the records of parts. After an error,
 // the response is incomplete, so the connection must be closed.
 func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) error {
+	var overdueSince atomic.Pointer[time.Time]
+	markOverdue := func() {
+		c.listener.server.deferral.pause()
+		overdueSince.CompareAndSwap(nil, new(time.Now()))
+	}
+	shouldGiveUp := func() bool {
+		since := overdueSince.Load()
+		return since != nil && (c.responseBuffer.HasWaiters() || time.Since(*since) >= overdueTimeMax)
+	}
+
 	for i := range min(deferredReadsAhead, len(parts)) {
-		parts[i].startLoading()
+		parts[i].startLoading(shouldGiveUp)
 	}
 	defer func() {
 		for i := 0; i < len(parts) && parts[i].loaded != nil; i++ {
@@ -117,11 +130,11 @@ func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) 
 			return err
 		}
 		if deferredReadsAhead < len(parts) {
-			parts[deferredReadsAhead].startLoading()
+			parts[deferredReadsAhead].startLoading(shouldGiveUp)
 		}
 
 		began := time.Now()
-		timer := time.AfterFunc(waitLeft, c.listener.server.deferral.pause)
+		timer := time.AfterFunc(waitLeft, markOverdue)
 		part := <-parts[0].loaded
 		timer.Stop()
 		sent, waitLeft, parts = parts[0].position, waitLeft-time.Since(began), parts[1:]

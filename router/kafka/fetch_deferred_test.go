@@ -98,6 +98,28 @@ func TestCorruptDeferredReadEndsResponse(t *testing.T) {
 	})
 }
 
+func TestFailedDeferredReadPausesWholeTopic(t *testing.T) {
+	withBacklog(t, func(f *fetchTestTopic, kv *rot.KV) {
+		topic, err := f.goClient.Describe(f.ctx, f.name, true)
+		must(f.t, err)
+		for _, p := range topic.GetPartitions()[3:] {
+			_, err = kv.CorruptMatchingValues(raftcore.GroupID(p.GetGroupId()), rot.IsEntryKey)
+			must(f.t, err)
+		}
+
+		conn := f.dial(f.Nodes[1].KafkaAddrs()[0])
+		conn.send(kmsg.NewRequestFormatter().AppendRequest(nil, f.backlogRequest(12, 0, 0, 3), 1))
+		size := conn.readSize()
+		if sent, err := io.ReadAll(conn); err != nil || len(sent) >= int(size) {
+			f.t.Fatalf("the node sent %d of %d bytes (error: %v), want an incomplete response", len(sent), size, err)
+		}
+
+		if p := f.fetchFrom(1, f.backlogRequest(12, 0, 0, 4)).Topics[0].Partitions[1]; p.ErrorCode == 0 {
+			f.t.Errorf("the next Fetch has no error for partition %d", p.Partition)
+		}
+	})
+}
+
 type failOnDisconnect struct{ t testing.TB }
 
 func (h failOnDisconnect) OnBrokerRead(_ kgo.BrokerMetadata, _ int16, _ int, _, _ time.Duration, err error) {
