@@ -9,9 +9,6 @@ import (
 	"net/url"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -73,12 +70,6 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	}
 
 	resp, err := h.logClient.AppendOnce(r.Context(), &multiraftv1.AppendOnceRequest{Item: item})
-	if status.Code(err) == codes.Aborted {
-		// Aborted means that the outcome of the append is unknown. Report it as a timeout, which an
-		// HTTP client also understands as an unknown outcome.
-		err = status.Error(codes.DeadlineExceeded, status.Convert(err).Message())
-	}
-
 	if err != nil {
 		writeError(w, r, err)
 		return

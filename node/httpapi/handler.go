@@ -136,8 +136,8 @@ func limitConcurrency(slots chan struct{}, serve queryHandler) queryHandler {
 	}
 }
 
-// httpStatusByGRPCCode maps gRPC codes to HTTP statuses, as google.api.http does. Other codes map
-// to 500.
+// httpStatusByGRPCCode maps gRPC codes to HTTP statuses, as google.api.http does. The exception is
+// Aborted, which here means an unknown outcome, like a timeout. Other codes map to 500.
 var httpStatusByGRPCCode = map[codes.Code]int{
 	codes.InvalidArgument:    http.StatusBadRequest,
 	codes.OutOfRange:         http.StatusBadRequest,
@@ -146,7 +146,7 @@ var httpStatusByGRPCCode = map[codes.Code]int{
 	codes.PermissionDenied:   http.StatusForbidden,
 	codes.NotFound:           http.StatusNotFound,
 	codes.AlreadyExists:      http.StatusConflict,
-	codes.Aborted:            http.StatusConflict,
+	codes.Aborted:            http.StatusGatewayTimeout,
 	codes.ResourceExhausted:  http.StatusTooManyRequests,
 	codes.Unavailable:        http.StatusServiceUnavailable,
 	codes.DeadlineExceeded:   http.StatusGatewayTimeout,

@@ -44,6 +44,15 @@ func TestErrorsSetRetryAfter(t *testing.T) {
 	}
 }
 
+// Status 409 would tell the client that its request has changed nothing.
+func TestUnknownOutcomeIsGatewayTimeout(t *testing.T) {
+	w := httptest.NewRecorder()
+	writeError(w, httptest.NewRequest(http.MethodPost, "/", nil), status.Error(codes.Aborted, "lost the leadership"))
+	if w.Code != http.StatusGatewayTimeout {
+		t.Errorf("writeError(Aborted) set the status %d, want 504", w.Code)
+	}
+}
+
 func TestUnknownParametersListedInHeader(t *testing.T) {
 	long := strings.Repeat("x", unknownParameterNameBytesMax)
 	for query, want := range map[string]string{ // map order does not matter

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/internal/jobjson"
@@ -170,8 +168,6 @@ func (h *Handler) acknowledgeRoute(name string, action multiraftv1.AcknowledgeAc
 
 		resp, err := h.queueClient.Acknowledge(r.Context(), req)
 		switch {
-		case status.Code(err) == codes.Aborted: // an unknown outcome, reported as for an append
-			http.Error(w, status.Convert(err).Message(), http.StatusGatewayTimeout)
 		case err != nil:
 			writeError(w, r, err)
 		case action == multiraftv1.AcknowledgeAction_ACKNOWLEDGE_ACTION_RENEW:
