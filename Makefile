@@ -17,7 +17,7 @@ export PATH := $(PATH):/usr/local/go/bin
 export CGO_ENABLED := 0
 export GOFLAGS := $(GOFLAGS) -buildvcs=false -trimpath -tags=pebblegozstd -gcflags=all=-dwarf=false
 
-VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION := $(shell tools/version)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 BINARIES := multiraftd mrctl mrbench
 TIME ?= 30s
@@ -124,7 +124,7 @@ gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handl
 	cd proto && $(BUF) generate
 	cd proto && $(BUF) build --exclude-source-info -o image.binpb
 	go test ./router/internal/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
-	go test -p 1 ./node ./cmd/multiraftd ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
+	go test -p 1 ./node ./cmd/multiraftd ./cmd/mrctl ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
 
 release-check: ## run every suite, or continue an interrupted run (6 hours; JOBS='upgrade chaos' repeats these)
 	@exec .ci/release-check $(JOBS)

@@ -21,7 +21,7 @@ import (
 // that the program prints.
 var (
 	version        string
-	releaseVersion = buildinfo.Version(version, "devel")
+	releaseVersion = buildinfo.Version(version)
 )
 
 // gcPercent is mrbench's GOGC. The high value spends memory to save CPU time, because on a small

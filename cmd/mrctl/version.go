@@ -14,7 +14,7 @@ import (
 // version is set by the build: -ldflags "-X main.version=v1.2.3".
 var version = ""
 
-func versionString() string { return buildinfo.Version(version, "(devel)") }
+func versionString() string { return buildinfo.Version(version) }
 
 func formatVersionLine(version string) string {
 	return fmt.Sprintf("mrctl %s (%s)\n", version, runtime.Version())

@@ -23,7 +23,7 @@ import (
 // prints.
 var (
 	version        string
-	releaseVersion = buildinfo.Version(version, "devel")
+	releaseVersion = buildinfo.Version(version)
 )
 
 // Exit codes; see docs/deploy.md.

@@ -1,6 +1,6 @@
 # Image with the static multiraftd and mrctl binaries. It has no shell or C library, and runs as a
 # non-root user. Build it from the repository root:
-#   docker build -f deploy/docker/Dockerfile --build-arg VERSION=$(git describe --tags --always) -t multiraftd .
+#   docker build -f deploy/docker/Dockerfile --build-arg VERSION=$(tools/version) -t multiraftd .
 # Without a command, the image runs one open node for development. tools/dist/image builds the same
 # image without a container engine.
 FROM golang:1.26 AS build
@@ -8,7 +8,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-ARG VERSION=unknown
+ARG VERSION
 RUN CGO_ENABLED=0 go build -buildvcs=false -trimpath -ldflags "-s -w -X main.version=$VERSION" -o /out/ ./cmd/multiraftd ./cmd/mrctl
 RUN mkdir -p /out/data
 

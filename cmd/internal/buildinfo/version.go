@@ -2,6 +2,9 @@ package buildinfo
 
 import "runtime/debug"
 
+// release names the release that this source belongs to. tools/version reads this line.
+const release = "0.5.0"
+
 // develModuleVersion is the placeholder that Go embeds as the module version when a build
 // has no version control information.
 const develModuleVersion = "(devel)"
@@ -10,20 +13,20 @@ const develModuleVersion = "(devel)"
 //
 //   - linkerVersion, which the linker sets with -X main.version=v1.2.3
 //   - the module version that "go install NAME@VERSION" embeds
-//   - fallback
-func Version(linkerVersion, fallback string) string {
+//   - the name of the release, marked as a development build
+func Version(linkerVersion string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
-		return chooseVersion(linkerVersion, info.Main.Version, fallback)
+		return chooseVersion(linkerVersion, info.Main.Version)
 	}
-	return chooseVersion(linkerVersion, "", fallback)
+	return chooseVersion(linkerVersion, "")
 }
 
-func chooseVersion(linkerVersion, moduleVersion, fallback string) string {
+func chooseVersion(linkerVersion, moduleVersion string) string {
 	switch {
 	case linkerVersion != "":
 		return linkerVersion
 	case moduleVersion != "" && moduleVersion != develModuleVersion:
 		return moduleVersion
 	}
-	return fallback
+	return release + "~devel"
 }
