@@ -74,10 +74,10 @@ func TestAliasEarliestAndLatest(t *testing.T) {
 func TestAliasShownInHelp(t *testing.T) {
 	c := startCluster(t, 1)
 	for _, tt := range []struct{ command, want string }{
-		{"", "alias: produce"},
-		{"", "alias: consume"},
-		{"append", "append, produce"},
-		{"read", "read, consume"},
+		{"", "alias: append"},
+		{"", "alias: read"},
+		{"append", "produce, append"},
+		{"read", "consume, read"},
 		{"read", "start (or earliest), end (or latest)"},
 		{"consumer reset", "start (or earliest), end (or latest)"},
 		{"topic create", "alias: --replication-factor"},

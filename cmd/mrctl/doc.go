@@ -5,12 +5,12 @@
 // failure or timeout, 2 for a usage error, 3 if the outcome of a change is unknown, 4 if no node
 // is reachable, 5 if authentication or authorization failed, and 10 if a check fails.
 //
-// Closing stdout early, as "| head" does, stops "mrctl read" and "mrctl append --receipt". It does
+// Closing stdout early, as "| head" does, stops "mrctl consume" and "mrctl produce --receipt". It does
 // not change the exit code, except that "append --receipt" exits with 1 if it had not read all of
 // stdin.
 //
-// "mrctl append" streams stdin, one record per line, in bounded memory. Each partition receives its
-// records in order and exactly once, even across node failures. "mrctl read" prints records as
+// "mrctl produce" streams stdin, one record per line, in bounded memory. Each partition receives its
+// records in order and exactly once, even across node failures. "mrctl consume" prints records as
 // lines or as binary-safe JSON.
 //
 // mrctl keeps no local state: it has no configuration file and stores no offsets locally.

@@ -1,52 +1,60 @@
 package main
 
 import (
-	"io"
+	"cmp"
+	"flag"
+	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 
-	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestDocsMrctlListsAllCommands(t *testing.T) {
-	page, err := os.ReadFile("../../docs/mrctl.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+var updateDocs = flag.Bool("update", false, "regenerate docs/mrctl-reference.md")
 
-	rows := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `(mrctl [^`]+)` \\| .{10,} \\|$").
-		FindAllStringSubmatch(string(page), -1) {
-		var words []string
-		for w := range strings.FieldsSeq(row[1]) {
-			if strings.ToLower(w) != w || strings.HasPrefix(w, "-") {
-				break // the remaining words are arguments
-			}
-			words = append(words, w)
-		}
-		rows[strings.Join(words, " ")] = true
-	}
+const referenceIntroduction = "# mrctl command reference\n\n" +
+	"`make gen` generates this page from the commands' help. [mrctl](mrctl.md) has the global flags, " +
+	"the exit codes and the common tasks.\n\n| Command | Purpose |\n|---|---|\n"
 
-	var walk func(c *cobra.Command)
-	walk = func(c *cobra.Command) {
-		if c.Runnable() && c.Name() != "help" && (!c.HasSubCommands() || c.HasLocalFlags() && c.Name() == "backup") {
-			if !rows[c.CommandPath()] {
-				t.Errorf("docs/mrctl.md has no row for %s", c.CommandPath())
-			}
-			delete(rows, c.CommandPath())
+func commandReference() string {
+	var index, sections strings.Builder
+	walkCommandTree(newTestCommandTree(), func(c *cobra.Command) {
+		path := c.CommandPath()
+		if !c.HasParent() || c.Hidden || c.Name() == "help" || strings.HasPrefix(path, "mrctl completion") {
+			return
 		}
 
-		for _, sub := range c.Commands() {
-			walk(sub)
+		heading := "###"
+		if c.Parent() == c.Root() {
+			heading = "##"
+			fmt.Fprintf(&index, "| [`%s`](#mrctl-%[1]s) | %s |\n", c.Name(), c.Short)
 		}
+
+		fmt.Fprintf(&sections, "\n%s %s\n\n```text\n%s\n", heading, path, cmp.Or(c.Long, c.Short))
+		if !c.HasSubCommands() || c.HasAvailableLocalFlags() {
+			fmt.Fprintf(&sections, "\nUsage:\n  %s\n\nExamples:\n%s\n", c.UseLine(), c.Example)
+		}
+		if c.HasAvailableLocalFlags() {
+			fmt.Fprintf(&sections, "\nFlags:\n%s", c.LocalFlags().FlagUsagesWrapped(110))
+		}
+		sections.WriteString("```\n")
+	})
+	return referenceIntroduction + index.String() + sections.String()
+}
+
+func TestDocsReferenceIsCurrent(t *testing.T) {
+	const path = "../../docs/mrctl-reference.md"
+	want := commandReference()
+	if *updateDocs {
+		testkit.Must(t, os.WriteFile(path, []byte(want), 0o644))
 	}
 
-	walk(newRootCommand(cli.NewOptions(version, io.Discard, io.Discard)))
-	for name := range rows { // map order does not matter: every leftover row is an error
-		t.Errorf("docs/mrctl.md has a row for %s, which is not a command", name)
+	got, err := os.ReadFile(path)
+	testkit.Must(t, err)
+	if string(got) != want {
+		t.Error("docs/mrctl-reference.md differs from the commands' help; run make gen")
 	}
 }

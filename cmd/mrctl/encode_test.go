@@ -21,7 +21,7 @@ func (f *schemaFixture) wantRecords(flags, want string) {
 	f.Helper()
 	r := f.runAs("", "", "", append(strings.Fields("read t --decode "+flags), "--registry", f.url)...)
 	if r.stdout != want {
-		f.Errorf("mrctl read t --decode %s = %+v, want %q", flags, r, want)
+		f.Errorf("mrctl consume t --decode %s = %+v, want %q", flags, r, want)
 	}
 }
 

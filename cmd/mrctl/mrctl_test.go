@@ -326,7 +326,7 @@ func TestExitCodes(t *testing.T) {
 	})
 }
 
-// TestAppendUnknownOutcomeExitCode checks that "mrctl append" exits with ExitOutcomeUnknown if the
+// TestAppendUnknownOutcomeExitCode checks that "mrctl produce" exits with ExitOutcomeUnknown if the
 // record may have been stored, and with ExitFailed if it was definitely rejected.
 //
 // On the real clock, the test must not run in parallel. Under CPU contention, the rejected append

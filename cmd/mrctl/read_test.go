@@ -123,7 +123,7 @@ func TestReadFollowExitsWhenStdoutCloses(t *testing.T) {
 	if line, err := bufio.NewReader(in).ReadString('\n'); err != nil || line != "one\n" {
 		t.Errorf("first line of read --follow = %q, %v, want %q", line, err, "one\n")
 	}
-	if err := in.Close(); err != nil { // close the pipe early, like "mrctl read | head -1"
+	if err := in.Close(); err != nil { // close the pipe early, like "mrctl consume | head -1"
 		t.Error(err)
 	}
 	if code := <-ended; code != cli.ExitOK {

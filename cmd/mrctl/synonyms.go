@@ -3,8 +3,8 @@ package main
 // commandSynonyms lists the names that Kafka, rpk, NATS, etcd and shells use for each command. If a
 // user types one of them, mrctl suggests its own command.
 var commandSynonyms = map[string][]string{
-	"mrctl append":                    {"publish", "pub", "put", "send", "write"},
-	"mrctl read":                      {"subscribe", "sub", "get", "tail", "cat", "fetch"},
+	"mrctl produce":                   {"publish", "pub", "put", "send", "write"},
+	"mrctl consume":                   {"subscribe", "sub", "get", "tail", "cat", "fetch"},
 	"mrctl topic":                     {"stream", "streams"},
 	"mrctl topic create":              {"add", "new"},
 	"mrctl topic list":                {"ls"},

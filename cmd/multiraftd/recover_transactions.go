@@ -16,7 +16,7 @@ func (r *disasterRecovery) printAbortedTransactions() {
 	if len(plan.AbortedTransactions) > 0 {
 		fmt.Fprint(r.out,
 			`read_committed consumers will not receive the aborted records, even in a partition that kept its quorum.
-"mrctl read --uncommitted" returns them until retention or compaction removes them.
+"mrctl consume --uncommitted" returns them until retention or compaction removes them.
 Save this list, because the cluster does not keep it. Restart the transactional producers after the recovery.
 
 `)

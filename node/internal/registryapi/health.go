@@ -43,7 +43,7 @@ func (s *Service) HealthNotes() (notes []*multiraftv1.HealthReason) {
 		notes = append(notes, &multiraftv1.HealthReason{
 			What: fmt.Sprintf("the schema registry has skipped %d records", state.SkippedRecords),
 			Why:  "those records of topic _schemas are not in the registry's format",
-			Try:  "find them with mrctl read _schemas, and stop their producer",
+			Try:  "find them with mrctl consume _schemas, and stop their producer",
 		})
 	}
 	if len(state.IgnoredContexts) > 0 {

@@ -153,7 +153,7 @@ func (g *raftGroupState) lostQuorumAdvice(platform remedy.Platform) string {
 	if start, end := g.replicaWithLongestLog.GetLogStart(), g.replicaWithLongestLog.GetHighWatermark(); end > start {
 		left = fmt.Sprintf(
 			"export the partition's remaining records: %s. Also export what you need from the topic's other partitions",
-			quote.Command("mrctl read %s --partition %s --to %s", g.topic, g.partition, end))
+			quote.Command("mrctl consume %s --partition %s --to %s", g.topic, g.partition, end))
 	}
 
 	return recoverAdvice + ". If you cannot stop the cluster, " + left + ". " +

@@ -141,7 +141,7 @@ func TestLostQuorumExportCommandHasEndOffset(t *testing.T) {
 				{NodeId: 2, HighWatermark: 9},
 				{NodeId: 3, HighWatermark: 11, Failure: "x"},
 			},
-			"export the partition's remaining records: mrctl read t --partition 4 --to 9. ",
+			"export the partition's remaining records: mrctl consume t --partition 4 --to 9. ",
 		},
 		{[]*multiraftv1.ReplicaStatus{{NodeId: 1, HighWatermark: 7, LogStart: 7}},
 			"this partition has no records left to export. "},
@@ -169,7 +169,7 @@ func TestHealthAdviceQuotesTopicAndAddress(t *testing.T) {
 	for _, tt := range []struct{ advice, want string }{
 		{cliCommandsToReplaceReplica(g, 2),
 			"mrctl partition move --to 1 --fewer-copies -- -t 0 && mrctl partition move --to 1,2 -- -t 0"},
-		{g.lostQuorumAdvice(c.platform), "mrctl read --partition 0 --to 9 -- -t. "},
+		{g.lostQuorumAdvice(c.platform), "mrctl consume --partition 0 --to 9 -- -t. "},
 		{g.lostQuorumAdvice(c.platform), "mrctl topic delete -- -t. "},
 		{c.cliCommandsToReplaceNode(2), "--join '[::1]:7071'"},
 	} {

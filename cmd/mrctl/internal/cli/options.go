@@ -40,7 +40,7 @@ type Options struct {
 	Login         cliutil.LoginFlags
 	loginPassword string // cached password for --user; set by LoginPassword
 
-	// Rack is the rack whose replicas the client prefers for reads. Only "mrctl read" sets it.
+	// Rack is the rack whose replicas the client prefers for reads. Only "mrctl consume" sets it.
 	Rack string
 
 	Timeout      time.Duration
@@ -94,7 +94,7 @@ func (o *Options) BindFlags(flags *pflag.FlagSet) {
 			"without --tls-ca, the system CAs are used (environment "+cliutil.TLSServerNameEnv+")")
 	o.Login.Bind(flags)
 	cliutil.DurationVar(flags, &o.Timeout, "timeout", 30*time.Second,
-		"time limit for the command; the append, read, backup and restore commands time out only after this "+
+		"time limit for the command; the produce, consume, backup and restore commands time out only after this "+
 			"long without progress")
 	flags.StringVarP(&o.OutputFormat, "output", "o", "text", "output `format`: text or json")
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 )
 
-// FuzzParsePosition checks the parsing of "mrctl read --from" and "--to". A value must either parse
+// FuzzParsePosition checks the parsing of "mrctl consume --from" and "--to". A value must either parse
 // to the expected position or fail with an error that names the flag.
 func FuzzParsePosition(f *testing.F) {
 	for _, s := range []string{

@@ -8,7 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/portable"
 )
 
-// Stdout wraps standard output to handle a pipe whose reader exits early, as in "mrctl read |
+// Stdout wraps standard output to handle a pipe whose reader exits early, as in "mrctl consume |
 // head". Writes to the closed pipe are discarded without an error, so the command's exit code does
 // not change. OnPipeClosed, if set, is called when a write finds the pipe closed. Commands that
 // stream output use it to stop.

@@ -23,7 +23,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Use:   "queue",
 		Short: "Manage queues (Kafka share groups), and run their jobs",
 		Long: `A queue delivers each record of its topics to one of many workers, and retries failed
-records individually. To add a job, append a record to the topic with "mrctl append".`,
+records individually. To add a job, append a record to the topic with "mrctl produce".`,
 		Example: cli.FormatExamples(
 			"mrctl queue create mailer --topic emails",
 			"mrctl queue work mailer --parallel 8 -- ./send.sh",

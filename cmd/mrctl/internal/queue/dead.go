@@ -35,7 +35,7 @@ func newDeadCommand(o *cli.Options) *cobra.Command {
 		Long: `Print a queue's dead records. The table shortens long keys and values. With -o json,
 each record is complete, on its own line.
 
-Records that have moved to a dead-letter topic are not included; use "mrctl read".`,
+Records that have moved to a dead-letter topic are not included; use "mrctl consume".`,
 		Example: cli.FormatExamples("mrctl queue dead mailer", "mrctl queue dead mailer -o json"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

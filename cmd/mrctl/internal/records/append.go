@@ -26,7 +26,7 @@ import (
 
 const (
 	appendLinger = 5 * time.Millisecond
-	// ackOutputFlushInterval is how often "mrctl append --receipt" flushes its buffered output
+	// ackOutputFlushInterval is how often "mrctl produce --receipt" flushes its buffered output
 	// while acknowledgments keep arriving.
 	ackOutputFlushInterval = 10 * time.Millisecond
 )
@@ -86,24 +86,24 @@ produce an empty value with --tombstone.
 With --at, all of stdin is one batch, which is stored only if the partition ends at the
 given offset. Otherwise nothing is stored, and the error shows where the partition ends.
 
-With --encode, each line is JSON, as "mrctl read --decode" prints it. mrctl stores it as
+With --encode, each line is JSON, as "mrctl consume --decode" prints it. mrctl stores it as
 Avro, Protobuf or JSON with the ID of the latest schema of the subject TOPIC-value. It
 skips blank lines, and stops at the first line that does not fit the schema.`
 
-// NewAppendCommand returns the "mrctl append" command.
+// NewAppendCommand returns the "mrctl produce" command.
 func NewAppendCommand(o *cli.Options) *cobra.Command {
 	a := &appendOptions{Options: o}
 	cmd := &cobra.Command{
-		Use:     "append TOPIC",
-		Aliases: []string{"produce"},
-		Short:   "Produce each line of stdin as a record (alias: produce)",
+		Use:     "produce TOPIC",
+		Aliases: []string{"append"},
+		Short:   "Produce each line of stdin as a record (alias: append)",
 		Long:    appendHelp,
 		Example: cli.FormatExamples(
-			"mrctl append orders < orders.txt",
+			"mrctl produce orders < orders.txt",
 			"echo hello | mrctl produce orders",
-			`printf 'user1\thello\n' | mrctl append orders --key-separator '\t'`,
-			"echo | mrctl append prices --key pear --tombstone",
-			"echo shipped | mrctl append orders --partition 0 --at 42",
+			`printf 'user1\thello\n' | mrctl produce orders --key-separator '\t'`,
+			"echo | mrctl produce prices --key pear --tombstone",
+			"echo shipped | mrctl produce orders --partition 0 --at 42",
 			`echo '{"cents":42}' | mrctl produce payments --encode`,
 		),
 		Args: cobra.ExactArgs(1),
@@ -153,7 +153,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 			"from the OTEL_* environment variables, if set)")
 	cliutil.DurationVar(f, &a.delay, "delay", 0, "let queues deliver the records only after this time")
 	a.bindEncodingFlags(f)
-	cliutil.SetUnexpectedArgHint(cmd, "to produce records from a file, redirect stdin: mrctl append TOPIC < FILE")
+	cliutil.SetUnexpectedArgHint(cmd, "to produce records from a file, redirect stdin: mrctl produce TOPIC < FILE")
 	return cmd
 }
 
@@ -410,7 +410,7 @@ func (a *appendOptions) appendLines(
 	}
 }
 
-// ackTracker handles the producer's acknowledgments for "mrctl append". It counts the acknowledged
+// ackTracker handles the producer's acknowledgments for "mrctl produce". It counts the acknowledged
 // records, prints the --receipt output and keeps the error to report. The producer calls handleAck
 // from one goroutine.
 type ackTracker struct {
@@ -481,7 +481,7 @@ func (t *ackTracker) printReceipt(r client.Receipt) error {
 	return nil
 }
 
-// AppendReceipt is one JSON line in the output of "mrctl append --receipt".
+// AppendReceipt is one JSON line in the output of "mrctl produce --receipt".
 type AppendReceipt struct {
 	Partition       uint32 `json:"partition"`
 	Offset          int64  `json:"offset"`
@@ -511,7 +511,7 @@ func (t *ackTracker) finishAndGetError() error {
 	return t.err
 }
 
-// flushAckOutput writes the buffered output of "mrctl append --receipt" (one line per acknowledged
+// flushAckOutput writes the buffered output of "mrctl produce --receipt" (one line per acknowledged
 // batch) to stdout.
 func (t *ackTracker) flushAckOutput() {
 	t.mu.Lock()

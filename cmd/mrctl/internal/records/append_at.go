@@ -18,7 +18,7 @@ import (
 
 const singleBatchHint = "--at stores all of stdin as one batch, so split the input and append each part separately"
 
-// runConditional implements "mrctl append --at".
+// runConditional implements "mrctl produce --at".
 func (a *appendOptions) runConditional(cmd *cobra.Command) error {
 	offset, err := strconv.ParseInt(a.expectedOffsetText, 10, 64)
 	if err != nil || offset < 0 {

@@ -144,7 +144,7 @@ func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error)
 			continue
 		}
 
-		// "mrctl read" prints a missing key as an empty one, which is not JSON.
+		// "mrctl consume" prints a missing key as an empty one, which is not JSON.
 		if a.keyEncoding.isEnabled && len(record.Key) == 0 {
 			record.Key = nil
 		}

@@ -18,7 +18,7 @@ const (
 	decodeWarningsMax = 10
 )
 
-// decodingPrinter prints records for "mrctl read --decode".
+// decodingPrinter prints records for "mrctl consume --decode".
 type decodingPrinter struct {
 	decoder    *decoding.Decoder
 	topic      string

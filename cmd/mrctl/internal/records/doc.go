@@ -1,3 +1,3 @@
-// Package records implements "mrctl append", which produces the lines of stdin as records, and
-// "mrctl read", which consumes records and prints them. Both stream in bounded memory.
+// Package records implements "mrctl produce", which produces the lines of stdin as records, and
+// "mrctl consume", which consumes records and prints them. Both stream in bounded memory.
 package records

@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// LineBufferBytes is the size of the stdin buffer of "mrctl append".
+// LineBufferBytes is the size of the stdin buffer of "mrctl produce".
 const LineBufferBytes = 256 << 10
 
 // lineReader splits its input at "\n" only: CR, NUL and invalid UTF-8 are ordinary content. A last

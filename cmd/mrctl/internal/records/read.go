@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// ReadBufferBytes is the size of the stdout buffer of "mrctl read".
+	// ReadBufferBytes is the size of the stdout buffer of "mrctl consume".
 	ReadBufferBytes = 256 << 10
 	// followBatchRecordsMax limits how many records of one partition are printed in a row when
 	// --follow reads several partitions.
@@ -78,21 +78,21 @@ the leader while there is no such replica. It prints the same records either way
 With --decode, mrctl prints keys and values that start with a schema ID as JSON. If
 decoding fails, mrctl warns and prints the bytes.`
 
-// NewReadCommand returns the "mrctl read" command.
+// NewReadCommand returns the "mrctl consume" command.
 func NewReadCommand(o *cli.Options) *cobra.Command {
 	r := &readOptions{Options: o}
 	cmd := &cobra.Command{
-		Use:     "read TOPIC",
-		Aliases: []string{"consume"},
-		Short:   "Consume records from a topic and print them (alias: consume)",
+		Use:     "consume TOPIC",
+		Aliases: []string{"read"},
+		Short:   "Consume records from a topic and print them (alias: read)",
 		Long:    readHelp,
 		Example: cli.FormatExamples(
-			"mrctl read orders",
+			"mrctl consume orders",
 			"mrctl consume orders --from latest --follow",
-			"mrctl read orders --partition 2 --from 1200 --max 10",
-			"mrctl read orders --group billing --print offset,key,value",
-			"mrctl read orders --rack eu-1a --follow",
-			"mrctl read orders --decode",
+			"mrctl consume orders --partition 2 --from 1200 --max 10",
+			"mrctl consume orders --group billing --print offset,key,value",
+			"mrctl consume orders --rack eu-1a --follow",
+			"mrctl consume orders --decode",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

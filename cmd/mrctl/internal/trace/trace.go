@@ -22,7 +22,7 @@ func NewCommand(o *cli.Options) *cobra.Command {
 		Use:   "trace ID",
 		Short: "Show the spans of a trace as a timeline",
 		Long: `Show the spans of a trace as a tree, with the node, duration and timeline of each span.
-To get a trace ID, run "mrctl append --trace".
+To get a trace ID, run "mrctl produce --trace".
 
 By default, mrctl fetches the spans from the nodes, which keep their most recent sampled
 traces. With --jaeger, mrctl fetches the trace from Jaeger instead, including client
