@@ -247,15 +247,17 @@ func TestLastNodeWithBucketGetsTieredLeaders(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		c, swap := startClusterWithSwap(t)
 		c.offloadOnThirdNode()
+		stale := c.copyBucket()
+		c.offloadOnThirdNode()
 		c.cluster.Stop(2)
-		swap(newTestStore(t))
+		swap(stale)
 		if err := c.cluster.Nodes[1].remoteStorage.CheckShared(); err == nil {
 			t.Fatal("CheckShared() succeeds without a majority")
 		}
 
-		consumer := c.newKafkaConsumer(kgo.NewOffset().AtStart())
+		consumer := c.newKafkaConsumer(kgo.NewOffset().At(20))
 		c.await("the consumer has records", func() bool { return consumer.BufferedFetchRecords() > 0 })
-		c.wantKafkaRecords(consumer, 0)
+		c.wantKafkaRecords(consumer, 20)
 
 		c.produce(2)
 		c.awaitHealthReport("the nodes keep an upload backlog")

@@ -22,10 +22,11 @@ const (
 )
 
 // ErrNotShared also occurs while most other nodes are down or starting.
-var ErrNotShared = errors.New("give all nodes the same object store or mounted directory")
+var ErrNotShared = errors.New("give all nodes the same object store or mounted directory. " +
+	"New objects are in the one that most nodes have; delete no copy before mrctl remote verify passes")
 
-// errUnconfirmed means that too few nodes could look for an object, which does not show a wrong bucket.
-var errUnconfirmed = errors.New("too few nodes are running and can use their bucket")
+// errUnconfirmed means that no majority finds or misses an object, so this node's bucket may be right.
+var errUnconfirmed = errors.New("too few nodes are running with the same bucket")
 
 // IsFindable reports whether name is that of a probe or of an object with records. A node looks for no
 // other name on request.
@@ -75,7 +76,7 @@ func (s *Storage) findAtMajority(name string) error {
 	// The object is not lost, so the result must not match ErrObjectMissing.
 	cause := errUnconfirmed
 	if errors.Is(err, ErrObjectMissing) {
-		cause = errors.New("it may be a copy")
+		cause = errors.New("it may be a copy, or the other nodes may use one")
 	}
 	return fmt.Errorf("no majority of the nodes finds what this node writes to %s (%v): %w; %w",
 		s.Location, err, cause, ErrNotShared)
@@ -169,12 +170,15 @@ func (s *Storage) recordCheck(err error) error {
 	s.isShared.Store(err == nil)
 	isFailing := err != nil && !errors.Is(err, ErrNotClaimed)
 	s.isFailing.Store(isFailing)
-	s.isUnreadable.Store(isFailing && !errors.Is(err, errUnconfirmed))
+	s.isUnreadable.Store(isFailing && (!errors.Is(err, errUnconfirmed) || s.hasMissedObject.Load()))
+	if err == nil {
+		s.hasMissedObject.Store(false)
+	}
 	return err
 }
 
 // IsFailing reports whether the latest check of the bucket has failed.
 func (s *Storage) IsFailing() bool { return s.isFailing.Load() }
 
-// IsUnreadable is like IsFailing, but false if the cause lies with the other nodes.
+// IsUnreadable is like IsFailing, but false if the cause may lie with the other nodes.
 func (s *Storage) IsUnreadable() bool { return s.isUnreadable.Load() }

@@ -35,7 +35,7 @@ type Storage struct {
 	// Metadata returns the node's current copy of the cluster metadata, which may be stale.
 	Metadata func() *metadata.State
 	// FindAtPeers calls Find on other nodes, and returns nil once it has succeeded on the needed number.
-	// The error matches ErrObjectMissing if that of any node does.
+	// The error matches ErrObjectMissing if those of more than the needed number do.
 	FindAtPeers func(name string, peers []raftcore.NodeID, needed int) error
 
 	// VerifyAfterMillis is the time between the upload of an object and its verification.
@@ -49,6 +49,8 @@ type Storage struct {
 
 	// These hold the result of the latest check of the bucket. None is set before the claim.
 	isShared, isFailing, isUnreadable atomic.Bool
+	// hasMissedObject is set if a committed object has seemed lost since the last successful check.
+	hasMissedObject atomic.Bool
 
 	undeletedProbe atomic.Pointer[string]
 }
@@ -165,7 +167,11 @@ func (s *Storage) Verify(o *partition.RemoteObject) error {
 
 // Section implements partition.SectionSource, without a cache. See IsLost for the error.
 func (s *Storage) Section(o *partition.RemoteObject, i int) ([]byte, error) {
-	return s.readSections(o, i, i+1)
+	data, err := s.readSections(o, i, i+1)
+	if IsLost(err) {
+		s.hasMissedObject.Store(true)
+	}
+	return data, err
 }
 
 func (s *Storage) readSections(o *partition.RemoteObject, first, end int) ([]byte, error) {

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,18 +70,21 @@ func (m *Monitor) findAtPeers(name string, peers []raftcore.NodeID, needed int) 
 	}
 
 	var cause error
+	found, missing := 0, 0
 	for range peers {
-		switch err := <-results; {
-		case err == nil:
-			needed--
-		case !errors.Is(cause, tiering.ErrObjectMissing):
-			cause = err
+		err := <-results
+		if err == nil {
+			found++
+		} else if errors.Is(err, tiering.ErrObjectMissing) {
+			missing++
 		}
-		if needed == 0 {
-			return nil
+
+		if found == needed || missing > needed {
+			return err
 		}
+		cause = cmp.Or(cause, err)
 	}
-	return cause
+	return errors.New(cause.Error()) // must not match ErrObjectMissing
 }
 
 func (m *Monitor) findAtPeer(name string, n raftcore.NodeID) error {
