@@ -26,8 +26,8 @@ const (
 	// node pauses all deferred reads, so that a slow disk leads to shorter responses.
 	deferredWaitMax = time.Second
 	// That response is then overdue. Its connection closes after overdueTimeMax, or as soon as another
-	// request needs its buffer space, if it still has records to read.
-	overdueTimeMax = 5 * time.Second
+	// request needs its buffer space, if it still has records to read. Clients time out after 30 s by default.
+	overdueTimeMax = 24 * time.Second
 )
 
 // deferralSwitch pauses the deferred reads of a node.
@@ -106,19 +106,21 @@ func (l loadedPart) release() {
 // the response is incomplete, so the connection must be closed.
 func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) error {
 	var overdueSince atomic.Pointer[time.Time]
+	var hasEnded atomic.Bool
 	markOverdue := func() {
 		c.listener.server.deferral.pause()
 		overdueSince.CompareAndSwap(nil, new(time.Now()))
 	}
 	shouldGiveUp := func() bool {
 		since := overdueSince.Load()
-		return since != nil && (c.responseBuffer.HasWaiters() || time.Since(*since) >= overdueTimeMax)
+		return since != nil && (hasEnded.Load() || c.responseBuffer.HasWaiters() || time.Since(*since) >= overdueTimeMax)
 	}
 
 	for i := range min(deferredReadsAhead, len(parts)) {
 		parts[i].startLoading(shouldGiveUp)
 	}
 	defer func() {
+		hasEnded.Store(true)
 		for i := 0; i < len(parts) && parts[i].loaded != nil; i++ {
 			(<-parts[i].loaded).release()
 		}

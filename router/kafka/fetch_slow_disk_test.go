@@ -56,7 +56,7 @@ func TestFetchFromSlowDiskEndsEarly(t *testing.T) {
 	})
 }
 
-// Partition 0 takes one read, so the response begins although partition 1 would take 15 seconds.
+// Partition 0 takes one read, so the response begins although partition 1 would take 44 seconds.
 func TestDeferredReadFromSlowDiskGivesUp(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
@@ -68,14 +68,14 @@ func TestDeferredReadFromSlowDiskGivesUp(t *testing.T) {
 			f.appendBatch(1, slowValueBytes)
 		}
 
-		kv.delay.Store(int64(100 * time.Millisecond))
+		kv.delay.Store(int64(300 * time.Millisecond))
 		req, began := f.backlogRequest(12, 0, 0, 1), time.Now()
 		conn := f.dial(f.Nodes[1].KafkaAddrs()[0])
 		conn.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
 		size := conn.readSize()
 		_, err := io.CopyN(io.Discard, conn, int64(size))
-		if took := time.Since(began); err != io.EOF || took > 7*time.Second {
-			t.Fatalf("the response ends with %v after %v, want a closed connection after 6 s", err, took)
+		if took := time.Since(began); err != io.EOF || took > 26*time.Second {
+			t.Fatalf("the response ends with %v after %v, want a closed connection after 25 s", err, took)
 		}
 
 		if p := f.fetchFrom(1, req).Topics[0].Partitions[1]; len(p.RecordBatches) == 0 {

@@ -54,7 +54,8 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 	case len(g.assignedNodes) < 2, slices.Equal(g.voters, []raftcore.NodeID{raftcore.NodeID(st.GetNodeId())}):
 		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. "+
 			"Export the records that are still readable, "+
-			"with mrctl consume --from and --to on both sides of the offsets that fail, then delete the topic: %s. "+
+			"one partition at a time: kcat -C -X max.partition.fetch.bytes=1 stops at the first corrupt batch, "+
+			"and a later offset in -o continues after it. Then delete the topic: %s. "+
 			"Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
