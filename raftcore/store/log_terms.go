@@ -69,20 +69,20 @@ func (l *Log) Term(i uint64) (uint64, error) {
 		return l.appliedState.LastTruncated.Term, nil
 	}
 
-	if run, ok := l.terms.runAt(at); ok {
-		return run.term, nil
+	for {
+		if run, ok := l.terms.runAt(at); ok {
+			return run.term, nil
+		}
+		if !l.lookAheadForTerms(at) {
+			return l.readTerm(at)
+		}
 	}
-
-	l.lookAheadForTerms(at)
-	if run, ok := l.terms.runAt(at); ok {
-		return run.term, nil
-	}
-	return l.readTerm(at)
 }
 
-// lookAheadForTerms halves the range of unknown terms if index i is at one of its ends. Raft looks
-// for a conflict one index at a time. This makes the number of reads for such a walk logarithmic.
-func (l *Log) lookAheadForTerms(i raftcore.Index) {
+// lookAheadForTerms halves the range of unknown terms if index i is at one of its ends, and reports
+// whether it did. Raft looks for a conflict one index at a time. This makes the number of reads for such
+// a walk logarithmic.
+func (l *Log) lookAheadForTerms(i raftcore.Index) bool {
 	first := l.appliedState.LastTruncated.Index + 1
 	last := l.lastIndex
 	isNextToRun := false
@@ -97,9 +97,13 @@ func (l *Log) lookAheadForTerms(i raftcore.Index) {
 		isNextToRun = isNextToRun || last == i
 	}
 
-	if middle := first + (last-first)/2; isNextToRun && middle != i {
-		_, _ = l.readTerm(middle) // the caller does not depend on this entry
+	middle := first + (last-first)/2
+	if !isNextToRun || middle == i {
+		return false
 	}
+
+	_, err := l.readTerm(middle) // the caller does not depend on this entry
+	return err == nil
 }
 
 func (l *Log) readTerm(i raftcore.Index) (term uint64, err error) {

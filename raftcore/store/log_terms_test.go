@@ -25,9 +25,9 @@ func TestTermWalkReadsFewEntries(t *testing.T) {
 			}
 		}
 
-		// Finding the end of a term takes 12 halvings, with at most two reads each.
-		if reads := kv.Counters().ViewsOpened.Load() - before; reads > 24*terms {
-			t.Errorf("a walk from index %d read %d entries, want at most %d", walk.from, reads, 24*terms)
+		// Finding the end of a term takes 12 halvings, with one read each.
+		if reads := kv.Counters().ViewsOpened.Load() - before; reads > 12*terms {
+			t.Errorf("a walk from index %d read %d entries, want at most %d", walk.from, reads, 12*terms)
 		}
 	}
 }
