@@ -50,6 +50,11 @@ func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) 
 		return nil, nil
 	}
 
+	// Once retention is at work, it can delete the older records before they are sent.
+	if s := l.replica.Board.Load(); s.LogStart > 0 && from-s.LogStart < s.HighWatermark-from {
+		return nil, nil
+	}
+
 	r, err := l.newCursor(ctx)
 	if err != nil {
 		return nil, err

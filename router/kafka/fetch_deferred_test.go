@@ -120,6 +120,23 @@ func TestFailedDeferredReadPausesWholeTopic(t *testing.T) {
 	})
 }
 
+// A deferred read of the corrupt records would close the connection.
+func TestReadNearMovedLogStartIsNotDeferred(t *testing.T) {
+	withBacklog(t, func(f *fetchTestTopic, kv *rot.KV) {
+		topic, err := f.goClient.Describe(f.ctx, f.name, true)
+		must(f.t, err)
+		if got := f.deleteRecords(2, f.name, 1); got.ErrorCode != 0 {
+			f.t.Fatalf("DeleteRecords = %+v, want success", got)
+		}
+		_, err = kv.CorruptMatchingValues(raftcore.GroupID(topic.GetPartitions()[0].GetGroupId()), rot.IsEntryKey)
+		must(f.t, err)
+
+		if p := f.fetchFrom(1, f.backlogRequest(12, 1, 1, 0)).Topics[0].Partitions[1]; p.ErrorCode == 0 {
+			f.t.Errorf("Fetch has no error for partition %d", p.Partition)
+		}
+	})
+}
+
 type failOnDisconnect struct{ t testing.TB }
 
 func (h failOnDisconnect) OnBrokerRead(_ kgo.BrokerMetadata, _ int16, _ int, _, _ time.Duration, err error) {
