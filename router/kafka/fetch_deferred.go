@@ -19,8 +19,6 @@ const (
 	// Reads with a limit outside this range are not deferred.
 	deferredBytesMin = 64 << 10
 	deferredBytesMax = 2 << 20
-	// deferredReadsAhead is how many reads run while one partition is being sent.
-	deferredReadsAhead = 2
 
 	// A response that has begun cannot end early. Once one has waited deferredWaitMax for its reads, the
 	// node pauses all deferred reads, so that a slow disk leads to shorter responses.
@@ -72,7 +70,7 @@ func (f *activeFetch) recordBytes() int { return f.inMemoryRecordBytes + f.defer
 
 // responseMemoryBytes returns how much memory the records need at most while they are sent.
 func (f *activeFetch) responseMemoryBytes() int {
-	return f.inMemoryRecordBytes + min(f.deferredBytes, (deferredReadsAhead+1)*f.largestDeferredBytes)
+	return f.inMemoryRecordBytes + f.largestDeferredBytes
 }
 
 // deferredPart is the place of a deferred read in an encoded response.
@@ -80,84 +78,54 @@ type deferredPart struct {
 	read           *broker.DeferredRead
 	partitionIndex int // in fetchResponse.records
 	position       int // counts only the bytes that were encoded
-	loaded         chan loadedPart
-}
-
-type loadedPart struct {
-	records []broker.Records
-	err     error
-}
-
-func (p *deferredPart) startLoading(shouldGiveUp func() bool) {
-	p.loaded = make(chan loadedPart, 1)
-	go func() {
-		records, err := p.read.Load(shouldGiveUp)
-		p.loaded <- loadedPart{records, err}
-	}()
-}
-
-func (l loadedPart) release() {
-	for i := range l.records {
-		l.records[i].Release()
-	}
 }
 
 // sendWithDeferredParts writes an encoded response, and inserts the records of parts. After an error,
 // the response is incomplete, so the connection must be closed.
+//
+// The client drains the socket's buffer while the next part is read. Reading ahead on other goroutines
+// would only add CPU time.
 func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) error {
-	var overdueSince atomic.Pointer[time.Time]
-	var hasEnded atomic.Bool
-	markOverdue := func() {
-		c.listener.server.deferral.pause()
-		overdueSince.CompareAndSwap(nil, new(time.Now()))
-	}
-	shouldGiveUp := func() bool {
-		since := overdueSince.Load()
-		return since != nil && (hasEnded.Load() || c.responseBuffer.HasWaiters() || time.Since(*since) >= overdueTimeMax)
-	}
-
-	for i := range min(deferredReadsAhead, len(parts)) {
-		parts[i].startLoading(shouldGiveUp)
-	}
-	defer func() {
-		hasEnded.Store(true)
-		for i := 0; i < len(parts) && parts[i].loaded != nil; i++ {
-			(<-parts[i].loaded).release()
-		}
-	}()
-
-	sent, waitLeft := 0, deferredWaitMax
-	for len(parts) > 0 {
-		if err := c.writeResponseBytes(takeBytes(&encoded, parts[0].position-sent)); err != nil {
+	sent, waited := 0, time.Duration(0)
+	for _, part := range parts {
+		if err := c.writeResponseBytes(takeBytes(&encoded, part.position-sent)); err != nil {
 			return err
-		}
-		if deferredReadsAhead < len(parts) {
-			parts[deferredReadsAhead].startLoading(shouldGiveUp)
 		}
 
 		began := time.Now()
-		timer := time.AfterFunc(waitLeft, markOverdue)
-		part := <-parts[0].loaded
-		timer.Stop()
-		sent, waitLeft, parts = parts[0].position, waitLeft-time.Since(began), parts[1:]
+		records, err := part.read.Load(func() bool { return c.checkDeferredWait(waited + time.Since(began)) })
+		sent, waited = part.position, waited+time.Since(began)
+		if err == nil {
+			err = c.sendRecords(records)
+		} else {
+			c.listener.server.Logger.Warn(
+				"closing a Kafka connection, because a read failed after its response had begun",
+				"client", c.remoteAddr, "err", err)
+		}
 
-		if err := c.sendLoadedPart(part); err != nil {
+		for i := range records {
+			records[i].Release()
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return c.writeResponseBytes(encoded)
 }
 
-func (c *conn) sendLoadedPart(part loadedPart) error {
-	defer part.release()
-	if part.err != nil {
-		c.listener.server.Logger.Warn("closing a Kafka connection, because a read failed after its response had begun",
-			"client", c.remoteAddr, "err", part.err)
-		return part.err
+// checkDeferredWait pauses the node's deferred reads if a response has waited too long for the disk.
+func (c *conn) checkDeferredWait(waited time.Duration) (shouldGiveUp bool) {
+	if waited < deferredWaitMax {
+		return false
 	}
 
+	c.listener.server.deferral.pause()
+	return c.responseBuffer.HasWaiters() || waited >= deferredWaitMax+overdueTimeMax
+}
+
+func (c *conn) sendRecords(records []broker.Records) error {
 	var batches [][]byte
-	for _, r := range part.records {
+	for _, r := range records {
 		batches = append(batches, r.Batches...)
 	}
 
