@@ -1,7 +1,7 @@
 // Package compaction measures log compaction on three multiraftd nodes and on three Apache
 // Kafka brokers, one system after the other. It prints Markdown tables with the results, and with
 // the goals that multiraftd met or missed. `make bench CASE=compaction` builds and runs it, and
-// docs/benchmark-methods.md describes the method.
+// docs/internals/benchmark-methods.md describes the method.
 //
 //	bin/bench compaction -keys 100000 -updates 20 -parts load
 //

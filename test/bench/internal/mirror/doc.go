@@ -3,5 +3,5 @@
 //
 //	make bench CASE=mirror ARGS='-cases lag,promote'
 //
-// docs/benchmark-methods.md describes the cases.
+// docs/internals/benchmark-methods.md describes the cases.
 package mirror

@@ -1,7 +1,7 @@
 // Package transactions measures Kafka transactions on three multiraftd nodes and on three Apache
 // Kafka brokers, with and without fsync. It prints Markdown tables with the results, and with the
 // goals that multiraftd met or missed. `make bench CASE=transactions` builds and runs it, and
-// docs/benchmark-methods.md describes the method.
+// docs/internals/benchmark-methods.md describes the method.
 //
 //	bin/bench transactions -parts latency -systems multiraftd,kafka-fsync
 //

@@ -25,7 +25,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * Measures the share groups of a new three-broker cluster. Usage: ShareProbe SEEDS SCENARIO...
  *
  * <p>Each scenario creates a topic and a group with its own name, and prints lines of the form
- * "SCENARIO.FIGURE NUMBER". docs/benchmark-methods.md describes the scenarios.
+ * "SCENARIO.FIGURE NUMBER". docs/internals/benchmark-methods.md describes the scenarios.
  */
 public final class ShareProbe {
     /** How long a scenario waits for a record that may never be delivered. */
