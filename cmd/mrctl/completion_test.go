@@ -41,7 +41,7 @@ func TestCompletionOffersCommandsAndFlags(t *testing.T) {
 		want []string
 	}{
 		{[]string{""},
-			[]string{"topic", "append", "read", "cluster", "node", "partition", "group", "completion", "version"}},
+			[]string{"topic", "produce", "consume", "cluster", "node", "partition", "group", "completion", "version"}},
 		{[]string{"queue", ""}, []string{"create", "work", "dead", "retry"}},
 		{[]string{"group", ""}, []string{"describe"}},
 		{[]string{"acl", "allow", "User:ada", ""}, []string{"read", "write", "describe-configs"}},

@@ -32,7 +32,8 @@ func TestVerifyNeedsMajorityOfNodes(t *testing.T) {
 
 			err := c.Verify(&partition.RemoteObject{Name: recordsName})
 			if wantErr := sharing < peersNeeded; (err != nil) != wantErr || c.IsFailing() != wantErr || IsLost(err) {
-				t.Errorf("Verify() with %d nodes and %d sharing peers = %v, want a failure: %v", size, sharing, err, wantErr)
+				t.Errorf("Verify() with %d nodes and %d sharing peers = %v, want a failure: %v",
+					size, sharing, err, wantErr)
 			}
 		}
 	}

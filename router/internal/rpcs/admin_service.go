@@ -318,7 +318,7 @@ var adminService = newService("AdminService", []*RPC{
 	},
 	{
 		Name:      "FindRemoteObject",
-		Purpose:   "Reports whether the node's bucket has an object. Nodes call it to check that they share one bucket.",
+		Purpose:   "Reports whether the node's bucket has an object. Nodes call it to compare their buckets.",
 		HandledBy: "RemoteAdmin",
 		Requires:  []Permission{describeAll},
 		Reasons:   nodeReasons(reason.InvalidArgument),
