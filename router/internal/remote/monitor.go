@@ -41,6 +41,8 @@ type Monitor struct {
 	// failedFinds counts the objects of other nodes that this node has not found.
 	failedFinds atomic.Uint64
 
+	hasCheckedWrite bool // used only by checkUnusedBucket
+
 	mu                          sync.Mutex
 	problem, maintenanceProblem string
 	lostByName                  map[string]lostObject
@@ -150,18 +152,23 @@ func (m *Monitor) recordProblem(problem *string, err error) {
 
 func (m *Monitor) checkBucket(ctx context.Context, in inputs) error {
 	if !in.isUsed {
-		return m.storage.CheckWrite()
+		return m.checkUnusedBucket()
+	}
+
+	// Without a claim, a probe still shows whether this node's bucket is the obstacle.
+	check := m.storage.CheckShared
+	err := check()
+	isUnclaimed := errors.Is(err, tiering.ErrNotClaimed)
+	if isUnclaimed {
+		check = m.storage.ProbeMajority
+		err = check()
 	}
 
 	// The other nodes may still be starting.
-	err := m.storage.CheckShared()
 	for i := 0; i < sharedPollsMax && errors.Is(err, tiering.ErrNotShared) && sleep.For(ctx, pollInterval); i++ {
-		err = m.storage.CheckShared()
+		err = check()
 	}
-	if errors.Is(err, tiering.ErrNotClaimed) {
-		return m.storage.CheckWrite() // the metadata leader reports why there is no claim
-	}
-	if err != nil {
+	if err != nil || isUnclaimed {
 		return err
 	}
 
@@ -169,6 +176,17 @@ func (m *Monitor) checkBucket(ctx context.Context, in inputs) error {
 		return err
 	}
 	return m.probeObjects()
+}
+
+// checkUnusedBucket sends no more requests once it has succeeded.
+func (m *Monitor) checkUnusedBucket() error {
+	if m.hasCheckedWrite {
+		return m.storage.CheckLocation()
+	}
+
+	err := m.storage.CheckWrite()
+	m.hasCheckedWrite = err == nil
+	return err
 }
 
 // watchDisk estimates when the disk will be full, for the health report of an outage.
