@@ -12,8 +12,11 @@ const (
 	// The smallest window takes under 3 ms on a volume with 3,000 IOPS and 125 MB/s.
 	windowUnitsMin = 8
 	windowUnitsMax = 128
-	// The window shrinks after each step that takes longer than stepTimeTarget.
-	stepTimeTarget = 4 * time.Millisecond
+	// A step is slow if it takes longer than stepTimeTarget. A full disk queue delays every step, whereas
+	// a busy processor delays only some. The window therefore shrinks only after slowStepsToShrink slow
+	// steps in a row. Each priority has its own count, because the steps of another may be cached.
+	stepTimeTarget    = 4 * time.Millisecond
+	slowStepsToShrink = 4
 	// commitAgeMax is how long a large commit widens the window, by at most extraUnitsMax.
 	commitAgeMax  = 2 * time.Second
 	extraUnitsMax = 8 << 20 / bytesPerUnit
@@ -65,6 +68,7 @@ type Budget struct {
 type stepQueue struct {
 	steps     []waitingStep
 	nextStart uint64 // virtual time at which the first of steps is due
+	slowSteps int    // since the latest large and fast step
 }
 
 type waitingStep struct {
@@ -136,33 +140,38 @@ func (b *Budget) enqueue(p Priority, units int) <-chan struct{} {
 func (b *Budget) releaseAfterPause(p Priority, units int, began time.Time) {
 	took := time.Since(began)
 	if pause := b.pauseAfter(p, took); pause > 0 {
-		time.AfterFunc(pause, func() { b.release(units, took) })
+		time.AfterFunc(pause, func() { b.release(p, units, took) })
 		return
 	}
-	b.release(units, took)
+	b.release(p, units, took)
 }
 
 // pauseAfter returns 0 while there is urgent work. It also does on a saturated disk, where commits
-// are slow because of their own size.
+// are slow because of their own size, and for consumers, which have the same right to CPU time as producers.
 func (b *Budget) pauseAfter(p Priority, took time.Duration) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if p == Urgent || len(b.queues[Urgent].steps) > 0 || b.extraUnits(p) > 0 {
+	if p == Urgent || p == Consumer || len(b.queues[Urgent].steps) > 0 || b.extraUnits(p) > 0 {
 		return 0
 	}
 	return b.syncLatency.pauseAfter(took)
 }
 
-func (b *Budget) release(units int, took time.Duration) {
+func (b *Budget) release(p Priority, units int, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	switch {
+	switch q := &b.queues[p]; {
 	case took > stepTimeTarget:
-		b.windowUnits = max(windowUnitsMin, b.windowUnits*3/4)
+		if q.slowSteps++; q.slowSteps >= slowStepsToShrink {
+			b.windowUnits = max(windowUnitsMin, b.windowUnits*3/4)
+		}
 	case 3*b.inFlightUnits >= b.windowUnits: // a mostly unused window does not show the disk's speed
 		b.windowUnits = min(windowUnitsMax, b.windowUnits+1)
+		if 4*units >= b.windowUnits { // a small step, such as an index lookup, may have been cached
+			q.slowSteps = 0
+		}
 	}
 
 	b.inFlightUnits -= units

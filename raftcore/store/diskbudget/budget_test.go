@@ -78,6 +78,53 @@ func TestBudgetAdaptsToTheDisk(t *testing.T) {
 	}
 }
 
+func TestWindowIgnoresOccasionalSlowSteps(t *testing.T) {
+	type step struct {
+		priority Priority
+		took     time.Duration
+	}
+	fast, slow, cached := step{Consumer, stepTimeTarget / 2}, step{Consumer, 2 * stepTimeTarget}, step{Idle, 0}
+
+	for name, c := range map[string]struct {
+		pattern []step
+		wantOps int
+	}{
+		"busy processor":                  {[]step{fast, slow, fast, slow, slow}, windowUnitsMax / 2},
+		"busy disk":                       {[]step{fast, slow, slow, slow, slow}, windowUnitsMin},
+		"busy disk beside a cached scrub": {[]step{cached, slow}, windowUnitsMin},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := New()
+			for i := range 500 {
+				s := c.pattern[i%len(c.pattern)]
+				if err := (&queuedDisk{latency: s.took}).runStep(b, s.priority); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			if got := b.StepLimit(Consumer).Ops; got != c.wantOps {
+				t.Errorf("%s: a step may have %d operations, want %d", name, got, c.wantOps)
+			}
+		})
+	}
+}
+
+func TestSmallCachedStepsDoNotHideSlowDisk(t *testing.T) {
+	b := New()
+	b.windowUnits = windowUnitsMax
+	for range 100 {
+		units := b.windowUnits / 2
+		<-b.enqueue(Normal, units)
+		<-b.enqueue(Normal, 2)
+		b.release(Normal, 2, 0)
+		b.release(Normal, units, 2*stepTimeTarget)
+	}
+
+	if got := b.StepLimit(Normal).Ops; got != windowUnitsMin {
+		t.Errorf("a step may have %d operations, want %d", got, windowUnitsMin)
+	}
+}
+
 func TestBudgetKeepsShareOfSaturatedDisk(t *testing.T) {
 	for p, wantPercent := range []int{Urgent: 60, Normal: 30, Consumer: 18} {
 		synctest.Test(t, func(t *testing.T) {

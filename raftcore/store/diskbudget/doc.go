@@ -8,7 +8,7 @@
 // window grows in proportion, so that background work keeps a share of a saturated disk.
 //
 // Background work also takes CPU time, which the window does not see. While fsynced commits are slower
-// than usual, all work but the urgent therefore pauses between its steps.
+// than usual, it therefore pauses between its steps, unless it is urgent or a consumer waits for it.
 //
 // Client writes and cached reads never pass through the budget.
 package diskbudget

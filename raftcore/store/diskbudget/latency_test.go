@@ -14,6 +14,7 @@ func TestBudgetPausesWhileCommitsAreSlow(t *testing.T) {
 	}{
 		{Normal, 2 * time.Millisecond, 0, 6 * time.Millisecond},
 		{Normal, 10 * time.Millisecond, 0, 26 * time.Millisecond},
+		{Consumer, 10 * time.Millisecond, 0, 6 * time.Millisecond},
 		{Urgent, 10 * time.Millisecond, 0, 6 * time.Millisecond},
 		{Normal, 10 * time.Millisecond, 2 * time.Second, 6 * time.Millisecond},
 	} {
