@@ -11,10 +11,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/internal/sectioncache"
 )
 
 // DeferralPause is how long reads are not deferred after that has gone wrong.
 const DeferralPause = 10 * time.Minute
+
+// giveUpCheckInterval is how long a deferred read waits for the bucket between two calls of shouldGiveUp.
+const giveUpCheckInterval = 100 * time.Millisecond
 
 // pausedDeferrals holds the IDs of the topics whose reads are not deferred. A cause such as retention
 // usually affects all partitions of a topic, and would otherwise end one response for each.
@@ -94,11 +98,12 @@ func (d *DeferredRead) Load(shouldGiveUp func() bool) (all []Records, err error)
 
 	for r.chunkBytesMax = d.Bytes; r.chunkBytesMax > 0; {
 		if shouldGiveUp() {
-			return all, fmt.Errorf("read %s/%d: the disk is too slow", d.topic.GetName(), d.partition)
+			return all, fmt.Errorf("read %s/%d: the storage is too slow", d.topic.GetName(), d.partition)
 		}
 
 		c, err := r.readChunk()
-		if awaitRemoteSection(r.ctx, err, remoteWaitMax) {
+		if _, isPending := errors.AsType[*sectioncache.PendingError](err); isPending && r.ctx.Err() == nil {
+			awaitRemoteSection(r.ctx, err, giveUpCheckInterval)
 			continue
 		}
 

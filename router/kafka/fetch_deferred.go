@@ -93,7 +93,9 @@ func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) 
 		}
 
 		began := time.Now()
-		records, err := part.read.Load(func() bool { return c.checkDeferredWait(waited + time.Since(began)) })
+		overdue := time.AfterFunc(deferredWaitMax-waited, c.listener.server.deferral.pause)
+		records, err := part.read.Load(func() bool { return c.shouldAbandonResponse(waited + time.Since(began)) })
+		overdue.Stop()
 		sent, waited = part.position, waited+time.Since(began)
 		if err == nil {
 			err = c.sendRecords(records)
@@ -113,14 +115,9 @@ func (c *conn) sendWithDeferredParts(encoded net.Buffers, parts []deferredPart) 
 	return c.writeResponseBytes(encoded)
 }
 
-// checkDeferredWait pauses the node's deferred reads if a response has waited too long for the disk.
-func (c *conn) checkDeferredWait(waited time.Duration) (shouldGiveUp bool) {
-	if waited < deferredWaitMax {
-		return false
-	}
-
-	c.listener.server.deferral.pause()
-	return c.responseBuffer.HasWaiters() || waited >= deferredWaitMax+overdueTimeMax
+// shouldAbandonResponse reports whether a response has waited too long for the disk.
+func (c *conn) shouldAbandonResponse(waited time.Duration) bool {
+	return waited >= deferredWaitMax && (c.responseBuffer.HasWaiters() || waited >= deferredWaitMax+overdueTimeMax)
 }
 
 func (c *conn) sendRecords(records []broker.Records) error {
