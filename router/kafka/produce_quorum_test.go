@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -26,4 +27,36 @@ func TestProduceWithAcksOneNeedsMajority(t *testing.T) {
 		c.Stop(2)
 		wantProduceResults(t, w.sendProduce(req), kerr.NotEnoughReplicasAfterAppend.Message+" -1 0")
 	})
+}
+
+func TestProduceToleratesOnlyMinorityDown(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	for _, x := range []struct{ replicas, majority int }{{3, 2}, {5, 3}, {7, 4}} {
+		t.Run(fmt.Sprint("replicas=", x.replicas), func(t *testing.T) {
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				c := startCluster(t, 3, withStableLeaders)
+				c.awaitCoordinators()
+				for range x.replicas - 3 {
+					c.AddNode(withStableLeaders)
+				}
+
+				c.createTopic("t", 1)
+				c.awaitHealthy()
+				c.ctx = testkit.Context(t)
+				_, err := c.goClient.TransferLeader(c.ctx, "t", 0, 1)
+				must(t, err)
+
+				w := c.dialAsLibrary("test")
+				req := produceRequestFor("t", encodeProducerBatch(t, recordbatch.None, "v"))
+				wantProduceResults(t, w.sendProduce(req), "OK 0 0")
+
+				c.Stop(c.IDs()[x.majority:]...)
+				wantProduceResults(t, w.sendProduce(req), "OK 1 0")
+
+				c.Stop(2)
+				wantProduceResults(t, w.sendProduce(req), kerr.NotEnoughReplicasAfterAppend.Message+" -1 0")
+			})
+		})
+	}
 }

@@ -472,3 +472,21 @@ func TestInitProducerIDWithoutQuorum(t *testing.T) {
 		}
 	})
 }
+
+func TestProduceAcksZeroGetsNoResponse(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := startCluster(t, 1)
+		c.createTopicWithLeaders("t", 1)
+		w := c.dialAsLibrary("test")
+
+		req := produceRequestFor("t", encodeProducerBatch(t, recordbatch.None, "v"))
+		req.Acks = 0
+		w.send(kmsg.NewRequestFormatter().AppendRequest(nil, req, 2))
+
+		// Responses keep the order of the requests, so a response for offset 0 would arrive first.
+		req.Acks = 1
+		wantProduceResults(t, w.sendProduce(req), "OK 1 0")
+	})
+}

@@ -165,7 +165,7 @@ func (p *txnProducer) sendAndWantErrors(req kmsg.Request, want ...error) {
 }
 
 func responseErrors(v reflect.Value) (all []error) {
-	for _, name := range []string{"Topics", "Partitions"} {
+	for _, name := range []string{"Markers", "Topics", "Partitions"} {
 		for list, i := v.FieldByName(name), 0; list.IsValid() && i < list.Len(); i++ {
 			all = append(all, responseErrors(list.Index(i))...)
 		}

@@ -434,6 +434,38 @@ func TestTransactionSurvivesCoordinatorFailover(t *testing.T) {
 	})
 }
 
+// A restarted coordinator, like a moved coordinator, has not seen the producer's connections.
+// It rejects the first TxnOffsetCommit and EndTxn only if the client has sent a software name.
+func TestTxnRepeatNeedsSoftwareName(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	for _, softwareName := range []string{"", "test"} {
+		t.Run("name="+softwareName, func(t *testing.T) {
+			testkit.WithFakeClock(t, func(t *testing.T) {
+				c := startCluster(t, 1)
+				c.awaitCoordinators()
+				p := c.createFetchTestTopic(t, "t", 1).startTxnProducer(1, false)
+				p.commitOffset(7)
+
+				c.Stop(1)
+				c.Start(1)
+				p = p.withLibrary(1, softwareName)
+				testkit.Eventually(t, "the coordinator serves requests", func() bool {
+					return p.fetchOffset(true) == kerr.UnstableOffsetCommit.Message
+				})
+
+				for _, req := range []kmsg.Request{p.commitOffsetRequest(8), p.endTxnRequest(true)} {
+					if softwareName != "" {
+						p.sendAndWantErrors(req, kerr.CoordinatorLoadInProgress)
+					}
+					p.sendAndWantErrors(req, nil)
+				}
+				p.awaitStableOffset("8")
+			})
+		})
+	}
+}
+
 // Every transactional request must be denied if the user has ACLs for the topic and the consumer
 // group, but not for the transactional ID.
 func TestTransactionsNeedTransactionalIDACL(t *testing.T) {

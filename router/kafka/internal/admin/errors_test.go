@@ -16,3 +16,16 @@ func TestAppliedChangeHasRetriableCode(t *testing.T) {
 		t.Errorf("code for an applied but unconfirmed change = %d, want NOT_CONTROLLER", got)
 	}
 }
+
+func TestUnknownChangeHasTimeoutCode(t *testing.T) {
+	unknown := reason.Errorf(reason.OutcomeUnknown, "the leader has changed")
+	for name, mapError := range map[string]func(error) error{ // order does not matter
+		"mapAdminError":       mapAdminError,
+		"mapCreateTopicError": mapCreateTopicError,
+		"mapSecurityError":    mapSecurityError,
+	} {
+		if got, _ := handler.CodeWithMessage(mapError(unknown)); got != kerr.RequestTimedOut.Code {
+			t.Errorf("%s(unknown outcome) = code %d, want REQUEST_TIMED_OUT", name, got)
+		}
+	}
+}
