@@ -100,6 +100,24 @@ func TestFetchReturnsBatchesAndBounds(t *testing.T) {
 	})
 }
 
+// A deposed leader may lack acknowledged records, so it must not report the end of its own log.
+func TestEndOffsetNeedsConfirmedLeader(t *testing.T) {
+	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
+		f.storeRecords("a")
+		offsets, err := f.led().CurrentOffsets(t.Context())
+		if err != nil || offsets.HighWatermark != 1 {
+			t.Errorf("CurrentOffsets() = %+v, %v, want high watermark 1", offsets, err)
+		}
+
+		f.readIndexErr = &actors.NotLeaderError{Leader: 2}
+		_, err = f.led().CurrentOffsets(t.Context())
+		wantReason(t, err, reason.NotLeader)
+
+		_, err = f.read(f.readFrom(0))
+		wantReason(t, err, reason.NotLeader)
+	})
+}
+
 // A consumer resets its position after OFFSET_OUT_OF_RANGE, so only a confirmed leader may return it.
 func TestFetchConfirmsOffsetOutOfRange(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
