@@ -177,6 +177,22 @@ func TestConvertComparesTail(t *testing.T) {
 	}
 }
 
+// The test does not use TailRecordsMax, because docs/guarantees.md states the number.
+func TestConvertComparesLast16Records(t *testing.T) {
+	tail := Tail{End: 20}
+	for offset := range tail.End {
+		tail.Add(new(recordAt(offset)))
+	}
+
+	changed := recordAt(tail.End - 16)
+	changed.Value = []byte("changed")
+
+	_, err := NewCursor(tail, testBatchBytesMax).Convert(Fetched{encodeBatch(t, 1, changed), nil, tail.End})
+	if diverged, ok := errors.AsType[*DivergedError](err); !ok || diverged.Offset != changed.Offset {
+		t.Errorf("Convert = %v, want a divergence at offset %d", err, changed.Offset)
+	}
+}
+
 func TestConvertComparesGapBeforeFullTail(t *testing.T) {
 	tail := Tail{End: 100}
 	for i := range int64(TailRecordsMax + 1) {
