@@ -257,6 +257,29 @@ func TestApplyWithAuthorization(t *testing.T) {
 	})
 }
 
+func TestApplyKeepsRaisedRecordReplicas(t *testing.T) {
+	clusterTest(t, func(t *testing.T) {
+		const file = "topics: [{name: orders, partitions: 1}]"
+		f := startFixture(t, 5)
+		f.mustApply(file, "topic orders: create")
+		if got := f.topic(RecordTopic).GetReplicas(); got != 3 {
+			t.Fatalf("the new record topic has %d replicas, want 3", got)
+		}
+
+		_, err := f.client.AlterReplicas(t.Context(), RecordTopic, 5)
+		testkit.Must(t, err)
+		testkit.Eventually(t, "the record topic is on five nodes", func() bool {
+			topic, err := f.client.Describe(t.Context(), RecordTopic, false)
+			return err == nil && len(topic.GetPartitions()[0].GetReplicas()) == 5
+		})
+
+		f.mustApply(file)
+		if got := f.topic(RecordTopic).GetReplicas(); got != 5 {
+			t.Errorf("the record topic has %d replicas after another run, want 5", got)
+		}
+	})
+}
+
 func TestApplyRepairsAutoCreatedRecordTopic(t *testing.T) {
 	clusterTest(t, func(t *testing.T) {
 		f := startFixture(t, 1)
