@@ -178,3 +178,23 @@ func TestListMirrorsShowsAcknowledgedChanges(t *testing.T) {
 		}
 	})
 }
+
+func TestRegistryReplicasCanBeRaised(t *testing.T) {
+	withRegistry(t, 5, func(t *testing.T, f *registryFixture) {
+		awaitReplicas := func(want int) {
+			testkit.Eventually(t, fmt.Sprintf("the registry's topic is on %d nodes", want), func() bool {
+				topic, err := f.admin.Describe(t.Context(), registry.Topic, false)
+				return err == nil && len(topic.GetPartitions()[0].GetReplicas()) == want
+			})
+		}
+
+		first := f.through(1).registerAbove("a", 0)
+		awaitReplicas(3)
+
+		_, err := f.admin.AlterReplicas(t.Context(), registry.Topic, 5)
+		must(t, err)
+		awaitReplicas(5)
+
+		f.through(1).registerAbove("b", first)
+	})
+}
