@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -249,9 +250,10 @@ func TestImageRunsInChrootAsNonRoot(t *testing.T) {
 
 	root, env := buildImageRoot(t)
 	for _, program := range []string{"/multiraftd", "/mrctl"} {
+		want := regexp.MustCompile(program[1:] + ` \d+\.\d+\.\d+~devel `)
 		out, err := commandInImage(ctx, root, program, "version").CombinedOutput()
-		if err != nil || !strings.Contains(string(out), program[1:]+" unknown ") {
-			t.Errorf("%s version = %q, %v, want the program name and version \"unknown\"", program, out, err)
+		if err != nil || !want.Match(out) {
+			t.Errorf("%s version = %q, %v, want a match for %q", program, out, err, want)
 		}
 	}
 
