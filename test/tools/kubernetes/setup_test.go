@@ -48,7 +48,8 @@ func TestSecureRelease(t *testing.T) {
 	hosts := []string{"kafka-1.example.com", "kafka-2.example.com", "kafka-3.example.com"}
 	tlsConfig := r.simulateCertManager(hosts...)
 
-	for _, heading := range []string{"Zones", "TLS", "External access", "Topics and users"} {
+	r.do(r.section("External access")[0])
+	for _, heading := range []string{"Zones", "TLS", "Topics and users"} {
 		r.follow(heading)
 	}
 
@@ -102,6 +103,20 @@ func checkPermissionChanges(r *reader) {
 	if strings.Contains(acls, "audit") || strings.Contains(acls, "group:") || !strings.Contains(acls, "by-hand") {
 		r.t.Errorf("ACLs after removing permissions:\n%s\nwant by-hand, and neither audit nor a consumer group", acls)
 	}
+}
+
+// The external listener presents its own certificate, while the internal one serves plaintext.
+func TestListenerSecurity(t *testing.T) {
+	t.Parallel()
+	r := startReader(t, 3)
+	r.CreateTLSSecret("public-tls", "kafka-1.example.com", "kafka-2.example.com", "kafka-3.example.com")
+	r.follow("External access")
+	r.follow("Installing")
+
+	r.Eventually("openssl s_client -connect multiraftd-1-external.$NAMESPACE.svc:9094 -CAfile $SCRATCH/ca.crt" +
+		" -verify_hostname kafka-1.example.com -verify_return_error < /dev/null")
+	r.Run(createLoadTopic)
+	r.StartLoad(LoadOptions{}).Verify()
 }
 
 // An upgrade from the previous release with unchanged values keeps what an operator changed by hand.
