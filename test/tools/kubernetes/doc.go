@@ -18,8 +18,7 @@
 //	}
 //
 // If a scenario fails, it prints its pods, its events and the end of each container's log. With
-// ARGS=-artifacts, the full logs are kept in bin/_artifacts. Only `make test-kubernetes SHORT=1`
-// runs in CI, and it selects TestRollingUpgrade.
+// ARGS=-artifacts, the full logs are kept in bin/_artifacts. SHORT=1 selects only TestRollingUpgrade.
 //
 // # Commands
 //
