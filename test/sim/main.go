@@ -35,6 +35,9 @@ type options struct {
 
 // runSeed runs the scenarios that the options select.
 func (o options) runSeed(seed uint64, logLine func(string)) sweep.Result {
+	if o.sweep.LikelyScenarioOnly {
+		return runLikelyScenario(o.sweep.MutationName, seed, logLine)
+	}
 	if o.sweep.MirrorOnly {
 		return runMirrorScenario(seed, logLine)
 	}
@@ -112,6 +115,8 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	fs.BoolVar(&o.sweep.TieringOnly, "tiering", false, "run only a scenario with tiered topics, for every seed")
 	fs.BoolVar(&o.sweep.StoreOnly, "store", false, "run only the short scenario of one store, for every seed")
 	fs.BoolVar(&o.runAsSweepWorker, "worker", false, "run the seeds named on standard input (used by mrsim itself)")
+	fs.BoolVar(&o.sweep.LikelyScenarioOnly, "likely", false,
+		"with -worker: run only the scenario that is likely to detect -bug (used by mrsim itself)")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}
@@ -138,6 +143,8 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	case o.sweep.TieringOnly && (o.overloadScenarioPartitions > 0 || o.sweep.MirrorOnly || o.sweep.RegistryOnly ||
 		o.sweep.QueuesOnly || o.sweep.StoreOnly):
 		invalid = errors.New("mrsim: -tiering cannot be combined with another scenario")
+	case o.sweep.LikelyScenarioOnly && !o.runAsSweepWorker:
+		invalid = errors.New("mrsim: -likely needs -worker")
 	case o.verbose && o.seed == 0:
 		invalid = errors.New("mrsim: -v needs -seed: the trace of one run is long enough")
 	}

@@ -1,58 +1,77 @@
 package main
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/multiraftd/multiraftd/test/sim/journaled"
 	"github.com/multiraftd/multiraftd/test/sim/sweep"
 )
 
-// runSeed runs the standard scenario for a seed. For some seeds, it also runs the scenarios for
-// disaster recovery, maintenance, transactions, rack failures, small disks, node replacement,
-// latency, mirroring, the schema registry, queues, tiered storage and the store's maintenance.
+// extraScenario is a simulation that some seeds run after the standard scenario.
+type extraScenario struct {
+	isSelected func(seed uint64) bool
+	run        func(seed uint64, logLine func(string)) sweep.Result
+	// hasOwnHash keeps the trace out of the seed's hash. A run of only this scenario prints its hash.
+	hasOwnHash bool
+	// mutationPrefix starts the names of the mutations that this scenario is likely to detect.
+	mutationPrefix string
+}
+
+var extraScenarios = []extraScenario{
+	{isSelected: seedRunsDisasterScenario, run: runDisasterScenario},
+	{isSelected: seedRunsTransactionScenario, run: runTransactionScenario, mutationPrefix: "txn-"},
+	{isSelected: seedRunsRackScenario, run: runRackScenario, mutationPrefix: "rebalance-"},
+	{isSelected: seedRunsMaintenanceScenario, run: func(seed uint64, logLine func(string)) sweep.Result {
+		return newMaintenanceScenario(seed, logLine).run()
+	}},
+	{isSelected: seedRunsSmallDiskScenario, run: runSmallDiskScenario},
+	{isSelected: seedRunsReplacementScenario, run: runReplacementScenario},
+	{isSelected: seedRunsLatencyScenario, run: runLatencyScenario},
+	{isSelected: seedRunsMirrorScenario, run: runMirrorScenario, hasOwnHash: true, mutationPrefix: "mirror-"},
+	{isSelected: seedRunsRegistryScenario, run: runRegistryScenario, hasOwnHash: true, mutationPrefix: "registry-"},
+	{isSelected: seedRunsQueueScenario, run: runQueueScenario, hasOwnHash: true, mutationPrefix: "queue-"},
+	{isSelected: seedRunsTieringScenario, run: runTieringScenario, hasOwnHash: true, mutationPrefix: "tiering-"},
+	{isSelected: seedRunsJournalScenario, run: func(seed uint64, _ func(string)) sweep.Result {
+		return sweep.Result{Seed: seed, Violation: runStoreScenario(seed).Violation}
+	}, hasOwnHash: true, mutationPrefix: "sealed-"},
+}
+
+// runSeed runs the standard scenario and the seed's extra scenarios, up to the first violation.
 func runSeed(seed uint64, logLine func(string)) sweep.Result {
 	r := runStandardScenario(seed, logLine)
-	if r.Violation == "" && seedRunsDisasterScenario(seed) {
-		mergeResult(&r, runDisasterScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsTransactionScenario(seed) {
-		mergeResult(&r, runTransactionScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsRackScenario(seed) {
-		mergeResult(&r, runRackScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsMaintenanceScenario(seed) {
-		mergeResult(&r, newMaintenanceScenario(seed, logLine).run())
-	}
-	if r.Violation == "" && seedRunsSmallDiskScenario(seed) {
-		mergeResult(&r, runSmallDiskScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsReplacementScenario(seed) {
-		mergeResult(&r, runReplacementScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsLatencyScenario(seed) {
-		mergeResult(&r, runLatencyScenario(seed, logLine))
-	}
+	for _, s := range extraScenarios {
+		if r.Violation != "" || !s.isSelected(seed) {
+			continue
+		}
 
-	// The remaining traces are not part of the seed's hash. A run with -mirror, -registry,
-	// -queues or -tiering prints its own.
-	traceHash := r.TraceHash
-	if r.Violation == "" && seedRunsMirrorScenario(seed) {
-		mergeResult(&r, runMirrorScenario(seed, logLine))
+		traceHash := r.TraceHash
+		mergeResult(&r, s.run(seed, logLine))
+		if s.hasOwnHash {
+			r.TraceHash = traceHash
+		}
 	}
-	if r.Violation == "" && seedRunsRegistryScenario(seed) {
-		mergeResult(&r, runRegistryScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsQueueScenario(seed) {
-		mergeResult(&r, runQueueScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsTieringScenario(seed) {
-		mergeResult(&r, runTieringScenario(seed, logLine))
-	}
-	if r.Violation == "" && seedRunsJournalScenario(seed) {
-		r.Violation = runStoreScenario(seed).Violation
-	}
-
-	r.TraceHash = traceHash
 	return r
+}
+
+// findLikelyScenario returns the scenario that is likely to detect a mutation, or nil.
+func findLikelyScenario(mutation string) *extraScenario {
+	i := slices.IndexFunc(extraScenarios, func(s extraScenario) bool {
+		return s.mutationPrefix != "" && strings.HasPrefix(mutation, s.mutationPrefix)
+	})
+	if i < 0 {
+		return nil
+	}
+	return &extraScenarios[i]
+}
+
+// runLikelyScenario runs only the part of runSeed that is likely to detect a mutation, which may be
+// nothing. If it finds a violation, so does runSeed.
+func runLikelyScenario(mutation string, seed uint64, logLine func(string)) sweep.Result {
+	if s := findLikelyScenario(mutation); s != nil && s.isSelected(seed) {
+		return s.run(seed, logLine)
+	}
+	return sweep.Result{Seed: seed}
 }
 
 func runStoreScenario(seed uint64) sweep.Result {

@@ -46,7 +46,7 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 		mutated.WorkerBinary = binary
 		mutated.MutationName = b.Name
 
-		found, seeds, err := FindFailingSeed(mutated)
+		found, seeds, err := detectMutation(mutated)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
@@ -63,6 +63,19 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 	}
 
 	return verifyUnmutatedSeedsPass(o, out, binary, len(bugs), needed, last)
+}
+
+// detectMutation is like FindFailingSeed, but tries the mutation's likely scenario first. That takes
+// a fraction of the time of all scenarios.
+func detectMutation(o Options) (found *Result, seeds uint64, err error) {
+	if o.scenarioFlag() == "" {
+		likely := o
+		likely.LikelyScenarioOnly = true
+		if found, seeds, err = FindFailingSeed(likely); found != nil || err != nil {
+			return found, seeds, err
+		}
+	}
+	return FindFailingSeed(o)
 }
 
 // selectMutations returns the mutations in a comma-separated list of names, or all if it is empty.

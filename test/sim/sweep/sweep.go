@@ -22,6 +22,7 @@ type Options struct {
 	QueuesOnly           bool          // run only the queue scenario
 	TieringOnly          bool          // run only a scenario with tiered topics
 	StoreOnly            bool          // run only the scenario of one store
+	LikelyScenarioOnly   bool          // run only the scenario that is likely to detect the mutation, if any
 }
 
 // scenarioFlag returns the flag that selects a single scenario, or "" if all scenarios run.
@@ -37,6 +38,8 @@ func (o Options) scenarioFlag() string {
 		return "-tiering"
 	case o.StoreOnly:
 		return "-store"
+	case o.LikelyScenarioOnly:
+		return "-likely"
 	}
 	return ""
 }
