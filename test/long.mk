@@ -10,7 +10,8 @@ SEQUENTIAL := ./proto/... ./test/sim/history \
 	$(addprefix ./raftcore,/ /compaction /coordinator /measure /metadata /partition /recovery /share /transaction /acl) \
 	$(addprefix ./test/,compat/programs e2e/protocol kafka/diff layers) ./internal/ports \
 	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,fsync grpc harness)
-CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL))")
+# test-mutations runs the long tests of test/sim/planted.
+CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL) ./test/sim/planted)")
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
 # instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
 # third of their time on that mapping.

@@ -17,5 +17,5 @@ sim-selftest: ## check that the simulator finds every mutation in test/sim/plant
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
 	@exec bin/mrsim -selftest -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
 
-test-mutations: ## check that the quick tests find every mutation in test/sim/planted/broker (1 minute)
-	TEST_LONG=1 $(TEST) -v ./test/sim/planted
+test-mutations: ## check that Go tests find the mutations in the subdirectories of test/sim/planted (5 minutes)
+	TEST_LONG=1 $(TEST) -timeout 30m -v ./test/sim/planted

@@ -24,9 +24,11 @@ func writeOverlay(t *testing.T, dir string) (root, overlay string, bugs []Bug) {
 	return root, overlay, bugs
 }
 
-func TestBrokerMutationsMatchSource(t *testing.T) {
-	if _, _, bugs := writeOverlay(t, "broker"); len(bugs) == 0 {
-		t.Error("the broker has no mutations")
+func TestMutationsMatchSource(t *testing.T) {
+	for _, dir := range []string{"broker", "guarantees", "unit"} {
+		if _, _, bugs := writeOverlay(t, dir); len(bugs) == 0 {
+			t.Errorf("the directory %s has no mutations", dir)
+		}
 	}
 }
 
@@ -37,12 +39,6 @@ func TestBrokerTestsFindMutations(t *testing.T) {
 		"./router/internal/admin", "./router/internal/queues", "./router/internal/mirrors")
 }
 
-func TestUnitMutationsMatchSource(t *testing.T) {
-	if _, _, bugs := writeOverlay(t, "unit"); len(bugs) == 0 {
-		t.Error("the directory unit has no mutations")
-	}
-}
-
 func TestUnitTestsFindMutations(t *testing.T) {
 	testkit.SkipUnlessLong(t, "builds several packages with all mutations")
 
@@ -50,10 +46,43 @@ func TestUnitTestsFindMutations(t *testing.T) {
 		"./actors", "./raftcore/partition", "./raftcore/share", "./raftcore/tiering")
 }
 
-// checkTestsFindMutations checks that go test with the given arguments fails for each mutation in dir.
+// guaranteeTests has the package and the test that must fail for each mutation in guarantees.
+var guaranteeTests = map[string][2]string{
+	"acks-zero-acknowledged":       {"./router/kafka", "TestProduceAcksZeroGetsNoResponse"},
+	"apply-lowers-replicas":        {"./cmd/mrctl/internal/apply", "TestApplyKeepsRaisedRecordReplicas"},
+	"end-offset-unconfirmed":       {"./router/broker", "TestEndOffsetNeedsConfirmedLeader"},
+	"mirror-tail-too-short":        {"./mirror/convert", "TestConvertComparesLast16Records"},
+	"registry-single-replica":      {"./node", "TestRegistryReplicasCanBeRaised"},
+	"remote-error-is-final":        {"./router/internal/request", "TestRemoteReadErrorIsRetriable"},
+	"seven-replicas-rejected":      {"./router/kafka", "TestProduceToleratesOnlyMinorityDown"},
+	"unknown-change-is-definite":   {"./router/kafka/internal/admin", "TestUnknownChangeHasTimeoutCode"},
+	"unknown-deletion-is-definite": {"./router/kafka", "TestAdminUnknownOutcomeTimesOut"},
+	"unnamed-client-must-repeat":   {"./router/kafka", "TestTxnRepeatNeedsSoftwareName"},
+}
+
+func TestGuaranteeTestsFindMutations(t *testing.T) {
+	testkit.SkipUnlessLong(t, "builds the node with all mutations")
+
+	root, overlay, bugs := writeOverlay(t, "guarantees")
+	for _, bug := range bugs {
+		test, ok := guaranteeTests[bug.Name]
+		if !ok {
+			t.Fatalf("guaranteeTests lacks %s", bug.Name)
+		}
+		checkMutationsFail(t, root, overlay, []Bug{bug}, test[0], "-run", "^"+test[1]+"$")
+	}
+}
+
+// checkTestsFindMutations checks that the quick tests that args select fail for each mutation in dir.
 func checkTestsFindMutations(t *testing.T, dir string, args ...string) {
 	root, overlay, bugs := writeOverlay(t, dir)
-	args = append([]string{"test", "-short", "-count=1", "-vet=off", "-overlay", overlay}, args...)
+	checkMutationsFail(t, root, overlay, bugs, append([]string{"-short"}, args...)...)
+}
+
+// checkMutationsFail checks that go test with the given arguments fails for each mutation, and passes
+// without one.
+func checkMutationsFail(t *testing.T, root, overlay string, bugs []Bug, args ...string) {
+	args = append([]string{"test", "-count=1", "-vet=off", "-overlay", overlay}, args...)
 	runTests := func(mutation string) ([]byte, error) {
 		cmd := exec.Command("go", args...)
 		cmd.Dir, cmd.Env = root, append(os.Environ(), "TEST_MUTATION="+mutation)

@@ -13,7 +13,8 @@
 //
 // The simulator does not run the broker. The mutations in the directory broker must instead make one
 // of the broker's quick tests fail. Those in the directory unit need states that the simulator rarely or
-// never reaches, and must make a unit test fail.
+// never reaches, and must make a unit test fail. Each one in the directory guarantees breaks a statement
+// of docs/guarantees.md, and must make the test of that statement fail.
 //
 // WriteBuildOverlay applies all mutations to copies of the files, each behind its own switch, for
 // go build -overlay. The product's source has no such switches. In a binary built without the
