@@ -58,11 +58,16 @@ func TestDisasterRecovery(t *testing.T) {
 	r.Eventually(mrctl + "consume load --partition 0 | grep .")
 
 	r.LoseMachines(r.MachineOf("multiraftd-1"), r.MachineOf("multiraftd-2"), r.MachineOf("multiraftd-3"))
+
+	// The survivors start while theirs are the only machines that an empty pod could take.
+	steps := r.section("Disaster recovery")
+	output := r.do(steps[:4]...)
+	load.waitForNewRecords(6)
+
 	for _, zone := range []string{"a", "b", "c"} {
 		r.AddMachine(zone)
 	}
-
-	output := r.follow("Disaster recovery")
+	r.do(steps[4:]...)
 	load.waitForNewRecords(6)
 	checkLossWasReported(t, load.Lost(), output)
 }
