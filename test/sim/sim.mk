@@ -15,7 +15,7 @@ sim: ## simulate clusters with faults (SEEDS=1000 FROM=1), or trace one seed (SE
 
 sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (25 minutes; SEEDS=2000)
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
-	@exec bin/mrsim -selftest -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
+	@exec bin/mrsim -selftest -seed-cache bin/mutation-seeds.json -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
 
 test-mutations: ## check that Go tests find the mutations in the subdirectories of test/sim/planted (5 minutes)
 	TEST_LONG=1 $(TEST) -timeout 30m -v ./test/sim/planted

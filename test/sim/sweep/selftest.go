@@ -15,7 +15,7 @@ import (
 )
 
 // CheckMutationsDetected checks that the simulator detects each mutation within o.SeedCount seeds,
-// and that the same seeds pass without mutations.
+// and that the seeds that detect them pass without mutations.
 func CheckMutationsDetected(o Options, out io.Writer) error {
 	bugs, err := planted.Bugs()
 	if err != nil {
@@ -38,44 +38,74 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 		return err
 	}
 
-	var needed []uint64
-	last := o.FirstSeed
+	cache, err := loadSeedCache(o.SeedCacheFile)
+	if err != nil {
+		return err
+	}
+
+	var detectingSeeds []uint64
 	for _, b := range bugs {
 		began := time.Now()
 		mutated := o
 		mutated.WorkerBinary = binary
 		mutated.MutationName = b.Name
 
-		found, seeds, err := detectMutation(mutated)
+		found, err := detectMutation(mutated, cache)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Name, err)
 		}
 
 		if found == nil {
 			fmt.Fprintf(out, "%-28s NOT FOUND in %d seeds, %v: %s\n",
-				b.Name, seeds, time.Since(began).Round(time.Second), b.Description)
+				b.Name, o.SeedCount, time.Since(began).Round(time.Second), b.Description)
 			continue
 		}
 
-		last = max(last, found.Seed)
-		needed = append(needed, seeds)
-		fmt.Fprintf(out, "%-28s %5d seeds %5.1f s  %s\n", b.Name, seeds, time.Since(began).Seconds(), found.Violation)
+		detectingSeeds = append(detectingSeeds, found.Seed)
+		fmt.Fprintf(out, "%-28s seed %4d %5.1f s  %s\n",
+			b.Name, found.Seed, time.Since(began).Seconds(), found.Violation)
 	}
 
-	return verifyUnmutatedSeedsPass(o, out, binary, len(bugs), needed, last)
+	if len(detectingSeeds) < len(bugs) {
+		return fmt.Errorf("%d of %d planted bugs found", len(detectingSeeds), len(bugs))
+	}
+
+	slices.Sort(detectingSeeds)
+	if err := verifyUnmutatedSeedsPass(o, binary, detectingSeeds); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "%d of %d planted bugs found, median seed %d, highest %d; these seeds are clean without them\n",
+		len(detectingSeeds), len(bugs), detectingSeeds[len(detectingSeeds)/2], slices.Max(detectingSeeds))
+	return nil
 }
 
-// detectMutation is like FindFailingSeed, but tries the mutation's likely scenario first. That takes
-// a fraction of the time of all scenarios.
-func detectMutation(o Options) (found *Result, seeds uint64, err error) {
-	if o.scenarioFlag() == "" {
-		likely := o
-		likely.LikelyScenarioOnly = true
-		if found, seeds, err = FindFailingSeed(likely); found != nil || err != nil {
-			return found, seeds, err
+// detectMutation returns the result of a seed that fails with o's mutation, or nil. It starts with the
+// cheapest searches: the cached seed before all seeds, and the likely scenario before all scenarios.
+func detectMutation(o Options, cache *seedCache) (*Result, error) {
+	searches := []Options{o}
+	if seed, ok := cache.lookUp(o); ok {
+		cached := o
+		cached.FirstSeed, cached.SeedCount, cached.WorkerCount = seed, 1, 1
+		searches = []Options{cached, o}
+	}
+
+	for _, search := range searches {
+		for _, isLikelyOnly := range []bool{true, false} {
+			if isLikelyOnly && o.scenarioFlag() != "" {
+				continue
+			}
+
+			search.LikelyScenarioOnly = isLikelyOnly
+			found, _, err := FindFailingSeed(search)
+			if err != nil {
+				return nil, err
+			}
+			if found != nil {
+				return found, cache.save(o.MutationName, found.Seed)
+			}
 		}
 	}
-	return FindFailingSeed(o)
+	return nil, nil
 }
 
 // selectMutations returns the mutations in a comma-separated list of names, or all if it is empty.
@@ -95,16 +125,18 @@ func selectMutations(all []planted.Bug, names string) (selected []planted.Bug, e
 	return selected, nil
 }
 
-// verifyUnmutatedSeedsPass is the last step of the simulator's self-test, which checks that the
-// simulator detects deliberate bugs (mutations). It checks that the seeds up to lastSeed pass when
-// no mutation is active, and then prints how many mutations were detected.
-func verifyUnmutatedSeedsPass(
-	o Options, out io.Writer, binary string, bugCount int, seedsToDetect []uint64, lastSeed uint64,
-) error {
+// seedsWithAllFaults is the number of seeds in which every kind of fault must occur.
+const seedsWithAllFaults = 100
+
+// verifyUnmutatedSeedsPass checks that the first seeds and the sorted detectingSeeds pass when no
+// mutation is active.
+func verifyUnmutatedSeedsPass(o Options, binary string, detectingSeeds []uint64) error {
 	clean := o
 	clean.WorkerBinary = binary
 	clean.MutationName = ""
-	clean.SeedCount = lastSeed - o.FirstSeed + 1
+	clean.SeedCount = min(slices.Max(detectingSeeds)-o.FirstSeed+1, seedsWithAllFaults)
+	inRange, _ := slices.BinarySearch(detectingSeeds, o.FirstSeed+clean.SeedCount)
+	clean.extraSeeds = slices.Compact(slices.Clone(detectingSeeds[inRange:]))
 
 	t := NewResultTotals(o)
 	if err := runWorkers(clean, func(r Result) bool {
@@ -118,19 +150,10 @@ func verifyUnmutatedSeedsPass(
 		return fmt.Errorf("without any bug: %w", err)
 	}
 
-	runsAllScenarios := o.scenarioFlag() == ""
-	if missing := t.faultsNeverInjected(); len(missing) > 0 && clean.SeedCount >= 100 && runsAllScenarios {
-		return fmt.Errorf("faults that never fired in %d seeds: %s", clean.SeedCount, strings.Join(missing, ","))
+	needsAllFaults := o.scenarioFlag() == "" && clean.SeedCount == seedsWithAllFaults
+	if missing := t.faultsNeverInjected(); len(missing) > 0 && needsAllFaults {
+		return fmt.Errorf("faults that never fired in %d seeds: %s", t.seedCount, strings.Join(missing, ","))
 	}
-	if len(seedsToDetect) < bugCount {
-		return fmt.Errorf("%d of %d planted bugs found", len(seedsToDetect), bugCount)
-	}
-
-	slices.Sort(seedsToDetect)
-	fmt.Fprintf(out,
-		"%d of %d planted bugs found, median %d seeds, at most %d; the same %d seeds are clean without them\n",
-		len(seedsToDetect), bugCount, seedsToDetect[len(seedsToDetect)/2], seedsToDetect[len(seedsToDetect)-1],
-		clean.SeedCount)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 )
@@ -23,6 +24,8 @@ type Options struct {
 	TieringOnly          bool          // run only a scenario with tiered topics
 	StoreOnly            bool          // run only the scenario of one store
 	LikelyScenarioOnly   bool          // run only the scenario that is likely to detect the mutation, if any
+	SeedCacheFile        string        // where the mutation test remembers its seeds; empty for nowhere
+	extraSeeds           []uint64      // seeds to run after the range
 }
 
 // scenarioFlag returns the flag that selects a single scenario, or "" if all scenarios run.
@@ -42,6 +45,15 @@ func (o Options) scenarioFlag() string {
 		return "-likely"
 	}
 	return ""
+}
+
+func (o Options) allSeeds(yield func(uint64) bool) {
+	for i := range o.SeedCount {
+		if !yield(o.FirstSeed + i) {
+			return
+		}
+	}
+	slices.Values(o.extraSeeds)(yield)
 }
 
 // Run runs the simulations for a range of seeds and reports progress periodically. It stops early
@@ -90,7 +102,7 @@ func runWorkers(o Options, onResult func(Result) bool) error {
 	var feeding, working sync.WaitGroup
 	feeding.Go(func() {
 		defer close(seeds)
-		for s := o.FirstSeed; s < o.FirstSeed+o.SeedCount; s++ {
+		for s := range o.allSeeds {
 			select {
 			case seeds <- s:
 			case <-stop:
