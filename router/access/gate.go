@@ -2,6 +2,8 @@ package access
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -234,6 +236,12 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 		return nil
 	}
 	return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, DenyingACL: d.By}
+}
+
+// AdminsHash returns a hash of the set of admins.
+func (g *Gate) AdminsHash() []byte {
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(slices.Sorted(slices.Values(g.cfg.Admins)))))
+	return hash[:]
 }
 
 // IsAdmin reports whether the caller is an admin, and so needs no ACL.

@@ -4630,8 +4630,10 @@ type NodeStatusResponse struct {
 	Activity *NodeActivity `protobuf:"bytes,67,opt,name=activity,proto3" json:"activity,omitempty"`
 	// Absent if the node has no remote storage.
 	RemoteStorage *RemoteStorageStatus `protobuf:"bytes,68,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// A hash that is equal on nodes with the same super users. Empty before release 0.5.0.
+	SuperUsersHash []byte `protobuf:"bytes,69,opt,name=super_users_hash,json=superUsersHash,proto3" json:"super_users_hash,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -4807,6 +4809,13 @@ func (x *NodeStatusResponse) GetActivity() *NodeActivity {
 func (x *NodeStatusResponse) GetRemoteStorage() *RemoteStorageStatus {
 	if x != nil {
 		return x.RemoteStorage
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetSuperUsersHash() []byte {
+	if x != nil {
+		return x.SuperUsersHash
 	}
 	return nil
 }
@@ -7547,7 +7556,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06detail\x18P \x01(\bR\x06detail\x12\x1a\n" +
-	"\bactivity\x18Q \x01(\bR\bactivity\"\xb5\a\n" +
+	"\bactivity\x18Q \x01(\bR\bactivity\"\xdf\a\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +
@@ -7573,7 +7582,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"queueNotes\x125\n" +
 	"\asealing\x18B \x01(\v2\x1b.multiraft.v1.SealingStatusR\asealing\x126\n" +
 	"\bactivity\x18C \x01(\v2\x1a.multiraft.v1.NodeActivityR\bactivity\x12H\n" +
-	"\x0eremote_storage\x18D \x01(\v2!.multiraft.v1.RemoteStorageStatusR\rremoteStorage\"\xe2\x01\n" +
+	"\x0eremote_storage\x18D \x01(\v2!.multiraft.v1.RemoteStorageStatusR\rremoteStorage\x12(\n" +
+	"\x10super_users_hash\x18E \x01(\fR\x0esuperUsersHash\"\xe2\x01\n" +
 	"\fNodeActivity\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x1d\n" +
 	"\n" +

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 
@@ -28,6 +29,25 @@ func (c *ClusterView) missingNodeCertProblems() []*multiraftv1.HealthReason {
 			fmt.Sprintf("issue a new node certificate: mrctl cert node DIR %d HOST (DIR is the directory of your "+
 				"CA). Replace the node's --client-tls-cert and --client-tls-key files with the new certificate and "+
 				"key; no restart is needed", id))
+	}
+	return nodes.findingsWithOverflowSummary()
+}
+
+// superUserNotes returns a note for each node whose super users differ from those of the first node.
+// The cluster stays healthy, so that a rolling restart can change them.
+func (c *ClusterView) superUserNotes() []*multiraftv1.HealthReason {
+	var nodes FindingList
+	var first *multiraftv1.NodeStatusResponse
+	for _, n := range c.nodes {
+		switch s := c.statusByNode[raftcore.NodeID(n.GetNodeId())]; {
+		case len(s.GetSuperUsersHash()) == 0:
+		case first == nil:
+			first = s
+		case !bytes.Equal(s.GetSuperUsersHash(), first.GetSuperUsersHash()):
+			nodes.Add(fmt.Sprintf("node %d has other super users than node %d", s.GetNodeId(), first.GetNodeId()),
+				"their --admins differ, so one can deny a request or hide a topic that the other allows",
+				"restart the nodes one at a time with the same --admins")
+		}
 	}
 	return nodes.findingsWithOverflowSummary()
 }

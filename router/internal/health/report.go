@@ -34,7 +34,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 
 	if authorizationEnabled {
 		reasons = append(reasons, c.missingNodeCertProblems()...)
-		notes = append(notes, anonymousAccessNotes(c.meta.Access())...)
+		notes = slices.Concat(notes, anonymousAccessNotes(c.meta.Access()), c.superUserNotes())
 	}
 
 	notes = append(notes, futureLogTimeNotes(c.meta.Topics(), c.raftGroups, c.nowMillis)...)

@@ -67,6 +67,7 @@ func (s *Collector) nodeStatus(
 	if s.RemoteStorageStatus != nil {
 		resp.RemoteStorage = s.RemoteStorageStatus()
 	}
+	resp.SuperUsersHash = s.cfg.AccessGate.AdminsHash()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
 	if meta := s.LocalReplicaStatus(t, raftcore.MetadataGroup); meta != nil {

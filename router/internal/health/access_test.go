@@ -1,0 +1,29 @@
+package health
+
+import (
+	"testing"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
+)
+
+func TestHealthNotesDifferentSuperUsers(t *testing.T) {
+	hash := func(admins ...string) []byte { return access.NewGate(access.Config{Admins: admins}).AdminsHash() }
+	c := ClusterView{
+		nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}, {NodeId: 4}, {NodeId: 5}},
+		// Node 1 runs an earlier release, and node 5 is down.
+		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{
+			1: {NodeId: 1},
+			2: {NodeId: 2, SuperUsersHash: hash("User:a", "User:b")},
+			3: {NodeId: 3, SuperUsersHash: hash("User:b", "User:a", "User:b")},
+			4: {NodeId: 4, SuperUsersHash: hash()},
+		},
+	}
+
+	const want = "node 4 has other super users than node 2"
+	if notes := c.superUserNotes(); len(notes) != 1 || notes[0].GetWhat() != want {
+		t.Errorf("superUserNotes() = %v, want only %q", notes, want)
+	}
+}
