@@ -103,3 +103,19 @@ func TestConfigCheckPredictsStartFailures(t *testing.T) {
 		t.Errorf("files after config check = %v, want unchanged %v", after, before)
 	}
 }
+
+func TestConfigCheckReadsS3Credentials(t *testing.T) {
+	t.Chdir(t.TempDir())
+	peer := testkit.ReserveAddr(t)
+	args := strings.Fields("config check --data-dir data --node-id 1 --client-addr 127.0.0.1:0 --peer-addr " + peer +
+		" --bootstrap 1=" + peer + " --remote-storage s3://logs --s3-endpoint http://" + peer + " --s3-credentials key")
+
+	_, err := runWithStdin(t, "", args...)
+	wantErrorContaining(t, err, "read the object store credentials")
+	_, err = runWithStdin(t, "", append(args, "--settings-only")...)
+	must(t, err)
+
+	must(t, os.WriteFile("key", []byte("[default]\naws_access_key_id=a\naws_secret_access_key=b\n"), 0o600))
+	_, err = runWithStdin(t, "", args...)
+	must(t, err)
+}

@@ -43,6 +43,9 @@ func configCheckCommand() *cobra.Command {
 			if err == nil && !settingsOnly {
 				err = addSettingSources(cfg.CheckStart(cmd.Context()), cmd.Flags())
 			}
+			if err == nil && !settingsOnly {
+				err = addSettingSources(checkCredentialsFile(cfg.RemoteStorage), cmd.Flags())
+			}
 			if err != nil {
 				return err
 			}

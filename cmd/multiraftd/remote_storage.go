@@ -103,6 +103,16 @@ func openRemoteStore(location string, flags *s3flags.Flags) (node.RemoteStore, e
 	return &lazyBucket{config: c, location: unsigned.String()}, nil
 }
 
+// checkCredentialsFile checks that the bucket's credentials file, if any, is usable. It sends no request.
+func checkCredentialsFile(store node.RemoteStore) error {
+	if l, ok := store.(*lazyBucket); ok && l.config.CredentialsFile != "" {
+		if _, err := bucket.Open(l.config); err != nil {
+			return usageErrorf("--s3-credentials: %v", err)
+		}
+	}
+	return nil
+}
+
 // lazyBucket loads its credentials at the first request. While they are missing, each request fails
 // and tries again.
 type lazyBucket struct {
