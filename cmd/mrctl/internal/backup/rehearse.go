@@ -116,7 +116,7 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 		Replicas:     1,
 		NoCompaction: true,
 		Timeout:      r.Timeout,
-		Note:         func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) },
+		Note:         func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), "temporary cluster:", n) },
 	}
 
 	o.Until, err = parseUntilFlag(cmd, r.restoreTimeFlag)
