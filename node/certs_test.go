@@ -116,3 +116,21 @@ func TestJoinWithTLSFallsBackToClientAddr(t *testing.T) {
 		})
 	}
 }
+
+func TestDeniedJoinReportsMissingUser(t *testing.T) {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	j := joiner{memberAddrs: []string{"member"}, log: slog.New(slog.DiscardHandler), onFailure: cancel,
+		probePeer: func(context.Context, string) (*raftv1.ProbeResponse, error) {
+			return &raftv1.ProbeResponse{State: raftv1.StoreState_STORE_STATE_FORMED}, nil
+		},
+		callJoinNode: func(
+			context.Context, string, *multiraftv1.JoinNodeRequest,
+		) (*multiraftv1.JoinNodeResponse, error) {
+			return nil, status.Error(codes.PermissionDenied, "denied")
+		}}
+	j.self.Cluster = "c"
+
+	if err := j.run(ctx); err == nil || !strings.Contains(context.Cause(ctx).Error(), "--password-file") {
+		t.Errorf("run() = %v and reported %v, want a reason that names --password-file", err, context.Cause(ctx))
+	}
+}

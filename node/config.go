@@ -210,6 +210,8 @@ type Config struct {
 	// LogLinesLost returns how many log lines Logger has dropped so far. The node exports the count
 	// as a metric. Leave it nil if Logger never drops lines.
 	LogLinesLost func() uint64
+	// OnJoinFailure, if not nil, receives the reason of a failed attempt to join, which Start will retry.
+	OnJoinFailure func(reason error)
 
 	// Development suits a node whose data is disposable. The node then keeps no reserve file for a
 	// full disk, and serves PUT /dev/advertise-kafka, which calls [Node.AdvertiseKafka].

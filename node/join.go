@@ -44,6 +44,7 @@ type joiner struct {
 		ctx context.Context, addr string, req *multiraftv1.JoinNodeRequest,
 	) (*multiraftv1.JoinNodeResponse, error)
 	onIdentitySaved func(store.Node)
+	onFailure       func(error) // may be nil
 	log             *slog.Logger
 }
 
@@ -73,9 +74,12 @@ func (j *joiner) run(ctx context.Context) error {
 			if refusal := j.fatalJoinError(err); refusal != nil {
 				return refusal
 			}
-			why = append(why, addr+": "+dial.ShortErrorCause(err))
+			why = append(why, addr+": "+describeJoinError(err))
 		}
 
+		if j.onFailure != nil {
+			j.onFailure(errors.New(strings.Join(why, "; ")))
+		}
 		if round%probeRoundsPerLogLine == 0 {
 			j.log.Info("joining the cluster", "waiting", strings.Join(why, "; "))
 		}
@@ -86,6 +90,14 @@ func (j *joiner) run(ctx context.Context) error {
 		case <-time.After(probeInterval):
 		}
 	}
+}
+
+func describeJoinError(err error) string {
+	if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
+		return "a joining node needs the --user and --password-file of a user with the cluster-action permission; " +
+			"the cluster responded: " + dial.ShortErrorCause(err)
+	}
+	return dial.ShortErrorCause(err)
 }
 
 // tryJoin calls JoinNode on the cluster member at addr. JoinNode is served only on client

@@ -436,6 +436,7 @@ func (o *clusterSetup) newJoinStep() func(context.Context) error {
 		usesTLS:         o.cfg.ClientTLS.Set() || o.cfg.PeerTLS.Set(),
 		probePeer:       o.probePeer,
 		callJoinNode:    o.callJoinNode,
+		onFailure:       o.cfg.OnJoinFailure,
 		onIdentitySaved: o.setIdentity,
 		log:             o.cfg.Logger,
 		joinRequest: &multiraftv1.JoinNodeRequest{

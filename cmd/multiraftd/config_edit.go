@@ -77,7 +77,10 @@ func (f configFileLines) save(name string) error {
 	if err := os.WriteFile(draft, []byte(strings.Join(f, "\n")+"\n"), before.Mode()); err != nil {
 		return err
 	}
-	if err = errors.Join(checkConfigFile(draft), copyFileOwner(name, draft)); err == nil {
+
+	// WriteFile has applied the umask to the mode.
+	err = errors.Join(checkConfigFile(draft), copyFileOwner(name, draft), os.Chmod(draft, before.Mode()))
+	if err == nil {
 		err = os.Rename(draft, name)
 	}
 	if err != nil {

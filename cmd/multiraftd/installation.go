@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,17 +17,20 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
+	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
 const (
 	packagedConfigFile = "/etc/multiraftd/multiraftd.yaml"
 	systemdUnitName    = "multiraftd"
 	// systemdRunDir exists only on a machine that was booted with systemd; see sd_booted(3).
-	systemdRunDir = "/run/systemd/system"
+	systemdRunDir  = "/run/systemd/system"
+	statusInterval = 5 * time.Second
 
 	certValidityDays = 365
 	caValidityDays   = 3650
 	dirMode          = 0o755
+	publicFileMode   = 0o644
 	secretFileMode   = 0o600
 )
 
@@ -112,6 +116,27 @@ func (m *installedNode) enableRemoteAccess(host string, editMore func(*configFil
 	return text.save(m.configFile)
 }
 
+// installCACert writes the CA's certificate. The node's user can read it, whatever the umask.
+func (m *installedNode) installCACert(pem []byte) error {
+	dir, cert := m.pathInConfigDir("tls"), m.pathInConfigDir("tls", "ca.crt")
+	if err := os.MkdirAll(dir, dirMode); err != nil {
+		return err
+	}
+	if err := os.WriteFile(cert, pem, publicFileMode); err != nil {
+		return err
+	}
+	return errors.Join(os.Chmod(dir, dirMode), os.Chmod(cert, publicFileMode))
+}
+
+// installNodeCert is like installCACert, for the node's certificate and key.
+func (m *installedNode) installNodeCert(pair issue.Pair) error {
+	cert, key := m.pathInConfigDir("tls", "node.crt"), m.pathInConfigDir("tls", "node.key")
+	if err := pair.Write(cert, key); err != nil {
+		return err
+	}
+	return errors.Join(os.Chmod(cert, publicFileMode), copyFileOwner(m.dataDirParent(), key))
+}
+
 // verifyCertMatchesHost returns an error if the installed node certificate is not valid for host.
 func (m *installedNode) verifyCertMatchesHost(host string) error {
 	pair, err := tlsfiles.ReadPair(m.pathInConfigDir("tls", "node.crt"), m.pathInConfigDir("tls", "node.key"))
@@ -132,20 +157,48 @@ func (m *installedNode) managedBySystemd() bool {
 }
 
 func (m *installedNode) runSystemctl(ctx context.Context, verb string) error {
-	cmd := exec.CommandContext(ctx, "systemctl", verb, systemdUnitName)
-	cmd.Stdout = m.out
-	cmd.Stderr = m.out
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("systemctl %s %s: %w; see journalctl -u %s for the cause",
-			verb, systemdUnitName, err, systemdUnitName)
+	if out, err := exec.CommandContext(ctx, "systemctl", verb, systemdUnitName).CombinedOutput(); err != nil {
+		return fmt.Errorf("systemctl %s %s: %w: %s; see journalctl -u %s for the cause",
+			verb, systemdUnitName, err, bytes.TrimSpace(out), systemdUnitName)
 	}
 	return nil
+}
+
+// restartWithSystemd waits until the restarted node is ready, and prints what delays that.
+func (m *installedNode) restartWithSystemd(ctx context.Context) error {
+	done := make(chan error, 1)
+	go func() { done <- m.runSystemctl(ctx, "restart") }()
+
+	for printed := ""; ; {
+		select {
+		case err := <-done:
+			return err
+		case <-time.After(statusInterval):
+		}
+
+		out, err := exec.CommandContext(ctx, "systemctl", "show", "--property=StatusText", "--value",
+			systemdUnitName).Output()
+		status := string(bytes.TrimSpace(out))
+		if err != nil {
+			status = "systemctl show: " + err.Error()
+		}
+		if status == printed || status == "" {
+			continue
+		}
+
+		if printed == "" {
+			fmt.Fprintf(m.out, "Waiting for the node. If it needs other settings, press Ctrl-C, edit %s, "+
+				"and run: systemctl restart %s\n", m.configFile, systemdUnitName)
+		}
+		fmt.Fprintln(m.out, "Status:", quote.Printable(status))
+		printed = status
+	}
 }
 
 // restart restarts the node through systemd, or else prints how to restart it by hand.
 func (m *installedNode) restart(ctx context.Context) error {
 	if m.managedBySystemd() {
-		return m.runSystemctl(ctx, "restart")
+		return m.restartWithSystemd(ctx)
 	}
 	_, err := fmt.Fprintf(m.out, "This node is not managed by systemd. Stop the node if it is running, "+
 		"then start it with:\n\n    multiraftd start --config %s\n\n", quote.Word(m.configFile))

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,12 +11,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/multiraftd/multiraftd/internal/textfile"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles/issue"
 )
 
 const (
 	joinFileBytesMax = 1 << 20
 	dialTimeout      = 5 * time.Second
+
+	multiMachineGuide = "docs/deploy.md#multi-machine-cluster"
 )
 
 func joinCommand() *cobra.Command {
@@ -52,7 +54,7 @@ func joinCommand() *cobra.Command {
 }
 
 func readJoinFile(r io.Reader) (join joinFile, err error) {
-	decoder := json.NewDecoder(io.LimitReader(r, joinFileBytesMax))
+	decoder := json.NewDecoder(textfile.NewReader(io.LimitReader(r, joinFileBytesMax)))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&join); err != nil || join.Host == "" || join.ClusterAddr == "" {
 		return join, usageErrorf("standard input is not a join file created by multiraftd open. " +
@@ -64,8 +66,9 @@ func readJoinFile(r io.Reader) (join joinFile, err error) {
 func (m *installedNode) joinCluster(ctx context.Context, join joinFile) error {
 	if m.acceptsRemotePeers() {
 		return usageErrorf("cannot join a cluster: this node already advertises the peer address %s to other "+
-			"machines. multiraftd join works only on a node that is not yet configured for remote connections",
-			m.settings.Text("advertise-peer"))
+			"machines. multiraftd join works only on a node that is not yet configured for remote connections. "+
+			"To continue an unfinished join, run: systemctl restart %s",
+			m.settings.Text("advertise-peer"), systemdUnitName)
 	}
 
 	if err := checkTCPReachable(ctx, join.ClusterAddr); err != nil {
@@ -88,7 +91,13 @@ func (m *installedNode) joinCluster(ctx context.Context, join joinFile) error {
 	if err != nil {
 		return err
 	}
-	return m.restart(ctx)
+	if err := m.restart(ctx); err != nil || !m.managedBySystemd() {
+		return err
+	}
+
+	_, err = fmt.Fprintln(m.out, "The node has joined the cluster. For authorization, it needs a certificate with "+
+		"its ID, which mrctl node list shows. See "+multiMachineGuide)
+	return err
 }
 
 // checkTCPReachable checks that a TCP connection to the cluster succeeds. "multiraftd join" calls
@@ -103,21 +112,22 @@ func checkTCPReachable(ctx context.Context, address string) error {
 }
 
 // installCert installs the CA certificate, node certificate and key that "multiraftd open" wrote to
-// the join file for this machine. If that file has no node certificate, or the node already has
-// one, installCert only checks that the existing certificate matches the host name.
+// the join file for this machine. If the node already has a certificate, installCert only checks that
+// it matches the host name.
 func (m *installedNode) installCert(join joinFile) error {
 	cert := m.pathInConfigDir("tls", "node.crt")
-	key := m.pathInConfigDir("tls", "node.key")
-	if join.NodeCertPEM == nil || pathExists(cert) {
+	if pathExists(cert) {
 		return m.verifyCertMatchesHost(join.Host)
 	}
-	if err := os.MkdirAll(m.pathInConfigDir("tls"), dirMode); err != nil {
-		return err
+	if join.NodeCertPEM == nil {
+		return fmt.Errorf("the join file has no certificate, and %s does not exist. Either put ca.crt, node.crt and "+
+			"node.key in that directory, or put ca.key back on the first machine and run multiraftd open again", cert)
 	}
 
-	return errors.Join(os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), join.CACertPEM, 0o644),
-		issue.Pair{Cert: join.NodeCertPEM, Key: join.NodeKeyPEM}.Write(cert, key),
-		copyFileOwner(m.dataDirParent(), key))
+	if err := m.installCACert(join.CACertPEM); err != nil {
+		return err
+	}
+	return m.installNodeCert(issue.Pair{Cert: join.NodeCertPEM, Key: join.NodeKeyPEM})
 }
 
 // renameOldDataDir renames the node's data directory, if there is one. A node can join a cluster

@@ -37,6 +37,10 @@ func (s *systemdNotifier) notifyNotReadyReason(reason error) {
 	s.notify("STATUS=not ready yet: " + errorAsOneLine(reason))
 }
 
+func (s *systemdNotifier) notifyJoinFailure(reason error) {
+	s.notify("STATUS=cannot join yet: " + errorAsOneLine(reason))
+}
+
 func (s *systemdNotifier) notifyStopping() { s.notify(daemon.SdNotifyStopping) }
 
 // errorAsOneLine formats err without newlines, because a newline separates the fields of a systemd

@@ -64,9 +64,9 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 	}
 
 	if m.acceptsRemotePeers() && m.settings.Text("advertise-peer") != address {
-		return usageErrorf(
-			"this node already advertises the peer address %s: multiraftd open cannot change that address to %s",
-			m.settings.Text("advertise-peer"), address)
+		return usageErrorf("this node already advertises the peer address %s. To change it to %s, remove "+
+			"advertise-peer from %s, delete node.crt and node.key in %s, and run this command again",
+			m.settings.Text("advertise-peer"), address, m.configFile, m.pathInConfigDir("tls"))
 	}
 
 	ca, err := m.loadOrCreateCA()
@@ -91,7 +91,32 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 			return err
 		}
 	}
+
+	if err := m.checkRunningAt(ctx, address); err != nil {
+		return err
+	}
+	if ca == nil && len(newHosts) > 0 {
+		fmt.Fprintf(m.out, "Warning: the join files have no certificates, because %s does not exist. Either put it "+
+			"back and run this command again, or put ca.crt, node.crt and node.key in %s on each new machine.\n\n",
+			m.pathInConfigDir("ca", "ca.key"), m.pathInConfigDir("tls"))
+	}
 	return m.printNextSteps(host, newHosts)
+}
+
+// checkRunningAt fails if systemd manages the node but does not run it. An unreachable address is only a
+// warning, because a machine behind NAT may be unable to reach its own.
+func (m *installedNode) checkRunningAt(ctx context.Context, address string) error {
+	if !m.managedBySystemd() {
+		return nil
+	}
+	if err := m.runSystemctl(ctx, "is-active"); err != nil {
+		return fmt.Errorf("the node is not running, so no machine can join it: %w", err)
+	}
+
+	if err := checkTCPReachable(ctx, address); err != nil {
+		fmt.Fprintf(m.out, "Warning: %v. Check the first host name.\n\n", err)
+	}
+	return nil
 }
 
 // loadOrCreateCA returns this machine's CA, creating it if needed. It returns nil if the node uses
@@ -110,19 +135,16 @@ func (m *installedNode) loadOrCreateCA() (*issue.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(m.pathInConfigDir("ca"), 0o700),
-		os.MkdirAll(m.pathInConfigDir("tls"), dirMode)); err != nil {
+	if err := os.MkdirAll(m.pathInConfigDir("ca"), 0o700); err != nil {
 		return nil, err
 	}
-	return ca, errors.Join(pair.Write(cert, key), os.WriteFile(m.pathInConfigDir("tls", "ca.crt"), pair.Cert, 0o644))
+	return ca, errors.Join(pair.Write(cert, key), m.installCACert(pair.Cert))
 }
 
 // ensureNodeCert issues a node certificate for host. If the node already has a certificate, or uses
 // an external CA, ensureNodeCert only checks that the existing certificate matches host.
 func (m *installedNode) ensureNodeCert(ca *issue.Authority, host string) error {
-	cert := m.pathInConfigDir("tls", "node.crt")
-	key := m.pathInConfigDir("tls", "node.key")
-	if ca == nil || pathExists(cert) {
+	if ca == nil || pathExists(m.pathInConfigDir("tls", "node.crt")) {
 		return m.verifyCertMatchesHost(host)
 	}
 
@@ -135,7 +157,7 @@ func (m *installedNode) ensureNodeCert(ca *issue.Authority, host string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(pair.Write(cert, key), copyFileOwner(m.dataDirParent(), key))
+	return m.installNodeCert(pair)
 }
 
 // certHostNames returns the names in a node certificate: the public host name and the loopback
@@ -196,8 +218,8 @@ func (m *installedNode) printNextSteps(host string, newHosts []string) error {
 		fmt.Fprintf(m.out, "    %s\n", m.joinCommandLine(newHost))
 	}
 
-	_, err := fmt.Fprint(m.out, "\nAfter the new nodes have joined, raise the replication factor of each existing "+
-		"topic:\n\n    mrctl topic alter NAME --replicas 3\n")
+	_, err := fmt.Fprint(m.out, "\nAfter the new nodes have joined, delete the join files, which can hold private "+
+		"keys, and raise the replication factor of each existing topic:\n\n    mrctl topic alter NAME --replicas 3\n")
 	return err
 }
 

@@ -99,7 +99,9 @@ func TestJoinCommandUsesGeneratedJoinFile(t *testing.T) {
 
 	_, err = runWithStdin(t, "hello", "join", "--config", second)
 	wantErrorContaining(t, err, "not a join file created by multiraftd open")
-	_, err = runWithStdin(t, string(invitation), "join", "--config", second)
+	_, err = runWithStdin(t, `{"host":"a","join":"127.0.0.1:`+port+`"}`, "join", "--config", second)
+	wantErrorContaining(t, err, "the join file has no certificate")
+	_, err = runWithStdin(t, "\ufeff"+string(invitation)+"\r\n", "join", "--config", second)
 	must(t, err)
 
 	e, err := loadFileSettings(second)
@@ -138,8 +140,11 @@ func TestRemoteAccessUsesExternalCA(t *testing.T) {
 
 	_, err = runWithStdin(t, "", "open", "--config", file, "machine-9.example")
 	wantErrorContaining(t, err, "not machine-9.example")
-	_, err = runWithStdin(t, "", "open", "--config", file, "machine-1.example", "machine-2.example")
+	output, err := runWithStdin(t, "", "open", "--config", file, "machine-1.example", "machine-2.example")
 	must(t, err)
+	if !strings.Contains(output, "the join files have no certificates") {
+		t.Errorf("multiraftd open printed:\n%s\nwant a warning about the missing certificates", output)
+	}
 
 	text, err := os.ReadFile(filepath.Join(filepath.Dir(file), "join", "machine-2.example"))
 	must(t, err)

@@ -84,6 +84,7 @@ func runNode(ctx context.Context, cfg node.Config, shutdownWait time.Duration, r
 	notifier := newSystemdNotifier(logger)
 	notifier.notifyStarting()
 
+	cfg.OnJoinFailure = notifier.notifyJoinFailure
 	cfg.InKubernetes = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
