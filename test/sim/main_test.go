@@ -243,6 +243,12 @@ func TestSeedRunnerFailsHangingSeed(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "seed 17 ") || !strings.Contains(err.Error(), "did not end") {
 		t.Errorf("sweep.Run(hanging worker) = %v, want an error that seed 17 did not end", err)
 	}
+
+	found, _, err := sweep.FindFailingSeed(
+		sweep.Options{SeedCount: 1, WorkerCount: 1, WorkerBinary: worker, SeedTimeout: 10 * time.Millisecond})
+	if found != nil || err == nil {
+		t.Errorf("sweep.FindFailingSeed(hanging worker) = %v, %v, want only an error", found, err)
+	}
 }
 
 // regressionSeeds maps seeds that once failed to the bug that they found. A code change can make a

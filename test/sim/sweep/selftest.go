@@ -158,7 +158,7 @@ func verifyUnmutatedSeedsPass(o Options, binary string, detectingSeeds []uint64)
 }
 
 // FindFailingSeed runs seeds until one fails. It returns that result, or nil, and the number of
-// seeds needed.
+// seeds needed. A timeout is an error, because it does not show that an invariant was violated.
 func FindFailingSeed(o Options) (found *Result, seeds uint64, err error) {
 	err = runWorkers(o, func(r Result) bool {
 		if r.Violation == "" {
@@ -172,6 +172,9 @@ func FindFailingSeed(o Options) (found *Result, seeds uint64, err error) {
 
 	if found == nil {
 		return nil, o.SeedCount, err
+	}
+	if found.timedOut {
+		return nil, 0, fmt.Errorf("seed %d: %s, which a busy machine can also cause", found.Seed, found.Violation)
 	}
 	return found, found.Seed - o.FirstSeed + 1, err
 }

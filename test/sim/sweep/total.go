@@ -26,6 +26,8 @@ type Result struct {
 	// Number of times a replica went idle and stopped heartbeats.
 	QuiesceCount uint64 `json:"Quiet"`
 	Violation    string `json:",omitempty"`
+
+	timedOut bool // the violation is that the seed exceeded its wall-clock limit
 }
 
 // ResultTotals accumulates the results of many seeds.

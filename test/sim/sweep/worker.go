@@ -50,7 +50,7 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 		r, err := runSeedOnWorker(in, out, s)
 
 		if !watchdog.Stop() {
-			results <- Result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit)}
+			results <- Result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit), timedOut: true}
 			_ = cmd.Wait() // the kill makes Wait fail; the timeout is already reported
 			return nil
 		}
