@@ -71,7 +71,7 @@ func (w *diskMonitor) updateSpaceLevel() error {
 	was := w.sharedDiskStatus.Level()
 	level := w.sharedDiskStatus.Update(free, total)
 	if level != was {
-		w.log.Warn("free disk space crossed a threshold", "level", level, "was", was, "free_bytes", free,
+		w.log.Warn("free disk space crossed a threshold", "space", level, "was", was, "free_bytes", free,
 			"bytes", total, "low_mark", thresholds.Low, "short_mark", thresholds.Critical)
 	}
 

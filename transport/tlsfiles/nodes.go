@@ -114,7 +114,8 @@ func (c *Config) loadCertsOfNode(node uint64) (*loadedCerts, []string) {
 
 func (c *Config) checkNodeID(m *loadedCerts, node uint64) error {
 	if err := CheckNode(m.keyPair.Leaf, node); err != nil {
-		return fmt.Errorf("--%s-cert %s: %w", c.Name, c.Cert, err)
+		return fmt.Errorf("--%s-cert %s: %w; to issue the right one, run: mrctl cert node DIR %d HOST",
+			c.Name, c.Cert, err, node)
 	}
 	return nil
 }
