@@ -276,7 +276,7 @@ func (r *disasterRecovery) printStartCommands() {
 		dataDir = abs
 	}
 
-	fmt.Fprint(r.out, "Start this node as usual, with systemctl or with this command:\n\n")
+	fmt.Fprint(r.out, "Start this node as usual, with systemctl, or as the node's user with this command:\n\n")
 	r.printStartCommand(settings.restartCommand(dataDir))
 	if len(r.recoveryPlan.DeclaredLostNodes) == 0 {
 		// No replacements are needed: the lost nodes had already been removed from the cluster.
@@ -290,6 +290,10 @@ func (r *disasterRecovery) printStartCommands() {
 	if settings.Values["client-tls-cert"] != "" || settings.Values["peer-tls-cert"] != "" {
 		fmt.Fprint(r.out, "A replacement gets a new node ID, so it cannot use the certificate of a lost node. "+
 			"To issue a certificate without a node ID, run: mrctl cert node DIR any HOST\n\n")
+		if settings.Values["user"] == "" {
+			fmt.Fprint(r.out, "If authorization is enabled, a replacement also needs the --user and --password-file "+
+				"of a user with the cluster-action permission.\n\n")
+		}
 	}
 
 	fmt.Fprintf(r.out, "Never start %s again on the old disks: those disks are no longer part of the cluster.\n",

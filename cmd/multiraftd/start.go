@@ -71,6 +71,7 @@ func startCommand() *cobra.Command {
 			if stays, _ := settings.keepRunningOnStorageFailure(); stays {
 				idleAfterStorageFailure(cmd.Context(), cfg.HTTPAddr, failure, logger)
 			}
+			return addAccessRemedy(err, cfg.DataDir)
 		}
 		return err
 	}

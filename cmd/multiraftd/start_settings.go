@@ -2,12 +2,13 @@ package main
 
 import (
 	"encoding/json"
-	"github.com/multiraftd/multiraftd/internal/quote"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
 )
 
 // startSettings holds the settings of one "multiraftd start" that differ from the defaults. The

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
+	"syscall"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/node"
 )
 
@@ -22,6 +26,19 @@ func (e mergedSettings) keepRunningOnStorageFailure() (bool, error) {
 	default:
 		return false, fmt.Errorf("%s %q: want exit or stay", e.flagNameWithSource("on-storage-failure"), text)
 	}
+}
+
+// addAccessRemedy adds advice to a storage failure whose cause may be the setup rather than the disk.
+func addAccessRemedy(err error, dataDir string) error {
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w. If the node has run as another user, run as root: chown -R %d:%d %s",
+			err, os.Getuid(), os.Getgid(), quote.Word(dataDir))
+	case errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%w. Under systemd, a data directory outside /var/lib/multiraftd must be listed in "+
+			"the unit's ReadWritePaths", err)
+	}
+	return err
 }
 
 // idleAfterStorageFailure keeps the process alive after a storage failure, until ctx is done. If

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/node"
@@ -49,6 +50,17 @@ func TestConfigValidatesShutdownWait(t *testing.T) {
 		if strings.Contains(strings.Join(problems, "; "), "--shutdown-wait") == isValid {
 			t.Errorf("buildConfig(--shutdown-wait %s) reported %v, want a --shutdown-wait error: %t",
 				text, problems, !isValid)
+		}
+	}
+}
+
+func TestStorageFailureNamesAccessRemedy(t *testing.T) {
+	for cause, want := range map[error]string{ // order does not matter
+		syscall.EACCES: " 'my data'", syscall.EROFS: "ReadWritePaths", syscall.EIO: syscall.EIO.Error(),
+	} {
+		err := addAccessRemedy(&node.StorageError{Err: cause}, "my data")
+		if _, ok := errors.AsType[*node.StorageError](err); !ok || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("addAccessRemedy(%v) = %v, want a storage failure that ends with %q", cause, err, want)
 		}
 	}
 }
