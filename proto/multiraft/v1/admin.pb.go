@@ -7197,11 +7197,607 @@ func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
 	return nil
 }
 
+// PartitionTiering describes where the records of a partition are stored.
+type PartitionTiering struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The retained records before this offset are only in the bucket.
+	RemoteEnd int64 `protobuf:"varint,1,opt,name=remote_end,json=remoteEnd,proto3" json:"remote_end,omitempty"`
+	// Size of the retained records in the bucket.
+	RemoteBytes int64 `protobuf:"varint,2,opt,name=remote_bytes,json=remoteBytes,proto3" json:"remote_bytes,omitempty"`
+	// Size of the records on the disk of one replica.
+	LocalBytes int64 `protobuf:"varint,3,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
+	// Size of the local records that are beyond local retention. Only the leader knows it.
+	BacklogBytes int64 `protobuf:"varint,4,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
+	// Why the leader's last upload, verification or sweep failed. Empty if it succeeded.
+	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionTiering) Reset() {
+	*x = PartitionTiering{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionTiering) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionTiering) ProtoMessage() {}
+
+func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionTiering.ProtoReflect.Descriptor instead.
+func (*PartitionTiering) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *PartitionTiering) GetRemoteEnd() int64 {
+	if x != nil {
+		return x.RemoteEnd
+	}
+	return 0
+}
+
+func (x *PartitionTiering) GetRemoteBytes() int64 {
+	if x != nil {
+		return x.RemoteBytes
+	}
+	return 0
+}
+
+func (x *PartitionTiering) GetLocalBytes() int64 {
+	if x != nil {
+		return x.LocalBytes
+	}
+	return 0
+}
+
+func (x *PartitionTiering) GetBacklogBytes() int64 {
+	if x != nil {
+		return x.BacklogBytes
+	}
+	return 0
+}
+
+func (x *PartitionTiering) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+// RemoteStorageStatus is the state of one node's remote storage.
+type RemoteStorageStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// URL or directory of the bucket.
+	Location string `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	// Why the node could not use the bucket at its last check. Empty if it could.
+	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Why the node, as the metadata leader, could not renew the cluster's claim on the bucket, or delete
+	// the objects of a purged topic.
+	MaintenanceProblem string `protobuf:"bytes,3,opt,name=maintenance_problem,json=maintenanceProblem,proto3" json:"maintenance_problem,omitempty"`
+	// Up to 100 objects with retained records that were missing or corrupt when the node last read them.
+	Lost []*RemoteObject `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
+	// Time until the node's disk is full at the recent rate. 0 if the disk is not filling up.
+	DiskFullInMs  int64 `protobuf:"varint,5,opt,name=disk_full_in_ms,json=diskFullInMs,proto3" json:"disk_full_in_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoteStorageStatus) Reset() {
+	*x = RemoteStorageStatus{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoteStorageStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoteStorageStatus) ProtoMessage() {}
+
+func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoteStorageStatus.ProtoReflect.Descriptor instead.
+func (*RemoteStorageStatus) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *RemoteStorageStatus) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *RemoteStorageStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *RemoteStorageStatus) GetMaintenanceProblem() string {
+	if x != nil {
+		return x.MaintenanceProblem
+	}
+	return ""
+}
+
+func (x *RemoteStorageStatus) GetLost() []*RemoteObject {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *RemoteStorageStatus) GetDiskFullInMs() int64 {
+	if x != nil {
+		return x.DiskFullInMs
+	}
+	return 0
+}
+
+// RemoteObject is an object of a tiered partition.
+type RemoteObject struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name, relative to the cluster's prefix in the bucket.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Raft group of the partition.
+	GroupId uint64 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// Offset of the first record.
+	FirstOffset int64 `protobuf:"varint,3,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// Offset after the last record.
+	EndOffset int64 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// Why the object cannot be read. Empty if it can.
+	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoteObject) Reset() {
+	*x = RemoteObject{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoteObject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoteObject) ProtoMessage() {}
+
+func (x *RemoteObject) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoteObject.ProtoReflect.Descriptor instead.
+func (*RemoteObject) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *RemoteObject) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RemoteObject) GetGroupId() uint64 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *RemoteObject) GetFirstOffset() int64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *RemoteObject) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *RemoteObject) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+// VerifyRemoteObjectsRequest selects where the check of a partition continues.
+type VerifyRemoteObjectsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// 0, or next_offset of the previous response.
+	FromOffset    int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyRemoteObjectsRequest) Reset() {
+	*x = VerifyRemoteObjectsRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyRemoteObjectsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyRemoteObjectsRequest) ProtoMessage() {}
+
+func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyRemoteObjectsRequest.ProtoReflect.Descriptor instead.
+func (*VerifyRemoteObjectsRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *VerifyRemoteObjectsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *VerifyRemoteObjectsRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *VerifyRemoteObjectsRequest) GetFromOffset() int64 {
+	if x != nil {
+		return x.FromOffset
+	}
+	return 0
+}
+
+// VerifyRemoteObjectsResponse is the result of checking up to 16 MiB of one object.
+type VerifyRemoteObjectsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Offset at which the check continues, or 0 if there are no more objects.
+	NextOffset int64 `protobuf:"varint,1,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// Size of the data that was intact.
+	IntactBytes int64 `protobuf:"varint,2,opt,name=intact_bytes,json=intactBytes,proto3" json:"intact_bytes,omitempty"`
+	// The object, if its check has ended.
+	Object *RemoteObject `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	// Up to 1,000 objects from before a disaster recovery that the partition does not list. They can hold
+	// records that the recovery lost. Only the last response has them.
+	Unlisted      []*RemoteObject `protobuf:"bytes,4,rep,name=unlisted,proto3" json:"unlisted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyRemoteObjectsResponse) Reset() {
+	*x = VerifyRemoteObjectsResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyRemoteObjectsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyRemoteObjectsResponse) ProtoMessage() {}
+
+func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyRemoteObjectsResponse.ProtoReflect.Descriptor instead.
+func (*VerifyRemoteObjectsResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *VerifyRemoteObjectsResponse) GetNextOffset() int64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *VerifyRemoteObjectsResponse) GetIntactBytes() int64 {
+	if x != nil {
+		return x.IntactBytes
+	}
+	return 0
+}
+
+func (x *VerifyRemoteObjectsResponse) GetObject() *RemoteObject {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *VerifyRemoteObjectsResponse) GetUnlisted() []*RemoteObject {
+	if x != nil {
+		return x.Unlisted
+	}
+	return nil
+}
+
+// ClaimRemoteStorageRequest asks the cluster to take its bucket.
+type ClaimRemoteStorageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If true, claims the bucket even if it has none of the cluster's records.
+	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimRemoteStorageRequest) Reset() {
+	*x = ClaimRemoteStorageRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimRemoteStorageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimRemoteStorageRequest) ProtoMessage() {}
+
+func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimRemoteStorageRequest.ProtoReflect.Descriptor instead.
+func (*ClaimRemoteStorageRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *ClaimRemoteStorageRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+// ClaimRemoteStorageResponse confirms that the bucket has this cluster as its owner.
+type ClaimRemoteStorageResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// URL or directory of the bucket.
+	Location      string `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimRemoteStorageResponse) Reset() {
+	*x = ClaimRemoteStorageResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimRemoteStorageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimRemoteStorageResponse) ProtoMessage() {}
+
+func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimRemoteStorageResponse.ProtoReflect.Descriptor instead.
+func (*ClaimRemoteStorageResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *ClaimRemoteStorageResponse) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+// FindRemoteObjectRequest names an object.
+type FindRemoteObjectRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name, relative to the cluster's prefix in the bucket.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRemoteObjectRequest) Reset() {
+	*x = FindRemoteObjectRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRemoteObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRemoteObjectRequest) ProtoMessage() {}
+
+func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRemoteObjectRequest.ProtoReflect.Descriptor instead.
+func (*FindRemoteObjectRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
+}
+
+func (x *FindRemoteObjectRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// FindRemoteObjectResponse is the result of reading the object's first byte.
+type FindRemoteObjectResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the responding node.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// True if the node's bucket has the object.
+	Found bool `protobuf:"varint,2,opt,name=found,proto3" json:"found,omitempty"`
+	// Why the object was not found.
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// True if the node's bucket works and has been used by this cluster, but lacks the object.
+	Missing       bool `protobuf:"varint,4,opt,name=missing,proto3" json:"missing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindRemoteObjectResponse) Reset() {
+	*x = FindRemoteObjectResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindRemoteObjectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindRemoteObjectResponse) ProtoMessage() {}
+
+func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindRemoteObjectResponse.ProtoReflect.Descriptor instead.
+func (*FindRemoteObjectResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *FindRemoteObjectResponse) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *FindRemoteObjectResponse) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
+func (x *FindRemoteObjectResponse) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *FindRemoteObjectResponse) GetMissing() bool {
+	if x != nil {
+		return x.Missing
+	}
+	return false
+}
+
 var File_multiraft_v1_admin_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x18multiraft/v1/admin.proto\x12\fmultiraft.v1\x1a\x1amultiraft/v1/tiering.proto\"t\n" +
+	"\x18multiraft/v1/admin.proto\x12\fmultiraft.v1\"t\n" +
 	"\x14DeleteRecordsRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12#\n" +
@@ -7751,7 +8347,50 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"lastOffset\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"H\n" +
 	"\x17DropCorruptPackResponse\x12-\n" +
-	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack*\xce\x01\n" +
+	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack\"\xb4\x01\n" +
+	"\x10PartitionTiering\x12\x1d\n" +
+	"\n" +
+	"remote_end\x18\x01 \x01(\x03R\tremoteEnd\x12!\n" +
+	"\fremote_bytes\x18\x02 \x01(\x03R\vremoteBytes\x12\x1f\n" +
+	"\vlocal_bytes\x18\x03 \x01(\x03R\n" +
+	"localBytes\x12#\n" +
+	"\rbacklog_bytes\x18\x04 \x01(\x03R\fbacklogBytes\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\"\xd3\x01\n" +
+	"\x13RemoteStorageStatus\x12\x1a\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12/\n" +
+	"\x13maintenance_problem\x18\x03 \x01(\tR\x12maintenanceProblem\x12.\n" +
+	"\x04lost\x18\x04 \x03(\v2\x1a.multiraft.v1.RemoteObjectR\x04lost\x12%\n" +
+	"\x0fdisk_full_in_ms\x18\x05 \x01(\x03R\fdiskFullInMs\"\x99\x01\n" +
+	"\fRemoteObject\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12!\n" +
+	"\ffirst_offset\x18\x03 \x01(\x03R\vfirstOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x04 \x01(\x03R\tendOffset\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\"q\n" +
+	"\x1aVerifyRemoteObjectsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1f\n" +
+	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
+	"fromOffset\"\xcd\x01\n" +
+	"\x1bVerifyRemoteObjectsResponse\x12\x1f\n" +
+	"\vnext_offset\x18\x01 \x01(\x03R\n" +
+	"nextOffset\x12!\n" +
+	"\fintact_bytes\x18\x02 \x01(\x03R\vintactBytes\x122\n" +
+	"\x06object\x18\x03 \x01(\v2\x1a.multiraft.v1.RemoteObjectR\x06object\x126\n" +
+	"\bunlisted\x18\x04 \x03(\v2\x1a.multiraft.v1.RemoteObjectR\bunlisted\"1\n" +
+	"\x19ClaimRemoteStorageRequest\x12\x14\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"8\n" +
+	"\x1aClaimRemoteStorageResponse\x12\x1a\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\"-\n" +
+	"\x17FindRemoteObjectRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"}\n" +
+	"\x18FindRemoteObjectResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
+	"\x05found\x18\x02 \x01(\bR\x05found\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x18\n" +
+	"\amissing\x18\x04 \x01(\bR\amissing*\xce\x01\n" +
 	"\vReplicaRole\x12\x1c\n" +
 	"\x18REPLICA_ROLE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REPLICA_ROLE_FOLLOWER\x10\x01\x12\x1e\n" +
@@ -7831,7 +8470,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                        // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                        // 1: multiraft.v1.MemberState
@@ -7930,17 +8569,18 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*CorruptPack)(nil),                     // 94: multiraft.v1.CorruptPack
 	(*DropCorruptPackRequest)(nil),          // 95: multiraft.v1.DropCorruptPackRequest
 	(*DropCorruptPackResponse)(nil),         // 96: multiraft.v1.DropCorruptPackResponse
-	nil,                                     // 97: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 98: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 99: multiraft.v1.TopicSummary.RetentionDefaultsEntry
-	(*PartitionTiering)(nil),                // 100: multiraft.v1.PartitionTiering
-	(*RemoteStorageStatus)(nil),             // 101: multiraft.v1.RemoteStorageStatus
-	(*VerifyRemoteObjectsRequest)(nil),      // 102: multiraft.v1.VerifyRemoteObjectsRequest
-	(*FindRemoteObjectRequest)(nil),         // 103: multiraft.v1.FindRemoteObjectRequest
-	(*ClaimRemoteStorageRequest)(nil),       // 104: multiraft.v1.ClaimRemoteStorageRequest
-	(*VerifyRemoteObjectsResponse)(nil),     // 105: multiraft.v1.VerifyRemoteObjectsResponse
-	(*FindRemoteObjectResponse)(nil),        // 106: multiraft.v1.FindRemoteObjectResponse
-	(*ClaimRemoteStorageResponse)(nil),      // 107: multiraft.v1.ClaimRemoteStorageResponse
+	(*PartitionTiering)(nil),                // 97: multiraft.v1.PartitionTiering
+	(*RemoteStorageStatus)(nil),             // 98: multiraft.v1.RemoteStorageStatus
+	(*RemoteObject)(nil),                    // 99: multiraft.v1.RemoteObject
+	(*VerifyRemoteObjectsRequest)(nil),      // 100: multiraft.v1.VerifyRemoteObjectsRequest
+	(*VerifyRemoteObjectsResponse)(nil),     // 101: multiraft.v1.VerifyRemoteObjectsResponse
+	(*ClaimRemoteStorageRequest)(nil),       // 102: multiraft.v1.ClaimRemoteStorageRequest
+	(*ClaimRemoteStorageResponse)(nil),      // 103: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),         // 104: multiraft.v1.FindRemoteObjectRequest
+	(*FindRemoteObjectResponse)(nil),        // 105: multiraft.v1.FindRemoteObjectResponse
+	nil,                                     // 106: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 107: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 108: multiraft.v1.TopicSummary.RetentionDefaultsEntry
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	8,   // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -7957,14 +8597,14 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	15,  // 11: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
 	14,  // 12: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
 	26,  // 13: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	97,  // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	106, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
 	15,  // 15: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
-	98,  // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	107, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
 	34,  // 17: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	34,  // 18: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	16,  // 19: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
 	15,  // 20: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	99,  // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	108, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
 	43,  // 22: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
 	46,  // 23: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
 	49,  // 24: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
@@ -7974,7 +8614,7 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	55,  // 28: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
 	54,  // 29: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
 	53,  // 30: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
-	100, // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
+	97,  // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
 	56,  // 32: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
 	57,  // 33: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
 	1,   // 34: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
@@ -7987,7 +8627,7 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	49,  // 41: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
 	64,  // 42: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
 	62,  // 43: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
-	101, // 44: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
+	98,  // 44: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
 	63,  // 45: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
 	63,  // 46: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
 	46,  // 47: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
@@ -8004,83 +8644,86 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	86,  // 58: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
 	94,  // 59: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
 	94,  // 60: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	10,  // 61: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	17,  // 62: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	19,  // 63: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	21,  // 64: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	23,  // 65: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	25,  // 66: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	28,  // 67: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	30,  // 68: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	32,  // 69: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	35,  // 70: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	37,  // 71: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	39,  // 72: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	42,  // 73: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	45,  // 74: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	48,  // 75: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	51,  // 76: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	60,  // 77: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	67,  // 78: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	69,  // 79: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	71,  // 80: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	73,  // 81: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	75,  // 82: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	77,  // 83: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	79,  // 84: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	81,  // 85: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	83,  // 86: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	88,  // 87: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	65,  // 88: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	90,  // 89: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	102, // 90: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	103, // 91: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	104, // 92: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	92,  // 93: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	95,  // 94: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,   // 95: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	6,   // 96: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	41,  // 97: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	18,  // 98: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	20,  // 99: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	22,  // 100: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	24,  // 101: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	27,  // 102: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	29,  // 103: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	31,  // 104: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	33,  // 105: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	36,  // 106: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	38,  // 107: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	40,  // 108: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	44,  // 109: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	47,  // 110: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	50,  // 111: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	58,  // 112: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	61,  // 113: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	68,  // 114: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	70,  // 115: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	72,  // 116: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	74,  // 117: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	76,  // 118: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	78,  // 119: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	80,  // 120: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	82,  // 121: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	87,  // 122: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	89,  // 123: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	66,  // 124: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	91,  // 125: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	105, // 126: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	106, // 127: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	107, // 128: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	93,  // 129: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	96,  // 130: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	5,   // 131: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	9,   // 132: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	97,  // [97:133] is the sub-list for method output_type
-	61,  // [61:97] is the sub-list for method input_type
-	61,  // [61:61] is the sub-list for extension type_name
-	61,  // [61:61] is the sub-list for extension extendee
-	0,   // [0:61] is the sub-list for field type_name
+	99,  // 61: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	99,  // 62: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	99,  // 63: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	10,  // 64: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	17,  // 65: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	19,  // 66: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	21,  // 67: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	23,  // 68: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	25,  // 69: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	28,  // 70: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	30,  // 71: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	32,  // 72: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	35,  // 73: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	37,  // 74: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	39,  // 75: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	42,  // 76: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	45,  // 77: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	48,  // 78: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	51,  // 79: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	60,  // 80: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	67,  // 81: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	69,  // 82: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	71,  // 83: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	73,  // 84: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	75,  // 85: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	77,  // 86: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	79,  // 87: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	81,  // 88: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	83,  // 89: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	88,  // 90: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	65,  // 91: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	90,  // 92: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	100, // 93: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	104, // 94: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	102, // 95: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	92,  // 96: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	95,  // 97: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,   // 98: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	6,   // 99: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	41,  // 100: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	18,  // 101: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	20,  // 102: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	22,  // 103: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	24,  // 104: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	27,  // 105: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	29,  // 106: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	31,  // 107: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	33,  // 108: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	36,  // 109: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	38,  // 110: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	40,  // 111: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	44,  // 112: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	47,  // 113: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	50,  // 114: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	58,  // 115: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	61,  // 116: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	68,  // 117: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	70,  // 118: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	72,  // 119: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	74,  // 120: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	76,  // 121: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	78,  // 122: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	80,  // 123: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	82,  // 124: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	87,  // 125: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	89,  // 126: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	66,  // 127: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	91,  // 128: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	101, // 129: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	105, // 130: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	103, // 131: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	93,  // 132: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	96,  // 133: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	5,   // 134: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	9,   // 135: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	100, // [100:136] is the sub-list for method output_type
+	64,  // [64:100] is the sub-list for method input_type
+	64,  // [64:64] is the sub-list for extension type_name
+	64,  // [64:64] is the sub-list for extension extendee
+	0,   // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -8088,7 +8731,6 @@ func file_multiraft_v1_admin_proto_init() {
 	if File_multiraft_v1_admin_proto != nil {
 		return
 	}
-	file_multiraft_v1_tiering_proto_init()
 	file_multiraft_v1_admin_proto_msgTypes[4].OneofWrappers = []any{
 		(*TraceAttribute_Text)(nil),
 		(*TraceAttribute_Number)(nil),
@@ -8118,7 +8760,7 @@ func file_multiraft_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   96,
+			NumMessages:   105,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1986,7 +1986,7 @@ var File_multiraft_v1_log_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x16multiraft/v1/log.proto\x12\fmultiraft.v1\x1a\x1amultiraft/v1/tiering.proto\x1a\x18multiraft/v1/admin.proto\"\x15\n" +
+	"\x16multiraft/v1/log.proto\x12\fmultiraft.v1\x1a\x18multiraft/v1/admin.proto\"\x15\n" +
 	"\x13InitProducerRequest\"M\n" +
 	"\x14InitProducerResponse\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
@@ -2252,7 +2252,6 @@ func file_multiraft_v1_log_proto_init() {
 	if File_multiraft_v1_log_proto != nil {
 		return
 	}
-	file_multiraft_v1_tiering_proto_init()
 	file_multiraft_v1_admin_proto_init()
 	file_multiraft_v1_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_multiraft_v1_log_proto_msgTypes[5].OneofWrappers = []any{
