@@ -84,6 +84,8 @@ type Restored struct {
 	Groups []RestoredGroup
 	// Queues lists the queues that read the topic in the backup.
 	Queues []RestoredGroup
+	// Existed is true if an earlier restore had created the topic.
+	Existed bool
 }
 
 // Renumbered describes a partition whose offsets were shifted by RestoreOptions.Renumber.
@@ -349,7 +351,8 @@ func (r *restoreRun) createTopics(ctx context.Context, topics []*Topic) ([]Resto
 			}
 		}
 
-		restored = append(restored, Restored{Topic: t, As: r.restoredTopicName(t), ID: id})
+		name := r.restoredTopicName(t)
+		restored = append(restored, Restored{Topic: t, As: name, ID: id, Existed: taken[name]})
 	}
 
 	return restored, errors.Join(refused...)

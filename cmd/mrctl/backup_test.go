@@ -328,3 +328,17 @@ func TestBackupKeepsRestorePoints(t *testing.T) {
 		t.Errorf("restore printed %s, want 15 records", out)
 	}
 }
+
+func TestFailedRestoreListsOnlyNewTopics(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		_, dir := startClusterWithBackup(t)
+		to := startCluster(t, 3)
+		to.mustRun("", "restore", dir, "--topic", "a")
+		to.cluster.CreateTopic("b", 1)
+
+		got := to.run(strings.NewReader(""), "restore", dir)
+		if !strings.Contains(got.stderr, "is incomplete") || strings.Contains(got.stderr, "Topics created") {
+			t.Errorf("restore = %+v, want a failure without advice to delete topic a", got)
+		}
+	})
+}

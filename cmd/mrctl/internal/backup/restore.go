@@ -176,6 +176,14 @@ func printIncompleteRestore(out io.Writer, restored []backup.Restored) {
 		return
 	}
 
+	// Applications may already use a topic that an earlier restore created.
+	const incomplete = "the restore is incomplete. To resume it, rerun the command."
+	restored = slices.DeleteFunc(slices.Clone(restored), func(r backup.Restored) bool { return r.Existed })
+	if len(restored) == 0 {
+		fmt.Fprintln(out, incomplete)
+		return
+	}
+
 	const listedMax = 5
 	names := ""
 	for i, r := range restored {
@@ -189,8 +197,8 @@ func printIncompleteRestore(out io.Writer, restored []backup.Restored) {
 		}
 	}
 
-	fmt.Fprintf(out, "the restore is incomplete. To resume it, rerun the command. "+
-		"To undo it, run mrctl topic delete on each topic listed here. Topics created:%s\n", names)
+	fmt.Fprintf(out, "%s To undo it, run mrctl topic delete on each topic listed here. Topics created:%s\n",
+		incomplete, names)
 }
 
 func printRestoredTopics(o *cli.Options, cmd *cobra.Command, restored []backup.Restored) error {
