@@ -131,9 +131,6 @@ recovery:
   # Numbers of the pods through which a pod on an empty volume joins. Setting it keeps the first three
   # pods from creating a new cluster when all their volumes are empty.
   joinPods: []
-  # Numbers of the pods without a claim that must stay pending, so that they cannot take the machine
-  # or the zone that a survivor's volume is tied to.
-  pendingPods: []
 
 serviceMonitor:
   # Create a ServiceMonitor for the Prometheus Operator.

@@ -308,8 +308,6 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		"auth.users[0].name=a,auth.users[0].existingSecret=a": "requires auth.enabled",
 		"auth.authentication=required":                        "requires auth.enabled",
 		"recovery.pods[0]=4":                                  "lists pod 4",
-		"recovery.pendingPods[0]=4":                           "lists pod 4",
-		"recovery.pendingPods[0]=1,recovery.joinPods[0]=1":    "is a survivor",
 		"restore.enabled=true":                                "exactly one of",
 		"tls.existingSecret=a,tls.certManager.enabled=true":   "only one of",
 		"backup.enabled=true":                                 "exactly one of",

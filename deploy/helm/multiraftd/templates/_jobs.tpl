@@ -126,7 +126,7 @@ The file for "mrctl apply", or nothing if the values cannot list anything to app
 path of a password contains the name of its Secret, so that a new Secret sets the password again.
 */}}
 {{- define "multiraftd.applyFile" -}}
-{{- if and (or .Values.topics .Values.auth.enabled) (not (.Values.restore).enabled) (not (.Values.recovery).pods) (not (.Values.recovery).pendingPods) -}}
+{{- if and (or .Values.topics .Values.auth.enabled) (not (.Values.restore).enabled) (not (.Values.recovery).pods) -}}
 {{- $users := list -}}
 {{- range .Values.auth.users -}}
 {{- $users = append $users (set (omit . "existingSecret") "passwordFile" (printf "/users/%s" .existingSecret)) -}}

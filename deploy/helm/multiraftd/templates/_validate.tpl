@@ -54,13 +54,7 @@
 {{- fail (printf "%s.enabled requires exactly one of backup.location and backup.existingClaim" $key) -}}
 {{- end -}}
 {{- end -}}
-{{- $survivors := concat (($v.recovery).pods | default list) (($v.recovery).joinPods | default list) -}}
-{{- range ($v.recovery).pendingPods -}}
-{{- if has (toString .) (toStrings $survivors) -}}
-{{- fail (printf "recovery.pendingPods lists pod %d, which is a survivor" (int .)) -}}
-{{- end -}}
-{{- end -}}
-{{- range concat $survivors (($v.recovery).pendingPods | default list) -}}
+{{- range concat (($v.recovery).pods | default list) (($v.recovery).joinPods | default list) -}}
 {{- if gt (int .) (int $v.nodes) -}}
 {{- fail (printf "recovery lists pod %d, but nodes is %d" (int .) (int $v.nodes)) -}}
 {{- end -}}

@@ -26,20 +26,3 @@ spec:
     - name: data
       persistentVolumeClaim: {claimName: data-{{ $name }}-{{ int . }}}
 {{- end }}
-{{- range (.Values.recovery).pendingPods }}
----
-# A claim that matches no volume, so that its pod stays pending. Once Helm has deleted it, the
-# StatefulSet creates the real claim.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: data-{{ $name }}-{{ int . }}
-  labels: {app.kubernetes.io/name: {{ $name }}-recovery}
-spec:
-  accessModes: [ReadWriteOnce]
-  storageClassName: ""
-  selector:
-    matchLabels: {app.kubernetes.io/name: {{ $name }}-recovery}
-  resources:
-    requests: {storage: 1Mi}
-{{- end }}
