@@ -293,8 +293,9 @@ func (l *leaderPlanner) addHealthFinding(f actors.Finding) {
 // addNodeAdvice returns how to add a node that takes the replicas of node n. rack may be empty.
 func (l *leaderPlanner) addNodeAdvice(n raftcore.NodeID, rack string) string {
 	return remedy.Platform{
-		InKubernetes:  l.controller.cfg.InKubernetes,
-		RemoteStorage: metadata.RemoteStorageOf(l.clusterMetadata).GetLocation(),
+		InKubernetes:     l.controller.cfg.InKubernetes,
+		RemoteStorage:    metadata.RemoteStorageOf(l.clusterMetadata).GetLocation(),
+		NeedsCredentials: l.clusterMetadata.Access().Authorization(),
 	}.AddNode(l.otherLiveNodeAddr(n), rack)
 }
 

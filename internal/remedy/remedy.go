@@ -14,6 +14,8 @@ type Platform struct {
 	InKubernetes bool
 	// RemoteStorage is the location that a new node needs, or "".
 	RemoteStorage string
+	// NeedsCredentials is true if a new node is known to need a certificate or a login.
+	NeedsCredentials bool
 }
 
 // AddNode returns how to add a node. joinAddr is the address of a running node. rack may be empty.
@@ -33,6 +35,9 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 	}
 	if p.RemoteStorage != "" {
 		command += " --remote-storage " + quote.Word(p.RemoteStorage)
+	}
+	if p.NeedsCredentials {
+		command += " (add the TLS, --admins and --user settings; see docs/scaling.md#adding-a-node)"
 	}
 	return command
 }

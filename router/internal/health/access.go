@@ -44,7 +44,7 @@ func (c *ClusterView) superUserNotes() []*multiraftv1.HealthReason {
 		case first == nil:
 			first = s
 		case !bytes.Equal(s.GetSuperUsersHash(), first.GetSuperUsersHash()):
-			nodes.Add(fmt.Sprintf("node %d has other super users than node %d", s.GetNodeId(), first.GetNodeId()),
+			nodes.Add(fmt.Sprintf("nodes %d and %d have different super users", first.GetNodeId(), s.GetNodeId()),
 				"their --admins differ, so one can deny a request or hide a topic that the other allows",
 				"restart the nodes one at a time with the same --admins")
 		}

@@ -1,16 +1,18 @@
 package health
 
 import (
+	"strings"
 	"testing"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
 func TestHealthNotesDifferentSuperUsers(t *testing.T) {
-	hash := func(admins ...string) []byte { return access.NewGate(access.Config{Admins: admins}).AdminsHash() }
+	hash := func(admins ...string) []byte { return access.AdminsHash(access.NewGate(access.Config{Admins: admins})) }
 	c := ClusterView{
 		nodes: []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}, {NodeId: 4}, {NodeId: 5}},
 		// Node 1 runs an earlier release, and node 5 is down.
@@ -22,8 +24,21 @@ func TestHealthNotesDifferentSuperUsers(t *testing.T) {
 		},
 	}
 
-	const want = "node 4 has other super users than node 2"
+	const want = "nodes 2 and 4 have different super users"
 	if notes := c.superUserNotes(); len(notes) != 1 || notes[0].GetWhat() != want {
 		t.Errorf("superUserNotes() = %v, want only %q", notes, want)
+	}
+}
+
+func TestAddNodeAdviceMentionsTLS(t *testing.T) {
+	for _, hasCert := range []bool{false, true} {
+		c := NewClusterView(ClusterViewInput{
+			Meta:         metadata.EmptyState(),
+			ReplicaNodes: func(raftcore.GroupID) []raftcore.NodeID { return nil },
+			StatusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {Proven: hasCert}},
+		})
+		if got := c.addNodeAdvice(); strings.Contains(got, "TLS") != hasCert {
+			t.Errorf("addNodeAdvice() = %q; want it to mention TLS: %v", got, hasCert)
+		}
 	}
 }

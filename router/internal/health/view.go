@@ -94,6 +94,9 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 	}
 
 	c.stoppingNodes = in.StoppingNodes
+	for _, status := range in.StatusByNode { // order does not matter
+		c.platform.NeedsCredentials = c.platform.NeedsCredentials || status.GetProven()
+	}
 
 	byGroup := map[raftcore.GroupID][]*multiraftv1.ReplicaStatus{}
 	for _, n := range in.Nodes {
