@@ -180,7 +180,7 @@ func floodIncompleteRequests(l *inProcessCluster, atPeak func()) {
 		{l.peerAddr(1), "/multiraft.raft.v1.RaftService/AppendEntries", "transport_shed_total"},
 	} {
 		before := l.counterValue(1, at.shed, "upload")
-		cs, end := l.dialManyRawHTTP2(chooseFloodSize(40, 3), at.addr)
+		cs, end := l.dialManyRawHTTP2(chooseFloodSize(40, 4), at.addr)
 		defer end()
 		forEachConn(cs, func(c *guardtest.Client) { l.sendIncompleteRequests(c, at.path) })
 		testkit.Eventually(l.t, "an upload is shed", func() bool {

@@ -67,7 +67,7 @@ func runManyRaftGroupsScenario(ctx context.Context, st *scenarioEnv) (result str
 		return "", err
 	}
 
-	led, most, err := c.measureFailover(ctx, st.raftGroupCount)
+	led, most, err := c.measureFailover(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -152,16 +152,16 @@ func (c *manyGroupsCluster) restartAll(ctx context.Context) (time.Duration, erro
 }
 
 // measureFailover kills the node that leads the most Raft groups. It returns the time until the
-// other two nodes lead the metadata Raft group and all n other Raft groups. It also returns how
-// many Raft groups the killed node led.
-func (c *manyGroupsCluster) measureFailover(ctx context.Context, n int) (time.Duration, int, error) {
+// other two nodes lead all Raft groups. It also returns how many Raft groups the killed node led.
+func (c *manyGroupsCluster) measureFailover(ctx context.Context) (time.Duration, int, error) {
 	s, err := c.status(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
 
-	victim, most := 0, 0
+	victim, most, total := 0, 0, 0
 	for _, node := range s.Nodes {
+		total += node.Leaders
 		if node.Leaders > most {
 			victim, most = node.ID, node.Leaders
 		}
@@ -187,7 +187,7 @@ func (c *manyGroupsCluster) measureFailover(ctx context.Context, n int) (time.Du
 		}
 
 		led = time.Since(killed)
-		return int(leading) >= n+1, nil
+		return int(leading) >= total, nil
 	})
 
 	logProgress("node %d, which led %d groups, killed: all led after %s", victim, most, formatSeconds(led))

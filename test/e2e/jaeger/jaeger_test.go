@@ -417,13 +417,15 @@ func TestAppendTraceIsCompleteUnderLoad(t *testing.T) {
 	t.Logf("the load:\n%s", &output)
 }
 
-var watermarkPattern = regexp.MustCompile(`"high_watermark":(\d+)`)
+func (r *fixture) highWatermark() int { return r.partitionField("high_watermark") }
 
-func (r *fixture) highWatermark() (n int) {
+// partitionField returns a number from the description of the first partition of orders.
+func (r *fixture) partitionField(name string) (n int) {
 	r.t.Helper()
-	m := watermarkPattern.FindStringSubmatch(r.runMrctl("topic", "describe", "orders", "-o", "json"))
+	description := r.runMrctl("topic", "describe", "orders", "-o", "json")
+	m := regexp.MustCompile(`"` + name + `":(\d+)`).FindStringSubmatch(description)
 	if m == nil {
-		r.t.Fatal("mrctl topic describe printed no high watermark")
+		r.t.Fatalf("mrctl topic describe printed no %s", name)
 	}
 	if _, err := fmt.Sscan(m[1], &n); err != nil {
 		r.t.Fatal(err)
@@ -434,6 +436,7 @@ func (r *fixture) highWatermark() (n int) {
 func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 	r := newFixture(t, "--election-timeout", "500ms")
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
+	group := fmt.Sprint(r.partitionField("group"))
 	r.appendTracedRecord("orders", "before")
 	old, term, err := r.cluster.Leader(r.ctx, "orders", 0)
 	if err != nil {
@@ -453,7 +456,7 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 		for _, spans := range traces {
 			e := spans[slices.IndexFunc(spans, func(s Span) bool { return s.Name == "election" })]
 			if e.Tags["multiraft.result"] != "won" || e.Tags["multiraft.term"] <= fmt.Sprint(term) ||
-				e.Tags["multiraft.group"] != "2" {
+				e.Tags["multiraft.group"] != group {
 				continue
 			}
 
@@ -487,6 +490,7 @@ func TestElectionTraceHasVotesAndCommit(t *testing.T) {
 func TestReplicaMoveTracesMembershipChanges(t *testing.T) {
 	r := newFixtureWithJoiningNodes(t, 1)
 	r.runMrctl("topic", "create", "orders", "--partitions", "1", "--replicas", "3")
+	group := fmt.Sprint(r.partitionField("group"))
 	if err := r.cluster.Start(4); err != nil {
 		t.Fatal(err)
 	}
@@ -526,7 +530,7 @@ func TestReplicaMoveTracesMembershipChanges(t *testing.T) {
 
 		for _, spans := range traces {
 			found = spans
-			if spans[0].Tags["multiraft.group"] == "2" && countSpans(spans, "membership change") >= 3 &&
+			if spans[0].Tags["multiraft.group"] == group && countSpans(spans, "membership change") >= 3 &&
 				nodesInTrace(spans)["4"] && orphanSpanNames(spans) == nil {
 				return ""
 			}
