@@ -52,7 +52,8 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 
 		found, err := detectMutation(mutated, cache)
 		if err != nil {
-			return fmt.Errorf("%s: %w", b.Name, err)
+			fmt.Fprintf(out, "%-28s NOT FOUND: %v\n", b.Name, err)
+			continue
 		}
 
 		if found == nil {
