@@ -92,8 +92,12 @@ func (j *joiner) run(ctx context.Context) error {
 	}
 }
 
+func isJoinDenied(err error) bool {
+	return status.Code(err) == codes.PermissionDenied || status.Code(err) == codes.Unauthenticated
+}
+
 func describeJoinError(err error) string {
-	if code := status.Code(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
+	if isJoinDenied(err) {
 		return "a joining node needs the --user and --password-file of a user with the cluster-action permission; " +
 			"the cluster responded: " + dial.ShortErrorCause(err)
 	}
@@ -120,7 +124,8 @@ func (j *joiner) tryJoin(ctx context.Context, addr string) (*multiraftv1.JoinNod
 	defer cancel()
 
 	resp, joinErr := j.callJoinNode(ctx, addr, j.joinRequest)
-	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || j.fatalJoinError(joinErr) != nil {
+	if joinErr == nil || err == nil || status.Code(err) == codes.Unimplemented || isJoinDenied(joinErr) ||
+		j.fatalJoinError(joinErr) != nil {
 		return resp, joinErr
 	}
 

@@ -54,6 +54,7 @@ multiraftd config show --config /etc/multiraftd/multiraftd.yaml
 | Audit log | The directory of the file is missing or not writable, or is the data directory. |
 | Listen addresses | An address is not local, is in use, or has the same port as another listener. |
 | Open file limit | 'client-connections-max' is too high for the limit of the shell that runs the check. |
+| Tiered storage | The credentials file is unreadable or has no key. |
 | Trace exporter | The 'OTEL_*' environment variables conflict. |
 
 Run 'config check' as the user that runs the node, because the result depends on file permissions. The command exits with code 2 if it finds a problem. To check the configuration of another machine, pass '--settings-only', which skips the checks in the table.

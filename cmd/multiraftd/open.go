@@ -64,9 +64,7 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 	}
 
 	if m.acceptsRemotePeers() && m.settings.Text("advertise-peer") != address {
-		return usageErrorf("this node already advertises the peer address %s. To change it to %s, remove "+
-			"advertise-peer from %s, delete node.crt and node.key in %s, and run this command again",
-			m.settings.Text("advertise-peer"), address, m.configFile, m.pathInConfigDir("tls"))
+		return m.otherAddressError(address)
 	}
 
 	ca, err := m.loadOrCreateCA()
@@ -101,6 +99,17 @@ func (m *installedNode) allowRemoteHostsToJoin(ctx context.Context, host string,
 			m.pathInConfigDir("ca", "ca.key"), m.pathInConfigDir("tls"))
 	}
 	return m.printNextSteps(host, newHosts)
+}
+
+// otherAddressError advises a new certificate only if this machine can issue one.
+func (m *installedNode) otherAddressError(wanted string) error {
+	text := fmt.Sprintf("this node already advertises the peer address %s, so pass that host first",
+		m.settings.Text("advertise-peer"))
+	if pathExists(m.pathInConfigDir("ca", "ca.key")) && m.settings.Text("join") == "" {
+		text += fmt.Sprintf(". To change the address to %s, remove advertise-peer from %s, delete node.crt and "+
+			"node.key in %s, and run this command again", wanted, m.configFile, m.pathInConfigDir("tls"))
+	}
+	return usageErrorf("%s", text)
 }
 
 // checkRunningAt fails if systemd manages the node but does not run it. An unreachable address is only a

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
 	"syscall"
 	"time"
 
@@ -32,8 +31,8 @@ func (e mergedSettings) keepRunningOnStorageFailure() (bool, error) {
 func addAccessRemedy(err error, dataDir string) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w. If the node has run as another user, run as root: chown -R %d:%d %s",
-			err, os.Getuid(), os.Getgid(), quote.Word(dataDir))
+		return fmt.Errorf("%w. Run the node as the owner of its data directory. If it has once run as root, "+
+			"restore the files' owner: chown -R USER: %s", err, quote.Word(dataDir))
 	case errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w. Under systemd, a data directory outside /var/lib/multiraftd must be listed in "+
 			"the unit's ReadWritePaths", err)

@@ -114,7 +114,7 @@ func (c *Config) loadCertsOfNode(node uint64) (*loadedCerts, []string) {
 
 func (c *Config) checkNodeID(m *loadedCerts, node uint64) error {
 	if err := CheckNode(m.keyPair.Leaf, node); err != nil {
-		return fmt.Errorf("--%s-cert %s: %w; to issue the right one, run: mrctl cert node DIR %d HOST",
+		return fmt.Errorf("--%s-cert %s: %w; to issue one for this node, run: mrctl cert node DIR %d HOST",
 			c.Name, c.Cert, err, node)
 	}
 	return nil
