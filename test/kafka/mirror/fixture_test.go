@@ -34,13 +34,16 @@ type fixture struct {
 	mrctlOutput    strings.Builder // from all commands except the copiers
 }
 
-func newFixture(t *testing.T, b *broker) *fixture {
+// smallMemoryFlag limits a batch to 9 MiB.
+const smallMemoryFlag = "--memory=288MiB"
+
+func newFixture(t *testing.T, b *broker, nodeFlags ...string) *fixture {
 	if !strings.HasPrefix(b.properties, "bootstrap.servers=127.0.0.1:") {
 		t.Fatalf("the source properties do not start with the test's broker:\n%s", b.properties)
 	}
 
 	f := &fixture{dir: t.ArtifactDir(), broker: b, source: b.newClient(t)}
-	cluster, client := harness.StartCluster(t, f.dir)
+	cluster, client := harness.StartCluster(t, f.dir, nodeFlags...)
 	f.cluster = cluster
 	f.target = newKafkaClient(client)
 	writeFile(t, f.path(sourceFile), b.properties)

@@ -20,7 +20,7 @@ const reportDelayMax = 90 * time.Second
 // report names the topic and the cause in time.
 func TestHealthNamesFailures(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, startBroker(t))
+	f := newFixture(t, startBroker(t), smallMemoryFlag)
 	topics := createHealthTopics(t, f.source)
 	f.startCopier(t, "--topic", "intact|replaced|shortened|old-format|recreated|deleted",
 		"--topic", "lagging|oversized|promoted|conflicting")
@@ -59,7 +59,7 @@ func TestHealthNamesFailures(t *testing.T) {
 func createHealthTopics(t *testing.T, source *kafkaClient) []string {
 	settings := map[string]harness.Settings{
 		"lagging":   {"cleanup.policy": "compact", "delete.retention.ms": "20000"},
-		"oversized": {"max.message.bytes": "10000000"},
+		"oversized": {"max.message.bytes": "20000000"},
 	}
 	topics := []string{
 		"intact", "replaced", "shortened", "recreated", "deleted", "lagging", "oversized", "promoted", "expired",
@@ -133,8 +133,8 @@ func (h *healthWatcher) changeSourceTopics(t *testing.T) {
 	h.expect("topic lagging may keep keys", "delete.retention.ms")
 	h.source.beginTransaction(t, "lagging", keyed("never committed")...)
 
-	h.expect("topic oversized is not being copied", `.*\nTry:.*--record-bytes-max`)
-	h.source.produce(t, "oversized", kgo.SliceRecord(make([]byte, 5<<20)))
+	h.expect("topic oversized is not being copied", `.*\nTry:.*--memory`)
+	h.source.produce(t, "oversized", kgo.SliceRecord(make([]byte, 10<<20)))
 	h.source.produce(t, "oversized", keyed("after the oversized record")...)
 
 	h.expect("topic promoted was written at the source", "after the cut")

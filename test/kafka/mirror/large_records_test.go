@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -53,6 +54,18 @@ func writeLinesWithFranzGo(ctx context.Context, producer *kgo.Client, lines []by
 	return send(ctx, producer, records...)
 }
 
+// writeLinesToFiles writes one file per line for kcat, which needs quadratic time to read a line.
+func writeLinesToFiles(dir string, lines []byte) (files []string, err error) {
+	for line := range bytes.Lines(lines) {
+		file := filepath.Join(dir, fmt.Sprint(len(files)))
+		if err := os.WriteFile(file, line[:len(line)-1], 0o600); err != nil {
+			return nil, err
+		}
+		files = append(files, file)
+	}
+	return files, nil
+}
+
 func runWithInput(ctx context.Context, input []byte, command ...string) ([]byte, error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
@@ -95,7 +108,13 @@ func TestLargeRecords(t *testing.T) {
 		writeWith(java, "org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", servers, "--topic", largeTopic,
 			"--sync", "--message-send-max-retries", "1000", "--request-timeout-ms", "30000",
 			"--max-memory-bytes", "200000000", "--command-property", "max.request.size="+largeLimit),
-		writeWith(kcat, "-P", "-E", "-X", "enable.idempotence=true"),
+		func(lines []byte) error {
+			files, err := writeLinesToFiles(t.TempDir(), lines)
+			if err != nil {
+				return err
+			}
+			return writeWith(slices.Concat(kcat, strings.Fields("-P -E -X enable.idempotence=true"), files))(nil)
+		},
 		func(lines []byte) error { return writeLinesWithFranzGo(ctx, producer, lines) },
 	}
 

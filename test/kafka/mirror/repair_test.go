@@ -18,13 +18,13 @@ var skipCommandPattern = regexp.MustCompile(`mrctl (mirror skip \S+ --source) FI
 // batch above the limit of a response.
 func TestSkipUnblocksPromotion(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t, startBroker(t))
-	f.source.CreateTopic(t, "orders", 1, harness.Settings{"max.message.bytes": "60000000"})
-	producer := f.source.newProducer(t, "orders", kgo.ProducerBatchMaxBytes(32<<20), kgo.ManualFlushing())
+	f := newFixture(t, startBroker(t), smallMemoryFlag)
+	f.source.CreateTopic(t, "orders", 1, harness.Settings{"max.message.bytes": "90000000"})
+	producer := f.source.newProducer(t, "orders", kgo.ProducerBatchMaxBytes(80<<20), kgo.ManualFlushing())
 	var result kgo.FirstErrPromise
 	largeBatch := make([]*kgo.Record, 2000)
 	for i := range largeBatch {
-		largeBatch[i] = kgo.SliceRecord(make([]byte, 10<<10))
+		largeBatch[i] = kgo.SliceRecord(make([]byte, 36<<10))
 	}
 	for _, batch := range [][]*kgo.Record{
 		keyed("a"), {kgo.SliceRecord(make([]byte, 10<<20))}, keyed("b"), largeBatch, keyed("c"),

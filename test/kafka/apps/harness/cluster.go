@@ -26,7 +26,7 @@ func BinDir(t *testing.T) string {
 
 // StartCluster starts multiraftd with default settings, and returns the cluster and a Kafka client
 // for it once it is healthy. The nodes keep their data and logs in dir.
-func StartCluster(t *testing.T, dir string) (*localcluster.Cluster, *Client) {
+func StartCluster(t *testing.T, dir string, nodeFlags ...string) (*localcluster.Cluster, *Client) {
 	t.Helper()
 	bin := BinDir(t)
 	port, err := localcluster.FreePorts(NodeCount)
@@ -36,7 +36,7 @@ func StartCluster(t *testing.T, dir string) (*localcluster.Cluster, *Client) {
 	flags := map[int][]string{}
 	for i := range NodeCount {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", port+i))
-		flags[i+1] = []string{"--kafka-addr", addrs[i]}
+		flags[i+1] = append([]string{"--kafka-addr", addrs[i]}, nodeFlags...)
 	}
 
 	cluster, err := localcluster.New(localcluster.Config{Bin: bin, Dir: dir, Nodes: NodeCount, NodeFlags: flags})
