@@ -378,6 +378,9 @@ func (st *appendStream) writeLoop() error {
 // sendResults sends append results to the client. It then ends the trace spans in replies, which
 // belong to the traced appends among those results.
 func (st *appendStream) sendResults(results []*multiraftv1.AppendResult, replies []appendTraceSpans) (err error) {
+	// While a send blocks, the earlier results are still in memory, here and in gRPC's queue.
+	defer st.bufferReservation.Give(int64(len(results)) * reservedBytesPerResult)
+
 	for len(results) > 0 && err == nil {
 		n := min(len(results), resultsPerResponseMax)
 		resp := &multiraftv1.AppendResponse{Results: results[:n]}
@@ -404,13 +407,11 @@ func (st *appendStream) keepSpansUntilSent(pi *pendingAppendItem) {
 	st.unfinishedTraceSpans = append(st.unfinishedTraceSpans, r)
 }
 
-// markResultsSent records that n results were sent. It releases their buffer space and wakes the
-// reading goroutine.
+// markResultsSent records that n results were sent, and wakes the reading goroutine.
 func (st *appendStream) markResultsSent(n int) {
 	st.mu.Lock()
 	st.unsentResultCount -= n
 	st.mu.Unlock()
-	st.bufferReservation.Give(int64(n) * reservedBytesPerResult)
 	signalNonBlocking(st.wakeReader)
 }
 
