@@ -130,8 +130,9 @@ func singleNodeConfig(t *testing.T) node.Config {
 func TestPrepareDelaysKafkaAndReadiness(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		cfg := singleNodeConfig(t)
-		finish := make(chan struct{})
+		started, finish := make(chan struct{}), make(chan struct{})
 		cfg.Prepare = func(context.Context) error {
+			close(started)
 			<-finish
 			return nil
 		}
@@ -140,6 +141,7 @@ func TestPrepareDelaysKafkaAndReadiness(t *testing.T) {
 		testkit.Must(t, err)
 		defer func() { testkit.Must(t, n.Close()) }()
 
+		<-started
 		testkit.AdvanceClock(t, 10*time.Second)
 		status, reason := sendHTTP(t, "GET", "http://"+cfg.HTTPAddr+"/readyz", "")
 		if status != http.StatusServiceUnavailable || !strings.Contains(reason, "initial topics") {

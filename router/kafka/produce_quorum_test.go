@@ -10,16 +10,26 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
+// dialNewLeader makes node 1 the leader of partition 0, and connects to it. A transfer ends when the
+// old leader hears from the new one, which may not have published its role yet.
+func (c *cluster) dialNewLeader(topic string) *rawConn {
+	c.t.Helper()
+	_, err := c.goClient.TransferLeader(c.ctx, topic, 0, 1)
+	must(c.t, err)
+
+	w := c.dialAsLibrary("test")
+	testkit.Eventually(c.t, "node 1 knows that it leads", func() bool { return w.partitionLeaders(topic)[0] == 1 })
+	return w
+}
+
 // Apache Kafka would acknowledge this record, which only the leader has.
 func TestProduceWithAcksOneNeedsMajority(t *testing.T) {
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		c := startCluster(t, 2)
 		c.createTopic("t", 1)
-		_, err := c.goClient.TransferLeader(c.ctx, "t", 0, 1)
-		must(t, err)
 
-		w := c.dialAsLibrary("test")
+		w := c.dialNewLeader("t")
 		req := produceRequestFor("t", encodeProducerBatch(t, recordbatch.None, "v"))
 		req.Acks = 1
 		wantProduceResults(t, w.sendProduce(req), "OK 0 0")
@@ -44,10 +54,8 @@ func TestProduceToleratesOnlyMinorityDown(t *testing.T) {
 				c.createTopic("t", 1)
 				c.awaitHealthy()
 				c.ctx = testkit.Context(t)
-				_, err := c.goClient.TransferLeader(c.ctx, "t", 0, 1)
-				must(t, err)
 
-				w := c.dialAsLibrary("test")
+				w := c.dialNewLeader("t")
 				req := produceRequestFor("t", encodeProducerBatch(t, recordbatch.None, "v"))
 				wantProduceResults(t, w.sendProduce(req), "OK 0 0")
 
