@@ -74,6 +74,22 @@ func TestRegistryWritersSurviveFailover(t *testing.T) {
 	})
 }
 
+func TestStoppingRegistryLetsClientFailOver(t *testing.T) {
+	withRegistry(t, 3, func(t *testing.T, f *registryFixture) {
+		first := f.through(2).registerAbove("a", 0)
+
+		// This is the state in which a stopping node finishes its HTTP requests.
+		must(t, f.Nodes[1].Handover(testkit.Context(t)))
+		f.Nodes[1].schemaRegistry.Close()
+		f.Nodes[1].grpcServices.Close()
+
+		id, err := f.through(1, 2).franz().RegisterSchema(t.Context(), "b", namedSchema("b"), -1, -1)
+		if err != nil || id <= first {
+			t.Errorf("RegisterSchema() through a stopping and a running node = %d, %v, want a new ID", id, err)
+		}
+	})
+}
+
 func (f *registryFixture) awaitLeader() (leader raftcore.NodeID) {
 	testkit.Eventually(f.t, "the registry's topic has a leader", func() bool {
 		topic, _ := f.Nodes[1].core.Table().Meta.TopicByName(registry.Topic)

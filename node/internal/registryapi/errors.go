@@ -52,7 +52,7 @@ func retry(ctx context.Context, attempt func() error) error {
 // classifyError converts the cluster's errors that a prompt retry cannot fix to a *registry.Error.
 func classifyError(err error) error {
 	switch r := reasonOf(err); {
-	case r == reason.DiskFull || r == reason.Stopping || r == reason.NotEnoughNodes:
+	case r == reason.DiskFull || r == reason.NotEnoughNodes:
 		return unavailable(err)
 	case r == reason.RecordTooLarge || r == reason.BatchTooLarge:
 		return registry.Errorf(registry.SchemaTooLarge, "cannot write to topic %s: %v", registry.Topic, err)

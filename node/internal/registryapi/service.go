@@ -71,7 +71,7 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Close stops the goroutine that follows the topic.
+// Close cancels the requests in flight, and stops the goroutine that follows the topic.
 func (s *Service) Close() {
 	s.stop()
 	s.followerOnce.Do(func() {}) // keeps a late request from starting the goroutine
@@ -83,7 +83,13 @@ func (s *Service) beginRequest(ctx context.Context, timeout time.Duration) (cont
 	s.followerOnce.Do(func() {
 		s.follower.Go(func() { s.reader.followLoop(s.lifetime) })
 	})
-	return context.WithTimeout(ctx, timeout)
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	detach := context.AfterFunc(s.lifetime, cancel)
+	return ctx, func() {
+		detach()
+		cancel()
+	}
 }
 
 // Subjects returns the sorted names of the subjects that the caller in ctx may read. Like the other
