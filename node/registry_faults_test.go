@@ -87,6 +87,7 @@ func TestStoppingRegistryLetsClientFailOver(t *testing.T) {
 		if err != nil || id <= first {
 			t.Errorf("RegisterSchema() through a stopping and a running node = %d, %v, want a new ID", id, err)
 		}
+		f.through(1).run(`DELETE /subjects/a/versions/latest => 503 50001`)
 	})
 }
 

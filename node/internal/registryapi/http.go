@@ -67,8 +67,9 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Service: s, ctx: ctx, response: w, body: r.Body, query: r.URL.Query(), header: r.Header, method: r.Method,
 	}
 	response, err := req.route(r.Method, strings.TrimPrefix(r.URL.EscapedPath(), PathPrefix))
-	if registry.CodeOf(err) == registry.Unavailable && s.lifetime.Err() != nil {
-		// The node is stopping. franz-go tries its next URL only if the connection closes.
+	if registry.CodeOf(err) == registry.Unavailable && s.lifetime.Err() != nil && r.Method != http.MethodDelete {
+		// The node is stopping. franz-go tries its next URL only if the connection closes. It must
+		// not repeat a deletion, because "latest" could then name another version.
 		panic(http.ErrAbortHandler)
 	}
 	if err != nil {
