@@ -31,7 +31,7 @@ func (e mergedSettings) keepRunningOnStorageFailure() (bool, error) {
 func addAccessRemedy(err error, dataDir string) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w. Run the node as the owner of its data directory. If it has once run as root, "+
+		return fmt.Errorf("%w. Run the node as the owner of its data directory. If it has ever run as root, "+
 			"restore the files' owner: chown -R USER: %s", err, quote.Word(dataDir))
 	case errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w. Under systemd, a data directory outside /var/lib/multiraftd must be listed in "+

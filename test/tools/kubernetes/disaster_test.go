@@ -67,7 +67,17 @@ func TestDisasterRecovery(t *testing.T) {
 	for _, zone := range []string{"a", "b", "c"} {
 		r.AddMachine(zone)
 	}
-	r.do(steps[4:]...)
+	r.do(steps[4])
+
+	// Repeating step 4 must leave the new volumes alone.
+	const listVolumes = "kubectl get pvc -o custom-columns=:.spec.volumeName,:.metadata.deletionTimestamp"
+	before := r.Run(listVolumes)
+	r.do(steps[3])
+	if after := r.Run(listVolumes); after != before {
+		t.Errorf("volumes after repeating step 4:\n%s\nwant:\n%s", after, before)
+	}
+
+	r.do(steps[5:]...)
 	load.waitForNewRecords(6)
 	checkLossWasReported(t, load.Lost(), output)
 }
