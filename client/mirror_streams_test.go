@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -75,7 +76,7 @@ type sharedAppendFunc func(ctx context.Context, bytes int, partitions ...uint32)
 
 func withAppendMock(t *testing.T, test func(*testing.T, *appendMock, sharedAppendFunc)) {
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		addr := unusedAddrs(t, 1)[0]
 		listener, err := testkit.NetworkOf(t).Listen(addr)
 		testkit.Must(t, err)

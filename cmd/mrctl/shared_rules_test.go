@@ -76,7 +76,7 @@ func lowestMatch(pattern, text string) string {
 
 func TestFrontEndsAgreeOnPositions(t *testing.T) {
 	testkit.Integration(t)
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		f := startFrontEnds(t, 1)
 		f.produceOrders()
 		before := time.Now().Add(-25 * time.Second)
@@ -214,7 +214,7 @@ func TestFrontEndsAgreeOnDeletions(t *testing.T) {
 
 func TestCanStopAgreesWithStoppingNode(t *testing.T) {
 	testkit.Integration(t)
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		f := startFrontEnds(t, 3)
 		f.mustRun("", "topic create orders --partitions 3")
 

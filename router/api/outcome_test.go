@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -77,7 +78,7 @@ func (r *rpcErrorFixture) appendUntilDrainEnds() error {
 func TestOutcomeOfAppendBeforeBadRequest(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		rpc, holder := newErrorFixture(t).startHeldAppend()
 		sendItems(t, rpc, make([]*multiraftv1.AppendItem, pendingItemsPerStreamMax+1)...)
 		synctest.Wait()
@@ -96,7 +97,7 @@ func TestOutcomeOfAppendBeforeBadRequest(t *testing.T) {
 func TestOutcomeAtEndOfDrain(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		r := newErrorFixture(t)
 		r.raiseVersionAndWait(raftcore.FeatureTransactions.Version())
 		enableConsumerGroups(t, r.testNode)
@@ -128,7 +129,7 @@ func TestOutcomeAtEndOfDrain(t *testing.T) {
 func TestOutcomeOfForwardedWrite(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := newCluster(t, 3)
 		ctx := testkit.Context(t)
 		enableConsumerGroups(t, c.nodes[1], c.nodes[2], c.nodes[3])

@@ -111,7 +111,7 @@ func (c *cluster) wantValueSizes(topic string, want ...int) {
 func runWithLittleMemory(t *testing.T, test func(*cluster)) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 1, func(cfg *node.Config) { cfg.MemoryBytes = 512 << 20 })
 		c.newConfigTestTopic(t, "t", "max.message.bytes=16000000").produce(batchWithOneRecord(t, recordbatch.Plain, 1))
 		test(c)

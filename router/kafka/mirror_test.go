@@ -85,7 +85,7 @@ func TestMirrorMakesProducersWait(t *testing.T) {
 func TestMirrorSuspendsRetention(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 3)
 		id := c.createMirror()
 		logStart := func() int64 {

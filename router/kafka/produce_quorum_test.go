@@ -10,15 +10,15 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-// dialNewLeader makes node 1 the leader of partition 0, and connects to it. A transfer ends when the
-// old leader hears from the new one, which may not have published its role yet.
+// dialNewLeader makes node 1 the leader of partition 0, and connects to it. A transfer can end
+// before the new leader has published its role.
 func (c *cluster) dialNewLeader(topic string) *rawConn {
 	c.t.Helper()
 	_, err := c.goClient.TransferLeader(c.ctx, topic, 0, 1)
 	must(c.t, err)
 
 	w := c.dialAsLibrary("test")
-	testkit.Eventually(c.t, "node 1 knows that it leads", func() bool { return w.partitionLeaders(topic)[0] == 1 })
+	testkit.Eventually(c.t, "node 1 reports itself as leader", func() bool { return w.partitionLeaders(topic)[0] == 1 })
 	return w
 }
 

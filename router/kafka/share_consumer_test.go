@@ -21,7 +21,7 @@ import (
 // Each step gets its own queue with the offsets 0 to 9.
 func TestShareConsumerRequests(t *testing.T) {
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 1)
 		c.awaitCoordinators()
 

@@ -18,7 +18,7 @@ func (s *countingSource) Section(*partition.RemoteObject, int) ([]byte, error) {
 }
 
 func TestSmallFetchesLoadEachSectionOnce(t *testing.T) {
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		const partitions, fetchesPerSection = 48, 32
 		source := new(countingSource)
 		cache := New(source, partitions/3)

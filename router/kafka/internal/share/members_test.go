@@ -51,7 +51,7 @@ func TestMembersLimitMemory(t *testing.T) {
 }
 
 func TestMembersExpireInAllGroups(t *testing.T) {
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		m := NewMembers(defaultBytesMax)
 		_, err := m.put("silent", Member{ID: "m", Host: "a"}, time.Second)
 		testkit.Must(t, err)

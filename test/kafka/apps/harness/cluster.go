@@ -24,7 +24,7 @@ func BinDir(t *testing.T) string {
 	return bin
 }
 
-// StartCluster starts multiraftd with default settings, and returns the cluster and a Kafka client
+// StartCluster starts multiraftd with the given flags, and returns the cluster and a Kafka client
 // for it once it is healthy. The nodes keep their data and logs in dir.
 func StartCluster(t *testing.T, dir string, nodeFlags ...string) (*localcluster.Cluster, *Client) {
 	t.Helper()
