@@ -30,7 +30,7 @@ func (e *endlessReader) Read(p []byte) (int, error) {
 // An unacknowledged record can reappear when the topic is undeleted.
 func TestAppendReportsDeletedTopic(t *testing.T) {
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 3)
 		c.cluster.CreateTopic("t", 2)
 		c.cluster.SetFault(func(call clienttest.Call) clienttest.Fault {
@@ -51,7 +51,7 @@ func TestAppendReportsDeletedTopic(t *testing.T) {
 // The outcome is known if the nodes respond to every batch.
 func TestAppendToDeletedTopicFails(t *testing.T) {
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 3)
 		c.cluster.CreateTopic("t", 32)
 

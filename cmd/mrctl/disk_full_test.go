@@ -55,8 +55,10 @@ func runSuggestedDiskCommands(t *testing.T, settings string, wantCommands int) {
 
 	mrctl("", "topic create big --partitions 1")
 	mrctl("", "topic alter big "+settings)
+
+	// The repeated key comes first, because a pass can leave the last record in the head.
 	for i := range 8 {
-		mrctl(strings.Repeat("x", 600_000), fmt.Sprint("append big --key k", i%7))
+		mrctl(strings.Repeat("x", 600_000), fmt.Sprint("append big --key k", max(i, 1)))
 	}
 
 	usedBytes.Store(diskBytes * 4 / 5)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -122,7 +123,7 @@ func (r *rpcErrorFixture) addRoutingErrorCases(rpc string, call func() error) {
 func TestOutcomeOfMirrorWrites(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		r := newFollowingFixture(t)
 		calls := map[string]func(context.Context) error{}
 		for _, req := range mirrorWrites(r.topicID) {

@@ -178,7 +178,7 @@ func TestDefaultMessageSizeLimitsBatches(t *testing.T) {
 func TestDefaultOffsetRetentionExpiresOffsets(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		c := startCluster(t, 1)
 		id, _, err := c.goClient.CreateTopic(c.ctx, "t", 1, 1)
 		must(t, err)
