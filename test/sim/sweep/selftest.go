@@ -175,7 +175,7 @@ func FindFailingSeed(o Options) (found *Result, seeds uint64, err error) {
 		return nil, o.SeedCount, err
 	}
 	if found.timedOut {
-		return nil, 0, fmt.Errorf("seed %d: %s, which a busy machine can also cause", found.Seed, found.Violation)
+		return nil, 0, fmt.Errorf("seed %d: %s", found.Seed, found.Violation)
 	}
 	return found, found.Seed - o.FirstSeed + 1, err
 }

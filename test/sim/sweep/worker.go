@@ -9,12 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"time"
 )
-
-// SeedTimeoutDefault is the wall-clock limit for one seed, several hundred times the usual
-// duration.
-const SeedTimeoutDefault = 2 * time.Minute
 
 // RunWorker runs seeds in one worker process. If the worker dies or hangs, the seed that it was
 // running fails.
@@ -45,11 +40,10 @@ func RunWorker(o Options, seeds <-chan uint64, results chan<- Result) error {
 	out := json.NewDecoder(bufio.NewReader(outPipe))
 	for s := range seeds {
 		limit := cmp.Or(o.SeedTimeout, SeedTimeoutDefault)
-		// Ignore Kill's error, because Kill fails only if the worker has already exited.
-		watchdog := time.AfterFunc(limit, func() { _ = cmd.Process.Kill() })
+		stopWatchdog := watchWorker(cmd.Process, limit)
 		r, err := runSeedOnWorker(in, out, s)
 
-		if !watchdog.Stop() {
+		if killed := stopWatchdog(); killed {
 			results <- Result{Seed: s, Violation: fmt.Sprintf("the seed did not end within %v", limit), timedOut: true}
 			_ = cmd.Wait() // the kill makes Wait fail; the timeout is already reported
 			return nil
