@@ -328,6 +328,8 @@ func (r *readCursor) streamChunks() error {
 			continue
 		}
 
+		// A read that ends early fills a small part of its buffer, and only the batches are counted.
+		chunk.ReleaseIfMostlyUnused(chunk.Batches)
 		resp := &multiraftv1.ReadResponse{
 			Batches:       chunk.Batches,
 			NextOffset:    int64(chunk.Next),

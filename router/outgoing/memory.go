@@ -22,7 +22,7 @@ const (
 	//
 	// The buffer pool rounds sizes up to a power of two. That rounding alone never exceeds this
 	// limit.
-	overallocationFactorMax = 4
+	overallocationFactorMax = 3
 	unusedBytesAllowance    = 8 << 10
 )
 

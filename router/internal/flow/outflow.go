@@ -10,8 +10,8 @@ import (
 )
 
 // These constants limit the response buffer, which holds the record batches and append results that
-// clients have not read yet. The batches are kept in pooled buffers, so they may use up to twice as
-// much memory as is counted.
+// clients have not read yet. The batches are kept in pooled buffers, so they may use up to three times
+// as much memory as is counted.
 const (
 	ResponseBufferBytesMax = 64 << 20
 	HostBufferLimitDivisor = 2 // the clients of one host may use half of the buffer
