@@ -385,8 +385,15 @@ func (v *pebbleView) Get(key []byte) ([]byte, error) {
 	return copied, closer.Close()
 }
 
+func (v *pebbleView) newIterator(lo, hi []byte) (*pebble.Iterator, error) {
+	if len(lo) == 0 {
+		lo = nil // with the race detector, Pebble panics on a bound that is empty but not nil
+	}
+	return v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+}
+
 func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	it, err := v.newIterator(lo, hi)
 	if err != nil {
 		return err
 	}
@@ -411,7 +418,7 @@ func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte)
 
 // firstOrLastKey implements firstOrLastKeyFinder.
 func (v *pebbleView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	it, err := v.newIterator(lo, hi)
 	if err != nil {
 		return nil, err
 	}
@@ -425,7 +432,7 @@ func (v *pebbleView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error)
 
 // scanSmallValues implements smallValueScanner.
 func (v *pebbleView) scanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error {
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	it, err := v.newIterator(lo, hi)
 	if err != nil {
 		return err
 	}
