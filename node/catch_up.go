@@ -19,23 +19,27 @@ import (
 // Tracking ends when the replica is a voter. The node's replica of the metadata Raft group may
 // remain a learner permanently.
 type learnerCatchUpTracker struct {
-	reportStage       func(stage string, g raftcore.GroupID)
-	isVoter           map[raftcore.GroupID]bool // Raft groups whose local replica is a voter
-	lastReportedStage map[raftcore.GroupID]int
+	reportStage func(stage string, g raftcore.GroupID)
+	progress    map[raftcore.GroupID]replicaCatchUp
 	// lastTableWithoutLearners lets reportStageChanges skip its scan when there is nothing to
 	// track. It is the node's list of replicas from the last scan if all of them were voters, and
 	// otherwise nil.
 	lastTableWithoutLearners *dispatch.Table
 }
 
+// replicaCatchUp is the latest stage of a local replica. A Raft group that leaves the node and returns
+// has a new replica, which starts from the first stage.
+type replicaCatchUp struct {
+	replica raftcore.ReplicaID
+	stage   int
+}
+
+const voterStage = len(catchUpStages) - 1
+
 var catchUpStages = [...]string{"", "learner", "learner -> caught up", "learner -> caught up -> voter"}
 
 func newLearnerCatchUpTracker(report func(string, raftcore.GroupID)) *learnerCatchUpTracker {
-	return &learnerCatchUpTracker{
-		reportStage:       report,
-		isVoter:           map[raftcore.GroupID]bool{},
-		lastReportedStage: map[raftcore.GroupID]int{},
-	}
+	return &learnerCatchUpTracker{reportStage: report, progress: map[raftcore.GroupID]replicaCatchUp{}}
 }
 
 func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
@@ -45,32 +49,33 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 
 	p.lastTableWithoutLearners = t
 	for _, g := range t.Groups() {
-		if p.isVoter[g] {
-			continue
-		}
-
-		h, _ := t.Hosted(g)
-		st := h.Board.Load()
-		if st == nil || catchUpStageOf(st) < len(catchUpStages)-1 {
+		if h, _ := t.Hosted(g); p.advance(h, h.Board.Load()) < voterStage {
 			p.lastTableWithoutLearners = nil
 		}
-		if st == nil {
-			continue
-		}
+	}
+}
 
-		stage := catchUpStageOf(st)
-		// Report each stage (learner, caught up, voter) that the replica has reached since the
-		// previous call. Skip a replica that has been a voter from the start.
-		for p.lastReportedStage[g] < stage && (stage < len(catchUpStages)-1 || p.lastReportedStage[g] > 0 || h.Joined) {
-			p.lastReportedStage[g]++
-			p.reportStage(catchUpStages[p.lastReportedStage[g]], g)
-		}
+// advance reports each stage that a replica has reached since the previous call, and returns the latest.
+func (p *learnerCatchUpTracker) advance(h *dispatch.Hosted, st *actors.Status) int {
+	last := p.progress[h.Group]
+	if last.replica != h.Replica {
+		last = replicaCatchUp{replica: h.Replica}
+	}
+	if st == nil || last.stage == voterStage {
+		return last.stage
+	}
 
-		if stage == len(catchUpStages)-1 {
-			p.isVoter[g] = true
-			delete(p.lastReportedStage, g)
+	stage := catchUpStageOf(st)
+	wasAlwaysVoter := stage == voterStage && last.stage == 0 && !h.Joined
+	for last.stage < stage {
+		last.stage++
+		if !wasAlwaysVoter {
+			p.reportStage(catchUpStages[last.stage], h.Group)
 		}
 	}
+
+	p.progress[h.Group] = last
+	return last.stage
 }
 
 // catchUpStageOf returns the index of a replica's stage in catchUpStages, or 0 if the replica is
@@ -78,7 +83,7 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 func catchUpStageOf(st *actors.Status) int {
 	switch {
 	case slices.Contains(st.Voters, st.Node):
-		return 3
+		return voterStage
 	case !slices.Contains(st.Learners, st.Node):
 		return 0
 	case st.Leader != 0 && st.Commit > 0 && st.Applied >= st.Commit:
