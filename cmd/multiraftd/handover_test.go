@@ -175,9 +175,10 @@ func TestSIGTERMRestartTransfersLeadership(t *testing.T) {
 func TestLeaderTransferSkipsStoppingNodes(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	const groups = 12 + 1 // 12 partitions and the metadata Raft group
+	const partitions, coordinators = 12, 16
+	const groups = partitions + coordinators + 1 // with the metadata Raft group
 	c, ctx := startCluster(t)
-	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", groups-1)
+	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", partitions)
 
 	together := func(ids ...int) (moved int) {
 		for _, id := range ids {

@@ -143,7 +143,8 @@ func TestRecoverFromSingleDisk(t *testing.T) {
 		}
 	}
 
-	for _, args := range [][]string{{"cluster", "status"}, {"group", "describe", "2"}} {
+	group := regexp.MustCompile(`(\d+) +topic orders partition 0`).FindStringSubmatch(applied)[1]
+	for _, args := range [][]string{{"cluster", "status"}, {"group", "describe", group}} {
 		if output := mrctlCombinedOutput(ctx, t, c, args...); !strings.Contains(output, number) {
 			t.Errorf("output of mrctl %v does not mention recovery %s:\n%s", args, number, output)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestRecordDecoderLimitsTime(t *testing.T) {
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		d := &recordDecoder{decoder: decoding.New(func(context.Context, decoding.SchemaRef) (schema.Parsed, error) {
 			testkit.AdvanceClock(t, schemaLookupTimeout)
 			return nil, context.DeadlineExceeded

@@ -195,9 +195,11 @@ func (c *clusterResizer) decommission(ctx context.Context, id int) error {
 		return fmt.Errorf("node %d ended with %d: %w:\n%s", id, code, err, c.LogTail(id))
 	}
 
-	_, err := c.runMrctl(ctx, "node", "remove", n)
+	if _, err := c.runMrctl(ctx, "node", "remove", n); err != nil {
+		return err
+	}
 	logProgress("node %d is removed", id)
-	return err
+	return nil
 }
 
 // killAndReplace joins node 6, kills node 3 permanently, and waits until the controller has

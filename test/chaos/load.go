@@ -157,6 +157,7 @@ func (c *cluster) measurePeakRate(ctx context.Context, partitions int, d time.Du
 		return 0, err
 	}
 
-	_, err = c.runMrctl(ctx, "topic", "delete", "peak")
+	// A topic that can still be undeleted would prevent the removal of its nodes.
+	_, err = c.runMrctl(ctx, "topic", "delete", "peak", "--now")
 	return r.Append.PerSecond, err
 }

@@ -55,7 +55,7 @@ type pipeWriter struct {
 func (pipeWriter) Write([]byte) (int, error) { return 0, nil }
 
 func TestStalledUploadGivesWay(t *testing.T) {
-	testkit.WithFakeClock(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		const size = 100_000
 		results := make(chan error, 1)
 		handler := Handler(size, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
