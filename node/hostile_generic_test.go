@@ -145,6 +145,12 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 	// Compress before dialing. Compression is slow, and the node closes a connection whose
 	// handshake takes too long.
 	bomb := gzippedZeros20MiB()
+	return s.sendRawStream(addr, method, append(guardtest.GRPCLengthPrefix(true, len(bomb)), bomb...),
+		hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
+}
+
+// sendRawStream sends data as the body of a call on a new connection, and returns the call's error.
+func (s *hostileClient) sendRawStream(addr, method string, data []byte, headers ...hpack.HeaderField) error {
 	conn, err := testkit.NetworkOf(s.t).From(hostileSourceIP).Dial(s.ctx, addr)
 	if err != nil {
 		return err
@@ -153,11 +159,11 @@ func (s *hostileClient) sendCompressionBomb(addr, method string) error {
 	c := guardtest.NewClient(conn)
 	defer c.Close()
 
-	id, err := c.OpenStream(method, hpack.HeaderField{Name: "grpc-encoding", Value: "gzip"})
+	id, err := c.OpenStream(method, headers...)
 	if err != nil {
 		return err
 	}
-	if err := c.Send(id, append(guardtest.GRPCLengthPrefix(true, len(bomb)), bomb...), true); err != nil {
+	if err := c.Send(id, data, true); err != nil {
 		return err
 	}
 
@@ -189,6 +195,11 @@ func gzipBytes(b []byte) []byte {
 // casesForEveryRPC returns the invalid inputs that apply to any RPC, for every method.
 func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 	for _, svc := range grpcServices {
+		oversizedBytes := 66 << 20 // more than the largest batch
+		if svc.name == "RaftService" {
+			oversizedBytes = 20 << 20
+		}
+
 		addr := s.clientAddr
 		elsewhere := s.peerAddr
 		if svc.peer {
@@ -215,7 +226,8 @@ func (s *hostileClient) casesForEveryRPC() (all []invalidInputCase) {
 				return s.callWithRawBytes(addr(s.follower), path, []byte{0xff, 0xff})
 			})
 			add(oversizedInputName, func() error {
-				return s.callWithRawBytes(addr(s.follower), path, make([]byte, 20<<20))
+				// The node must reject the message by its length, without waiting for the data.
+				return s.sendRawStream(addr(s.follower), path, guardtest.GRPCLengthPrefix(false, oversizedBytes))
 			})
 			add(compressionBombInputName, func() error { return s.sendCompressionBomb(addr(s.follower), path) })
 

@@ -143,11 +143,18 @@ func (s *hostileClient) invalidAppendEntriesCases() (all []invalidInputCase) {
 	entries("a membership change that can't be decoded", func(_, term uint64) []*raftv1.LogEntry {
 		return []*raftv1.LogEntry{{Term: term, Type: raftv1.EntryType_ENTRY_TYPE_CONF_CHANGE_V2, Data: []byte{0xff}}}
 	})
-	entries("entries above the limit", func(_, term uint64) []*raftv1.LogEntry {
-		return []*raftv1.LogEntry{{Term: term, Data: make([]byte, 15<<20)}}
-	})
+	entries("entries above the limit", func(_, term uint64) []*raftv1.LogEntry { return tooManyEntries(term) })
 	entries("100000 empty entries", func(_, _ uint64) []*raftv1.LogEntry { return emptyEntries(100_000) })
 	return all
+}
+
+// tooManyEntries returns one entry more than a Raft message may hold.
+func tooManyEntries(term uint64) []*raftv1.LogEntry {
+	entries := emptyEntries(1<<16 + 1)
+	for _, e := range entries {
+		e.Term, e.Data = term, make([]byte, 32)
+	}
+	return entries
 }
 
 func emptyEntries(n int) []*raftv1.LogEntry {
@@ -244,8 +251,10 @@ func (s *hostileClient) casesImpersonatingStoppedNode() (all []invalidInputCase)
 		Term:        s.replicaStatus(s.follower, s.partitionRaftGroup).Term,
 	}
 
-	s.convertToAppendEntries(e, &raftv1.LogEntry{Term: e.GetTerm(), Data: make([]byte, 15<<20)})
-	e.Entries[0].Index = e.GetIndex() + 1
+	s.convertToAppendEntries(e, tooManyEntries(e.GetTerm())...)
+	for i, entry := range e.Entries {
+		entry.Index = e.GetIndex() + 1 + uint64(i)
+	}
 	all = append(all, invalidInputCase{"RaftService.Exchange", "entries above the limit", s.followerID, func() error {
 		return s.sendFrame(s.secondFollower, s.follower, &raftv1.Frame{Envelopes: []*raftv1.Envelope{e}})
 	}})
