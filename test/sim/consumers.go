@@ -31,6 +31,8 @@ type consumerGroup struct {
 	leaderByGeneration map[int32]string // member ID of the consumer group's leader
 	// assignmentsByGeneration holds the group leader's assignment, by generation and member ID.
 	assignmentsByGeneration map[int32]map[string]string
+	// onAssignmentComputed, if not nil, runs before the group leader sends its SyncGroup request.
+	onAssignmentComputed func()
 	// latestGeneration is the highest generation in which a member got its assignment.
 	latestGeneration          int32
 	latestGenerationStartedAt time.Duration
@@ -52,18 +54,21 @@ func newConsumerGroup(sim *simulation, seed uint64) *consumerGroup {
 		return nil
 	}
 
-	c := &consumerGroup{
-		sim:                     sim,
-		rnd:                     rnd,
-		leaderByGeneration:      map[int32]string{},
-		assignmentsByGeneration: map[int32]map[string]string{},
-	}
-
+	c := newEmptyConsumerGroup(sim, rnd)
 	c.serverSideAssignment = kind == 1
 	if c.serverSideAssignment {
 		c.partitionsAddedAt = time.Duration(rnd.Int64N(int64(40 * electionTimeout)))
 	}
 	return c
+}
+
+func newEmptyConsumerGroup(sim *simulation, rnd *rand.Rand) *consumerGroup {
+	return &consumerGroup{
+		sim:                     sim,
+		rnd:                     rnd,
+		leaderByGeneration:      map[int32]string{},
+		assignmentsByGeneration: map[int32]map[string]string{},
+	}
 }
 
 // start creates the coordinator's Raft group, and then starts the members of the consumer group.
@@ -89,15 +94,21 @@ func (c *consumerGroup) start() {
 	sim.eventLoop.scheduleAfter(electionTimeout/2, c.start)
 }
 
+// newMember adds a member without starting it.
+func (c *consumerGroup) newMember() *consumerMember {
+	c.createdMemberCount++
+	m := &consumerMember{group: c, consumerNumber: c.createdMemberCount}
+	c.members = append(c.members, m)
+	return m
+}
+
 // addMember starts a member, which may die and be replaced during the fault phase.
 func (c *consumerGroup) addMember() {
 	if c.stopped {
 		return
 	}
 
-	c.createdMemberCount++
-	m := &consumerMember{group: c, consumerNumber: c.createdMemberCount}
-	c.members = append(c.members, m)
+	m := c.newMember()
 	m.start()
 	c.sim.eventLoop.scheduleAfter(time.Duration(c.rnd.Int64N(int64(20*electionTimeout))), func() {
 		if c.sim.faultInjector.enabled {

@@ -78,6 +78,8 @@
 //	                     behind, and never reports an offset as out of range
 //	replacement.go       a replaced node is emptied, and removed only afterward
 //	latency.go           neither an acknowledgement nor a reader waits for a tick
+//	scripted_faults.go   an isolated coordinator sends no assignment; also builds rare states for
+//	                     the other checks
 //	liveness.go          pending requests finish, and replicas converge byte for byte
 //	consumers.go         partition assignments and committed offsets of a consumer group, with
 //	                     client-side or server-side assignment (member_kip848.go)

@@ -107,6 +107,8 @@ type delayedJointExitFault struct {
 	// dropDeadlineByEntry maps each entry that ends a joint configuration to the time until which
 	// messages with that entry are dropped. The map is nil if the fault is disabled.
 	dropDeadlineByEntry map[groupIndexKey]time.Duration
+	// isAlwaysActive makes the fault apply outside the fault phase too.
+	isAlwaysActive bool
 }
 
 // jointConfigExitDelay is how long delayedJointExitFault keeps a Raft group in a joint
@@ -126,7 +128,7 @@ func newDelayedJointExitFault(sim *simulation, seed uint64) delayedJointExitFaul
 // joint configuration.
 func (l *delayedJointExitFault) shouldDrop(n *node, env *raftv1.Envelope) bool {
 	sim := l.sim
-	if l.dropDeadlineByEntry == nil || !sim.faultInjector.enabled {
+	if l.dropDeadlineByEntry == nil || !sim.faultInjector.enabled && !l.isAlwaysActive {
 		return false
 	}
 

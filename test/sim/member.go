@@ -34,11 +34,16 @@ type consumerMember struct {
 // start joins the consumer group with the classic or the KIP-848 protocol.
 func (m *consumerMember) start() {
 	if m.group.serverSideAssignment {
-		m.generation, m.usesClassicProtocol = -1, m.group.rnd.IntN(3) == 0
-		m.kip848HeartbeatLoop()
+		m.startInMixedGroup(m.group.rnd.IntN(3) == 0)
 		return
 	}
 	m.joinGroup()
+}
+
+// startInMixedGroup joins a consumer group whose members may use either protocol.
+func (m *consumerMember) startInMixedGroup(usesClassicProtocol bool) {
+	m.generation, m.usesClassicProtocol = -1, usesClassicProtocol
+	m.kip848HeartbeatLoop()
 }
 
 const (
@@ -199,6 +204,9 @@ func (m *consumerMember) syncGroup(j coordinator.JoinResponse) {
 	assignments := map[string][]byte{}
 	if j.LeaderID == j.MemberID {
 		assignments = m.assignPartitions(j)
+		if m.group.onAssignmentComputed != nil {
+			m.group.onAssignmentComputed()
+		}
 	}
 
 	var got coordinator.SyncResponse

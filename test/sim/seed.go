@@ -35,6 +35,7 @@ var extraScenarios = []extraScenario{
 	{isSelected: seedRunsJournalScenario, run: func(seed uint64, _ func(string)) sweep.Result {
 		return sweep.Result{Seed: seed, Violation: runStoreScenario(seed).Violation}
 	}, hasOwnHash: true, mutationPrefix: "sealed-"},
+	{isSelected: seedRunsScriptedFaultScenario, run: runScriptedFaultScenario},
 }
 
 // runSeed runs the standard scenario and the seed's extra scenarios, up to the first violation.
