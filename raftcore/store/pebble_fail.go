@@ -106,7 +106,7 @@ func (k *pebbleKV) Errorf(format string, args ...any) {
 func (k *pebbleKV) Fatalf(format string, args ...any) { k.failAndBlockForever(format, args...) }
 
 // classifyOpenError maps an error from opening Pebble to ErrLocked, ErrForeignDirectory or
-// ErrDamaged. Pebble has no sentinel errors for the first two cases, so the function matches on
+// ErrDamaged. Pebble has no sentinel errors for most of these cases, so the function matches on
 // message text. Tests check that the text still matches.
 func classifyOpenError(err error) error {
 	var path *fs.PathError
@@ -118,10 +118,17 @@ func classifyOpenError(err error) error {
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	case strings.Contains(err.Error(), "comparer name from"):
 		return fmt.Errorf("%w: %w", ErrForeignDirectory, err)
-	case pebble.IsCorruptionError(err):
+	case pebble.IsCorruptionError(err) || isManifestMismatch(err):
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return err
+}
+
+// isManifestMismatch reports whether a table that the manifest lists is missing or has another size.
+// Pebble takes a corrupt record for the end of the manifest, which then lists deleted tables.
+func isManifestMismatch(err error) bool {
+	return strings.Contains(err.Error(), "unknown to the objstorage provider") ||
+		strings.Contains(err.Error(), "object size mismatch")
 }
 
 // corruptPebbleFile returns the Pebble file that err reports as corrupt, or "" if err is not a

@@ -45,3 +45,27 @@ func TestOpenWithoutManifestMarkerKeepsTables(t *testing.T) {
 		t.Errorf("Get(k) with the marker restored = %q, %v, want v", value, err)
 	}
 }
+
+func TestOpenReportsManifestMismatchAsDamage(t *testing.T) {
+	for name, damage := range map[string]func(path string) error{
+		"missing":   os.Remove,
+		"truncated": func(path string) error { return os.Truncate(path, 10) },
+	} {
+		dir := t.TempDir()
+		kv, err := OpenPebble(PebbleOptions{Dir: dir})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+		if err := errors.Join(err, kv.Close()); err != nil || len(tables) != 1 {
+			t.Fatalf("tables = %v, %v, want one", tables, err)
+		}
+		if err := damage(tables[0]); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := OpenPebble(PebbleOptions{Dir: dir}); !errors.Is(err, ErrDamaged) {
+			t.Errorf("OpenPebble() with a %s table = %v, want ErrDamaged", name, err)
+		}
+	}
+}
