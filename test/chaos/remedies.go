@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -230,8 +231,9 @@ func (w *suggestedFixCluster) testFullDisk(ctx context.Context) error {
 		return err
 	}
 
-	for _, line := range commandsInSuggestedFix(r.Try) {
-		if err := w.runSuggestedCommand(ctx, w.binDir, line, "NAME", "bulk", "SIZE", "16MiB"); err != nil {
+	// The commands are alternatives. The first one deletes the topic, so it runs last.
+	for _, line := range slices.Backward(commandsInSuggestedFix(r.Try)) {
+		if err := w.runSuggestedCommand(ctx, w.binDir, line, "NAME", "bulk"); err != nil {
 			return err
 		}
 	}
