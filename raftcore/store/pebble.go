@@ -113,7 +113,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 			return err
 		}
 		if opts.Lock != nil {
-			err = checkManifestMarker(o)
+			err = errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS))
 		}
 		if err == nil && k.syncJournal == nil {
 			err = checkWAL(o.Dir, o.FS)
