@@ -159,13 +159,7 @@ func (r *corruptibleCluster) readFromNode(id raftcore.NodeID, topic string) {
 
 // metricValue returns the value of a metric's first series.
 func (r *corruptibleCluster) metricValue(id raftcore.NodeID, name string) float64 {
-	for _, m := range r.Nodes[id].collectMetrics() {
-		if m.name == name && len(m.points) > 0 {
-			return m.points[0].value
-		}
-	}
-	r.t.Fatalf("there is no metric %s", name)
-	return 0
+	return firstMetricValue(r.t, r.Nodes[id], name)
 }
 
 func TestCorruptReplicaReplacedWithoutLoss(t *testing.T) {

@@ -29,6 +29,23 @@ var metricsTestedElsewhere = map[string]string{
 	"consumer_lag_with_open_transactions_seconds": "../cmd/mrctl/consumer_transactions_test.go " +
 		"TestLagIncludesOpenTransaction",
 
+	"remote_backlog_bytes":           "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_bytes":                   "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_deleted_objects_total":   "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_failed_steps_total":      "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_failing_partitions":      "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_lost_objects":            "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_offloaded_objects_total": "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_read_bytes_total":        "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_read_errors_total":       "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_storage_failing":         "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_uploaded_bytes_total":    "metrics_storage_test.go TestRemoteStorageMetrics",
+	"remote_uploaded_objects_total":  "metrics_storage_test.go TestRemoteStorageMetrics",
+
+	"store_sealed_bytes":          "metrics_storage_test.go TestSealingGauges",
+	"store_sealed_files":          "metrics_storage_test.go TestSealingGauges",
+	"store_sealing_backlog_bytes": "metrics_storage_test.go TestSealingGauges",
+
 	"mirror_lag_records":           "metrics_mirrors_test.go TestMirrorGauges",
 	"mirror_lag_seconds":           "metrics_mirrors_test.go TestMirrorGauges",
 	"mirror_report_age_seconds":    "metrics_mirrors_test.go TestMirrorGauges",
@@ -157,7 +174,7 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 		a.storeOptions = store.PebbleOptions{Counters: &m.storeCounters}
 		a.configureNode = func(cfg *Config) {
 			id := cfg.ID
-			cfg.raftGroupMetricSeriesMax = 8
+			cfg.raftGroupMetricSeriesMax = 16 + 8 // the coordinators come before the partitions
 			cfg.ClientConnectionsMax = 600
 			cfg.metadataLogRetention = actors.Keep{Entries: 10, Bytes: 1 << 20}
 			cfg.CompactionBytesPerSecond = slowCompactionBytesPerSecond
