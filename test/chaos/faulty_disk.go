@@ -245,6 +245,16 @@ func (p *faultyDiskCluster) applySuggestedFixes(ctx context.Context) (commandCou
 
 	done := map[string]bool{}
 	err = waitUntil(ctx, "the cluster is healthy", func() (bool, error) {
+		// If a journal segment ended while the disk was lying, the node notices the loss when it starts.
+		if p.nodeToReplace == 3 && p.PID(3) == 0 {
+			if err := p.expectCorruptionExit(ctx, 3); err != nil {
+				return false, err
+			}
+			p.nodeToReplace = 4
+			_, err := p.replaceNode(ctx, 3, 4)
+			return false, err
+		}
+
 		h, err := p.queryHealth(ctx)
 		if err != nil {
 			return false, nil // Retry, because mrctl may have queried the faulty node.
