@@ -103,7 +103,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	fs.BoolVar(&o.verbose, "v", false, "with -seed: log each event")
 	fs.IntVar(&o.sweep.WorkerCount, "jobs", runtime.NumCPU(), "processes that run at once")
 	fs.DurationVar(&o.sweep.SeedTimeout, "seed-timeout", sweep.SeedTimeoutDefault,
-		"in a sweep: fail a seed that uses this much CPU time, or is blocked for this long")
+		"in a sweep: at this interval, fail a seed that has used as much CPU time or is blocked")
 	fs.BoolVar(&o.runMutationSelfTest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")
 	fs.StringVar(&o.sweep.MutationName, "bug", "",
 		"activate this planted bug; with -selftest, check only these (comma-separated)")
