@@ -11,8 +11,8 @@ import (
 //
 //   - If a write to a WAL file or a directory fails, it blocks the calling goroutine forever,
 //     because Pebble cannot handle the error (see pebble_fail.go).
-//   - It tracks how far the WAL is fsynced. Later commits store that offset, so that corruption can
-//     be detected after a restart.
+//   - It tracks how far the WAL and the manifest are fsynced, so that corruption can be detected
+//     after a restart.
 type blockOnErrorFS struct {
 	vfs.FS
 	kv *pebbleKV
@@ -43,8 +43,8 @@ func (f *blockOnErrorFS) wrapFileByType(name string, file vfs.File, err error) (
 	switch {
 	case !ok && err != nil:
 		return file, err
-	case !ok && f.kv.syncJournal != nil && strings.HasPrefix(f.PathBase(name), "MANIFEST-"):
-		return &manifestFile{File: file, kv: f.kv}, nil
+	case !ok && strings.HasPrefix(f.PathBase(name), "MANIFEST-"):
+		return f.wrapManifest(name, file)
 	case !ok:
 		return &tableFile{File: file, kv: f.kv}, nil
 	}
@@ -53,23 +53,6 @@ func (f *blockOnErrorFS) wrapFileByType(name string, file vfs.File, err error) (
 		f.kv.failAndBlockForever("create write-ahead log file %s: %w", name, err)
 	}
 	return &blockOnErrorFile{File: file, kv: f.kv, name: name, walNumber: log, isWAL: true}, nil
-}
-
-// manifestFile wraps Pebble's MANIFEST file when Pebble is the index of a journal. Writing to the
-// MANIFEST makes new SSTables take effect, and those tables point into the journal. Write therefore
-// fsyncs the journal first.
-type manifestFile struct {
-	vfs.File
-	kv *pebbleKV
-}
-
-func (f *manifestFile) Write(p []byte) (int, error) {
-	if err := f.kv.syncJournal(); err != nil {
-		f.kv.failAndBlockForever(
-			"cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
-	}
-	f.kv.counters.WrittenBytes.Add(uint64(len(p)))
-	return f.File.Write(p)
 }
 
 // tableFile wraps the Pebble files that need no special handling, mainly the SSTables written by

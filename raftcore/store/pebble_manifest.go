@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"strconv"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
@@ -18,15 +21,90 @@ const (
 	manifestTypeLast    = 4
 )
 
-// checkManifest returns ErrDamaged if the current manifest in dir is corrupt. Pebble would take the
-// corrupt record for a torn tail, open an older state, and delete the newer tables.
+// A marker is an empty file whose name holds a value.
+const (
+	// currentManifestMarker is written by Pebble. Its value is the name of the manifest.
+	currentManifestMarker = "manifest"
+	// syncedManifestMarker has the value NAME.BYTES: a manifest, and how much of it is fsynced. Releases
+	// before 0.5.0 ignore it. They cannot make it wrong, because Pebble never reopens a manifest for writing.
+	syncedManifestMarker = "synced"
+)
+
+// manifestFile wraps a manifest that Pebble writes.
+type manifestFile struct {
+	tableFile
+	name         string
+	writtenBytes int
+	synced       *atomicfs.Marker
+}
+
+func (f *blockOnErrorFS) wrapManifest(path string, file vfs.File) (vfs.File, error) {
+	synced, _, err := atomicfs.LocateMarker(f, f.PathDir(path), syncedManifestMarker)
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return &manifestFile{tableFile: tableFile{File: file, kv: f.kv}, name: f.PathBase(path), synced: synced}, nil
+}
+
+// Write makes new SSTables take effect. They may point into a journal, so it fsyncs the journal first.
+func (f *manifestFile) Write(p []byte) (int, error) {
+	if f.kv.syncJournal != nil {
+		if err := f.kv.syncJournal(); err != nil {
+			f.kv.failAndBlockForever(
+				"cannot fsync the Raft log files before updating the Pebble database's MANIFEST file: %w", err)
+		}
+	}
+
+	n, err := f.tableFile.Write(p)
+	f.writtenBytes += n
+	return n, err
+}
+
+// Sync records the fsynced length before it returns, and so before any file of the older state is deleted.
+func (f *manifestFile) Sync() error {
+	if err := f.tableFile.Sync(); err != nil {
+		return err
+	}
+	if err := f.synced.Move(f.name + "." + strconv.Itoa(f.writtenBytes)); err != nil {
+		return err
+	}
+	return f.synced.RemoveObsolete()
+}
+
+func (f *manifestFile) Close() error { return errors.Join(f.File.Close(), f.synced.Close()) }
+
+// readSyncedManifestBytes returns how much of the named manifest is known to be fsynced.
+func readSyncedManifestBytes(dir string, fsys vfs.FS, name string) (int, error) {
+	value, err := atomicfs.ReadMarker(fsys, dir, syncedManifestMarker)
+	length, ok := strings.CutPrefix(value, name+".")
+	if err != nil || !ok {
+		return 0, err
+	}
+
+	n, err := strconv.Atoi(length)
+	if err != nil {
+		return 0, fmt.Errorf("%w: the file marker.%s.* has an invalid name: %w", ErrDamaged, syncedManifestMarker, err)
+	}
+	return n, nil
+}
+
+// checkManifest returns ErrDamaged if the current manifest in dir is corrupt or truncated. Pebble would
+// take that for a torn tail, open an older state, and delete the newer tables.
 func checkManifest(dir string, fsys vfs.FS) error {
-	name, err := atomicfs.ReadMarker(fsys, dir, "manifest")
+	name, err := atomicfs.ReadMarker(fsys, dir, currentManifestMarker)
 	if err != nil || name == "" {
 		return err
 	}
 
+	syncedBytes, err := readSyncedManifestBytes(dir, fsys, name)
+	if err != nil {
+		return err
+	}
+
 	f, err := fsys.Open(fsys.PathJoin(dir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
+	}
 	if err != nil {
 		return err
 	}
@@ -35,8 +113,8 @@ func checkManifest(dir string, fsys vfs.FS) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if at, isCorrupt := findManifestCorruption(data); isCorrupt {
-		return fmt.Errorf("%w: %s is corrupt at byte %d", ErrDamaged, name, at)
+	if at, isCorrupt := findManifestCorruption(data); isCorrupt || at < syncedBytes {
+		return fmt.Errorf("%w: %s is corrupt or truncated at byte %d", ErrDamaged, name, at)
 	}
 	return nil
 }

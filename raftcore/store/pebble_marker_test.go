@@ -69,3 +69,30 @@ func TestOpenReportsManifestMismatchAsDamage(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenRejectsJournalWithIncompleteIndex(t *testing.T) {
+	for _, lost := range []string{"*", "MANIFEST-*"} {
+		o := PebbleOptions{Dir: t.TempDir(), JournalDir: t.TempDir(), SegmentBytes: 1 << 20}
+		o.setDefaults()
+		index, err := openPebble(o)
+		must(t, err)
+		must(t, index.Close())
+		kv, err := openJournaledPebble(o)
+		must(t, err)
+		commitKeyValues(t, kv, true, "k", "v")
+		must(t, kv.Close())
+
+		paths, err := filepath.Glob(filepath.Join(o.Dir, lost))
+		must(t, err)
+		for _, path := range paths {
+			must(t, os.Remove(path))
+		}
+
+		if _, err := OpenReadOnly(o); !errors.Is(err, ErrDamaged) {
+			t.Errorf("OpenReadOnly() without %s = %v, want ErrDamaged", lost, err)
+		}
+		if _, err := Open(o); !errors.Is(err, ErrDamaged) {
+			t.Errorf("Open() without %s = %v, want ErrDamaged", lost, err)
+		}
+	}
+}

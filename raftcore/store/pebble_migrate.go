@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
+
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
@@ -76,11 +78,17 @@ func Open(o PebbleOptions) (KV, error) {
 
 // checkNoPartIsMissing keeps a new, empty store from taking the remains of another for its garbage.
 func checkNoPartIsMissing(o PebbleOptions, hasJournal bool) error {
-	hasSealedFiles, err := newSealedFS(o).hasSegments()
-	if _, statErr := o.FS.Stat(o.Dir); hasJournal && errors.Is(statErr, fs.ErrNotExist) {
-		return fmt.Errorf("%w: there is a journal, but its index %s is missing", ErrDamaged, o.Dir)
+	if hasJournal {
+		manifest, err := atomicfs.ReadMarker(o.FS, o.Dir, currentManifestMarker)
+		if errors.Is(err, fs.ErrNotExist) || err == nil && manifest == "" {
+			return fmt.Errorf("%w: there is a journal, but its index %s is missing, or has no file marker.manifest.*",
+				ErrDamaged, o.Dir)
+		}
+		return err
 	}
-	if hasSealedFiles && !hasJournal {
+
+	hasSealedFiles, err := newSealedFS(o).hasSegments()
+	if hasSealedFiles {
 		return fmt.Errorf("%w: there are sealed files, but the journal %s is missing or empty", ErrDamaged,
 			o.JournalDir)
 	}

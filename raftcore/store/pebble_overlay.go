@@ -30,6 +30,10 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 
 	o.noCompactions = true
 	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
+	if err == nil {
+		err = checkNoPartIsMissing(o, hasJournal)
+	}
+
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
