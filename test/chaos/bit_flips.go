@@ -108,7 +108,7 @@ func (c *cluster) flipBitOnNode(
 	}
 
 	logProgress("%s of node %d", where, id)
-	before := strings.Count(c.LogTail(id), "replica is corrupt")
+	before := strings.Count(c.Log(id), "replica is corrupt")
 	began := time.Now()
 	if !kind.flipWhileRunning {
 		if err := c.Start(id); err != nil {
@@ -118,7 +118,7 @@ func (c *cluster) flipBitOnNode(
 
 	noticed := false
 	err = waitUntil(ctx, "the damage is noticed", func() (bool, error) {
-		noticed = strings.Count(c.LogTail(id), "replica is corrupt") > before
+		noticed = strings.Count(c.Log(id), "replica is corrupt") > before
 		exited = c.PID(id) == 0
 		return noticed || exited || time.Since(began) > corruptionDetectTimeout, nil
 	})

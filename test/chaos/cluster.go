@@ -210,10 +210,10 @@ func formatIDList(ids []int) string {
 	return strings.Trim(strings.ReplaceAll(fmt.Sprint(ids), " ", ","), "[]")
 }
 
-// waitForLogMessage waits until the end of a node's log contains text.
+// waitForLogMessage waits until a node's log contains text.
 func (c *cluster) waitForLogMessage(ctx context.Context, id int, text string) error {
 	return waitUntil(ctx, fmt.Sprintf("node %d logs %q", id, text), func() (bool, error) {
-		return strings.Contains(c.LogTail(id), text), nil
+		return strings.Contains(c.Log(id), text), nil
 	})
 }
 

@@ -164,7 +164,7 @@ func (r *controllerKiller) joinNodes(ctx context.Context) error {
 		}
 
 		if err := r.forceControllerFailover(ctx, "join", s.MetadataLeader, func() (bool, error) {
-			return strings.Contains(r.LogTail(id), joined), nil
+			return strings.Contains(r.Log(id), joined), nil
 		}); err != nil {
 			return err
 		}

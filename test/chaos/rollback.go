@@ -29,13 +29,13 @@ func (w *suggestedFixCluster) testReplicaRolledBack(ctx context.Context) error {
 		}
 	}
 
-	known := strings.Count(w.LogTail(2), lostEntriesMessage)
+	known := strings.Count(w.Log(2), lostEntriesMessage)
 	if err := w.Start(2); err != nil {
 		return err
 	}
 
 	return waitUntil(ctx, "node 2 sees what its disk has lost", func() (bool, error) {
-		return strings.Count(w.LogTail(2), lostEntriesMessage) > known, nil
+		return strings.Count(w.Log(2), lostEntriesMessage) > known, nil
 	})
 }
 

@@ -322,11 +322,19 @@ func (c *Cluster) LogTail(id int) string { return ReadLogTail(c.logFile(id)) }
 
 // ReadLogTail returns the end of a log file, or the error text if the file cannot be read.
 func ReadLogTail(file string) string {
+	log := readLog(file)
+	return log[max(0, len(log)-logTailBytesMax):]
+}
+
+// Log returns a node's whole log, or the error text if it cannot be read.
+func (c *Cluster) Log(id int) string { return readLog(c.logFile(id)) }
+
+func readLog(file string) string {
 	log, err := os.ReadFile(file)
 	if err != nil {
 		return err.Error()
 	}
-	return string(log[max(0, len(log)-logTailBytesMax):])
+	return string(log)
 }
 
 func (c *Cluster) nodeCount() int { return c.config.Nodes + c.config.JoiningNodes }
