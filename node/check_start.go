@@ -124,20 +124,27 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	}
 
 	if _, err := os.Stat(filepath.Join(c.DataDir, storeDir)); errors.Is(err, fs.ErrNotExist) {
+		if err := store.CheckComplete(c.readOnlyStoreOptions()); err != nil {
+			return false, storeOpenError(err, c.DataDir, c.ID)
+		}
 		return false, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{}, false, *c))
 	}
 	return false, cmp.Or(hostcheck.CheckFileWritable(lockFile), c.checkStoreOfStoppedNode())
+}
+
+func (c *Config) readOnlyStoreOptions() store.PebbleOptions {
+	return store.PebbleOptions{
+		Dir:             filepath.Join(c.DataDir, storeDir),
+		JournalDir:      filepath.Join(c.DataDir, journalDir),
+		ReadWithoutLock: true,
+	}
 }
 
 // checkStoreOfStoppedNode checks that the key-value store of a stopped node can be opened and that
 // its identity and metadata are valid. It opens the store as Start does, but changes nothing on
 // disk.
 func (c *Config) checkStoreOfStoppedNode() (err error) {
-	kv, err := store.OpenReadOnly(store.PebbleOptions{
-		Dir:             filepath.Join(c.DataDir, storeDir),
-		JournalDir:      filepath.Join(c.DataDir, journalDir),
-		ReadWithoutLock: true,
-	})
+	kv, err := store.OpenReadOnly(c.readOnlyStoreOptions())
 	if err != nil {
 		return storeOpenError(err, c.DataDir, c.ID)
 	}

@@ -243,6 +243,14 @@ func TestStartReportsCorruptStore(t *testing.T) {
 	if _, err := Start(t.Context(), singleNodeConfig(t, dir)); !errors.As(err, &storage) {
 		t.Fatalf("Start(corrupt manifest) = %v, want a StorageError", err)
 	}
+
+	if err := os.RemoveAll(filepath.Join(dir, storeDir)); err != nil {
+		t.Fatal(err)
+	}
+	cfg := singleNodeConfig(t, dir)
+	if err := cfg.CheckStart(t.Context()); err == nil || !strings.Contains(err.Error(), "but its index") {
+		t.Fatalf("CheckStart() = %v, want an error about the missing index", err)
+	}
 }
 
 func TestLiveButNotReadyDuringBootstrap(t *testing.T) {

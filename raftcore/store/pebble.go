@@ -33,6 +33,7 @@ type pebbleKV struct {
 	failedCh            chan struct{} // closed when failure is set
 	lastWALSyncMarker   atomic.Pointer[walSyncMarker]
 	backgroundSyncCount atomic.Uint64 // number of file syncs done by flushes and compactions
+	newestManifest      *manifestFile // guarded by Pebble's manifest lock
 
 	spaceReclaimer *diskSpaceReclaimer
 	stopReclaimer  context.CancelFunc
@@ -140,7 +141,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 	return nil
 }
 
-// checkManifestMarker rejects a directory that has tables, but no file that names their manifest.
+// checkManifestMarker rejects a store that has tables or a journal, but no file that names a manifest.
 // Pebble would create a new database there, and delete the tables as obsolete.
 func checkManifestMarker(o PebbleOptions) error {
 	names, err := o.FS.List(o.Dir)
@@ -152,7 +153,7 @@ func checkManifestMarker(o PebbleOptions) error {
 	hasMarker := slices.ContainsFunc(names, func(name string) bool {
 		return strings.HasPrefix(name, "marker.manifest.") || name == "CURRENT"
 	})
-	if hasTables && !hasMarker {
+	if (hasTables || o.syncJournal != nil) && !hasMarker {
 		return fmt.Errorf("%w: the file marker.manifest.* is missing; if the directory is a copy, the copy is "+
 			"incomplete", ErrDamaged)
 	}

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"strconv"
-	"strings"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 )
@@ -35,6 +34,7 @@ type manifestFile struct {
 	tableFile
 	name         string
 	writtenBytes int
+	isCurrent    bool // currentManifestMarker names this file
 	synced       *atomicfs.Marker
 }
 
@@ -43,7 +43,21 @@ func (f *blockOnErrorFS) wrapManifest(path string, file vfs.File) (vfs.File, err
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &manifestFile{tableFile: tableFile{File: file, kv: f.kv}, name: f.PathBase(path), synced: synced}, nil
+
+	f.kv.newestManifest = &manifestFile{tableFile: tableFile{file, f.kv}, name: f.PathBase(path), synced: synced}
+	return f.kv.newestManifest, nil
+}
+
+// handleManifestCreated runs once Pebble has fsynced a new manifest and made it the current one.
+func (k *pebbleKV) handleManifestCreated(info pebble.ManifestCreateInfo) {
+	if info.Err != nil {
+		return // Pebble also returns the error, or calls Fatalf
+	}
+
+	k.newestManifest.isCurrent = true
+	if err := k.newestManifest.recordSyncedBytes(); err != nil {
+		k.failAndBlockForever("record the length of %s: %w", info.Path, err)
+	}
 }
 
 // Write makes new SSTables take effect. They may point into a journal, so it fsyncs the journal first.
@@ -62,10 +76,14 @@ func (f *manifestFile) Write(p []byte) (int, error) {
 
 // Sync records the fsynced length before it returns, and so before any file of the older state is deleted.
 func (f *manifestFile) Sync() error {
-	if err := f.tableFile.Sync(); err != nil {
+	if err := f.tableFile.Sync(); err != nil || !f.isCurrent {
 		return err
 	}
-	if err := f.synced.Move(f.name + "." + strconv.Itoa(f.writtenBytes)); err != nil {
+	return f.recordSyncedBytes()
+}
+
+func (f *manifestFile) recordSyncedBytes() error {
+	if err := f.synced.Move(fmt.Sprintf("%s.%d", f.name, f.writtenBytes)); err != nil {
 		return err
 	}
 	return f.synced.RemoveObsolete()
@@ -76,16 +94,23 @@ func (f *manifestFile) Close() error { return errors.Join(f.File.Close(), f.sync
 // readSyncedManifestBytes returns how much of the named manifest is known to be fsynced.
 func readSyncedManifestBytes(dir string, fsys vfs.FS, name string) (int, error) {
 	value, err := atomicfs.ReadMarker(fsys, dir, syncedManifestMarker)
-	length, ok := strings.CutPrefix(value, name+".")
-	if err != nil || !ok {
+	if err != nil || value == "" {
 		return 0, err
 	}
 
-	n, err := strconv.Atoi(length)
-	if err != nil {
-		return 0, fmt.Errorf("%w: the file marker.%s.* has an invalid name: %w", ErrDamaged, syncedManifestMarker, err)
+	var current, synced uint64
+	var length int
+	_, err = fmt.Sscanf(name+" "+value, "MANIFEST-%d MANIFEST-%d.%d", &current, &synced, &length)
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("%w: a file marker.* has an invalid name: %w", ErrDamaged, err)
+	case synced > current:
+		return 0, fmt.Errorf("%w: the file marker.manifest.* names the outdated %s; if the directory is a copy, "+
+			"its files are from different times", ErrDamaged, name)
+	case synced < current:
+		return 0, nil
 	}
-	return n, nil
+	return length, nil
 }
 
 // checkManifest returns ErrDamaged if the current manifest in dir is corrupt or truncated. Pebble would
@@ -113,7 +138,7 @@ func checkManifest(dir string, fsys vfs.FS) error {
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if at, isCorrupt := findManifestCorruption(data); isCorrupt || at < syncedBytes {
+	if at, isCorrupt := findManifestCorruption(data, syncedBytes); isCorrupt {
 		return fmt.Errorf("%w: %s is corrupt or truncated at byte %d", ErrDamaged, name, at)
 	}
 	return nil
@@ -121,8 +146,8 @@ func checkManifest(dir string, fsys vfs.FS) error {
 
 // findManifestCorruption returns the end of a manifest's valid prefix, and whether the rest cannot be a
 // torn tail. Pebble fsyncs the first record before it uses the file, and each further one before the
-// next. In the last record, only a single flipped bit can be told from a torn write.
-func findManifestCorruption(data []byte) (at int, isCorrupt bool) {
+// next. syncedBytes is 0 if unknown. Then only a single flipped bit counts as damage to the last record.
+func findManifestCorruption(data []byte, syncedBytes int) (at int, isCorrupt bool) {
 	restOfBlock := func(at int) []byte { return data[at:min(len(data), at-at%walBlockBytes+walBlockBytes)] }
 
 	hasRecord := false
@@ -143,6 +168,10 @@ func findManifestCorruption(data []byte) (at int, isCorrupt bool) {
 		if _, kind := parseManifestChunk(restOfBlock(next)); kind == manifestTypeFull || kind == manifestTypeFirst {
 			return at, true
 		}
+	}
+
+	if syncedBytes > 0 {
+		return at, at < syncedBytes
 	}
 	return at, !hasRecord || hasOneFlippedBit(restOfBlock(at))
 }

@@ -81,7 +81,28 @@ func TestOpenRejectsManifestWithLostTail(t *testing.T) {
 	s.wantOpens(t, append(s.manifest, "a torn write"...))
 }
 
-func TestOpenIgnoresSyncedLengthOfOtherManifest(t *testing.T) {
+func TestOpenAcceptsTornManifestRecordThatLacksOneBit(t *testing.T) {
+	var tail bytes.Buffer
+	w := record.NewWriter(&tail)
+	_, err := w.WriteRecord([]byte{2, 1})
+	must(t, errors.Join(err, w.Close()))
+	tail.Bytes()[tail.Len()-1] = 0
+
+	s := newClosedStore(t)
+	s.wantOpens(t, append(s.manifest, tail.Bytes()...))
+}
+
+func TestOpenRejectsMarkerOfOutdatedManifest(t *testing.T) {
+	s := newClosedStore(t)
+	outdated := s.lastFile(t, "marker.manifest.*")
+	s.wantOpens(t, s.manifest)
+
+	must(t, os.Rename(s.lastFile(t, "marker.manifest.*"), outdated))
+	s.wantDamaged(t, s.manifest, 0)
+}
+
+// An earlier release starts a new manifest, and leaves the marker as it is.
+func TestOpenIgnoresSyncedLengthOfOlderManifest(t *testing.T) {
 	s := newClosedStore(t)
 	stale := filepath.Join(s.options.Dir, "marker.synced.000099.MANIFEST-000000.999999")
 	must(t, os.WriteFile(stale, nil, 0o600))
@@ -93,7 +114,7 @@ func FuzzManifestTornTail(f *testing.F) {
 	f.Add([]byte{}, uint16(walBlockBytes-10), uint16(100), uint16(50))
 	f.Add([]byte{0, 0, 0, 0, 9, 0, 1}, uint16(40000), uint16(40000), uint16(30000))
 	f.Fuzz(func(t *testing.T, raw []byte, firstBytes, lastBytes, lostBytes uint16) {
-		if at, _ := findManifestCorruption(bytes.Clone(raw)); at > len(raw) {
+		if at, _ := findManifestCorruption(bytes.Clone(raw), 0); at > len(raw) {
 			t.Errorf("the valid prefix has %d of %d bytes", at, len(raw))
 		}
 
@@ -106,7 +127,7 @@ func FuzzManifestTornTail(f *testing.F) {
 		must(t, w.Close())
 
 		torn := file.Bytes()[:file.Len()-int(min(lostBytes, lastBytes))]
-		if at, isCorrupt := findManifestCorruption(torn); isCorrupt {
+		if at, isCorrupt := findManifestCorruption(torn, 0); isCorrupt {
 			t.Errorf("a torn tail counts as corruption at byte %d", at)
 		}
 	})

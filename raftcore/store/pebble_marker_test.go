@@ -71,7 +71,7 @@ func TestOpenReportsManifestMismatchAsDamage(t *testing.T) {
 }
 
 func TestOpenRejectsJournalWithIncompleteIndex(t *testing.T) {
-	for _, lost := range []string{"*", "MANIFEST-*"} {
+	for _, lost := range []string{".", "*", "MANIFEST-*"} {
 		o := PebbleOptions{Dir: t.TempDir(), JournalDir: t.TempDir(), SegmentBytes: 1 << 20}
 		o.setDefaults()
 		index, err := openPebble(o)
@@ -85,7 +85,7 @@ func TestOpenRejectsJournalWithIncompleteIndex(t *testing.T) {
 		paths, err := filepath.Glob(filepath.Join(o.Dir, lost))
 		must(t, err)
 		for _, path := range paths {
-			must(t, os.Remove(path))
+			must(t, os.RemoveAll(path))
 		}
 
 		if _, err := OpenReadOnly(o); !errors.Is(err, ErrDamaged) {

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
-
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
@@ -32,13 +30,9 @@ const (
 // stay in Pebble until they are deleted.
 func Open(o PebbleOptions) (KV, error) {
 	o.setDefaults()
-	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
+	hasJournal, err := findParts(o)
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
-	}
-
-	if err := checkNoPartIsMissing(o, hasJournal); err != nil {
-		return nil, err
 	}
 
 	if hasJournal {
@@ -76,23 +70,30 @@ func Open(o PebbleOptions) (KV, error) {
 	return m, nil
 }
 
-// checkNoPartIsMissing keeps a new, empty store from taking the remains of another for its garbage.
-func checkNoPartIsMissing(o PebbleOptions, hasJournal bool) error {
-	if hasJournal {
-		manifest, err := atomicfs.ReadMarker(o.FS, o.Dir, currentManifestMarker)
-		if errors.Is(err, fs.ErrNotExist) || err == nil && manifest == "" {
-			return fmt.Errorf("%w: there is a journal, but its index %s is missing, or has no file marker.manifest.*",
-				ErrDamaged, o.Dir)
-		}
-		return err
+// CheckComplete returns ErrDamaged if only a part of a store exists. A new, empty store would take that
+// part for its garbage.
+func CheckComplete(o PebbleOptions) error {
+	o.setDefaults()
+	_, err := findParts(o)
+	return err
+}
+
+// findParts reports whether the store has a journal, and returns the error of CheckComplete.
+func findParts(o PebbleOptions) (hasJournal bool, err error) {
+	hasJournal, journalErr := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
+	hasSealedFiles, sealedErr := newSealedFS(o).hasSegments()
+	if err := errors.Join(journalErr, sealedErr); err != nil {
+		return false, err
 	}
 
-	hasSealedFiles, err := newSealedFS(o).hasSegments()
-	if hasSealedFiles {
-		return fmt.Errorf("%w: there are sealed files, but the journal %s is missing or empty", ErrDamaged,
+	if _, err := o.FS.Stat(o.Dir); hasJournal && errors.Is(err, fs.ErrNotExist) {
+		return false, fmt.Errorf("%w: there is a journal, but its index %s is missing", ErrDamaged, o.Dir)
+	}
+	if hasSealedFiles && !hasJournal {
+		return false, fmt.Errorf("%w: there are sealed files, but the journal %s is missing or empty", ErrDamaged,
 			o.JournalDir)
 	}
-	return err
+	return hasJournal, nil
 }
 
 // diskKV is the interface that a node needs from an on-disk store.

@@ -130,6 +130,7 @@ func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 		Logger:                      k,
 		EventListener: &pebble.EventListener{
 			BackgroundError: k.handleBackgroundError,
+			ManifestCreated: k.handleManifestCreated,
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				// Use the fields of info, because formatting the whole value would include a stack
 				// trace.

@@ -17,7 +17,11 @@ import (
 // errors of OpenPebble, or fs.ErrNotExist if there is no store.
 func OpenReadOnly(o PebbleOptions) (KV, error) {
 	o.setDefaults()
-	if _, err := o.FS.Stat(o.Dir); err != nil {
+	hasJournal, err := findParts(o)
+	if err == nil {
+		_, err = o.FS.Stat(o.Dir)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
 
@@ -29,15 +33,7 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 	}
 
 	o.noCompactions = true
-	hasJournal, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).hasSegments()
-	if err == nil {
-		err = checkNoPartIsMissing(o, hasJournal)
-	}
-
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
-	case hasJournal:
+	if hasJournal {
 		k, _, err := openIndexAndJournal(o)
 		if err != nil { // avoid returning a non-nil KV that holds a nil *JournaledKV
 			return nil, err
