@@ -12,8 +12,10 @@ chaos: build ## run failure scenarios on real processes (50 minutes; ARGS='-h', 
 ROUNDS ?= 20
 
 # Runs in its own mount namespace. Otherwise a namespace that another process creates during the run
-# would inherit the test disk's mount and prevent unmounting it.
+# would inherit the test disk's mount and prevent unmounting it. A run resumes only from the results
+# of the same build.
 power-cut: build deps bin/kafka/server bin/v9/multiraftd ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 35 minutes or more; ROUNDS=20)
 	@test/tools/need unshare=util-linux
 	go -C test/tools/powercut build -o ../../../bin/powercut .
-	@exec unshare --mount bin/powercut -rounds $(ROUNDS) $(ARGS)
+	@exec unshare --mount bin/powercut -rounds $(ROUNDS) \
+		-results bin/powercut-$$(sha256sum bin/multiraftd | cut -c1-12).jsonl $(ARGS)

@@ -14,5 +14,6 @@
 // interrupts the sealing and merging of files, or the conversion of an earlier release's data.
 //
 // A record counts as lost if it was acknowledged but is missing, and as duplicated ("Doubled" in
-// the table) if it appears twice. Records that were in flight may or may not appear.
+// the table) if it appears twice. Records that were in flight may or may not appear. The command
+// exits with 1 if multiraftd loses or duplicates a record, or if a round fails or is interrupted.
 package main

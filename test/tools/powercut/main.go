@@ -117,10 +117,21 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 
 	printTotals(out, o.systems, done)
 	if failed > 0 {
-		return fmt.Errorf("%d rounds failed, and are not in the table: the same command again makes up for them",
-			failed)
+		err = fmt.Errorf("%d rounds failed, and are not in the table", failed)
 	}
-	return nil
+	return errors.Join(err, checkDurability(o.systems, done), ctx.Err())
+}
+
+// checkDurability fails unless multiraftd acknowledged records and kept each of them exactly once.
+func checkDurability(systems []systemUnderTest, done *resultsFile) error {
+	var faults []error
+	for _, s := range systems {
+		x := done.totalsFor(s.name)
+		if strings.HasPrefix(s.name, "multiraftd") && (x.acknowledged == 0 || x.lost > 0 || x.duplicated > 0) {
+			faults = append(faults, fmt.Errorf("%s: %s", s.name, describeRound(x.recordCounts, nil)))
+		}
+	}
+	return errors.Join(faults...)
 }
 
 func printTotals(out io.Writer, systems []systemUnderTest, done *resultsFile) {

@@ -40,3 +40,27 @@ func TestParseFlagsRejectsInvalidValues(t *testing.T) {
 		t.Errorf("parseFlags(nil) = %+v, %v, want all %d systems", o, err, len(systemsUnderTest))
 	}
 }
+
+func TestRunFailsUnlessMultiraftdKeepsEveryRecord(t *testing.T) {
+	for _, tc := range []struct {
+		system  string
+		counts  recordCounts
+		wantErr bool
+	}{
+		{"multiraftd", recordCounts{acknowledged: 9}, false},
+		{"multiraftd", recordCounts{}, true},
+		{"multiraftd", recordCounts{acknowledged: 9, duplicated: 1}, true},
+		{"multiraftd-sealing", recordCounts{acknowledged: 9, lost: 1}, true},
+		{"kafka-default", recordCounts{acknowledged: 9, lost: 1}, false},
+	} {
+		results := resultsFile{path: filepath.Join(t.TempDir(), "results")}
+		if err := results.add(tc.system, tc.counts); err != nil {
+			t.Fatal(err)
+		}
+
+		err := run(t.Context(), []string{"-rounds", "1", "-systems", tc.system, "-results", results.path})
+		if (err != nil) != tc.wantErr {
+			t.Errorf("run() with %+v for %s = %v, want an error: %v", tc.counts, tc.system, err, tc.wantErr)
+		}
+	}
+}
