@@ -91,38 +91,34 @@ func (f *manifestFile) recordSyncedBytes() error {
 
 func (f *manifestFile) Close() error { return errors.Join(f.File.Close(), f.synced.Close()) }
 
-// readSyncedManifestBytes returns how much of the named manifest is known to be fsynced.
-func readSyncedManifestBytes(dir string, fsys vfs.FS, name string) (int, error) {
-	value, err := atomicfs.ReadMarker(fsys, dir, syncedManifestMarker)
-	if err != nil || value == "" {
-		return 0, err
+// readManifestMarkers returns the name of the current manifest, if any, and how much of it is known to be
+// fsynced. It reads the markers in the reverse order of their updates, because the caller may hold no lock.
+func readManifestMarkers(dir string, fsys vfs.FS) (name string, syncedBytes int, err error) {
+	value, syncedErr := atomicfs.ReadMarker(fsys, dir, syncedManifestMarker)
+	name, err = atomicfs.ReadMarker(fsys, dir, currentManifestMarker)
+	if err := errors.Join(syncedErr, err); err != nil || name == "" || value == "" {
+		return name, 0, err
 	}
 
 	var current, synced uint64
-	var length int
-	_, err = fmt.Sscanf(name+" "+value, "MANIFEST-%d MANIFEST-%d.%d", &current, &synced, &length)
+	_, err = fmt.Sscanf(name+" "+value, "MANIFEST-%d MANIFEST-%d.%d", &current, &synced, &syncedBytes)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("%w: a file marker.* has an invalid name: %w", ErrDamaged, err)
+		return "", 0, fmt.Errorf("%w: a file marker.* has an invalid name: %w", ErrDamaged, err)
 	case synced > current:
-		return 0, fmt.Errorf("%w: the file marker.manifest.* names the outdated %s; if the directory is a copy, "+
+		return "", 0, fmt.Errorf("%w: the file marker.manifest.* names the outdated %s; if the directory is a copy, "+
 			"its files are from different times", ErrDamaged, name)
 	case synced < current:
-		return 0, nil
+		return name, 0, nil
 	}
-	return length, nil
+	return name, syncedBytes, nil
 }
 
 // checkManifest returns ErrDamaged if the current manifest in dir is corrupt or truncated. Pebble would
 // take that for a torn tail, open an older state, and delete the newer tables.
 func checkManifest(dir string, fsys vfs.FS) error {
-	name, err := atomicfs.ReadMarker(fsys, dir, currentManifestMarker)
+	name, syncedBytes, err := readManifestMarkers(dir, fsys)
 	if err != nil || name == "" {
-		return err
-	}
-
-	syncedBytes, err := readSyncedManifestBytes(dir, fsys, name)
-	if err != nil {
 		return err
 	}
 
