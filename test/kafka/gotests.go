@@ -69,7 +69,10 @@ func (r *fixture) runTestBinary(cmd *exec.Cmd) (testOutcomes, error) {
 
 	cmd.Stdout = output
 	cmd.Stderr = output
-	_ = cmd.Run() // A failed test makes Run fail; the outcomes come from the output.
+	// Exit code 1 means that a test failed, which the output shows. After a crash, tests are missing.
+	if err := cmd.Run(); err != nil && cmd.ProcessState.ExitCode() != 1 {
+		return nil, fmt.Errorf("the suite did not finish: %w; see %s", err, output.Name())
+	}
 	if _, err := output.Seek(0, 0); err != nil {
 		return nil, err
 	}

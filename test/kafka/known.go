@@ -91,6 +91,8 @@ func compareOutcomes(all testOutcomes, list knownFailures, ranWholeSuite bool) s
 		switch o := all[name]; {
 		case o == skipped:
 			v.skipped++
+		case o == unfinished:
+			v.addUnexpectedResult("%s did not end, so later tests may not have run", name)
 		case o.isFailure() && listed:
 			v.failedAsExpected++
 		case o.isFailure():

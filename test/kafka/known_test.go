@@ -54,7 +54,7 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 		"TestBad":       failed,
 		"TestMended":    passed,
 		"TestFast":      passed,
-		"TestSlow":      unfinished,
+		"TestSlow":      failed,
 		"TestNew":       failed,
 		"TestElsewhere": skipped,
 	}
@@ -74,6 +74,13 @@ func TestCompareOutcomesWithKnownFailures(t *testing.T) {
 			t.Errorf("compareOutcomes(whole suite: %v) = %+v, want 1 passed, 2 expected failures, "+
 				"1 skipped and unexpected results for %v", whole, v, want)
 		}
+	}
+}
+
+func TestListedTestMustEnd(t *testing.T) {
+	all := testOutcomes{"TestGood": passed, "TestBad": unfinished}
+	if v := compareOutcomes(all, knownFailures{"TestBad": {}}, true); len(v.unexpectedResults) != 1 {
+		t.Errorf("compareOutcomes(a listed test did not end) = %+v, want 1 unexpected result", v)
 	}
 }
 
