@@ -25,15 +25,16 @@ const (
 type dataFileKind struct {
 	name, glob       string
 	flipWhileRunning bool
+	isAlwaysDetected bool // the newest such file has no unused bytes
 }
 
 var dataFileKinds = []dataFileKind{
-	{"journal segment", "journal/*.seg", true},
-	{"journal segment, at a start", "journal/*.seg", false},
-	{"Pebble table", "store/*.sst", false},
-	{"Pebble manifest", "store/MANIFEST-*", false},
-	{"Pebble options", "store/OPTIONS-*", false},
-	{"reserve", "reserve", false},
+	{name: "journal segment", glob: "journal/*.seg", flipWhileRunning: true},
+	{name: "journal segment, at a start", glob: "journal/*.seg"},
+	{name: "Pebble table", glob: "store/*.sst"},
+	{name: "Pebble manifest", glob: "store/MANIFEST-*", isAlwaysDetected: true},
+	{name: "Pebble options", glob: "store/OPTIONS-*"},
+	{name: "reserve", glob: "reserve"},
 }
 
 // runBitFlips flips one bit in each kind of file on one of three nodes, under load.
@@ -102,7 +103,7 @@ func (c *cluster) flipBitOnNode(
 		}
 	}
 
-	where, err := flipBitInFile(filepath.Join(c.DataDir(id), kind.glob), r)
+	where, err := flipBitInFile(filepath.Join(c.DataDir(id), kind.glob), kind.isAlwaysDetected, r)
 	if err != nil {
 		return "", false, err
 	}
@@ -127,6 +128,8 @@ func (c *cluster) flipBitOnNode(
 		return "", false, err
 	case exited:
 		return fmt.Sprintf("the node ended after %s", formatSeconds(after)), true, c.expectCorruptionExit(ctx, id)
+	case !noticed && kind.isAlwaysDetected:
+		return "", false, fmt.Errorf("%s was not noticed", where)
 	case !noticed:
 		return fmt.Sprintf("nothing was wrong after %v", corruptionDetectTimeout), false, c.waitHealthy(ctx)
 	default:
@@ -136,9 +139,9 @@ func (c *cluster) flipBitOnNode(
 	}
 }
 
-// flipBitInFile flips a random bit in the largest file that matches glob, preferring a nonzero
-// byte.
-func flipBitInFile(glob string, r *rand.Rand) (where string, err error) {
+// flipBitInFile flips a random bit in the largest file that matches glob, or in the newest one. It
+// prefers a nonzero byte.
+func flipBitInFile(glob string, useNewest bool, r *rand.Rand) (where string, err error) {
 	names, err := filepath.Glob(glob)
 	if err != nil {
 		return "", err
@@ -148,7 +151,7 @@ func flipBitInFile(glob string, r *rand.Rand) (where string, err error) {
 	var size int64
 	for _, n := range names {
 		// Stat fails if the file was just deleted.
-		if info, err := os.Stat(n); err == nil && info.Size() >= size {
+		if info, err := os.Stat(n); err == nil && (useNewest || info.Size() >= size) {
 			name = n
 			size = info.Size()
 		}

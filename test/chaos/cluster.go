@@ -81,9 +81,9 @@ func (c *cluster) waitHealthy(ctx context.Context) error {
 	return c.WaitHealthy(ctx)
 }
 
-// close kills the nodes. It stores its own error in *err, unless *err already holds an error.
+// close kills the nodes. If *err is nil, it reports there its own error, or a node that has crashed.
 func (c *cluster) close(err *error) {
-	if closed := c.Close(); *err == nil {
+	if closed := errors.Join(c.UnexpectedExitError(), c.Close()); *err == nil {
 		*err = closed
 	}
 }

@@ -403,7 +403,7 @@ func (r *controllerKiller) killDuringSnapshotTransfer(ctx context.Context) error
 		return errors.New("no snapshot was installed")
 	}
 
-	_, err = r.readAndVerifyLines(ctx, "snap", n, lines)
+	_, err = r.readAndVerifyLines(ctx, "snap", n, lines, keeps)
 	r.recordOperationSummary("snapshot", began)
 	return err
 }

@@ -64,7 +64,7 @@ func (c *cluster) appendNumberedLines(ctx context.Context, topic string, from, t
 // readAndVerifyLines makes node the leader of a single-partition topic and reads the whole
 // partition from it. Line i must be at offset i, and the last line must be number n-1.
 // readAndVerifyLines returns the number of lines read.
-func (c *cluster) readAndVerifyLines(ctx context.Context, topic string, node, n int) (int, error) {
+func (c *cluster) readAndVerifyLines(ctx context.Context, topic string, node, n, retentionBytes int) (int, error) {
 	if _, err := c.runMrctl(ctx, "partition", "transfer-leader", topic, "0", "--to", fmt.Sprint(node)); err != nil {
 		return 0, err
 	}
@@ -91,6 +91,9 @@ func (c *cluster) readAndVerifyLines(ctx context.Context, topic string, node, n 
 	}
 	if first+got != n || got == 0 {
 		return 0, fmt.Errorf("lines %d to %d were read, the last should be %d", first, first+got-1, n-1)
+	}
+	if first > 0 && got*lineBytes < retentionBytes/2 { // retention counts overhead, and deletes whole entries
+		return 0, fmt.Errorf("only %d lines are left, with a retention of %d bytes", got, retentionBytes)
 	}
 	return got, nil
 }

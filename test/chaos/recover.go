@@ -82,6 +82,7 @@ type diskLossCluster struct {
 	timeToConsumerResume time.Duration // time until the consumer had resumed on all partitions
 	// reportRows holds each partition's row in the report of `multiraftd recover`.
 	reportRows map[int]recoveryReportRow
+	keptEnds   []int64 // by partition: where the records that survived the recovery end
 }
 
 // newDiskLossCluster returns an unstarted cluster with one spare node for each node that will be
@@ -351,6 +352,7 @@ func (d *diskLossCluster) checkLostRecords(ctx context.Context) (string, error) 
 		return "", err
 	}
 
+	d.keptEnds = keptEnds
 	var gone, partitions int64
 	for p, kept := range keptEnds {
 		acked := d.load.endOffsets[p].Load()
@@ -399,6 +401,9 @@ func (d *diskLossCluster) checkLostNodesRejected(ctx context.Context) (string, e
 	keptEnds, err := d.load.readSurvivingEndOffsets(ctx, d.brokers[d.survivors[0]-1])
 	if err != nil {
 		return "", err
+	}
+	if !slices.Equal(keptEnds, d.keptEnds) {
+		return "", fmt.Errorf("the old disks changed the end offsets from %v to %v", d.keptEnds, keptEnds)
 	}
 
 	return fmt.Sprintf(

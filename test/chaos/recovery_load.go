@@ -166,12 +166,7 @@ func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker s
 	defer cl.Close()
 
 	kept = make([]int64, len(l.endOffsets))
-	first := make([]int64, len(l.endOffsets))
 	ended := 0
-	for p := range first {
-		first[p] = -1
-	}
-
 	for ended < len(kept) {
 		fetches := cl.PollFetches(ctx)
 		if err := errors.Join(ctx.Err(), fetches.Err0()); err != nil {
@@ -179,21 +174,14 @@ func (l *recoveryWorkload) readSurvivingEndOffsets(ctx context.Context, broker s
 		}
 
 		fetches.EachRecord(func(r *kgo.Record) {
-			p := r.Partition
-			if first[p] < 0 {
-				first[p] = r.Offset
-			}
-
-			switch {
+			switch p := r.Partition; {
 			case string(r.Value) == postRecoveryRecordValue:
-				kept[p] = r.Offset
-				// If the marker is the partition's first record, no earlier record survived.
-				if first[p] == r.Offset {
-					kept[p] = 0
-				}
 				ended++
-			case string(r.Value) != fmt.Sprint(r.Offset) || first[p] != 0:
-				err = errors.Join(err, fmt.Errorf("partition %d has %q at offset %d", p, r.Value, r.Offset))
+			case string(r.Value) == fmt.Sprint(r.Offset) && kept[p] == r.Offset:
+				kept[p]++
+			default:
+				err = errors.Join(err,
+					fmt.Errorf("partition %d has %q at offset %d, after %d records", p, r.Value, r.Offset, kept[p]))
 			}
 		})
 

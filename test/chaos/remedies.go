@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -127,7 +128,7 @@ func (w *suggestedFixCluster) appendAndVerifyLines(ctx context.Context) error {
 		return err
 	}
 
-	n, err := w.readAndVerifyLines(ctx, "log", parts[0].Leader, w.linesAppended)
+	n, err := w.readAndVerifyLines(ctx, "log", parts[0].Leader, w.linesAppended, math.MaxInt)
 	if err == nil && n != w.linesAppended {
 		return fmt.Errorf("%d lines of %d are there", n, w.linesAppended)
 	}
@@ -283,7 +284,7 @@ func (w *suggestedFixCluster) testLaggingFollower(ctx context.Context) error {
 		return err
 	}
 
-	_, err = w.readAndVerifyLines(ctx, "short", 3, 30000)
+	_, err = w.readAndVerifyLines(ctx, "short", 3, 30000, 12<<20)
 	return err
 }
 

@@ -139,7 +139,7 @@ func (b *snapshotCatchUpTest) testCatchUpWithFaults(ctx context.Context, cuts, f
 		return "", err
 	}
 
-	read, err := c.readAndVerifyLines(ctx, b.topic, laggingNode, b.recordsAppended)
+	read, err := c.readAndVerifyLines(ctx, b.topic, laggingNode, b.recordsAppended, b.retentionBytes)
 	if err != nil {
 		return "", err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -82,7 +83,7 @@ func runFailoverDemos(ctx context.Context, o options, in inputFile) (err error) 
 		return err
 	}
 	defer func() {
-		if closed := c.Close(); err == nil {
+		if closed := errors.Join(c.UnexpectedExitError(), c.Close()); err == nil {
 			err = closed
 		}
 	}()
