@@ -102,6 +102,8 @@ func (c *cell) noteRecord(number int) {
 		c.ledger.reads[number]++
 	case c.role == roleIdempotent:
 		c.ledger.expect(exactlyOnce, number)
+	default:
+		c.ledger.noteAcknowledgedInTransaction(number)
 	}
 }
 

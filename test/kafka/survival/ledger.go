@@ -26,10 +26,18 @@ type ledger struct {
 	// oldInputTransactions is the number of transactions that began before the input topic was
 	// deleted. Their consumer offsets may have been deleted with it.
 	oldInputTransactions int
+	// carriers maps an aborted record that was acknowledged during a later transaction to the first
+	// record of that transaction.
+	carriers map[int]int
 }
 
 func newLedger() ledger {
-	return ledger{expected: map[int]expectation{}, reads: map[int]int{}, deleted: map[int]bool{}}
+	return ledger{
+		expected: map[int]expectation{},
+		reads:    map[int]int{},
+		deleted:  map[int]bool{},
+		carriers: map[int]int{},
+	}
 }
 
 func numberRange(first, end int) []int {
@@ -49,6 +57,25 @@ func (l *ledger) expect(want expectation, numbers ...int) {
 func (l *ledger) beginTransaction(numbers []int) {
 	l.transactions = append(l.transactions, numbers)
 	l.expect(never, numbers...)
+}
+
+func (l *ledger) noteAcknowledgedInTransaction(number int) {
+	if first := l.transactions[len(l.transactions)-1][0]; number < first && l.expected[number] == never {
+		l.carriers[number] = first
+	}
+}
+
+// takeCarriedOver returns the aborted records that the client itself sent in a later transaction which
+// committed. It removes their reads, so that they hide no other violation.
+func (l *ledger) takeCarriedOver() []int {
+	var numbers []int
+	for _, number := range slices.Sorted(maps.Keys(l.carriers)) {
+		if l.reads[number] == 1 && l.reads[l.carriers[number]] > 0 {
+			delete(l.reads, number)
+			numbers = append(numbers, number)
+		}
+	}
+	return numbers
 }
 
 // expectConsumed sets the expectations for a consumer. In each partition, it must have read all

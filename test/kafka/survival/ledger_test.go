@@ -91,3 +91,33 @@ func TestLedgerChecksOffset(t *testing.T) {
 		}
 	}
 }
+
+// The records 0 and 1 are aborted. Record 1 is acknowledged during the transaction of record 2.
+func TestLedgerSeparatesCarriedOverRecord(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		reads       []int
+		wantCarried int
+		want        outcome
+	}{
+		{"committed with the later transaction", []int{1, 2}, 1, outcomeOK},
+		{"visible without the later transaction", []int{1}, 0, outcomeExposes},
+		{"visible twice", []int{1, 1, 2}, 0, outcomeExposes},
+		{"another aborted record is visible", []int{0, 1, 2}, 1, outcomeExposes},
+	} {
+		l := newLedger()
+		l.beginTransaction([]int{0, 1})
+		l.noteAcknowledgedInTransaction(0)
+		l.beginTransaction([]int{2})
+		l.noteAcknowledgedInTransaction(1)
+		l.expect(atMostOnce, 2)
+		for _, number := range c.reads {
+			l.reads[number]++
+		}
+
+		carried := l.takeCarriedOver()
+		if got, _ := l.check(); got != c.want || len(carried) != c.wantCarried {
+			t.Errorf("%s: got %s and carried over %v, want %s and %d", c.name, got, carried, c.want, c.wantCarried)
+		}
+	}
+}

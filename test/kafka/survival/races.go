@@ -5,13 +5,14 @@ import (
 	"strings"
 )
 
-// clientRace is a client bug that stops a producer only if a node goes down at a certain moment or
-// in a certain order. A few runs on Kafka can miss it in a cell where it occurs on multiraftd.
+// clientRace is a client bug that depends on timing, such as the moment at which a node goes down. A
+// few runs on Kafka can miss it in a cell where it occurs on multiraftd.
 type clientRace struct {
-	client string
-	events []string
-	roles  []string
-	suffix string // the end of the stopped cell's detail
+	client  string
+	events  []string
+	roles   []string
+	outcome outcome
+	suffix  string // the end of the failed cell's detail
 	// causes lists texts of which the client's first error must contain one. Nil accepts any error.
 	causes []string
 }
@@ -26,12 +27,16 @@ var kafkaJSFailoverErrors = []string{
 	"KafkaJSProtocolError: This is not the correct coordinator",
 }
 
-// clientRaces may list only bugs that have also stopped the client on Kafka, and whose cause
+const carriedOverSuffix = "were sent in a later transaction"
+
+// clientRaces may list only bugs that have also occurred on Kafka, and whose cause
 // docs/kafka.md#client-failures gives.
 var clientRaces = []clientRace{
-	{"librdkafka", []string{"restart", "kill"}, transactionalRoles, "offset does not return", nil},
-	{"KafkaJS", []string{"restart", "kill"}, []string{roleBusy}, "transaction once ended", kafkaJSFailoverErrors},
-	{"kafka-python", []string{"kill"}, []string{roleBusy}, "does not return", nil},
+	{"librdkafka", []string{"restart", "kill"}, transactionalRoles, outcomeStops, "offset does not return", nil},
+	{"KafkaJS", []string{"restart", "kill"}, []string{roleBusy}, outcomeStops, "transaction once ended",
+		kafkaJSFailoverErrors},
+	{"kafka-python", []string{"kill"}, []string{roleBusy}, outcomeStops, "does not return", nil},
+	{"kafka-python", []string{"timeout"}, []string{roleBusy}, outcomeExposes, carriedOverSuffix, nil},
 }
 
 func (r clientRace) matchesDetail(detail string) bool {
@@ -40,9 +45,9 @@ func (r clientRace) matchesDetail(detail string) bool {
 	return strings.HasSuffix(detail, r.suffix) && (r.causes == nil || hasCause)
 }
 
-func isClientRace(key cellKey, detail string) bool {
+func isClientRace(key cellKey, run result) bool {
 	return slices.ContainsFunc(clientRaces, func(race clientRace) bool {
 		return race.client == key.client && slices.Contains(race.events, key.event) &&
-			slices.Contains(race.roles, key.role) && race.matchesDetail(detail)
+			slices.Contains(race.roles, key.role) && race.outcome == run.outcome && race.matchesDetail(run.detail)
 	})
 }

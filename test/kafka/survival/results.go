@@ -64,12 +64,12 @@ func (r *results) count(key cellKey, want outcome) int {
 // stopsWithoutRace reports whether a run of the cell stopped for a reason other than a client race.
 func (r *results) stopsWithoutRace(key cellKey) bool {
 	return slices.ContainsFunc(r.cells[key], func(run result) bool {
-		return run.outcome == outcomeStops && !isClientRace(key, run.detail)
+		return run.outcome == outcomeStops && !isClientRace(key, run)
 	})
 }
 
-// regressions describes the failed runs on multiraftd. It accepts a stop only if that is a client
-// race, or if the cell is published as stopping on both systems.
+// regressions describes the failed runs on multiraftd. It accepts only a client race, or the stop of
+// a cell that is published as stopping on both systems.
 func (r *results) regressions(published *results) []string {
 	var found []string
 	for key, runs := range r.cells { // The order does not matter, because the result is sorted.
@@ -79,7 +79,7 @@ func (r *results) regressions(published *results) []string {
 			if key.system != systemMultiraftd || run.outcome == outcomeOK {
 				continue
 			}
-			if run.outcome == outcomeStops && (mayStop || isClientRace(key, run.detail)) {
+			if run.outcome == outcomeStops && mayStop || isClientRace(key, run) {
 				continue
 			}
 

@@ -21,6 +21,9 @@ func TestRegressionsCompareWithKafka(t *testing.T) {
 		{"move", roleBusy, result{outcomeRepeats, ""}, outcomeStops, 1},
 		{"kill", roleBusy, result{outcomeStops, hang}, outcomeOK, 0},
 		{"kill", roleBusy, result{outcomeStops, "fenced"}, outcomeOK, 1},
+		{"timeout", roleBusy, result{outcomeExposes, carriedOverSuffix}, outcomeOK, 0},
+		{"timeout", roleBusy, result{outcomeExposes, "aborted record 53 was read"}, outcomeExposes, 1},
+		{"kill", roleBusy, result{outcomeExposes, carriedOverSuffix + errorSeparator + hang}, outcomeOK, 1},
 		{"kill", roleOpen, result{outcomeStops, hang}, outcomeOK, 1},
 	} {
 		key := cellKey{systemMultiraftd, c.event, "kafka-python", c.role}

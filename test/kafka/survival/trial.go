@@ -354,11 +354,19 @@ func (t *trial) audit(ctx context.Context, stopped map[*cell]string) (*results, 
 			c.ledger.expectConsumed(initialRecords * partitions)
 		}
 
+		carriedOver := c.ledger.takeCarriedOver()
 		got, detail := c.ledger.check()
 		if got == outcomeOK && c.sendsOffsets() {
 			got, detail = c.ledger.checkOffset(groupOffsets[c])
 		}
-		if reason, ok := stopped[c]; ok && got == outcomeOK {
+		reason, hasStopped := stopped[c]
+		if carriedOver != nil && got == outcomeOK {
+			got, detail = outcomeExposes, fmt.Sprintf("the aborted records %v %s", carriedOver, carriedOverSuffix)
+			if hasStopped {
+				detail += errorSeparator + reason
+			}
+		}
+		if hasStopped && got == outcomeOK {
 			got, detail = outcomeStops, reason
 		}
 		if got != outcomeOK {

@@ -4,6 +4,7 @@ import time
 
 import kafka
 from kafka.errors import KafkaError
+from kafka.protocol.api_message import ApiMessage
 from kafka.structs import OffsetAndMetadata, TopicPartition
 
 from protocol import ERROR_PAUSE_SECONDS, INPUT_TOPIC, PARTITIONS, SEEDS, SEND_GAP_SECONDS, report, serve
@@ -63,5 +64,18 @@ def consume(name: str, rack: str) -> None:
             time.sleep(ERROR_PAUSE_SECONDS)
 
 
+def create_message_classes() -> None:
+    """Create the class of each message version before any thread starts.
+
+    kafka-python 3.0.13 creates them on first use. If two clients do that at once, it can keep a weak
+    reference to the discarded class, and then fails every such response with a ReferenceError.
+    """
+    for message in ApiMessage.__subclasses__():
+        if message.valid_versions is not None:
+            for version in range(message.max_version + 1):
+                _ = message[version]
+
+
 if __name__ == "__main__":
+    create_message_classes()
     serve(kafka.__version__, Producer, consume)
