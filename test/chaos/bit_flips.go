@@ -123,19 +123,24 @@ func (c *cluster) flipBitOnNode(
 		exited = c.PID(id) == 0
 		return noticed || exited || time.Since(began) > corruptionDetectTimeout, nil
 	})
-	switch after := time.Since(began); {
-	case err != nil:
-		return "", false, err
+	after := time.Since(began)
+	if err == nil && !exited {
+		err = c.waitHealthy(ctx)
+		exited = c.PID(id) == 0 // a node with a corrupt index reports corrupt replicas while it stops
+	}
+
+	switch {
 	case exited:
 		return fmt.Sprintf("the node ended after %s", formatSeconds(after)), true, c.expectCorruptionExit(ctx, id)
+	case err != nil:
+		return "", false, err
 	case !noticed && kind.isAlwaysDetected:
 		return "", false, fmt.Errorf("%s was not noticed", where)
 	case !noticed:
-		return fmt.Sprintf("nothing was wrong after %v", corruptionDetectTimeout), false, c.waitHealthy(ctx)
+		return fmt.Sprintf("nothing was wrong after %v", corruptionDetectTimeout), false, nil
 	default:
-		err = c.waitHealthy(ctx)
 		return fmt.Sprintf("noticed after %s, and repaired by itself after %s",
-			formatSeconds(after), formatSeconds(time.Since(began))), false, err
+			formatSeconds(after), formatSeconds(time.Since(began))), false, nil
 	}
 }
 
