@@ -157,7 +157,7 @@ func (s *queueScenario) produceDuringFaults(ctx context.Context, rounds int) ([]
 	if err := errors.Join(cl.Flush(ctx), producer.err(), s.waitHealthy(ctx)); err != nil {
 		return nil, err
 	}
-	return producer.producedByPartition, waitForEmptyQueue(ctx, cl, producer.ackedRecords.Load())
+	return producer.producedByPartition, s.waitForEmptyQueue(ctx, producer.ackedRecords.Load())
 }
 
 // injectFaults kills a partition's leader and a worker. In some rounds, it then cuts the power.
@@ -211,13 +211,21 @@ func (s *queueScenario) waitForAccepts(ctx context.Context) error {
 	return nil
 }
 
-func waitForEmptyQueue(ctx context.Context, cl *kgo.Client, jobs int64) error {
+// waitForEmptyQueue uses a new client. An older one can hold a connection to a killed node, and franz-go
+// does not retry the coordinator lookup of this request.
+func (s *queueScenario) waitForEmptyQueue(ctx context.Context, jobs int64) error {
+	cl, err := newFastRetryClient(s.brokerAddrs)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+
 	return waitUntil(ctx, "the queue is empty", func() (bool, error) {
 		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 		req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: queueName}}
 		resp, err := req.RequestWith(ctx, cl)
 		if err != nil {
-			return false, err
+			return false, fmt.Errorf("describe the queue's offsets: %w", err)
 		}
 
 		var finished int64
