@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/signal"
 	"slices"
@@ -23,6 +24,7 @@ const diskServerSubcommand = "disk"
 type options struct {
 	binDir          string
 	rounds          int
+	kafkaRoundsMax  int
 	loadDurationMax time.Duration
 	systems         []systemUnderTest
 	resultsPath     string
@@ -53,6 +55,7 @@ func parseFlags(args []string) (o options, err error) {
 	f := flag.NewFlagSet("powercut", flag.ContinueOnError)
 	f.StringVar(&o.binDir, "bin", "bin", "directory with multiraftd and mrctl, and with Apache Kafka in kafka/server")
 	f.IntVar(&o.rounds, "rounds", 20, "how often the power of each system is cut, earlier runs included")
+	f.IntVar(&o.kafkaRoundsMax, "kafka-rounds", math.MaxInt, "limit of -rounds for Apache Kafka")
 	f.StringVar(&o.resultsPath, "results", "bin/powercut.jsonl",
 		"results file for all power cuts: a run resumes where the previous one ended; remove the file to start over")
 	f.DurationVar(&o.loadDurationMax, "load", 10*time.Second,
@@ -96,7 +99,7 @@ func compareSystems(ctx context.Context, o options, out, progress io.Writer) err
 	failed := 0
 	for round := 1; round <= o.rounds; round++ {
 		for _, s := range o.systems {
-			if done.totalsFor(s.name).rounds >= round || ctx.Err() != nil {
+			if done.totalsFor(s.name).rounds >= round || s.isKafka() && round > o.kafkaRoundsMax || ctx.Err() != nil {
 				continue
 			}
 
@@ -127,7 +130,7 @@ func checkDurability(systems []systemUnderTest, done *resultsFile) error {
 	var faults []error
 	for _, s := range systems {
 		x := done.totalsFor(s.name)
-		if strings.HasPrefix(s.name, "multiraftd") && (x.acknowledged == 0 || x.lost > 0 || x.duplicated > 0) {
+		if !s.isKafka() && (x.acknowledged == 0 || x.lost > 0 || x.duplicated > 0) {
 			faults = append(faults, fmt.Errorf("%s: %s", s.name, describeRound(x.recordCounts, nil)))
 		}
 	}

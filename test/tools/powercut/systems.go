@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
@@ -39,6 +40,8 @@ type systemUnderTest struct {
 	newCluster func(context.Context, clusterLayout) (cluster, error)
 	diskBytes  uint64 // the size that the disk reports, unless it is 0
 }
+
+func (s systemUnderTest) isKafka() bool { return strings.HasPrefix(s.name, "kafka") }
 
 var systemsUnderTest = []systemUnderTest{
 	{"multiraftd", newMultiraftdCluster, 0},
