@@ -16,6 +16,9 @@ var (
 	layoutsWithoutZone = []string{"2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02"}
 )
 
+// offsetSecondsLimit excludes the UTC offset 24:60, which Go parses but cannot parse again as 25:00.
+const offsetSecondsLimit = 25 * 60 * 60
+
 // ParseTime parses a date or time in RFC 3339 or a similar format, with an optional leading "@". A
 // value without a time zone is interpreted in loc, and is an error if loc is nil. The only
 // abbreviations are UTC, GMT and those of loc.
@@ -32,6 +35,9 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 		}
 
 		name, offset := t.Zone()
+		if max(offset, -offset) >= offsetSecondsLimit {
+			continue
+		}
 		if strings.HasPrefix(name, "GMT") && len(name) > len("GMT") {
 			return t.Add(-time.Duration(offset) * time.Second), nil // Go attaches the offset, but does not apply it
 		}
