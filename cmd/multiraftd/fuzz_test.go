@@ -184,6 +184,10 @@ func checkConfigSourcesAgree(t *testing.T, key, value string) {
 		}
 
 		got, err := s.load(t)
+		if got.RemoteStorage != nil && want.RemoteStorage != nil &&
+			got.RemoteStorage.String() == want.RemoteStorage.String() {
+			got.RemoteStorage = want.RemoteStorage // two handles of one store are not deeply equal
+		}
 		if (err == nil) != (wantErr == nil) || !reflect.DeepEqual(got, want) {
 			t.Errorf("load(%s %q %s) = %+v, %v, want the same as from the environment: %+v, %v",
 				key, value, source, got, err, want, wantErr)
