@@ -126,7 +126,7 @@ gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handl
 	go test ./router/internal/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
 	go test -p 1 ./node ./cmd/multiraftd ./cmd/mrctl ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
 
-release-check: ## run every suite, or continue an interrupted run (6 hours; JOBS='upgrade chaos' repeats these)
+release-check: ## run every suite, or continue an interrupted run (8 hours; JOBS='upgrade chaos' repeats these)
 	@exec .ci/release-check $(JOBS)
 
 clean: ## delete bin/, dist/ and test binaries

@@ -4,7 +4,7 @@
 
 .PHONY: power-cut chaos
 
-chaos: build ## run failure scenarios on real processes (50 minutes; ARGS='-h', or ARGS='rolling groups')
+chaos: build ## run failure scenarios on real processes (50 minutes, with over 10% of the disk free; ARGS='-h', or ARGS='rolling groups')
 	@go build -o bin/ ./test/chaos ./test/chaos/flood
 	@go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec bin/chaos $(ARGS)
@@ -14,7 +14,7 @@ ROUNDS ?= 20
 # Runs in its own mount namespace. Otherwise a namespace that another process creates during the run
 # would inherit the test disk's mount and prevent unmounting it. A run resumes only from the results
 # of the same build.
-power-cut: build deps bin/kafka/server bin/v9/multiraftd ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; 35 minutes or more; ROUNDS=20)
+power-cut: build deps bin/kafka/server bin/v9/multiraftd ## count acknowledged records lost in a power cut, in multiraftd and Apache Kafka (root; an hour; ROUNDS=20)
 	@test/tools/need unshare=util-linux
 	go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec unshare --mount bin/powercut -rounds $(ROUNDS) \

@@ -13,7 +13,7 @@ sim: ## simulate clusters with faults (SEEDS=1000 FROM=1), or trace one seed (SE
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
 	@exec bin/mrsim $(if $(SEED),-seed $(SEED) $(if $(V),-v),-seeds $(SEEDS) -from $(FROM)) $(ARGS)
 
-sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (25 minutes; SEEDS=2000)
+sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (over an hour at first, then 20 minutes; SEEDS=2000)
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
 	@exec bin/mrsim -selftest -seed-cache bin/mutation-seeds.json -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
 
