@@ -55,9 +55,9 @@
 // Fatalf method that Pebble calls blocks forever instead of returning.
 //
 // Corruption that Pebble would mistake for the end of its write-ahead log (WAL) is detected before
-// Pebble is opened (pebble_wal.go). The package can replace a corrupt value with an intact copy
-// (repair.go), but the caller must find that copy. If a store cannot be trusted as a whole, opening
-// it fails and the node must be replaced.
+// Pebble is opened (pebble_wal.go), and so are incomplete and mixed copies (checkBeforeOpen). The
+// package can replace a corrupt value with an intact copy (repair.go), but the caller must find that
+// copy. If a store cannot be trusted as a whole, opening it fails and the node must be replaced.
 //
 // # Compatibility
 //

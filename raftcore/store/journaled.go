@@ -102,6 +102,8 @@ type JournalOptions struct {
 	// OnTornTail, if not nil, is called on opening if the journal was not closed cleanly. end is
 	// the position at which its valid frames end.
 	OnTornTail func(end journal.Position)
+	// OnNewSegment is passed to the journal; see journal.Options.
+	OnNewSegment func(id uint32) error
 }
 
 // OpenJournaled opens the journal and replays it into index. It does not close index on failure.
@@ -127,6 +129,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	if err == nil {
 		k.journal, err = journal.Open(journal.Options{
 			FS: o.SegmentDir, SealedFS: o.SealedDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail,
+			OnNewSegment: o.OnNewSegment,
 		}, from, k.replayFrame)
 	}
 	if err == nil {

@@ -114,7 +114,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 			return err
 		}
 		if opts.Lock != nil {
-			err = errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS))
+			err = checkBeforeOpen(o)
 		}
 		if err == nil && k.syncJournal == nil {
 			err = checkWAL(o.Dir, o.FS)
@@ -138,7 +138,19 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 	if err := k.checkFormatVersion(); err != nil {
 		return errors.Join(err, k.Close())
 	}
+	if err := recordOpen(o); err != nil {
+		return errors.Join(err, k.Close())
+	}
 	return nil
+}
+
+// checkBeforeOpen finds the damage that Pebble or the journal would take for an older, valid state. It
+// must run first, because opening deletes the files that such a state does not use.
+func checkBeforeOpen(o PebbleOptions) error {
+	if err := checkOpenHistory(o); err != nil {
+		return err
+	}
+	return errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS), checkNewestSegment(o))
 }
 
 // checkManifestMarker rejects a store that has tables or a journal, but no file that names a manifest.

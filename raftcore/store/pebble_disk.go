@@ -82,6 +82,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			OnFatal:      onFatal,
 			Counters:     o.Counters,
 			OnTornTail:   onCut,
+			OnNewSegment: func(id uint32) error { return recordNewestSegment(o, id) },
 			Logf:         o.Logf,
 			DiskSpace:    o.DiskSpace,
 			Budget:       diskbudget.New(),

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -122,7 +121,7 @@ func checkManifest(dir string, fsys vfs.FS) error {
 		return err
 	}
 
-	f, err := fsys.Open(fsys.PathJoin(dir, name))
+	data, err := readFile(fsys, fsys.PathJoin(dir, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
 	}
@@ -130,10 +129,6 @@ func checkManifest(dir string, fsys vfs.FS) error {
 		return err
 	}
 
-	data, err := io.ReadAll(f)
-	if err := errors.Join(err, f.Close()); err != nil {
-		return err
-	}
 	if at, isCorrupt := findManifestCorruption(data, syncedBytes); isCorrupt {
 		return fmt.Errorf("%w: %s is corrupt or truncated at byte %d", ErrDamaged, name, at)
 	}

@@ -40,6 +40,9 @@ type Options struct {
 	// OnTornTail, if not nil, is called by Open when the last segment was not closed cleanly. Its
 	// argument is the position just after the segment's last valid frame.
 	OnTornTail func(end Position)
+	// OnNewSegment, if not nil, is called once a new segment exists durably, and before it gets a
+	// frame. An error makes the journal fail.
+	OnNewSegment func(id uint32) error
 }
 
 // Journal is an append-only log that is stored in segment files. Each of its frames holds one batch
@@ -48,6 +51,7 @@ type Journal struct {
 	segmentRegistry
 	segmentBytes    int64
 	onTornTail      func(Position)
+	onNewSegment    func(id uint32) error
 	pageCacheBypass pageCacheBypassPolicy
 
 	// Only the goroutine that appends may use the fields in this block.
@@ -231,6 +235,9 @@ func (j *Journal) rotateSegment() error {
 // synced.
 func (j *Journal) startSegment(id uint32) error {
 	s, err := j.createSegment(id)
+	if err == nil && j.onNewSegment != nil {
+		err = j.onNewSegment(id)
+	}
 	if err != nil {
 		return j.markFailed(fmt.Errorf("create journal segment %s: %w", SegmentFileName(id), err))
 	}

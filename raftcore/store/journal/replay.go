@@ -17,6 +17,7 @@ const ReplayReadBufferBytes = 64 << 10
 func Open(o Options, start Position, replay func(*Frame) error) (*Journal, error) {
 	j := &Journal{
 		segmentRegistry: newSegmentRegistry(o.FS, o.SealedFS), segmentBytes: o.SegmentBytes, onTornTail: o.OnTornTail,
+		onNewSegment: o.OnNewSegment,
 	}
 	if j.segmentBytes == 0 {
 		j.segmentBytes = segmentBytesDefault

@@ -1,0 +1,220 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// storeDirectory holds the index and the journal of a store.
+type storeDirectory string
+
+func (d storeDirectory) options() PebbleOptions {
+	return PebbleOptions{
+		Dir: filepath.Join(string(d), "store"), JournalDir: filepath.Join(string(d), "journal"), SegmentBytes: 64 << 10,
+	}
+}
+
+func (d storeDirectory) open(t *testing.T) KV {
+	t.Helper()
+	kv, err := Open(d.options())
+	must(t, err)
+	return kv
+}
+
+// newStoreDirectory returns a running store that has a journal and holds a=1.
+func newStoreDirectory(t *testing.T) (storeDirectory, KV) {
+	d := storeDirectory(t.TempDir())
+	kv := d.open(t)
+	b := new(Batch)
+	putFormatVersion(b, uint32(firstVersionWithJournal))
+	must(t, kv.Commit(b, true))
+	commitKeyValues(t, kv, true, "a", "1")
+	return d, kv
+}
+
+func (d storeDirectory) files(t *testing.T) map[string]string {
+	files := map[string]string{}
+	root := os.DirFS(string(d))
+	must(t, fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || entry.Name() == "LOCK" {
+			return err
+		}
+
+		data, err := fs.ReadFile(root, name)
+		if errors.Is(err, fs.ErrNotExist) { // a running store has deleted an obsolete file
+			return nil
+		}
+		files[name] = string(data)
+		return err
+	}))
+	return files
+}
+
+// copyOver overwrites the files of target, and deletes none, like rsync without --delete.
+func (d storeDirectory) copyOver(t *testing.T, target storeDirectory) {
+	for name, data := range d.files(t) {
+		path := filepath.Join(string(target), name)
+		must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		must(t, os.WriteFile(path, []byte(data), 0o600))
+	}
+}
+
+func (d storeDirectory) wantRejected(t *testing.T, cause string) {
+	t.Helper()
+	before := d.files(t)
+	for _, open := range []func(PebbleOptions) (KV, error){OpenReadOnly, Open} {
+		kv, err := open(d.options())
+		if err == nil {
+			t.Fatalf("the store opened with %.40q, want ErrDamaged", dumpAll(t, kv))
+		}
+		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), cause) {
+			t.Fatalf("Open() = %v, want ErrDamaged with %q", err, cause)
+		}
+	}
+
+	if !maps.Equal(d.files(t), before) {
+		t.Error("Open() changed the files of a store that it rejected")
+	}
+}
+
+func (d storeDirectory) wantOpens(t *testing.T, want ...string) {
+	t.Helper()
+	kv := d.open(t)
+	wantDump(t, dumpAll(t, kv), want...)
+	must(t, kv.Close())
+}
+
+// restart opens and closes the store n times. Like a node, it commits something each time.
+func (d storeDirectory) restart(t *testing.T, n int) {
+	for range n {
+		kv := d.open(t)
+		commitKeyValues(t, kv, true, "a", "1")
+		must(t, kv.Close())
+	}
+}
+
+// The target was opened between two copies. Its newer files would hide what the source wrote meanwhile.
+func TestOpenRejectsCopyOverDivergedCopy(t *testing.T) {
+	for _, restarts := range [][2]int{{0, 1}, {0, 3}, {1, 1}, {3, 1}} {
+		t.Run(fmt.Sprintf("source=%d,target=%d", restarts[0], restarts[1]), func(t *testing.T) {
+			source, kv := newStoreDirectory(t)
+			target := storeDirectory(t.TempDir())
+			source.copyOver(t, target)
+			commitKeyValues(t, kv, true, "b", "2")
+			must(t, kv.Close())
+
+			source.restart(t, restarts[0])
+			target.restart(t, restarts[1])
+			source.copyOver(t, target)
+			target.wantRejected(t, "two copies")
+
+			must(t, os.RemoveAll(string(target)))
+			source.copyOver(t, target)
+			target.wantOpens(t, "a=1", "b=2")
+		})
+	}
+}
+
+func TestOpenRejectsOldCopyOverOriginal(t *testing.T) {
+	original, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	old := storeDirectory(t.TempDir())
+	original.copyOver(t, old)
+
+	original.restart(t, 1)
+	old.copyOver(t, original)
+	original.wantRejected(t, "two copies")
+}
+
+func TestOpenAcceptsCopyOverUnopenedCopy(t *testing.T) {
+	source, kv := newStoreDirectory(t)
+	target := storeDirectory(t.TempDir())
+	source.copyOver(t, target)
+	commitKeyValues(t, kv, true, "b", "2")
+	must(t, kv.Close())
+
+	source.restart(t, 3)
+	source.copyOver(t, target)
+	target.wantOpens(t, "a=1", "b=2")
+}
+
+func TestOpenSurvivesLossOfOpenHistory(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	path := filepath.Join(d.options().Dir, openHistoryFileName)
+
+	history, err := os.ReadFile(path)
+	must(t, err)
+	history[len(history)-5] ^= 1 // in the newest ID
+	must(t, os.WriteFile(path, history, 0o600))
+	d.wantOpens(t, "a=1")
+
+	must(t, os.Remove(path))
+	d.wantOpens(t, "a=1")
+	d.wantOpens(t, "a=1")
+}
+
+func TestOpenHistoryIsBounded(t *testing.T) {
+	o := PebbleOptions{Dir: "store", FS: vfs.NewMem()}
+	must(t, o.FS.MkdirAll(o.Dir, 0o700))
+	for range openHistoryIDsMax + 2 {
+		must(t, recordOpen(o))
+		must(t, checkOpenHistory(o))
+	}
+
+	ids, err := readOpenHistory(o)
+	if err != nil || len(ids) != openHistoryIDsMax*openIDBytes {
+		t.Errorf("readOpenHistory() = %d bytes, %v, want %d IDs", len(ids), err, openHistoryIDsMax)
+	}
+}
+
+func FuzzDecodeOpenHistory(f *testing.F) {
+	f.Add(encodeOpenHistory([]byte("12345678")))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		ids := decodeOpenHistory(data)
+		if len(ids) > 0 && (len(ids)%openIDBytes != 0 || !bytes.Equal(encodeOpenHistory(ids), data)) {
+			t.Errorf("decodeOpenHistory(%x) = %x, which does not encode to the input", data, ids)
+		}
+	})
+}
+
+// A copy of a running store is what kill -9 leaves: its index has not been flushed.
+func TestOpenRejectsMissingNewestSegment(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	kv = d.open(t)
+	defer func() { must(t, kv.Close()) }()
+
+	// The first write goes to the segment that Open has started, and each later one starts its own.
+	for i := range 3 {
+		commitKeyValues(t, kv, true, fmt.Sprint("b", i), strings.Repeat("v", 64<<10))
+		crashed := storeDirectory(t.TempDir())
+		d.copyOver(t, crashed)
+
+		segments, err := filepath.Glob(filepath.Join(crashed.options().JournalDir, "*.seg"))
+		must(t, err)
+		newest := segments[len(segments)-1]
+		must(t, os.Remove(newest))
+		crashed.wantRejected(t, filepath.Base(newest)+" is missing")
+
+		must(t, os.RemoveAll(crashed.options().JournalDir))
+		crashed.wantRejected(t, filepath.Base(newest)+" is missing")
+	}
+}
+
+// After a rollback, an earlier release starts new segments and deletes the one that the marker names.
+func TestOpenAcceptsSegmentsNewerThanMarker(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	must(t, recordNewestSegment(PebbleOptions{Dir: d.options().Dir, FS: vfs.Default}, 0))
+	d.wantOpens(t, "a=1")
+}

@@ -1,0 +1,64 @@
+package store
+
+import (
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func readFile(fsys vfs.FS, path string) ([]byte, error) {
+	f, err := fsys.Open(path)
+	if err != nil {
+		return nil, err
+	}
+
+	data, err := io.ReadAll(f)
+	return data, errors.Join(err, f.Close())
+}
+
+func replaceFileDurably(fsys vfs.FS, dir, name string, data []byte) error {
+	path := fsys.PathJoin(dir, name)
+	f, err := fsys.Create(path+".new", vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := fsys.Rename(path+".new", path); err != nil {
+		return err
+	}
+	return syncDir(fsys, dir)
+}
+
+// createMarker creates an empty file whose name is prefix and value. Unlike Pebble's markers, it needs
+// no fsync, and listMarkers also returns those that a copy has left behind.
+func createMarker(fsys vfs.FS, dir, prefix, value string) error {
+	f, err := fsys.Create(fsys.PathJoin(dir, prefix+value), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+func listMarkers(fsys vfs.FS, dir, prefix string) (values []string, err error) {
+	names, err := fsys.List(dir)
+	for _, name := range names {
+		if value, ok := strings.CutPrefix(name, prefix); ok {
+			values = append(values, value)
+		}
+	}
+	return values, err
+}
+
+func removeMarkers(fsys vfs.FS, dir, prefix string) error {
+	values, err := listMarkers(fsys, dir, prefix)
+	for _, value := range values {
+		err = errors.Join(err, fsys.Remove(fsys.PathJoin(dir, prefix+value)))
+	}
+	return err
+}
