@@ -59,6 +59,9 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 			"Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))
 	case g.leader == 0:
 		return "start the nodes that are not alive: their replicas are needed to repair the corrupt replica"
+	case c.raftGroups[0].hasFailedReplicaOn(raftcore.NodeID(st.GetNodeId())):
+		// A node whose metadata replica has failed never learns of a rebuild.
+		return c.failedReplicaAdvice(g, raftcore.NodeID(st.GetNodeId()))
 	case !max(c.meta.Version(), c.localClusterVersion).Has(raftcore.FeatureReplaceCorruptReplica):
 		return "upgrade all nodes and run mrctl cluster finalize, which enables automatic rebuilding of corrupt " +
 			"replicas. Alternatively, replace the replica manually: " +

@@ -59,3 +59,25 @@ func TestHealthAdviceForCorruptReplica(t *testing.T) {
 		}
 	}
 }
+
+// Waiting for a rebuild is useless on a node whose replica of the metadata has failed.
+func TestHealthAdviceForCorruptReplicaWithoutMetadata(t *testing.T) {
+	members := []raftcore.NodeID{1, 2, 3}
+	c := &ClusterView{
+		meta:                metadata.EmptyState(),
+		localClusterVersion: raftcore.Version4,
+		nodes:               []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}},
+		raftGroups: []raftGroupState{
+			{id: raftcore.MetadataGroup, failedReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 3, Failure: "failed"}}},
+			{
+				id: 5, leader: 1, assignedNodes: members, voters: members,
+				corruptReplicas: []*multiraftv1.ReplicaStatus{{NodeId: 3, Damage: "000007.seg"}},
+			},
+		},
+	}
+
+	reasons := c.corruptionProblems()
+	if len(reasons) != 1 || !strings.Contains(reasons[0].GetTry(), "mrctl node remove 3") {
+		t.Errorf("corruptionProblems() = %v, want one problem with the advice to replace node 3", reasons)
+	}
+}
