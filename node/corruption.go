@@ -33,7 +33,8 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 		hint = " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
 	}
 
-	return fmt.Errorf("%w. Replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir "+
+	return fmt.Errorf("%w. If files were moved or not copied, put them back. Otherwise restore a backup if this is "+
+		"the only node, or replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir "+
 		"NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
 }
 

@@ -68,9 +68,8 @@ func (d storeDirectory) copyOver(t *testing.T, target storeDirectory) {
 	}
 }
 
-func (d storeDirectory) wantRejected(t *testing.T, cause string) {
+func (d storeDirectory) wantDamaged(t *testing.T, cause string) {
 	t.Helper()
-	before := d.files(t)
 	for _, open := range []func(PebbleOptions) (KV, error){OpenReadOnly, Open} {
 		kv, err := open(d.options())
 		if err == nil {
@@ -80,7 +79,13 @@ func (d storeDirectory) wantRejected(t *testing.T, cause string) {
 			t.Fatalf("Open() = %v, want ErrDamaged with %q", err, cause)
 		}
 	}
+}
 
+// wantRejected is like wantDamaged, and also requires that no file changes.
+func (d storeDirectory) wantRejected(t *testing.T, cause string) {
+	t.Helper()
+	before := d.files(t)
+	d.wantDamaged(t, cause)
 	if !maps.Equal(d.files(t), before) {
 		t.Error("Open() changed the files of a store that it rejected")
 	}
@@ -122,6 +127,72 @@ func TestOpenRejectsCopyOverDivergedCopy(t *testing.T) {
 			target.wantOpens(t, "a=1", "b=2")
 		})
 	}
+}
+
+// removeFiles deletes the files of the index that match the patterns.
+func (d storeDirectory) removeFiles(t *testing.T, patterns ...string) {
+	for _, pattern := range patterns {
+		paths, err := filepath.Glob(filepath.Join(d.options().Dir, pattern))
+		if err != nil || len(paths) == 0 {
+			t.Fatalf("Glob(%s) = %v, %v, want a file", pattern, paths, err)
+		}
+		for _, path := range paths {
+			must(t, os.Remove(path))
+		}
+	}
+}
+
+// Releases before 0.5.0 do not write these files.
+var (
+	historyAndSegmentFiles = []string{openHistoryFileName, openMarkerPrefix + "*", newestSegmentMarkerPrefix + "*"}
+	syncedMarkerFiles      = "marker." + syncedManifestMarker + ".*"
+)
+
+func TestOpenRejectsCopyOfEarlierReleaseOverDivergedCopy(t *testing.T) {
+	source, kv := newStoreDirectory(t)
+	source.removeFiles(t, historyAndSegmentFiles...)
+	target := storeDirectory(t.TempDir())
+	source.copyOver(t, target)
+	commitKeyValues(t, kv, true, "b", "2")
+	must(t, kv.Close())
+	source.removeFiles(t, syncedMarkerFiles)
+
+	target.restart(t, 1)
+	source.copyOver(t, target)
+	target.wantRejected(t, "two copies")
+}
+
+// A crash can come between the creation of Pebble's new manifest marker and the removal of the old one.
+func TestOpenAcceptsInterruptedManifestChange(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	before := d.files(t)
+	must(t, d.open(t).Close())
+
+	d.removeFiles(t, syncedMarkerFiles)
+	for name := range before {
+		if strings.Contains(name, "marker.") {
+			must(t, os.WriteFile(filepath.Join(string(d), name), nil, 0o600))
+		}
+	}
+	d.wantOpens(t, "a=1")
+	d.wantOpens(t, "a=1")
+}
+
+func TestOpenRejectsEarlierReleaseWithoutJournal(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	d.removeFiles(t, historyAndSegmentFiles...)
+	d.removeFiles(t, syncedMarkerFiles)
+	must(t, os.RemoveAll(d.options().JournalDir))
+	d.wantDamaged(t, "is missing or empty")
+}
+
+func TestOpenRejectsMissingFormatMarker(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	d.removeFiles(t, "marker.format-version.*")
+	d.wantDamaged(t, "marker.format-version.* is missing")
 }
 
 func TestOpenRejectsOldCopyOverOriginal(t *testing.T) {

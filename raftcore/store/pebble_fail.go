@@ -118,6 +118,8 @@ func classifyOpenError(err error) error {
 		return fmt.Errorf("%w: %w", ErrLocked, err)
 	case strings.Contains(err.Error(), "comparer name from"):
 		return fmt.Errorf("%w: %w", ErrForeignDirectory, err)
+	case errors.Is(err, pebble.ErrDBNotPristine):
+		return fmt.Errorf("%w: the file marker.format-version.* is missing: %w", ErrDamaged, err)
 	case pebble.IsCorruptionError(err) || isManifestMismatch(err):
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

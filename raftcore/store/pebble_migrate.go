@@ -43,7 +43,7 @@ func Open(o PebbleOptions) (KV, error) {
 		return k, nil
 	}
 
-	k, err := openPebble(o)
+	k, err := openWithoutJournal(o)
 	if err != nil {
 		return nil, err
 	}
@@ -68,6 +68,24 @@ func Open(o PebbleOptions) (KV, error) {
 		return m, m.migrateToJournal()
 	}
 	return m, nil
+}
+
+// openWithoutJournal opens a store in which findParts has found no journal. It returns ErrDamaged if
+// the store has had one.
+func openWithoutJournal(o PebbleOptions) (*pebbleKV, error) {
+	k, err := openPebble(o)
+	if err != nil {
+		return nil, err
+	}
+
+	replayPosition, err := LoadReplayPosition(k)
+	if err == nil && replayPosition != 0 {
+		err = fmt.Errorf("%w: the journal %s is missing or empty", ErrDamaged, o.JournalDir)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open store %s: %w", o.Dir, errors.Join(err, k.Close()))
+	}
+	return k, nil
 }
 
 // CheckComplete returns ErrDamaged if only a part of a store exists. A new, empty store would take that

@@ -25,6 +25,9 @@ const (
 	openHistoryIDsMax   = 500 // the file fits in one disk block
 )
 
+var errMixedCopies = fmt.Errorf("%w: the directory mixes files of two copies of the store; "+
+	"if the original still exists, copy it again into an empty directory", ErrDamaged)
+
 // readOpenHistory returns the IDs of the recent openings. It returns none if the file is missing or
 // corrupt, because no data depends on it.
 func readOpenHistory(o PebbleOptions) (ids []byte, err error) {
@@ -63,14 +66,35 @@ func checkOpenHistory(o PebbleOptions) error {
 		return err
 	}
 
+	if len(markers) == 1 {
+		if err := checkNoCopiedManifestMarker(o); err != nil {
+			return err
+		}
+	}
+
 	for id := range slices.Chunk(ids, openIDBytes) {
 		markers = slices.DeleteFunc(markers, func(marker string) bool { return marker == hex.EncodeToString(id) })
 	}
 	if len(markers) > 0 {
-		return fmt.Errorf("%w: the directory mixes files of two copies of the store (%s is from the other one); "+
-			"if the original still exists, copy it again into an empty directory", ErrDamaged, openMarkerPrefix+markers[0])
+		return errMixedCopies
 	}
 	return nil
+}
+
+// checkNoCopiedManifestMarker detects a copy of a store without a history, which a release before 0.5.0
+// has written. Pebble removes the markers of older manifests before the current one gets its synced
+// length, so any such marker has been copied in since.
+func checkNoCopiedManifestMarker(o PebbleOptions) error {
+	markers, err := listMarkers(o.FS, o.Dir, "marker."+currentManifestMarker+".")
+	if err != nil || len(markers) < 2 {
+		return err
+	}
+
+	_, syncedBytes, err := readManifestMarkers(o.Dir, o.FS)
+	if err == nil && syncedBytes > 0 {
+		return errMixedCopies
+	}
+	return err
 }
 
 // recordOpen adds an opening to the history. There is no marker while the history changes, so a crash

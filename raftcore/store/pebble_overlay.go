@@ -41,7 +41,11 @@ func OpenReadOnly(o PebbleOptions) (KV, error) {
 		return k, nil
 	}
 
-	return OpenPebble(o)
+	k, err := openWithoutJournal(o)
+	if err != nil {
+		return nil, err
+	}
+	return k, nil
 }
 
 // overlayFS is a copy-on-write overlay that reads from a file system and keeps all changes in

@@ -119,7 +119,7 @@ func (s *Sealer) Start(j *journal.Journal) error {
 	}
 	if needed > 0 && len(found) == 0 {
 		return fmt.Errorf("%w: the directory of sealed files is missing or empty, but must have %d files; "+
-			"if it was moved or is not mounted, put it back instead of replacing the node", journal.ErrDamaged, needed)
+			"check that it is mounted", journal.ErrDamaged, needed)
 	}
 
 	if len(found) > 0 && s.progress.nextSegment == 0 {
