@@ -150,7 +150,7 @@ func checkBeforeOpen(o PebbleOptions) error {
 	if err := checkOpenHistory(o); err != nil {
 		return err
 	}
-	return errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS), checkNewestSegment(o))
+	return errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS), checkJournalMarkers(o))
 }
 
 // checkManifestMarker rejects a store that has tables or a journal, but no file that names a manifest.

@@ -148,14 +148,57 @@ var (
 	syncedMarkerFiles      = "marker." + syncedManifestMarker + ".*"
 )
 
-func TestOpenRejectsCopyOfEarlierReleaseOverDivergedCopy(t *testing.T) {
+// rsync -u, or a copy that is interrupted, replaces the journal's files but not the open history.
+func TestOpenRejectsSegmentThatContinuesAfterRecovery(t *testing.T) {
 	source, kv := newStoreDirectory(t)
-	source.removeFiles(t, historyAndSegmentFiles...)
 	target := storeDirectory(t.TempDir())
 	source.copyOver(t, target)
 	commitKeyValues(t, kv, true, "b", "2")
 	must(t, kv.Close())
-	source.removeFiles(t, syncedMarkerFiles)
+	target.restart(t, 2)
+
+	storeDirectory(source.options().JournalDir).copyOver(t, storeDirectory(target.options().JournalDir))
+	target.wantRejected(t, "two copies")
+}
+
+func TestOpenRemovesMarkerOfDeletedSegment(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	must(t, createMarker(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix, "100")) // in segment 0
+
+	d.wantOpens(t, "a=1")
+	if ends, err := listMarkers(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix); err != nil || len(ends) > 0 {
+		t.Errorf("markers after Open() = %v, %v, want none", ends, err)
+	}
+}
+
+// Without a history, a harmless copy over an older one cannot be told from a harmful one.
+func TestOpenAsksAboutCopiesOfEarlierRelease(t *testing.T) {
+	source, kv := newStoreDirectory(t)
+	target := storeDirectory(t.TempDir())
+	source.copyOver(t, target)
+	commitKeyValues(t, kv, true, "b", "2")
+	must(t, kv.Close())
+	source.restart(t, 1)
+
+	source.copyOver(t, target)
+	target.removeFiles(t, append(historyAndSegmentFiles, syncedMarkerFiles)...)
+	target.wantRejected(t, "except the last one")
+
+	markers, err := filepath.Glob(filepath.Join(target.options().Dir, "marker.manifest.*"))
+	must(t, err)
+	for _, path := range markers[:len(markers)-1] {
+		must(t, os.Remove(path))
+	}
+	target.wantOpens(t, "a=1", "b=2")
+}
+
+func TestOpenRejectsCopyOfEarlierReleaseOverDivergedCopy(t *testing.T) {
+	source, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	source.removeFiles(t, append(historyAndSegmentFiles, syncedMarkerFiles)...)
+	target := storeDirectory(t.TempDir())
+	source.copyOver(t, target)
 
 	target.restart(t, 1)
 	source.copyOver(t, target)
@@ -169,10 +212,10 @@ func TestOpenAcceptsInterruptedManifestChange(t *testing.T) {
 	before := d.files(t)
 	must(t, d.open(t).Close())
 
-	d.removeFiles(t, syncedMarkerFiles)
-	for name := range before {
-		if strings.Contains(name, "marker.") {
-			must(t, os.WriteFile(filepath.Join(string(d), name), nil, 0o600))
+	d.removeFiles(t, syncedMarkerFiles, "OPTIONS-*")
+	for name, data := range before {
+		if strings.Contains(name, "marker.") || strings.Contains(name, "OPTIONS-") {
+			must(t, os.WriteFile(filepath.Join(string(d), name), []byte(data), 0o600))
 		}
 	}
 	d.wantOpens(t, "a=1")

@@ -68,7 +68,9 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 	err = segments.createDirDurably()
 	if err == nil {
 		var k *JournaledKV
+		var tornEnd journal.Position
 		onCut := func(end journal.Position) {
+			tornEnd = end
 			if o.Logf != nil {
 				o.Logf("the Raft log files were not closed cleanly: segment %s is valid up to byte %d, "+
 					"and any later data is discarded", journal.SegmentFileName(end.Segment()), end.Offset())
@@ -90,6 +92,10 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			DirectoryCacheBytes: int(o.CacheBytes / directoryCacheDivisor),
 		})
 		if err == nil {
+			if err := recordRecoveredEnd(o, k.journal, tornEnd); err != nil {
+				return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, k.Close()))
+			}
+
 			k.hasOtherLinks = func(id uint32) bool {
 				if journal.IsSealed(id) {
 					return sealedFiles.hasOtherLinks(id)

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"io"
+	"strconv"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -53,6 +54,17 @@ func listMarkers(fsys vfs.FS, dir, prefix string) (values []string, err error) {
 		}
 	}
 	return values, err
+}
+
+// listNumberedFiles returns the numbers of the files whose name is prefix and a decimal number.
+func listNumberedFiles(fsys vfs.FS, dir, prefix string) (numbers []uint64, err error) {
+	values, err := listMarkers(fsys, dir, prefix)
+	for _, value := range values {
+		if n, err := strconv.ParseUint(value, 10, 64); err == nil {
+			numbers = append(numbers, n)
+		}
+	}
+	return numbers, err
 }
 
 func removeMarkers(fsys vfs.FS, dir, prefix string) error {

@@ -56,45 +56,54 @@ func encodeOpenHistory(ids []byte) []byte {
 
 // checkOpenHistory returns ErrDamaged if o.Dir has files of two copies that have diverged.
 func checkOpenHistory(o PebbleOptions) error {
-	markers, err := listMarkers(o.FS, o.Dir, openMarkerPrefix)
-	if err != nil {
-		return err
-	}
-
+	markers, markersErr := listMarkers(o.FS, o.Dir, openMarkerPrefix)
 	ids, err := readOpenHistory(o)
-	if err != nil || len(ids) == 0 {
+	if err := errors.Join(markersErr, err); err != nil {
 		return err
 	}
 
-	if len(markers) == 1 {
-		if err := checkNoCopiedManifestMarker(o); err != nil {
-			return err
+	if len(ids) > 0 {
+		known := map[string]bool{}
+		for id := range slices.Chunk(ids, openIDBytes) {
+			known[hex.EncodeToString(id)] = true
+		}
+		if slices.ContainsFunc(markers, func(id string) bool { return !known[id] }) {
+			return errMixedCopies
+		}
+		if len(markers) > 1 {
+			return nil // the leftovers are from earlier states of this store
 		}
 	}
-
-	for id := range slices.Chunk(ids, openIDBytes) {
-		markers = slices.DeleteFunc(markers, func(marker string) bool { return marker == hex.EncodeToString(id) })
-	}
-	if len(markers) > 0 {
-		return errMixedCopies
-	}
-	return nil
+	return checkNoCopiedManifestMarker(o)
 }
 
-// checkNoCopiedManifestMarker detects a copy of a store without a history, which a release before 0.5.0
-// has written. Pebble removes the markers of older manifests before the current one gets its synced
-// length, so any such marker has been copied in since.
+// checkNoCopiedManifestMarker covers the releases before 0.5.0, which keep no history. Pebble removes the
+// marker of the previous manifest before it does anything else with the new one. If that marker is back,
+// it was copied in, and only the operator knows whether the two copies have diverged.
 func checkNoCopiedManifestMarker(o PebbleOptions) error {
-	markers, err := listMarkers(o.FS, o.Dir, "marker."+currentManifestMarker+".")
+	const prefix = "marker." + currentManifestMarker + "."
+	markers, err := listMarkers(o.FS, o.Dir, prefix)
 	if err != nil || len(markers) < 2 {
 		return err
 	}
 
-	_, syncedBytes, err := readManifestMarkers(o.Dir, o.FS)
-	if err == nil && syncedBytes > 0 {
-		return errMixedCopies
+	manifest, syncedBytes, manifestErr := readManifestMarkers(o.Dir, o.FS)
+	optionsNumbers, err := listNumberedFiles(o.FS, o.Dir, "OPTIONS-")
+	if err := errors.Join(manifestErr, err); err != nil {
+		return err
 	}
-	return err
+
+	var manifestNumber uint64
+	if _, err := fmt.Sscanf(manifest, "MANIFEST-%d", &manifestNumber); err != nil {
+		return fmt.Errorf("%w: a file %s* has an invalid name: %w", ErrDamaged, prefix, err)
+	}
+
+	hasNewerOptions := slices.ContainsFunc(optionsNumbers, func(n uint64) bool { return n > manifestNumber })
+	if syncedBytes == 0 && !hasNewerOptions {
+		return nil // a crash has interrupted the change of the manifest
+	}
+	return fmt.Errorf("%w. Only if no node has ever started on the copy that was overwritten, you can instead delete "+
+		"all files %s* except the last one", errMixedCopies, o.FS.PathJoin(o.Dir, prefix))
 }
 
 // recordOpen adds an opening to the history. There is no marker while the history changes, so a crash

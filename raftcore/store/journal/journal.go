@@ -38,7 +38,7 @@ type Options struct {
 	// reclaimed one segment at a time.
 	SegmentBytes int64
 	// OnTornTail, if not nil, is called by Open when the last segment was not closed cleanly. Its
-	// argument is the position just after the segment's last valid frame.
+	// argument is the position just after the segment's last valid frame, where Open ends the segment.
 	OnTornTail func(end Position)
 	// OnNewSegment, if not nil, is called once a new segment exists durably, and before it gets a
 	// frame. An error makes the journal fail.

@@ -111,6 +111,14 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 	return writeSegmentEndFrame(s.file, end)
 }
 
+// ContinuesAt reports whether a segment's file has a valid frame at the given position, other than the
+// frame that ends the segment.
+func ContinuesAt(file io.ReaderAt, fileSize int64, at Position) (bool, error) {
+	r := &segmentReader{file: file, segmentID: at.Segment(), fileSize: fileSize}
+	frame, err := r.readFrame(at)
+	return frame != nil && !frame.endsSegment, err
+}
+
 // writeSegmentEndFrame writes and fsyncs an end-of-segment frame at the given position. Replay
 // ignores any data after that frame.
 func writeSegmentEndFrame(file File, end Position) error {
