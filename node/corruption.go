@@ -33,9 +33,10 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 		hint = " (to find this node's ID, look for the node that mrctl cluster status shows as down)"
 	}
 
-	return fmt.Errorf("%w. If files were moved or not copied, put them back. Otherwise restore a backup if this is "+
-		"the only node, or replace this node: run mrctl node remove %s --force%s, then multiraftd start --data-dir "+
-		"NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
+	return fmt.Errorf("%w. If files were moved, put them back. If the directory is a copy, copy the original "+
+		"again into an empty directory. Otherwise restore a backup if this is the only node, or replace this node: "+
+		"run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT "+
+		"--peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR", err, name, hint)
 }
 
 // checkMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.

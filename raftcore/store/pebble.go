@@ -166,8 +166,7 @@ func checkManifestMarker(o PebbleOptions) error {
 		return strings.HasPrefix(name, "marker.manifest.") || name == "CURRENT"
 	})
 	if (hasTables || o.syncJournal != nil) && !hasMarker {
-		return fmt.Errorf("%w: the file marker.manifest.* is missing; if the directory is a copy, the copy is "+
-			"incomplete", ErrDamaged)
+		return fmt.Errorf("%w: the file marker.manifest.* is missing", ErrDamaged)
 	}
 	return nil
 }

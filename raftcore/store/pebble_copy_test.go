@@ -144,7 +144,7 @@ func (d storeDirectory) removeFiles(t *testing.T, patterns ...string) {
 
 // Releases before 0.5.0 do not write these files.
 var (
-	historyAndSegmentFiles = []string{openHistoryFileName, openMarkerPrefix + "*", newestSegmentMarkerPrefix + "*"}
+	historyAndSegmentFiles = []string{openHistoryFileName, openMarkerPrefix + "*", segmentsMarkerPrefix + "*"}
 	syncedMarkerFiles      = "marker." + syncedManifestMarker + ".*"
 )
 
@@ -249,6 +249,21 @@ func TestOpenRejectsOldCopyOverOriginal(t *testing.T) {
 	original.wantRejected(t, "two copies")
 }
 
+// The copy's history includes the original's opening, which has gone on to start more segments.
+func TestOpenRejectsOpenedCopyOverOriginal(t *testing.T) {
+	original, kv := newStoreDirectory(t)
+	trial := storeDirectory(t.TempDir())
+	original.copyOver(t, trial)
+	for i := range 4 {
+		commitKeyValues(t, kv, true, fmt.Sprint("b", i), strings.Repeat("v", 64<<10))
+	}
+	must(t, kv.Close())
+
+	trial.restart(t, 1)
+	trial.copyOver(t, original)
+	original.wantRejected(t, "two copies")
+}
+
 func TestOpenAcceptsCopyOverUnopenedCopy(t *testing.T) {
 	source, kv := newStoreDirectory(t)
 	target := storeDirectory(t.TempDir())
@@ -329,6 +344,6 @@ func TestOpenRejectsMissingNewestSegment(t *testing.T) {
 func TestOpenAcceptsSegmentsNewerThanMarker(t *testing.T) {
 	d, kv := newStoreDirectory(t)
 	must(t, kv.Close())
-	must(t, recordNewestSegment(PebbleOptions{Dir: d.options().Dir, FS: vfs.Default}, 0))
+	must(t, newSegmentRecorder(PebbleOptions{Dir: d.options().Dir, FS: vfs.Default})(0))
 	d.wantOpens(t, "a=1")
 }

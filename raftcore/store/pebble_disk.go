@@ -84,7 +84,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			OnFatal:      onFatal,
 			Counters:     o.Counters,
 			OnTornTail:   onCut,
-			OnNewSegment: func(id uint32) error { return recordNewestSegment(o, id) },
+			OnNewSegment: newSegmentRecorder(o),
 			Logf:         o.Logf,
 			DiskSpace:    o.DiskSpace,
 			Budget:       diskbudget.New(),

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,19 +13,39 @@ import (
 // These markers are kept next to the index, and reveal a journal that differs from the one it was opened
 // with. Releases before 0.5.0 leave them as they are, which cannot make them wrong.
 const (
-	// newestSegmentMarkerPrefix is followed by the number of a segment. The index learns of a new segment
-	// only with its next flush. Until then, a journal without that segment looks complete.
-	newestSegmentMarkerPrefix = "newest-segment-"
+	// segmentsMarkerPrefix is followed by FIRST-LAST, the segments that the latest opening has started. The
+	// index learns of a new segment only with its next flush. Until then, a journal without it looks complete.
+	segmentsMarkerPrefix = "segments-"
 	// recoveredEndMarkerPrefix is followed by the position at which a crash recovery has ended a segment.
 	// Replay would skip later frames of that segment, which only another copy of the store can have written.
 	recoveredEndMarkerPrefix = "recovered-end-"
 )
 
-func recordNewestSegment(o PebbleOptions, id uint32) error {
-	if err := removeMarkers(o.FS, o.Dir, newestSegmentMarkerPrefix); err != nil {
-		return err
+// segmentRange holds the numbers of the first and the last segment that one opening has started.
+type segmentRange struct{ first, last uint32 }
+
+// newSegmentRecorder returns the JournalOptions.OnNewSegment callback of one opening.
+func newSegmentRecorder(o PebbleOptions) func(id uint32) error {
+	var first uint32
+	return func(id uint32) error {
+		first = cmp.Or(first, id)
+		if err := removeMarkers(o.FS, o.Dir, segmentsMarkerPrefix); err != nil {
+			return err
+		}
+		return createMarker(o.FS, o.Dir, segmentsMarkerPrefix, fmt.Sprintf("%d-%d", first, id))
 	}
-	return createMarker(o.FS, o.Dir, newestSegmentMarkerPrefix, fmt.Sprint(id))
+}
+
+// listSegmentRanges returns one range, or several if the directory was copied over another one.
+func listSegmentRanges(o PebbleOptions) (ranges []segmentRange, err error) {
+	markers, err := listMarkers(o.FS, o.Dir, segmentsMarkerPrefix)
+	for _, marker := range markers {
+		var r segmentRange
+		if _, err := fmt.Sscanf(marker, "%d-%d", &r.first, &r.last); err == nil {
+			ranges = append(ranges, r)
+		}
+	}
+	return ranges, err
 }
 
 // recordRecoveredEnd adds a marker for end unless it is 0, and removes those of deleted segments. The
@@ -49,13 +70,22 @@ func checkJournalMarkers(o PebbleOptions) error {
 	if o.JournalDir == "" {
 		return nil
 	}
-	return errors.Join(checkNewestSegment(o), checkRecoveredEnds(o))
+	return cmp.Or(checkSegmentRanges(o), checkRecoveredEnds(o))
 }
 
-func checkNewestSegment(o PebbleOptions) error {
-	ids, err := listNumberedFiles(o.FS, o.Dir, newestSegmentMarkerPrefix)
-	if err != nil || len(ids) == 0 {
+func checkSegmentRanges(o PebbleOptions) error {
+	ranges, err := listSegmentRanges(o)
+	if err != nil || len(ranges) == 0 {
 		return err
+	}
+
+	var newest uint32
+	for _, r := range ranges {
+		startsInside := func(other segmentRange) bool { return r.first < other.first && other.first <= r.last }
+		if slices.ContainsFunc(ranges, startsInside) {
+			return errMixedCopies // two openings have started the same segment
+		}
+		newest = max(newest, r.last)
 	}
 
 	segments, err := (&segmentFS{FS: o.FS, dir: o.JournalDir}).listNames()
@@ -64,7 +94,7 @@ func checkNewestSegment(o PebbleOptions) error {
 	}
 
 	// The names of segments sort like their numbers.
-	if name := journal.SegmentFileName(uint32(slices.Max(ids))); len(segments) == 0 || slices.Max(segments) < name {
+	if name := journal.SegmentFileName(newest); len(segments) == 0 || slices.Max(segments) < name {
 		return fmt.Errorf("%w: journal segment %s is missing", ErrDamaged, name)
 	}
 	return nil

@@ -25,8 +25,7 @@ const (
 	openHistoryIDsMax   = 500 // the file fits in one disk block
 )
 
-var errMixedCopies = fmt.Errorf("%w: the directory mixes files of two copies of the store; "+
-	"if the original still exists, copy it again into an empty directory", ErrDamaged)
+var errMixedCopies = fmt.Errorf("%w: the directory mixes files of two copies of the store", ErrDamaged)
 
 // readOpenHistory returns the IDs of the recent openings. It returns none if the file is missing or
 // corrupt, because no data depends on it.
@@ -102,8 +101,8 @@ func checkNoCopiedManifestMarker(o PebbleOptions) error {
 	if syncedBytes == 0 && !hasNewerOptions {
 		return nil // a crash has interrupted the change of the manifest
 	}
-	return fmt.Errorf("%w. Only if no node has ever started on the copy that was overwritten, you can instead delete "+
-		"all files %s* except the last one", errMixedCopies, o.FS.PathJoin(o.Dir, prefix))
+	return fmt.Errorf("%w (harmless only if no node has ever started on the copy that was overwritten; "+
+		"in that case, delete all files %s* except the last one)", errMixedCopies, o.FS.PathJoin(o.Dir, prefix))
 }
 
 // recordOpen adds an opening to the history. There is no marker while the history changes, so a crash
