@@ -30,7 +30,7 @@ func TestDiskFullStopsNodeWithoutDataLoss(t *testing.T) {
 	defer cancel()
 
 	disk := t.TempDir()
-	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=320m"); err != nil {
+	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=96m"); err != nil {
 		t.Fatalf("mounting a tmpfs: %v", err)
 	}
 

@@ -14,8 +14,8 @@ SEQUENTIAL := ./proto/... ./test/sim/history \
 CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL) ./test/sim/planted)")
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
 # instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
-# third of their time on that mapping.
-RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 30m
+# third of their time on that mapping. Package node needs about 30 minutes of CPU time on the real clock.
+RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 1h
 
 test-long: SEED := $(shell date +%s)
 test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (an hour or more; SEED=N repeats a run)

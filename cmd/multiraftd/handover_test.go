@@ -86,7 +86,7 @@ func rollingRestart(t *testing.T, restart func(c *localcluster.Cluster, id int))
 
 	var output strings.Builder
 	for id := 1; id <= 3; id++ {
-		output.WriteString(c.LogTail(id))
+		output.WriteString(c.Log(id))
 	}
 	return s.longestAckGap(), output.String()
 }

@@ -27,6 +27,34 @@ func startClusterAndJoinNodes(
 	t *testing.T, joiningNodes int, flags ...string,
 ) (*localcluster.Cluster, context.Context) {
 	t.Helper()
+	c, ctx := startFirstThreeNodes(t, joiningNodes, flags...)
+	for id := 4; id < 4+joiningNodes; id++ {
+		startJoiningNode(t, c, id)
+	}
+	return c, ctx
+}
+
+// startClusterWithDownNode returns a cluster whose node 4 is down, and has never had a replica of topic
+// t. A move to a node that must first delete such a replica would be rejected.
+func startClusterWithDownNode(t *testing.T) (*localcluster.Cluster, context.Context) {
+	t.Helper()
+	c, ctx := startFirstThreeNodes(t, 1)
+	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", 1)
+	mrctlCombinedOutput(ctx, t, c, "cluster", "rebalance", "--pause")
+
+	startJoiningNode(t, c, 4)
+	must(t, killNode(c, 4))
+	return c, ctx
+}
+
+func startJoiningNode(t *testing.T, c *localcluster.Cluster, id int) {
+	t.Helper()
+	must(t, c.Start(id))
+	waitForLogText(t, c, id, fmt.Sprintf("as node %d", id))
+}
+
+func startFirstThreeNodes(t *testing.T, joiningNodes int, flags ...string) (*localcluster.Cluster, context.Context) {
+	t.Helper()
 	requireBinaries(t)
 	ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
 	t.Cleanup(cancel)
@@ -41,10 +69,6 @@ func startClusterAndJoinNodes(
 	t.Cleanup(func() { must(t, c.Close()) })
 	must(t, c.StartAll())
 	must(t, c.WaitHealthy(ctx))
-	for id := 4; id < 4+joiningNodes; id++ {
-		must(t, c.Start(id))
-		waitForLogText(t, c, id, fmt.Sprintf("as node %d", id))
-	}
 	return c, ctx
 }
 
@@ -58,8 +82,8 @@ func movePartitionToFirstThreeNodes(ctx context.Context, t *testing.T, c *localc
 func waitForLogText(t *testing.T, c *localcluster.Cluster, id int, text string) {
 	t.Helper()
 	testkit.Eventually(t, fmt.Sprintf("node %d logs %q", id, text), func() error {
-		if log := c.LogTail(id); !strings.Contains(log, text) {
-			return fmt.Errorf("its log ends with:\n%s", log)
+		if !strings.Contains(c.Log(id), text) {
+			return fmt.Errorf("its log ends with:\n%s", c.LogTail(id))
 		}
 		return nil
 	})
@@ -233,11 +257,7 @@ func pickNewReplicaNodes(currentNodes []int, excludedNode int) string {
 func TestMoveWaitsForDownNode(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterAndJoinNodes(t, 1)
-	cl := openClusterClient(t, c)
-	mustCreateTopic(t, ctx, cl, "t", 1)
-	movePartitionToFirstThreeNodes(ctx, t, c)
-	must(t, killNode(c, 4))
+	c, ctx := startClusterWithDownNode(t)
 
 	to := pickNewReplicaNodes(replicaNodes(ctx, t, c, "t")[0], 5)
 	cmd := c.MrctlCommand(ctx, "partition", "move", "t", "0", "--to", to, "--timeout", "60s")
@@ -267,10 +287,7 @@ func TestMoveWaitsForDownNode(t *testing.T) {
 func TestMoveToDownNodeCanBeCanceled(t *testing.T) {
 	testkit.SkipUnlessLong(t, "a scenario on real processes")
 	t.Parallel()
-	c, ctx := startClusterAndJoinNodes(t, 1)
-	mustCreateTopic(t, ctx, openClusterClient(t, c), "t", 1)
-	movePartitionToFirstThreeNodes(ctx, t, c)
-	must(t, killNode(c, 4))
+	c, ctx := startClusterWithDownNode(t)
 
 	before := replicaNodes(ctx, t, c, "t")[0]
 	output := mrctlCombinedOutput(ctx, t, c, "partition", "move", "t", "0", "--to", pickNewReplicaNodes(before, 5),

@@ -138,7 +138,8 @@ func TestListenerSecurityMatrix(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testkit.WithFakeClock(t, func(t *testing.T) { checkListenerMatrix(t, mode) })
+			// With the race detector, the many handshakes need more CPU time than the cluster's context lasts.
+			testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) { checkListenerMatrix(t, mode) })
 		})
 	}
 }
