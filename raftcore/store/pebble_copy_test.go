@@ -144,8 +144,10 @@ func (d storeDirectory) removeFiles(t *testing.T, patterns ...string) {
 
 // Releases before 0.5.0 do not write these files.
 var (
-	historyAndSegmentFiles = []string{openHistoryFileName, openMarkerPrefix + "*", segmentsMarkerPrefix + "*"}
-	syncedMarkerFiles      = "marker." + syncedManifestMarker + ".*"
+	historyAndSegmentFiles = []string{
+		openHistoryFileName, openMarkerPrefix + "*", segmentsMarkerPrefix + "*", stopMarkerPrefix + "*",
+	}
+	syncedMarkerFiles = "marker." + syncedManifestMarker + ".*"
 )
 
 // rsync -u, or a copy that is interrupted, replaces the journal's files but not the open history.
@@ -158,6 +160,24 @@ func TestOpenRejectsSegmentThatContinuesAfterRecovery(t *testing.T) {
 	target.restart(t, 2)
 
 	storeDirectory(source.options().JournalDir).copyOver(t, storeDirectory(target.options().JournalDir))
+	target.wantRejected(t, "two copies")
+}
+
+// rsync -u skips the segment that the target's recovery has changed, and copies only the new names.
+func TestOpenRejectsCopyThatSkipsChangedFiles(t *testing.T) {
+	source, kv := newStoreDirectory(t)
+	target := storeDirectory(t.TempDir())
+	source.copyOver(t, target)
+	commitKeyValues(t, kv, true, "b", "2")
+	must(t, kv.Close())
+	target.restart(t, 1)
+
+	existing := target.files(t)
+	for name, data := range source.files(t) {
+		if _, ok := existing[name]; !ok {
+			must(t, os.WriteFile(filepath.Join(string(target), name), []byte(data), 0o600))
+		}
+	}
 	target.wantRejected(t, "two copies")
 }
 

@@ -18,6 +18,7 @@ const directoryCacheDivisor = 4
 type journaledPebble struct {
 	*JournaledKV
 	index           *pebbleKV
+	options         PebbleOptions
 	stopMaintenance context.CancelFunc
 	maintenanceDone chan struct{}
 	logf            func(format string, args ...any)
@@ -112,7 +113,9 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 
 func startMaintenance(k *JournaledKV, index *pebbleKV, o PebbleOptions) *journaledPebble {
 	ctx, end := context.WithCancel(context.Background())
-	p := &journaledPebble{JournaledKV: k, index: index, stopMaintenance: end, maintenanceDone: make(chan struct{})}
+	p := &journaledPebble{
+		JournaledKV: k, index: index, options: o, stopMaintenance: end, maintenanceDone: make(chan struct{}),
+	}
 	p.logf, p.sealingOptions = o.Logf, o.Sealing
 	if p.logf == nil {
 		p.logf = func(string, ...any) {}
@@ -131,13 +134,18 @@ func startMaintenance(k *JournaledKV, index *pebbleKV, o PebbleOptions) *journal
 
 // Close implements KV.
 func (p *journaledPebble) Close() error {
-	p.isClosing.Store(true)
+	wasClosing := p.isClosing.Swap(true)
 	p.stopMaintenance()
 	select {
 	case <-p.maintenanceDone:
 	case <-p.index.failedCh: // after a failure the maintenance goroutine may be blocked forever
 	}
-	return p.JournaledKV.Close()
+
+	var markerErr error
+	if !wasClosing && p.failureErr() == nil {
+		markerErr = recordStopPosition(p.options, p.journal.SyncedPosition())
+	}
+	return errors.Join(markerErr, p.JournaledKV.Close())
 }
 
 // DiskBytes returns the disk usage of the index, the journal and the sealed files.

@@ -19,6 +19,9 @@ const (
 	// recoveredEndMarkerPrefix is followed by the position at which a crash recovery has ended a segment.
 	// Replay would skip later frames of that segment, which only another copy of the store can have written.
 	recoveredEndMarkerPrefix = "recovered-end-"
+	// stopMarkerPrefix is followed by the position up to which the journal was fsynced when the store was
+	// last closed. A recovery that has ended that segment earlier was made on an older copy.
+	stopMarkerPrefix = "stopped-at-"
 )
 
 // segmentRange holds the numbers of the first and the last segment that one opening has started.
@@ -64,6 +67,13 @@ func recordRecoveredEnd(o PebbleOptions, j *journal.Journal, end journal.Positio
 	return createMarker(o.FS, o.Dir, recoveredEndMarkerPrefix, fmt.Sprint(uint64(end)))
 }
 
+func recordStopPosition(o PebbleOptions, synced journal.Position) error {
+	if err := removeMarkers(o.FS, o.Dir, stopMarkerPrefix); err != nil {
+		return err
+	}
+	return createMarker(o.FS, o.Dir, stopMarkerPrefix, fmt.Sprint(uint64(synced)))
+}
+
 // checkJournalMarkers returns ErrDamaged if the journal has lost its last segments, or has a segment of
 // another copy of the store.
 func checkJournalMarkers(o PebbleOptions) error {
@@ -101,17 +111,21 @@ func checkSegmentRanges(o PebbleOptions) error {
 }
 
 func checkRecoveredEnds(o PebbleOptions) error {
-	ends, err := listNumberedFiles(o.FS, o.Dir, recoveredEndMarkerPrefix)
-	if err != nil {
+	ends, endsErr := listNumberedFiles(o.FS, o.Dir, recoveredEndMarkerPrefix)
+	stops, err := listNumberedFiles(o.FS, o.Dir, stopMarkerPrefix)
+	if err := errors.Join(endsErr, err); err != nil {
 		return err
 	}
 
 	for _, end := range ends {
+		wasSyncedFurther := slices.ContainsFunc(stops, func(stop uint64) bool {
+			return stop > end && journal.Position(stop).Segment() == journal.Position(end).Segment()
+		})
 		continues, err := segmentContinuesAt(o, journal.Position(end))
 		if err != nil {
 			return err
 		}
-		if continues {
+		if continues || wasSyncedFurther {
 			return errMixedCopies
 		}
 	}
