@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
@@ -118,6 +119,12 @@ func (r *corruptibleCluster) corruptAndAwaitReplacement(id raftcore.NodeID, g ra
 	}
 
 	detect()
+	r.awaitReplacement(id, g, old)
+}
+
+// awaitReplacement waits until a replica that is newer than old is a voter on the node.
+func (r *corruptibleCluster) awaitReplacement(id raftcore.NodeID, g raftcore.GroupID, old raftcore.ReplicaID) {
+	r.t.Helper()
 	testkit.Eventually(r.t, fmt.Sprintf("node %d has replaced replica %d of group %d", id, old, g), func() bool {
 		now := r.replicaStatus(id, g)
 		return now.Replica > old && now.Failure == "" && slices.Contains(now.VoterIDs, now.Replica) &&
@@ -351,5 +358,47 @@ func TestOnlyReplicaKeepsServingWhenCorrupt(t *testing.T) {
 		}) {
 			t.Errorf("got health reasons %v, want %q", health.GetReasons(), want)
 		}
+	})
+}
+
+// deleteEntry deletes Raft entry i of Raft group g from one node's store.
+func (r *corruptibleCluster) deleteEntry(id raftcore.NodeID, g raftcore.GroupID, i raftcore.Index) {
+	r.t.Helper()
+	kv := r.corruptibleStores[id]
+	v, err := kv.View()
+	must(r.t, err)
+
+	var b store.Batch
+	err = v.Scan([]byte{0}, []byte{0xff}, false, func(key, _ []byte) bool {
+		if of, _, ok := store.RaftGroupOfKey(key); ok && of == g && rot.MatchEntryAt(i)(key) {
+			b.Delete(key)
+		}
+		return true
+	})
+	must(r.t, errors.Join(err, v.Close()))
+	if len(b.Ops()) != 1 {
+		r.t.Fatalf("node %d stores entry %d of group %d %d times, want once", id, i, g, len(b.Ops()))
+	}
+	must(r.t, kv.Commit(&b, true))
+}
+
+// No checksum fails if an entry is missing, so only the read can report it.
+func TestReplicaWithMissingEntryIsReplaced(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newCorruptibleCluster(t)
+		_, _, err := r.client.CreateTopic(r.ctx, "t", 1, 3)
+		must(t, err)
+		g := r.raftGroupOf("t")
+		r.appendInBackground("t")
+
+		testkit.Eventually(t, "node 1 has 50 records", func() bool { return r.replicaStatus(1, g).HighWatermark >= 50 })
+		old := r.replicaStatus(1, g)
+		r.deleteEntry(1, g, old.Applied-25)
+
+		r.readFromNode(1, "t")
+		r.awaitReplacement(1, g, old.Replica)
+		r.stopProducerAndVerify("t")
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -195,7 +196,7 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		}
 
 		c.Chunk, err = partition.Read(r.reader.withRemoteRecords(v), prefix, source, r.nextOffset, opts)
-		return err
+		return treatMismatchAsCorruption(err)
 	})
 	// A concurrent write cannot make the cache serve stale batches. The cache key contains the
 	// replica's version from before this read. A write changes that version, so later reads use a
@@ -204,6 +205,16 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		r.reader.tailCache.Put(key, r.nextOffset, c.Chunk)
 	}
 	return c, err
+}
+
+// treatMismatchAsCorruption adds store.ErrDamaged to an error of partition.Read that shows that the
+// offset index and the Raft log disagree. The store has not reported that, because all checksums
+// are valid. A retry on this replica cannot succeed, because both were read from one view.
+func treatMismatchAsCorruption(err error) error {
+	if errors.Is(err, partition.ErrCorrupt) || errors.Is(err, store.ErrNotFound) {
+		return fmt.Errorf("%w: %w", store.ErrDamaged, err)
+	}
+	return err
 }
 
 // trimToEndOffset drops the batches that start at or after r.endOffset.
