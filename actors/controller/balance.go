@@ -296,6 +296,7 @@ func (l *leaderPlanner) addNodeAdvice(n raftcore.NodeID, rack string) string {
 		InKubernetes:     l.controller.cfg.InKubernetes,
 		RemoteStorage:    metadata.RemoteStorageOf(l.clusterMetadata).GetLocation(),
 		NeedsCredentials: l.clusterMetadata.Access().Authorization(),
+		ServesKafka:      remedy.AnyServesKafka(l.clusterMetadata.Nodes()),
 	}.AddNode(l.otherLiveNodeAddr(n), rack)
 }
 

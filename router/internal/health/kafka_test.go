@@ -4,10 +4,14 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func statusWithLeaderReplicas(groups ...uint64) *multiraftv1.NodeStatusResponse {
@@ -84,5 +88,29 @@ func TestHealthReportsKafkaNeedsUpgrade(t *testing.T) {
 	c.localClusterVersion = raftcore.Version4
 	if notes := c.kafkaUpgradeRequiredNotes(); len(notes) > 0 {
 		t.Errorf("kafkaUpgradeRequiredNotes() at cluster version 4 = %v, want none", notes)
+	}
+}
+
+// A new node without a Kafka listener would lead partitions that Kafka clients cannot reach.
+func TestAddNodeAdviceHasKafkaListenerLikeTheCluster(t *testing.T) {
+	for _, addrs := range [][]string{nil, {"a:9092"}} {
+		node := &metav1.Node{NodeId: 1, StoreId: "a", StartNumber: 1, KafkaAddrs: addrs}
+		payload, err := proto.Marshal(&metav1.Command{
+			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}},
+		})
+		testkit.Must(t, err)
+
+		machine, err := metadata.Open(store.NewMem().SyncedView(), nil)
+		testkit.Must(t, err)
+		entry := &raftcore.Entry{Version: raftcore.Version10, Payloads: [][]byte{payload}}
+		machine.Apply(raftcore.Position{Index: 2, Term: 1}, entry, new(store.Batch))
+
+		advice := NewClusterView(ClusterViewInput{
+			Meta:         machine.State(),
+			ReplicaNodes: func(raftcore.GroupID) []raftcore.NodeID { return nil },
+		}).addNodeAdvice()
+		if want := len(addrs) > 0; strings.Contains(advice, " --kafka-addr HOST:PORT") != want {
+			t.Errorf("addNodeAdvice() with Kafka addresses %q = %q, want --kafka-addr: %v", addrs, advice, want)
+		}
 	}
 }

@@ -89,7 +89,9 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		statusByNode:        in.StatusByNode,
 		nowMillis:           in.NowMillis,
 		platform: remedy.Platform{
-			InKubernetes: in.InKubernetes, RemoteStorage: metadata.RemoteStorageOf(in.Meta).GetLocation(),
+			InKubernetes:  in.InKubernetes,
+			RemoteStorage: metadata.RemoteStorageOf(in.Meta).GetLocation(),
+			ServesKafka:   remedy.AnyServesKafka(in.Meta.Nodes()),
 		},
 	}
 
