@@ -3,11 +3,9 @@ package remedy
 import (
 	"fmt"
 	"net"
-	"slices"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
-	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
 // Platform describes where the nodes run. The zero value stands for processes that an operator or a
@@ -18,14 +16,6 @@ type Platform struct {
 	RemoteStorage string
 	// NeedsCredentials is true if a new node is known to need a certificate or a login.
 	NeedsCredentials bool
-	// ServesKafka is true if a new node needs a Kafka listener. Without one, Kafka clients could not
-	// reach the partitions that it leads.
-	ServesKafka bool
-}
-
-// AnyServesKafka reports whether one of the nodes has an address for Kafka clients.
-func AnyServesKafka(nodes []*metav1.Node) bool {
-	return slices.ContainsFunc(nodes, func(n *metav1.Node) bool { return len(n.GetKafkaAddrs()) > 0 })
 }
 
 // AddNode returns how to add a node. joinAddr is the address of a running node. rack may be empty.
@@ -40,9 +30,6 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 
 	command := "multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT " +
 		"--http-addr HOST:PORT --join " + quote.Word(joinAddr)
-	if p.ServesKafka {
-		command += " --kafka-addr HOST:PORT"
-	}
 	if rack != "" {
 		command += " --rack " + quote.Word(rack)
 	}
