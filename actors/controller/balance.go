@@ -115,12 +115,13 @@ func (l *leaderPlanner) limitTransfersWhileRebalancing(eligibleNodes int) {
 	}
 }
 
-// excludeNodesWithoutKafka deletes the nodes without a Kafka address from the leaders map and
-// returns them. These nodes make poor leaders, because Kafka clients, unlike gRPC clients, must
-// connect to the leader directly. If no node has a Kafka address, the function deletes nothing.
+// excludeNodesWithoutKafka deletes the nodes that lack a required Kafka listener from the leaders map
+// and returns them. These nodes make poor leaders, because Kafka clients, unlike gRPC clients, must
+// connect to the leader directly. If that would leave no node, the function deletes nothing.
 func (l *leaderPlanner) excludeNodesWithoutKafka(leaders map[raftcore.NodeID]int) (excluded []raftcore.NodeID) {
+	required := metadata.RequiredKafkaListeners(l.clusterMetadata.Nodes())
 	for _, id := range slices.Sorted(maps.Keys(leaders)) {
-		if n, _ := l.clusterMetadata.Node(id); len(n.GetKafkaAddrs()) == 0 {
+		if n, _ := l.clusterMetadata.Node(id); len(n.GetKafkaAddrs()) < required {
 			excluded = append(excluded, id)
 		}
 	}
@@ -136,7 +137,7 @@ func (l *leaderPlanner) excludeNodesWithoutKafka(leaders map[raftcore.NodeID]int
 }
 
 // moveLeaderToNodeWithKafka moves one leadership to a node that Kafka clients can reach. excluded
-// lists the nodes without a Kafka address, and leaders holds the leader count of each possible
+// lists the nodes that lack a Kafka listener, and leaders holds the leader count of each possible
 // destination. The destination with the fewest leaders is tried first. The result reports whether a
 // transfer was requested.
 func (l *leaderPlanner) moveLeaderToNodeWithKafka(excluded []raftcore.NodeID, leaders map[raftcore.NodeID]int) bool {
@@ -296,7 +297,7 @@ func (l *leaderPlanner) addNodeAdvice(n raftcore.NodeID, rack string) string {
 		InKubernetes:     l.controller.cfg.InKubernetes,
 		RemoteStorage:    metadata.RemoteStorageOf(l.clusterMetadata).GetLocation(),
 		NeedsCredentials: l.clusterMetadata.Access().Authorization(),
-		ServesKafka:      remedy.AnyServesKafka(l.clusterMetadata.Nodes()),
+		KafkaListeners:   metadata.RequiredKafkaListeners(l.clusterMetadata.Nodes()),
 	}.AddNode(l.otherLiveNodeAddr(n), rack)
 }
 

@@ -124,16 +124,23 @@ func TestLeaderBalancingCountsPendingTransfers(t *testing.T) {
 }
 
 func TestLeaderBalancingPrefersNodesWithKafka(t *testing.T) {
+	t.Run("no listener", func(t *testing.T) { testLeadersLeaveNode3(t, 1, 1, 0) })
+	t.Run("no second listener", func(t *testing.T) { testLeadersLeaveNode3(t, 2, 2, 1) })
+}
+
+// testLeadersLeaveNode3 takes the number of Kafka listeners of each node.
+func testLeadersLeaveNode3(t *testing.T, listeners ...int) {
 	r := newTestCluster(t, 0, "", "", "")
 	groups := r.createTopic("t", 12, 3)
-	for _, id := range []uint64{1, 2} {
+	for i, count := range listeners {
+		id := uint64(i + 1)
 		r.applyMetadataCommand(&metav1.Command{
 			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: &metav1.Node{
 				NodeId:      id,
 				StoreId:     fmt.Sprint("s", id-1),
 				StartNumber: 2,
 				ClientAddr:  fmt.Sprintf("node%d:1", id),
-				KafkaAddrs:  []string{fmt.Sprintf("node%d:9092", id)},
+				KafkaAddrs:  []string{fmt.Sprintf("node%d:9092", id), fmt.Sprintf("node%d:9093", id)}[:count],
 			}}},
 		})
 	}
@@ -149,7 +156,7 @@ func TestLeaderBalancingPrefersNodesWithKafka(t *testing.T) {
 	}
 
 	if count[1] != 6 || count[2] != 6 {
-		t.Fatalf("leaders per node after balancing = %v, want 6 each on nodes 1 and 2, which have Kafka listeners; "+
+		t.Fatalf("leaders per node after balancing = %v, want 6 each on nodes 1 and 2, which have all listeners; "+
 			"actions: %v", count, r.controllerActionLog)
 	}
 

@@ -16,6 +16,8 @@ type Platform struct {
 	RemoteStorage string
 	// NeedsCredentials is true if a new node is known to need a certificate or a login.
 	NeedsCredentials bool
+	// KafkaListeners is the number of Kafka listeners that a new node needs.
+	KafkaListeners int
 }
 
 // AddNode returns how to add a node. joinAddr is the address of a running node. rack may be empty.
@@ -30,6 +32,9 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 
 	command := "multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT " +
 		"--http-addr HOST:PORT --join " + quote.Word(joinAddr)
+	if p.KafkaListeners > 0 {
+		command += " --kafka-addr HOST:PORT" + strings.Repeat(",HOST:PORT", p.KafkaListeners-1)
+	}
 	if rack != "" {
 		command += " --rack " + quote.Word(rack)
 	}

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -10,39 +11,54 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// kafkaAddressFindings reports each node that has no Kafka address, if some other node has one.
-// Such a node makes the cluster unhealthy only if it leads a partition, because otherwise no client
-// is affected. This lets an operator add addresses one node at a time.
+// kafkaAddressFindings reports each node that has fewer Kafka addresses than some other node. Such a
+// node makes the cluster unhealthy only if it lacks a required listener and leads a partition. This
+// lets an operator add addresses one node at a time.
 func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.HealthReason) {
-	var leading, idle FindingList
-	example := ""
+	var example []string
 	for _, n := range c.nodes {
-		if len(n.GetKafkaAddrs()) > 0 {
-			example = n.GetKafkaAddrs()[0]
-			break
+		if len(n.GetKafkaAddrs()) > len(example) {
+			example = n.GetKafkaAddrs()
 		}
 	}
 
+	var unhealthy, others FindingList
+	required := metadata.RequiredKafkaListeners(c.nodes)
 	for _, n := range c.nodes {
-		if example == "" || len(n.GetKafkaAddrs()) > 0 {
+		count, led := len(n.GetKafkaAddrs()), c.leaderReplicaCount(n)
+		if count == len(example) {
 			continue
 		}
 
-		list := &idle
-		why := "Kafka clients will be unable to reach any partition that this node leads. " +
-			"The node leads no partitions at the moment"
-		if led := c.leaderReplicaCount(n); led > 0 {
-			list = &leading
-			why = fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). "+
-				"Kafka clients cannot reach those groups, because they must connect directly to the leader", led)
+		list := &others
+		if led > 0 && count < required {
+			list = &unhealthy
 		}
 
-		list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()), why,
-			fmt.Sprintf("restart the node with --kafka-addr set (for comparison, another node's Kafka address is "+
-				"%s). If you do not use Kafka clients, remove --kafka-addr from all nodes instead", example))
+		try := fmt.Sprintf("restart the node with an address for each listener in --kafka-addr (for comparison, "+
+			"another node has %s). If no client uses a listener, remove it from all nodes instead",
+			strings.Join(example, ","))
+		if count == 0 {
+			list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()),
+				explainUnreachableLeaders("Kafka clients", led), try)
+		} else {
+			list.Add(fmt.Sprintf("node %d has fewer Kafka listeners than other nodes", n.GetNodeId()),
+				explainUnreachableLeaders(fmt.Sprintf("Kafka clients of listener %d", count+1), led), try)
+		}
 	}
 
-	return leading.findingsWithOverflowSummary(), idle.findingsWithOverflowSummary()
+	return unhealthy.findingsWithOverflowSummary(), others.findingsWithOverflowSummary()
+}
+
+// explainUnreachableLeaders describes the effect on clients that cannot reach a node, which leads
+// the given number of Raft groups.
+func explainUnreachableLeaders(clients string, led int) string {
+	if led == 0 {
+		return clients + " will be unable to reach any partition that this node leads. " +
+			"The node leads no partitions at the moment"
+	}
+	return fmt.Sprintf("this node leads %d Raft groups (partitions or consumer group coordinators). "+
+		"%s cannot reach those groups, because they must connect directly to the leader", led, clients)
 }
 
 // closedKafkaListenerProblems returns a health problem for each node whose Kafka listener is not

@@ -56,6 +56,29 @@ func TestHealthReportsMissingKafkaAddress(t *testing.T) {
 	}
 }
 
+func TestHealthReportsMissingSecondListener(t *testing.T) {
+	both := []string{"a:9092", "a:9093"}
+	c := ClusterView{
+		nodes: []*metav1.Node{
+			{NodeId: 1, KafkaAddrs: both}, {NodeId: 2, KafkaAddrs: both}, {NodeId: 3, KafkaAddrs: both[:1]},
+		},
+		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{3: statusWithLeaderReplicas(4)},
+	}
+
+	problems, notes := c.kafkaAddressFindings()
+	if len(problems) != 1 || len(notes) > 0 ||
+		problems[0].GetWhat() != "node 3 has fewer Kafka listeners than other nodes" ||
+		!strings.Contains(problems[0].GetWhy(), "listener 2") ||
+		!strings.Contains(problems[0].GetTry(), "a:9092,a:9093") {
+		t.Errorf("kafkaAddressFindings() = %v, %v, want only a problem for listener 2 of node 3", problems, notes)
+	}
+
+	c.nodes[1].KafkaAddrs = both[:1]
+	if problems, notes := c.kafkaAddressFindings(); len(problems) > 0 || len(notes) != 2 {
+		t.Errorf("kafkaAddressFindings() with an extra listener on node 1 = %v, %v, want only 2 notes", problems, notes)
+	}
+}
+
 func TestHealthReportsClosedKafkaListener(t *testing.T) {
 	c := ClusterView{
 		nodes:        []*metav1.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}},
@@ -93,7 +116,11 @@ func TestHealthReportsKafkaNeedsUpgrade(t *testing.T) {
 
 // A new node without a Kafka listener would lead partitions that Kafka clients cannot reach.
 func TestAddNodeAdviceHasKafkaListenerLikeTheCluster(t *testing.T) {
-	for _, addrs := range [][]string{nil, {"a:9092"}} {
+	for want, addrs := range map[string][]string{
+		"":                    nil,
+		"HOST:PORT":           {"a:9092"},
+		"HOST:PORT,HOST:PORT": {"a:9092", "a:9093"},
+	} {
 		node := &metav1.Node{NodeId: 1, StoreId: "a", StartNumber: 1, KafkaAddrs: addrs}
 		payload, err := proto.Marshal(&metav1.Command{
 			Command: &metav1.Command_RegisterNode{RegisterNode: &metav1.RegisterNode{Node: node}},
@@ -109,8 +136,8 @@ func TestAddNodeAdviceHasKafkaListenerLikeTheCluster(t *testing.T) {
 			Meta:         machine.State(),
 			ReplicaNodes: func(raftcore.GroupID) []raftcore.NodeID { return nil },
 		}).addNodeAdvice()
-		if want := len(addrs) > 0; strings.Contains(advice, " --kafka-addr HOST:PORT") != want {
-			t.Errorf("addNodeAdvice() with Kafka addresses %q = %q, want --kafka-addr: %v", addrs, advice, want)
+		if _, got, _ := strings.Cut(advice, " --kafka-addr "); got != want {
+			t.Errorf("addNodeAdvice() with Kafka addresses %q = %q, want --kafka-addr %q", addrs, advice, want)
 		}
 	}
 }

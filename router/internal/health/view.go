@@ -89,9 +89,9 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		statusByNode:        in.StatusByNode,
 		nowMillis:           in.NowMillis,
 		platform: remedy.Platform{
-			InKubernetes:  in.InKubernetes,
-			RemoteStorage: metadata.RemoteStorageOf(in.Meta).GetLocation(),
-			ServesKafka:   remedy.AnyServesKafka(in.Meta.Nodes()),
+			InKubernetes:   in.InKubernetes,
+			RemoteStorage:  metadata.RemoteStorageOf(in.Meta).GetLocation(),
+			KafkaListeners: metadata.RequiredKafkaListeners(in.Meta.Nodes()),
 		},
 	}
 
