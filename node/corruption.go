@@ -36,8 +36,8 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 	return fmt.Errorf("%w. If files were moved, put them back. If the directory is a copy, copy the original "+
 		"again into an empty directory. Otherwise restore a backup if this is the only node, or replace this node: "+
 		"run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT "+
-		"--peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR, with this node's other settings, such as --kafka-addr",
-		err, name, hint)
+		"--peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR, with this node's other settings, "+
+		"such as --kafka-addr", err, name, hint)
 }
 
 // checkMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.
