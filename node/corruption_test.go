@@ -371,7 +371,7 @@ func (r *corruptibleCluster) deleteEntry(id raftcore.NodeID, g raftcore.GroupID,
 	var b store.Batch
 	err = v.Scan([]byte{0}, []byte{0xff}, false, func(key, _ []byte) bool {
 		if of, _, ok := store.RaftGroupOfKey(key); ok && of == g && rot.MatchEntryAt(i)(key) {
-			b.Delete(key)
+			b.Delete(slices.Clone(key))
 		}
 		return true
 	})
