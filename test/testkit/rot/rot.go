@@ -26,6 +26,9 @@ type KV struct {
 	onCorruption func(*store.CorruptionError)
 
 	rejectRepairs bool
+
+	// commitMu lets a test commit while a node is using the store, which allows only one committer.
+	commitMu sync.Mutex
 }
 
 // Wrap returns a KV around kv with no corrupt values.
@@ -89,6 +92,9 @@ func MatchEntryAt(i raftcore.Index) func(key []byte) bool {
 // Commit implements store.KV. It clears the corruption of every key that the batch writes or
 // deletes.
 func (k *KV) Commit(b *store.Batch, sync bool) error {
+	k.commitMu.Lock()
+	defer k.commitMu.Unlock()
+
 	k.mu.Lock()
 	for _, op := range b.Ops() {
 		if op.Kind == store.DeleteRange {
