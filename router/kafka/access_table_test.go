@@ -207,7 +207,11 @@ func sampleRequestsByAPI(t *testing.T, name string) map[kmsg.Key]kmsg.Request {
 		kmsg.DescribeUserSCRAMCredentials: &kmsg.DescribeUserSCRAMCredentialsRequest{},
 		kmsg.AlterUserSCRAMCredentials: &kmsg.AlterUserSCRAMCredentialsRequest{
 			Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-				scramUpsertion(t, "somebody", "somebody's", 1),
+				// No test logs in as this user, and hashing a password for each sample would be slow.
+				{
+					Name: "somebody", Mechanism: 1, Iterations: 4096,
+					Salt: []byte("salt of somebody"), SaltedPassword: make([]byte, 32),
+				},
 			},
 		},
 		kmsg.AddPartitionsToTxn: &kmsg.AddPartitionsToTxnRequest{

@@ -76,6 +76,8 @@ func (c *cluster) startGreedyCommitConsumer(r *consumedValueCounter, opts ...kgo
 	cl := c.kafkaClient(append([]kgo.Opt{
 		kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.BlockRebalanceOnPoll(), kgo.GreedyAutoCommit(), kgo.HeartbeatInterval(100 * time.Millisecond),
+		// A newly assigned partition is not read until the pending fetch returns.
+		kgo.FetchMaxWait(250 * time.Millisecond),
 	}, opts...)...)
 	ended := make(chan struct{})
 	go func() {
