@@ -42,18 +42,25 @@ func (c *ClusterView) corruptionProblems() []*multiraftv1.HealthReason {
 // corruptionAdvice returns how to repair a corrupt replica. The rebuild is automatic if the other
 // replicas form a majority and the cluster version supports it.
 func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.ReplicaStatus) string {
+	const putBack = "If a file was moved or not copied, stop the node and put the file back. "
+	isOnlyReplica := len(g.assignedNodes) < 2 ||
+		slices.Equal(g.voters, []raftcore.NodeID{raftcore.NodeID(st.GetNodeId())})
+
 	switch {
+	case g.id == raftcore.MetadataGroup && len(c.nodes) == 1, g.topic == metadata.CoordinatorTopicName && isOnlyReplica:
+		return "this internal Raft group has no other replica. " + putBack +
+			"If the corruption persists, restore a backup into a new cluster (docs/restore.md)"
 	case g.id == raftcore.MetadataGroup:
 		return fmt.Sprintf("wait while the corrupt entries are repaired from the other nodes. If the corruption "+
 			"persists, stop the node and replace it: %s", c.cliCommandsToReplaceNode(raftcore.NodeID(st.GetNodeId())))
 	case g.leader != 0 && len(g.corruptReplicas) >= len(g.voters) && c.mayHavePacks(g):
-		return fmt.Sprintf("the partition has no intact replica. If the corruption persists, "+
+		return fmt.Sprintf("the partition has no intact replica. "+putBack+"If the corruption persists, "+
 			"list the compacted records that are lost, and then drop them: %s. "+
 			"If no pack is corrupt, export the readable records and delete the topic, or restore it from a backup",
 			quote.Command("mrctl partition drop-corrupt-pack %s %s", g.topic, g.partition))
-	case len(g.assignedNodes) < 2, slices.Equal(g.voters, []raftcore.NodeID{raftcore.NodeID(st.GetNodeId())}):
-		return fmt.Sprintf("the corrupt replica cannot be repaired because the partition has no other replica. "+
-			"Export the records that are still readable, "+
+	case isOnlyReplica:
+		return fmt.Sprintf("the partition has no other replica. "+putBack+
+			"Otherwise export the records that are still readable, "+
 			"one partition at a time: kcat -C -X max.partition.fetch.bytes=1 stops at the first corrupt batch, "+
 			"and a later offset in -o continues after it. Then delete the topic: %s. "+
 			"Restore the topic from a backup if you have one", quote.Command("mrctl topic delete %s", g.topic))

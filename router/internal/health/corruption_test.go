@@ -81,3 +81,19 @@ func TestHealthAdviceForCorruptReplicaWithoutMetadata(t *testing.T) {
 		t.Errorf("corruptionProblems() = %v, want one problem with the advice to replace node 3", reasons)
 	}
 }
+
+// A missing file looks like corruption, and internal Raft groups cannot be deleted.
+func TestHealthAdviceForCorruptSingleNode(t *testing.T) {
+	for _, g := range []raftGroupState{
+		{id: raftcore.MetadataGroup}, {id: 4, topic: metadata.CoordinatorTopicName}, {id: 5, topic: "t"},
+	} {
+		c := &ClusterView{meta: metadata.EmptyState(), nodes: []*metav1.Node{{NodeId: 1}}}
+		advice := c.corruptionAdvice(&g, &multiraftv1.ReplicaStatus{NodeId: 1})
+
+		first, _, deletes := strings.Cut(advice, "mrctl topic delete")
+		if !strings.Contains(first, "put the file back") || deletes != (g.topic == "t") {
+			t.Errorf("corruptionAdvice(Raft group %d) = %q, want to put the file back first, "+
+				"and to delete only a user's topic", g.id, advice)
+		}
+	}
+}
