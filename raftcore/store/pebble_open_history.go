@@ -101,8 +101,9 @@ func checkNoCopiedManifestMarker(o PebbleOptions) error {
 	if syncedBytes == 0 && !hasNewerOptions {
 		return nil // a crash has interrupted the change of the manifest
 	}
-	return fmt.Errorf("%w (harmless only if no node has ever started on the copy that was overwritten; "+
-		"in that case, delete all files %s* except the last one)", errMixedCopies, o.FS.PathJoin(o.Dir, prefix))
+	return fmt.Errorf("%w (harmless if the directory was never copied, or if no node has ever started on the copy "+
+		"that was overwritten; only then, delete all files %s* except the last one)",
+		errMixedCopies, o.FS.PathJoin(o.Dir, prefix))
 }
 
 // recordOpen adds an opening to the history. There is no marker while the history changes, so a crash
