@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
 
@@ -50,6 +51,7 @@ func (n *Node) Handover(ctx context.Context) error {
 	begin := time.Now()
 	moved := 0
 	var lastErr error
+	avoid := metadata.NodesLackingKafkaListener(n.core.Table().Meta.Nodes())
 
 	for {
 		led := n.raftGroupsToHandOver()
@@ -65,12 +67,14 @@ func (n *Node) Handover(ctx context.Context) error {
 		for len(led) > 0 && ctx.Err() == nil {
 			part := led[:min(len(led), concurrentLeaderTransfersMax)]
 			led = led[len(part):]
-			ok, err := n.transferLeaderships(ctx, part)
+			ok, err := n.transferLeaderships(ctx, part, avoid)
 			moved += ok
 			if err != nil {
 				lastErr = err
 			}
 		}
+
+		avoid = nil // for the remaining Raft groups, any successor is better than an election
 
 		// Before retrying, wait one heartbeat interval so that lagging followers can catch up.
 		select {
@@ -143,10 +147,12 @@ func (n *Node) raftGroupsToHandOver() (led []raftcore.GroupID) {
 
 // transferLeaderships starts a leadership transfer for each Raft group and waits for the results.
 // It returns the number of successful transfers and the last error.
-func (n *Node) transferLeaderships(ctx context.Context, groups []raftcore.GroupID) (moved int, lastErr error) {
+func (n *Node) transferLeaderships(
+	ctx context.Context, groups []raftcore.GroupID, avoid []raftcore.NodeID,
+) (moved int, lastErr error) {
 	ends := make(leaderTransferResults, len(groups))
 	for _, g := range groups {
-		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.TransferLeadership{Reply: ends}})
+		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.TransferLeadership{AvoidNodes: avoid, Reply: ends}})
 	}
 
 	for range groups {

@@ -93,6 +93,20 @@ func (r *registration) kafkaAddrsToRegister() []string {
 	return r.KafkaAddrs()
 }
 
+// kafkaListenersToRegister returns the name of each Kafka listener, and whether it requires
+// authentication.
+func (r *registration) kafkaListenersToRegister() (names []string, requiresAuth []bool) {
+	if !r.core.Version().Has(raftcore.FeatureListenerNames) {
+		return nil, nil
+	}
+
+	for _, l := range r.cfg.KafkaListeners {
+		names = append(names, l.Name)
+		requiresAuth = append(requiresAuth, len(l.SASL) > 0 || l.clientAuth() == clientAuthRequired)
+	}
+	return names, requiresAuth
+}
+
 // errKafkaNotListening is the readiness error of a node that has not opened its Kafka listeners
 // yet. Readiness waits for them, because Kafka clients may connect as soon as the node is ready.
 var errKafkaNotListening = errors.New("the Kafka listeners are not open yet")

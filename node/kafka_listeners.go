@@ -3,10 +3,10 @@ package node
 import (
 	"cmp"
 	"crypto/tls"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/kafka"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
@@ -14,7 +14,7 @@ import (
 // KafkaListener holds the security settings of one Kafka listener. The zero value has the same TLS
 // settings as Config.ClientAddr, and does not require SASL.
 type KafkaListener struct {
-	// Name identifies the listener in messages and metrics, and is required if another field is
+	// Name identifies the listener across nodes and in metrics, and is required if another field is
 	// set. It has at most 32 lowercase letters, digits, hyphens and underscores.
 	Name string
 	// TLS is "off", "optional" (TLS or plaintext) or "required". By default, the listener uses TLS if
@@ -53,8 +53,6 @@ var clientAuthTypes = map[string]tls.ClientAuthType{
 	clientAuthRequired:  tls.RequireAndVerifyClientCert,
 }
 
-var listenerNamePattern = regexp.MustCompile(`^[a-z0-9_-]{1,32}$`)
-
 // certPaths returns the listener's files, with the missing ones taken from defaults.
 func (l *KafkaListener) certPaths(defaults tlsfiles.Paths) tlsfiles.Paths {
 	paths := l.Certs
@@ -90,7 +88,7 @@ func (c *Config) validateKafkaListeners(reportProblem func(string, ...any)) {
 		hasSettings := l.TLS != "" || l.Certs.Set() || l.ClientAuth != "" || len(l.SASL) > 0
 		switch {
 		case l.Name == "" && !hasSettings:
-		case !listenerNamePattern.MatchString(l.Name):
+		case !metadata.IsKafkaListenerName(l.Name):
 			reportProblem("--kafka-addr: invalid listener name %q: want 1 to 32 letters, digits, hyphens or "+
 				"underscores", l.Name)
 		case slices.ContainsFunc(c.KafkaListeners[:i], func(other KafkaListener) bool { return other.Name == l.Name }):

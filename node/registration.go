@@ -161,10 +161,12 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 // areVersion10FieldsRegistered is no lasting condition for readiness, which all nodes would otherwise
 // lose at once when an upgrade is finalized.
 func (r *registration) areVersion10FieldsRegistered(m *metadata.State) bool {
-	rec, _ := m.Node(r.self.NodeID) // an unknown node is nil and has no limit
+	rec, _ := m.Node(r.self.NodeID)                  // an unknown node is nil and has no limit
+	listenerNames, _ := r.kafkaListenersToRegister() // both lists are registered together
 	return !r.core.Version().Has(raftcore.FeatureLargeBatches) ||
 		int(rec.GetBatchBytesMax()) == largeBatchBytesFor(r.cfg.MemoryBytes) &&
-			rec.GetRemoteStorage() == r.cfg.remoteLocation()
+			rec.GetRemoteStorage() == r.cfg.remoteLocation() &&
+			slices.Equal(rec.GetKafkaListenerNames(), listenerNames)
 }
 
 // registerSelf records the node's addresses and start number (restart counter) in the cluster
@@ -174,6 +176,8 @@ func (r *registration) areVersion10FieldsRegistered(m *metadata.State) bool {
 // learn which node leads the metadata Raft group. In that case registerSelf asks a peer for its
 // client address, and sends the registration there.
 func (r *registration) registerSelf(ctx context.Context) {
+	// The cluster version can rise between these calls. In this order, no name lacks its address.
+	listenerNames, requiresAuth := r.kafkaListenersToRegister()
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId:         uint64(r.self.NodeID),
 		StoreId:        r.self.StoreID,
@@ -187,6 +191,9 @@ func (r *registration) registerSelf(ctx context.Context) {
 		KafkaAddrs:     r.kafkaAddrsToRegister(),
 		BatchBytesMax:  uint32(largeBatchBytesFor(r.cfg.MemoryBytes)),
 		RemoteStorage:  r.cfg.remoteLocation(),
+
+		KafkaListenerNames:        listenerNames,
+		KafkaListenerRequiresAuth: requiresAuth,
 	}
 
 	localCtx, cancel := context.WithTimeout(ctx, r.cfg.ElectionTimeout)

@@ -194,6 +194,9 @@ const (
 	// FeatureTieredStorage moves a partition's old records to a bucket. An earlier build would not
 	// find them.
 	FeatureTieredStorage = Feature(Version10)
+	// FeatureListenerNames matches the Kafka listeners of different nodes by name. An earlier build
+	// matches them by position.
+	FeatureListenerNames = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.

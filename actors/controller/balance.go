@@ -116,12 +116,10 @@ func (l *leaderPlanner) limitTransfersWhileRebalancing(eligibleNodes int) {
 }
 
 // excludeNodesWithoutKafka deletes the nodes that lack a required Kafka listener from the leaders map
-// and returns them. These nodes make poor leaders, because Kafka clients, unlike gRPC clients, must
-// connect to the leader directly. If that would leave no node, the function deletes nothing.
+// and returns them. If that would leave no node, the function deletes nothing.
 func (l *leaderPlanner) excludeNodesWithoutKafka(leaders map[raftcore.NodeID]int) (excluded []raftcore.NodeID) {
-	required := metadata.RequiredKafkaListeners(l.clusterMetadata.Nodes())
-	for _, id := range slices.Sorted(maps.Keys(leaders)) {
-		if n, _ := l.clusterMetadata.Node(id); len(n.GetKafkaAddrs()) < required {
+	for _, id := range metadata.NodesLackingKafkaListener(l.clusterMetadata.Nodes()) {
+		if _, ok := leaders[id]; ok {
 			excluded = append(excluded, id)
 		}
 	}
@@ -297,7 +295,7 @@ func (l *leaderPlanner) addNodeAdvice(n raftcore.NodeID, rack string) string {
 		InKubernetes:     l.controller.cfg.InKubernetes,
 		RemoteStorage:    metadata.RemoteStorageOf(l.clusterMetadata).GetLocation(),
 		NeedsCredentials: l.clusterMetadata.Access().Authorization(),
-		KafkaListeners:   metadata.RequiredKafkaListeners(l.clusterMetadata.Nodes()),
+		KafkaListeners:   metadata.RequiredKafkaListenerNames(l.clusterMetadata.Nodes()),
 	}.AddNode(l.otherLiveNodeAddr(n), rack)
 }
 

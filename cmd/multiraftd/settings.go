@@ -67,7 +67,7 @@ var allSettings = append([]settingDefinition{
 			"address must match this node's entry in `bootstrap`."},
 	{name: "kafka-addr", isList: true,
 		flagUsage: "listen addresses (host:port,...) for Kafka clients; empty disables the Kafka protocol",
-		docsDescription: "A node can have up to 16 Kafka listeners. List them in the same order on all nodes. By " +
+		docsDescription: "A node can have up to 16 [Kafka listeners](kafka.md#listeners). By " +
 			"default, they use the same TLS settings as `client-addr`. To give a listener [its own security " +
 			"settings](listeners.md), name it: `internal=:9092,external=:9094`. A name has up to 32 letters, " +
 			"digits, hyphens and underscores, and its letter case does not matter."},
@@ -75,9 +75,8 @@ var allSettings = append([]settingDefinition{
 		flagUsage: "addresses that Kafka clients use to reach this node, one for each --kafka-addr",
 		docsDescription: "This setting corresponds to Kafka's `advertised.listeners` and defaults to " +
 			"`kafka-addr`. Clients must be able to reach the advertised addresses. The advertised " +
-			"addresses must be in the same order as the listeners in `kafka-addr`. For example, a " +
-			"client that connects to the second Kafka listener receives the second advertised address " +
-			"of every node. If the listeners have names, you can instead write `NAME=HOST:PORT` in any order."},
+			"addresses must be in the same order as the listeners in `kafka-addr`. " +
+			"If the listeners have names, you can instead write `NAME=HOST:PORT` in any order."},
 	{name: "kafka-tls", isList: true, isPerListener: true,
 		flagUsage: "TLS mode of each named Kafka listener (NAME=MODE,...): off, optional or required",
 		docsDescription: "`optional` accepts both TLS and plaintext. By default, a listener uses TLS if it has a " +

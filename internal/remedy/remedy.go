@@ -1,6 +1,7 @@
 package remedy
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strings"
@@ -16,8 +17,8 @@ type Platform struct {
 	RemoteStorage string
 	// NeedsCredentials is true if a new node is known to need a certificate or a login.
 	NeedsCredentials bool
-	// KafkaListeners is the number of Kafka listeners that a new node needs.
-	KafkaListeners int
+	// KafkaListeners has the name, which may be empty, of each Kafka listener that a new node needs.
+	KafkaListeners []string
 }
 
 // AddNode returns how to add a node. joinAddr is the address of a running node. rack may be empty.
@@ -32,8 +33,12 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 
 	command := "multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT --peer-addr HOST:PORT " +
 		"--http-addr HOST:PORT --join " + quote.Word(joinAddr)
-	if p.KafkaListeners > 0 {
-		command += " --kafka-addr HOST:PORT" + strings.Repeat(",HOST:PORT", p.KafkaListeners-1)
+	if len(p.KafkaListeners) > 0 {
+		var addrs []string
+		for _, name := range p.KafkaListeners {
+			addrs = append(addrs, strings.TrimPrefix(name+"=HOST:PORT", "="))
+		}
+		command += " --kafka-addr " + strings.Join(addrs, ",")
 	}
 	if rack != "" {
 		command += " --rack " + quote.Word(rack)
@@ -43,6 +48,9 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 	}
 	if p.NeedsCredentials {
 		command += " (add the TLS, --admins and --user settings; see docs/scaling.md#adding-a-node)"
+	}
+	if cmp.Or(p.KafkaListeners...) != "" { // only a named listener can have these settings
+		command += " (add the --kafka-tls* and --kafka-sasl settings of the other nodes)"
 	}
 	return command
 }

@@ -20,3 +20,11 @@ func TestPodAdviceNamesThePod(t *testing.T) {
 		}
 	}
 }
+
+// Without its security settings, a new node's listener would admit anonymous clients.
+func TestAddNodeNamesListenerSettings(t *testing.T) {
+	got := Platform{KafkaListeners: []string{"", "external"}}.AddNode("other:7071", "")
+	if !strings.Contains(got, " --kafka-addr HOST:PORT,external=HOST:PORT ") || !strings.Contains(got, "--kafka-sasl") {
+		t.Errorf("AddNode() = %q, want both listeners and --kafka-sasl", got)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // clientAddresses holds what an application needs to connect to the cluster.
@@ -17,15 +18,15 @@ type clientAddresses struct {
 // nodes run. The registry is served beside the console, so its URL has the host that the browser
 // used. That host differs from the node's own address behind a proxy or a container's mapped port.
 func (c *Console) clientAddresses(r *http.Request) (a clientAddresses) {
-	for _, n := range c.cfg.Meta().Nodes() {
-		for i, addr := range n.GetKafkaAddrs() {
-			if i == len(a.Kafka) {
-				a.Kafka = append(a.Kafka, nil)
-			}
-			if !slices.Contains(a.Kafka[i], addr) {
-				a.Kafka[i] = append(a.Kafka[i], addr)
+	nodes := c.cfg.Meta().Nodes()
+	for _, l := range metadata.KafkaListeners(nodes) {
+		var distinct []string
+		for _, addr := range l.Addrs(nodes) {
+			if !slices.Contains(distinct, addr) {
+				distinct = append(distinct, addr)
 			}
 		}
+		a.Kafka = append(a.Kafka, distinct)
 	}
 
 	if c.cfg.Schemas != nil {

@@ -1,30 +1,62 @@
 package metadata
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
 
-func TestRequiredKafkaListeners(t *testing.T) {
-	for _, tc := range []struct {
-		listeners []int // of each node
-		want      int
-	}{
-		{nil, 0},
-		{[]int{0, 0, 0}, 0},
-		{[]int{0, 2, 0}, 1},
-		{[]int{2, 1, 1}, 1},
-		{[]int{2, 1}, 2},
-		{[]int{2, 1, 2}, 2},
-		{[]int{3, 2, 2, 0, 1}, 2},
-	} {
-		var nodes []*metav1.Node
-		for _, n := range tc.listeners {
-			nodes = append(nodes, &metav1.Node{KafkaAddrs: make([]string, n)})
+// nodesWithListeners parses nodes separated by "|". Each word is a listener's name, or "-" for none.
+// An address is NODE:POSITION.
+func nodesWithListeners(text string) (nodes []*metav1.Node) {
+	for listeners := range strings.SplitSeq(text, "|") {
+		n := &metav1.Node{NodeId: uint64(len(nodes) + 1)}
+		for i, name := range strings.Fields(listeners) {
+			n.KafkaAddrs = append(n.KafkaAddrs, fmt.Sprintf("%d:%d", n.NodeId, i+1))
+			n.KafkaListenerNames = append(n.KafkaListenerNames, strings.Trim(name, "-"))
 		}
-		if got := RequiredKafkaListeners(nodes); got != tc.want {
-			t.Errorf("RequiredKafkaListeners(nodes with %v listeners) = %d, want %d", tc.listeners, got, tc.want)
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+// Each case looks up the second listener of the first node.
+func TestKafkaListenerAddrs(t *testing.T) {
+	for _, tc := range []struct{ nodes, want string }{
+		{"- -|- -|-|", "[1:2 2:2]"},
+		{"a b|b a|b", "[1:2 2:1 3:1]"},
+		{"a b|a c|a", "[1:2]"},
+		{"a b|- -|b -", "[1:2 2:2 3:1]"},
+		{"- -|a b|b", "[1:2 2:2]"},
+	} {
+		nodes := nodesWithListeners(tc.nodes)
+		if got := fmt.Sprint(KafkaListenerAt(nodes[0], 1).Addrs(nodes)); got != tc.want {
+			t.Errorf("Addrs(%q) = %s, want %s", tc.nodes, got, tc.want)
+		}
+	}
+}
+
+func TestRequiredKafkaListeners(t *testing.T) {
+	for _, tc := range []struct{ nodes, required, lacking string }{
+		{"||", "[]", "[]"},
+		{"|- -|", "[1]", "[1 3]"},
+		{"- -|-|-", "[1]", "[]"},
+		{"- -|-", "[1 2]", "[2]"},
+		{"- - -|- -|- -||-", "[1 2]", "[4 5]"},
+		{"a b|b a|a b", "[a b]", "[]"},
+		{"b|a b|a b", "[b a]", "[1]"},
+		{"b|b|a b", "[b]", "[]"},
+		{"- -|a b|a b", "[a b]", "[]"},
+		{"a|b|c", "[a]", "[2 3]"},
+	} {
+		nodes := nodesWithListeners(tc.nodes)
+		if got := fmt.Sprint(RequiredKafkaListeners(nodes)); got != tc.required {
+			t.Errorf("RequiredKafkaListeners(%q) = %s, want %s", tc.nodes, got, tc.required)
+		}
+		if got := fmt.Sprint(NodesLackingKafkaListener(nodes)); got != tc.lacking {
+			t.Errorf("NodesLackingKafkaListener(%q) = %s, want %s", tc.nodes, got, tc.lacking)
 		}
 	}
 }

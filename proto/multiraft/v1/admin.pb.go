@@ -5185,8 +5185,14 @@ type RegisterNodeRequest struct {
 	BatchBytesMax uint32 `protobuf:"varint,11,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	// URL or directory of the node's remote storage. Sent since cluster version 10.
 	RemoteStorage string `protobuf:"bytes,12,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Listener name for each element of kafka_addrs, or empty if it has none. Sent since cluster
+	// version 10.
+	KafkaListenerNames []string `protobuf:"bytes,13,rep,name=kafka_listener_names,json=kafkaListenerNames,proto3" json:"kafka_listener_names,omitempty"`
+	// For each element of kafka_addrs, whether the listener's own settings require a login or a
+	// client certificate. Sent since cluster version 10.
+	KafkaListenerRequiresAuth []bool `protobuf:"varint,14,rep,packed,name=kafka_listener_requires_auth,json=kafkaListenerRequiresAuth,proto3" json:"kafka_listener_requires_auth,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *RegisterNodeRequest) Reset() {
@@ -5301,6 +5307,20 @@ func (x *RegisterNodeRequest) GetRemoteStorage() string {
 		return x.RemoteStorage
 	}
 	return ""
+}
+
+func (x *RegisterNodeRequest) GetKafkaListenerNames() []string {
+	if x != nil {
+		return x.KafkaListenerNames
+	}
+	return nil
+}
+
+func (x *RegisterNodeRequest) GetKafkaListenerRequiresAuth() []bool {
+	if x != nil {
+		return x.KafkaListenerRequiresAuth
+	}
+	return nil
 }
 
 // RegisterNodeResponse confirms that the node is registered.
@@ -8203,7 +8223,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05error\x18\a \x01(\tR\x05error\"+\n" +
 	"\x11SetSealingRequest\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x14\n" +
-	"\x12SetSealingResponse\"\x87\x03\n" +
+	"\x12SetSealingResponse\"\xfa\x03\n" +
 	"\x13RegisterNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +
@@ -8219,7 +8239,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	" \x03(\tR\n" +
 	"kafkaAddrs\x12&\n" +
 	"\x0fbatch_bytes_max\x18\v \x01(\rR\rbatchBytesMax\x12%\n" +
-	"\x0eremote_storage\x18\f \x01(\tR\rremoteStorage\"\x16\n" +
+	"\x0eremote_storage\x18\f \x01(\tR\rremoteStorage\x120\n" +
+	"\x14kafka_listener_names\x18\r \x03(\tR\x12kafkaListenerNames\x12?\n" +
+	"\x1ckafka_listener_requires_auth\x18\x0e \x03(\bR\x19kafkaListenerRequiresAuth\"\x16\n" +
 	"\x14RegisterNodeResponse\"\xbb\x01\n" +
 	"\x0fJoinNodeRequest\x12\x19\n" +
 	"\bstore_id\x18\x01 \x01(\tR\astoreId\x12\x1f\n" +

@@ -52,6 +52,10 @@ func (s *NodeAdmin) RegisterNode(
 	if s.deps.Backend.Version().Has(raftcore.FeatureTieredStorage) {
 		node.RemoteStorage = req.GetRemoteStorage()
 	}
+	if s.deps.Backend.Version().Has(raftcore.FeatureListenerNames) {
+		node.KafkaListenerNames = req.GetKafkaListenerNames()
+		node.KafkaListenerRequiresAuth = req.GetKafkaListenerRequiresAuth()
+	}
 
 	if err := validateNodeRegistration(node, req.GetEarlierBootIds()); err != nil {
 		return nil, request.ClientError(s.deps.Backend, err)
@@ -84,7 +88,24 @@ func validateNodeRegistration(n *metav1.Node, earlierBootIDs [][]byte) error {
 	}
 
 	return cmp.Or(metadata.ValidateNode(n), metadata.ValidateBootIDs(n, earlierBootIDs),
-		checkKafkaAddrs(n.GetKafkaAddrs()))
+		checkKafkaAddrs(n.GetKafkaAddrs()), checkKafkaListeners(n))
+}
+
+func checkKafkaListeners(n *metav1.Node) error {
+	const tooMany = "the list has more elements than kafka_addrs"
+	if len(n.GetKafkaListenerNames()) > len(n.GetKafkaAddrs()) {
+		return reason.InvalidField("kafka_listener_names", tooMany)
+	}
+	if len(n.GetKafkaListenerRequiresAuth()) > len(n.GetKafkaAddrs()) {
+		return reason.InvalidField("kafka_listener_requires_auth", tooMany)
+	}
+
+	for _, name := range n.GetKafkaListenerNames() {
+		if name != "" && !metadata.IsKafkaListenerName(name) {
+			return reason.InvalidField("kafka_listener_names", "%.40q is not a valid listener name", name)
+		}
+	}
+	return nil
 }
 
 // checkKafkaAddrs validates a node's advertised Kafka addresses before they are proposed. The

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
@@ -11,43 +12,57 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// kafkaAddressFindings reports each node that has fewer Kafka addresses than some other node. Such a
-// node makes the cluster unhealthy only if it lacks a required listener and leads a partition. This
-// lets an operator add addresses one node at a time.
+// kafkaAddressFindings reports each node that lacks a Kafka listener of another node. Such a node
+// makes the cluster unhealthy only if the listener is required and the node leads a partition. This
+// lets an operator add or remove a listener one node at a time.
 func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.HealthReason) {
-	var example []string
-	for _, n := range c.nodes {
-		if len(n.GetKafkaAddrs()) > len(example) {
-			example = n.GetKafkaAddrs()
-		}
-	}
+	required := metadata.RequiredKafkaListeners(c.nodes)
+	requiredFirst := slices.Concat(required, metadata.KafkaListeners(c.nodes))
 
 	var unhealthy, others FindingList
-	required := metadata.RequiredKafkaListeners(c.nodes)
 	for _, n := range c.nodes {
-		count, led := len(n.GetKafkaAddrs()), c.leaderReplicaCount(n)
-		if count == len(example) {
+		i := slices.IndexFunc(requiredFirst, func(l metadata.KafkaListener) bool { return l.AddrOn(n) == "" })
+		if i < 0 {
 			continue
 		}
 
+		missing, led := requiredFirst[i], c.leaderReplicaCount(n)
 		list := &others
-		if led > 0 && count < required {
+		if led > 0 && i < len(required) {
 			list = &unhealthy
 		}
 
-		try := fmt.Sprintf("restart the node with an address for each listener in --kafka-addr (for comparison, "+
-			"another node has %s). If no client uses a listener, remove it from all nodes instead",
-			strings.Join(example, ","))
-		if count == 0 {
+		try := fmt.Sprintf("restart the node with an address for each listener in --kafka-addr (other nodes "+
+			"have %.200s). If you are adding or removing a listener, continue with the next node "+
+			"(docs/kafka.md#listeners)", strings.Join(missing.Addrs(c.nodes), ", "))
+		if len(n.GetKafkaAddrs()) == 0 {
 			list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()),
 				explainUnreachableLeaders("Kafka clients", led), try)
 		} else {
-			list.Add(fmt.Sprintf("node %d has fewer Kafka listeners than other nodes", n.GetNodeId()),
-				explainUnreachableLeaders(fmt.Sprintf("Kafka clients of listener %d", count+1), led), try)
+			list.Add(fmt.Sprintf("node %d lacks Kafka listener %s", n.GetNodeId(), missing),
+				explainUnreachableLeaders("Kafka clients of that listener", led), try)
 		}
 	}
 
 	return unhealthy.findingsWithOverflowSummary(), others.findingsWithOverflowSummary()
+}
+
+// kafkaAuthNotes reports each listener that requires authentication on some nodes only. They are
+// notes, because a rolling restart that adds the requirement passes through this state.
+func (c *ClusterView) kafkaAuthNotes() []*multiraftv1.HealthReason {
+	var notes FindingList
+	for _, l := range metadata.KafkaListeners(c.nodes) {
+		strict := slices.IndexFunc(c.nodes, l.RequiresAuthOn)
+		for _, n := range c.nodes {
+			if strict >= 0 && l.AddrOn(n) != "" && !l.RequiresAuthOn(n) {
+				notes.Add(fmt.Sprintf("Kafka listener %s has no authentication settings on node %d", l, n.GetNodeId()),
+					fmt.Sprintf("the listener requires a login or a client certificate on node %d, "+
+						"but may admit anonymous clients on this node", c.nodes[strict].GetNodeId()),
+					"restart the node with the --kafka-tls* and --kafka-sasl settings of the other nodes")
+			}
+		}
+	}
+	return notes.findingsWithOverflowSummary()
 }
 
 // explainUnreachableLeaders describes the effect on clients that cannot reach a node, which leads

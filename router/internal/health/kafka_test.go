@@ -67,9 +67,7 @@ func TestHealthReportsMissingSecondListener(t *testing.T) {
 
 	problems, notes := c.kafkaAddressFindings()
 	if len(problems) != 1 || len(notes) > 0 ||
-		problems[0].GetWhat() != "node 3 has fewer Kafka listeners than other nodes" ||
-		!strings.Contains(problems[0].GetWhy(), "listener 2") ||
-		!strings.Contains(problems[0].GetTry(), "a:9092,a:9093") {
+		problems[0].GetWhat() != "node 3 lacks Kafka listener 2" || !strings.Contains(problems[0].GetTry(), "a:9093") {
 		t.Errorf("kafkaAddressFindings() = %v, %v, want only a problem for listener 2 of node 3", problems, notes)
 	}
 

@@ -91,7 +91,7 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		platform: remedy.Platform{
 			InKubernetes:   in.InKubernetes,
 			RemoteStorage:  metadata.RemoteStorageOf(in.Meta).GetLocation(),
-			KafkaListeners: metadata.RequiredKafkaListeners(in.Meta.Nodes()),
+			KafkaListeners: metadata.RequiredKafkaListenerNames(in.Meta.Nodes()),
 		},
 	}
 

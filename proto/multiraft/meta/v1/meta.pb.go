@@ -4705,16 +4705,21 @@ type Node struct {
 	BootId []byte `protobuf:"bytes,8,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	// Highest cluster version that the node supports. 2 for builds that predate cluster versions.
 	Rules uint32 `protobuf:"varint,9,opt,name=rules,proto3" json:"rules,omitempty"`
-	// Addresses on which the node serves Kafka clients, as host:port. A client that connects to the
-	// nth address of one node receives the nth address of every other node.
+	// Addresses on which the node serves Kafka clients, as host:port. A client receives every node's
+	// address for the listener with the same name or, without names, at the same position.
 	KafkaAddrs []string `protobuf:"bytes,10,rep,name=kafka_addrs,json=kafkaAddrs,proto3" json:"kafka_addrs,omitempty"`
 	// Size of the largest record batch for which the node has memory, or 0 if it is unknown. Since
 	// version 10.
 	BatchBytesMax uint32 `protobuf:"varint,11,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	// URL or directory of the node's remote storage, or empty if it has none. Since version 10.
 	RemoteStorage string `protobuf:"bytes,12,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Listener name for each element of kafka_addrs, or empty if it has none. Since version 10.
+	KafkaListenerNames []string `protobuf:"bytes,13,rep,name=kafka_listener_names,json=kafkaListenerNames,proto3" json:"kafka_listener_names,omitempty"`
+	// For each element of kafka_addrs, whether the listener's own settings require a login or a
+	// client certificate. Since version 10.
+	KafkaListenerRequiresAuth []bool `protobuf:"varint,14,rep,packed,name=kafka_listener_requires_auth,json=kafkaListenerRequiresAuth,proto3" json:"kafka_listener_requires_auth,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -4829,6 +4834,20 @@ func (x *Node) GetRemoteStorage() string {
 		return x.RemoteStorage
 	}
 	return ""
+}
+
+func (x *Node) GetKafkaListenerNames() []string {
+	if x != nil {
+		return x.KafkaListenerNames
+	}
+	return nil
+}
+
+func (x *Node) GetKafkaListenerRequiresAuth() []bool {
+	if x != nil {
+		return x.KafkaListenerRequiresAuth
+	}
+	return nil
 }
 
 // RemovedNode is the tombstone of a removed node, which keeps the node from rejoining. Stored in
@@ -6091,7 +6110,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\"D\n" +
 	"\x11AllocateProducers\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x19\n" +
-	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\x82\x03\n" +
+	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xf5\x03\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +
@@ -6107,7 +6126,9 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	" \x03(\tR\n" +
 	"kafkaAddrs\x12&\n" +
 	"\x0fbatch_bytes_max\x18\v \x01(\rR\rbatchBytesMax\x12%\n" +
-	"\x0eremote_storage\x18\f \x01(\tR\rremoteStorage\"W\n" +
+	"\x0eremote_storage\x18\f \x01(\tR\rremoteStorage\x120\n" +
+	"\x14kafka_listener_names\x18\r \x03(\tR\x12kafkaListenerNames\x12?\n" +
+	"\x1ckafka_listener_requires_auth\x18\x0e \x03(\bR\x19kafkaListenerRequiresAuth\"W\n" +
 	"\vRemovedNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12\x14\n" +

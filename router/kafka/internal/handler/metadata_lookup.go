@@ -24,22 +24,28 @@ import (
 // IDs that Kafka uses.
 type MetadataLookup struct {
 	broker *broker.Direct
-	// Index into each node's list of Kafka addresses; selects the one to advertise.
+	// listenerIndex is the index of the client's listener among this node's Kafka addresses.
 	listenerIndex int
 }
 
-// NewMetadataLookup returns a lookup that advertises each node's Kafka address with the given index.
+// NewMetadataLookup returns a lookup for the clients of this node's listener with the given index.
 func NewMetadataLookup(b *broker.Direct, listenerIndex int) *MetadataLookup {
 	return &MetadataLookup{broker: b, listenerIndex: listenerIndex}
 }
 
+func (c *MetadataLookup) listener() metadata.KafkaListener {
+	self, _ := c.broker.Table().Meta.Node(raftcore.NodeID(c.broker.Node())) // nil has no names
+	return metadata.KafkaListenerAt(self, c.listenerIndex)
+}
+
 // BrokerForNode returns a node as a Kafka broker, or false if it has no address for this listener.
 func (c *MetadataLookup) BrokerForNode(n *metav1.Node) (b kmsg.MetadataResponseBroker, ok bool) {
-	if c.listenerIndex >= len(n.GetKafkaAddrs()) {
+	addr := c.listener().AddrOn(n)
+	if addr == "" {
 		return b, false
 	}
 
-	host, port, err := net.SplitHostPort(n.GetKafkaAddrs()[c.listenerIndex])
+	host, port, err := net.SplitHostPort(addr)
 	number, badPort := strconv.ParseUint(port, 10, 16)
 	if err != nil || badPort != nil { // not expected: nodes register only valid addresses
 		return b, false
@@ -145,13 +151,8 @@ func (c *MetadataLookup) DefaultReplicationFactor() uint32 {
 
 // AdvertisedAddrs returns the Kafka address that each node advertises for this listener. It skips
 // nodes that have none.
-func (c *MetadataLookup) AdvertisedAddrs() (addrs []string) {
-	for _, n := range c.broker.Table().Meta.Nodes() {
-		if c.listenerIndex < len(n.GetKafkaAddrs()) {
-			addrs = append(addrs, n.GetKafkaAddrs()[c.listenerIndex])
-		}
-	}
-	return addrs
+func (c *MetadataLookup) AdvertisedAddrs() []string {
+	return c.listener().Addrs(c.broker.Table().Meta.Nodes())
 }
 
 // LeaderEpoch converts a Raft term to a Kafka leader epoch, capped at math.MaxInt32.
