@@ -79,6 +79,7 @@ func (d *disk) maybeFailRead() error {
 		return nil
 	}
 	d.node.hadIOError = true
+	d.node.durabilityChecker.copies.AllowLoss() // a replica discards a partial copy that it cannot read
 	d.node.sim.recordFault(readError, "node %d: a read fails", d.node.id)
 	return errIO
 }
