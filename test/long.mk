@@ -18,7 +18,7 @@ CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL) .
 RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 1h
 
 test-long: SEED := $(shell date +%s)
-test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (an hour or more; SEED=N repeats a run)
+test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (two hours; SEED=N repeats a run)
 	@echo "seed $(SEED): repeat this run with make test-long SEED=$(SEED)"
 	@test/tools/fuzz 2s fresh
 	@$(MAKE) --no-print-directory sim SEED= ARGS= SEEDS=200 FROM=$(SEED)
