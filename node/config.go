@@ -68,7 +68,7 @@ type Config struct {
 	// KafkaAddrs are the listen addresses (host:port) for Kafka clients. An empty list disables the
 	// Kafka protocol. AdvertiseKafka has one advertised address per listener and defaults to
 	// KafkaAddrs. A client receives every node's address for the listener with the same name or,
-	// without names, at the same position.
+	// failing that, at the same position.
 	KafkaAddrs, AdvertiseKafka []string
 	// KafkaListeners holds the security settings of each element of KafkaAddrs, in the same order. If
 	// it is empty, all Kafka listeners use ClientTLS and TLSOptional.

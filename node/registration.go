@@ -176,7 +176,8 @@ func (r *registration) areVersion10FieldsRegistered(m *metadata.State) bool {
 // learn which node leads the metadata Raft group. In that case registerSelf asks a peer for its
 // client address, and sends the registration there.
 func (r *registration) registerSelf(ctx context.Context) {
-	// The cluster version can rise between these calls. In this order, no name lacks its address.
+	// Read the names before the addresses. The cluster version can rise in between, and names without
+	// addresses would be rejected.
 	listenerNames, requiresAuth := r.kafkaListenersToRegister()
 	req := &multiraftv1.RegisterNodeRequest{
 		NodeId:         uint64(r.self.NodeID),

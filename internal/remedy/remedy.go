@@ -1,7 +1,6 @@
 package remedy
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"strings"
@@ -49,8 +48,8 @@ func (p Platform) AddNode(joinAddr, rack string) string {
 	if p.NeedsCredentials {
 		command += " (add the TLS, --admins and --user settings; see docs/scaling.md#adding-a-node)"
 	}
-	if cmp.Or(p.KafkaListeners...) != "" { // only a named listener can have these settings
-		command += " (add the --kafka-tls* and --kafka-sasl settings of the other nodes)"
+	if len(p.KafkaListeners) > 0 {
+		command += " (add any --kafka-tls* and --kafka-sasl settings of the other nodes)"
 	}
 	return command
 }

@@ -20,13 +20,15 @@ func IsKafkaListenerName(name string) bool { return listenerNamePattern.MatchStr
 type KafkaListener struct {
 	Name  string // empty if the listener has no name, and before cluster version 10
 	index int
+	// nodeNames lists all listener names of the node from which this listener was taken.
+	nodeNames []string
 }
 
 // KafkaListenerAt returns the listener of n's Kafka address with the given index.
 func KafkaListenerAt(n *metav1.Node, index int) KafkaListener {
-	l := KafkaListener{index: index}
-	if names := n.GetKafkaListenerNames(); index < len(names) {
-		l.Name = names[index]
+	l := KafkaListener{index: index, nodeNames: n.GetKafkaListenerNames()}
+	if index < len(l.nodeNames) {
+		l.Name = l.nodeNames[index]
 	}
 	return l
 }
@@ -34,15 +36,14 @@ func KafkaListenerAt(n *metav1.Node, index int) KafkaListener {
 // String returns the listener's name, or else its position, counted from 1.
 func (l KafkaListener) String() string { return cmp.Or(l.Name, strconv.Itoa(l.index+1)) }
 
-// indexOn returns the index of n's address for l, or -1. Two listeners match by name if both have
-// one, and otherwise by position.
+// indexOn returns the index of n's address for l, or -1. Listeners with the same name match. The
+// remaining ones match by position, so a rolling restart can name or rename a listener.
 func (l KafkaListener) indexOn(n *metav1.Node) int {
 	i := l.index
-	if l.Name != "" {
-		named := slices.Index(n.GetKafkaListenerNames(), l.Name)
-		if named >= 0 || KafkaListenerAt(n, i).Name != "" {
-			i = named
-		}
+	if named := slices.Index(n.GetKafkaListenerNames(), l.Name); l.Name != "" && named >= 0 {
+		i = named
+	} else if other := KafkaListenerAt(n, i).Name; other != "" && slices.Contains(l.nodeNames, other) {
+		return -1
 	}
 
 	if i >= len(n.GetKafkaAddrs()) {

@@ -27,7 +27,9 @@ func TestKafkaListenerAddrs(t *testing.T) {
 	for _, tc := range []struct{ nodes, want string }{
 		{"- -|- -|-|", "[1:2 2:2]"},
 		{"a b|b a|b", "[1:2 2:1 3:1]"},
-		{"a b|a c|a", "[1:2]"},
+		{"a b|a c|a", "[1:2 2:2]"},
+		{"a b|c a", "[1:2]"},
+		{"a -|- a", "[1:2]"},
 		{"a b|- -|b -", "[1:2 2:2 3:1]"},
 		{"- -|a b|b", "[1:2 2:2]"},
 	} {
@@ -49,7 +51,7 @@ func TestRequiredKafkaListeners(t *testing.T) {
 		{"b|a b|a b", "[b a]", "[1]"},
 		{"b|b|a b", "[b]", "[]"},
 		{"- -|a b|a b", "[a b]", "[]"},
-		{"a|b|c", "[a]", "[2 3]"},
+		{"a|b|c", "[a]", "[]"},
 	} {
 		nodes := nodesWithListeners(tc.nodes)
 		if got := fmt.Sprint(RequiredKafkaListeners(nodes)); got != tc.required {

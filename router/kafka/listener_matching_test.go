@@ -66,7 +66,7 @@ func TestListenerWithoutSASLOnOneNodeIsNoted(t *testing.T) {
 			}
 		})
 
-		const want = "Kafka listener external has no authentication settings on node 2"
+		const want = "Kafka listener external requires no authentication on node 2"
 		testkit.Eventually(t, "health notes only that "+want, func() error {
 			health, err := c.goClient.ClusterHealth(c.ctx)
 			if notes := health.GetNotes(); err == nil && (len(notes) != 1 || notes[0].GetWhat() != want) {

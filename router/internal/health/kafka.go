@@ -55,7 +55,7 @@ func (c *ClusterView) kafkaAuthNotes() []*multiraftv1.HealthReason {
 		strict := slices.IndexFunc(c.nodes, l.RequiresAuthOn)
 		for _, n := range c.nodes {
 			if strict >= 0 && l.AddrOn(n) != "" && !l.RequiresAuthOn(n) {
-				notes.Add(fmt.Sprintf("Kafka listener %s has no authentication settings on node %d", l, n.GetNodeId()),
+				notes.Add(fmt.Sprintf("Kafka listener %s requires no authentication on node %d", l, n.GetNodeId()),
 					fmt.Sprintf("the listener requires a login or a client certificate on node %d, "+
 						"but may admit anonymous clients on this node", c.nodes[strict].GetNodeId()),
 					"restart the node with the --kafka-tls* and --kafka-sasl settings of the other nodes")
