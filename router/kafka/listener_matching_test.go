@@ -95,10 +95,10 @@ func TestHandoverAvoidsNodeWithoutListener(t *testing.T) {
 		}
 
 		conn := c.dial(c.Configs[3].KafkaAddrs[1])
-		time.Sleep(time.Second) // a new leader first has to learn the progress of its followers
+		testkit.AdvanceClock(t, time.Second) // a new leader first has to learn the progress of its followers
 		must(t, c.Nodes[1].Handover(c.ctx))
 
-		time.Sleep(time.Second) // far shorter than the controller's delay before it moves a leader
+		testkit.AdvanceClock(t, time.Second) // far shorter than the controller's delay before it moves a leader
 		_, resp := conn.listedBrokers()
 		for p := range partitions {
 			if leader := resp.Topics[0].Partitions[p].Leader; leader != 3 {

@@ -134,7 +134,8 @@ func TestAddNodeAdviceHasKafkaListenerLikeTheCluster(t *testing.T) {
 			Meta:         machine.State(),
 			ReplicaNodes: func(raftcore.GroupID) []raftcore.NodeID { return nil },
 		}).addNodeAdvice()
-		if _, got, _ := strings.Cut(advice, " --kafka-addr "); got != want {
+		command, _, _ := strings.Cut(advice, " (") // a hint follows the command
+		if _, got, _ := strings.Cut(command, " --kafka-addr "); got != want {
 			t.Errorf("addNodeAdvice() with Kafka addresses %q = %q, want --kafka-addr %q", addrs, advice, want)
 		}
 	}
