@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // storeDirectory holds the index and the journal of a store.
@@ -61,8 +62,12 @@ func (d storeDirectory) files(t *testing.T) map[string]string {
 
 // copyOver overwrites the files of target, and deletes none, like rsync without --delete.
 func (d storeDirectory) copyOver(t *testing.T, target storeDirectory) {
-	for name, data := range d.files(t) {
-		path := filepath.Join(string(target), name)
+	target.writeFiles(t, d.files(t))
+}
+
+func (d storeDirectory) writeFiles(t *testing.T, files map[string]string) {
+	for name, data := range files {
+		path := filepath.Join(string(d), name)
 		must(t, os.MkdirAll(filepath.Dir(path), 0o700))
 		must(t, os.WriteFile(path, []byte(data), 0o600))
 	}
@@ -166,29 +171,75 @@ func TestOpenRejectsSegmentThatContinuesAfterRecovery(t *testing.T) {
 // rsync -u skips the segment that the target's recovery has changed, and copies only the new names.
 func TestOpenRejectsCopyThatSkipsChangedFiles(t *testing.T) {
 	source, kv := newStoreDirectory(t)
-	target := storeDirectory(t.TempDir())
-	source.copyOver(t, target)
+	trial, killed := storeDirectory(t.TempDir()), storeDirectory(t.TempDir())
+	source.copyOver(t, trial)
 	commitKeyValues(t, kv, true, "b", "2")
+	source.copyOver(t, killed)
 	must(t, kv.Close())
-	target.restart(t, 1)
+	trial.restart(t, 1)
 
-	existing := target.files(t)
-	for name, data := range source.files(t) {
-		if _, ok := existing[name]; !ok {
-			must(t, os.WriteFile(filepath.Join(string(target), name), []byte(data), 0o600))
+	for name, source := range map[string]storeDirectory{"stopped": source, "killed": killed} {
+		for _, deletes := range []bool{false, true} {
+			t.Run(fmt.Sprintf("source=%s,delete=%t", name, deletes), func(t *testing.T) {
+				files := source.files(t)
+				for name, data := range trial.files(t) {
+					if _, isInSource := files[name]; isInSource || !deletes {
+						files[name] = data
+					}
+				}
+
+				target := storeDirectory(t.TempDir())
+				target.writeFiles(t, files)
+				target.wantRejected(t, "two copies")
+			})
 		}
 	}
-	target.wantRejected(t, "two copies")
 }
 
-func TestOpenRemovesMarkerOfDeletedSegment(t *testing.T) {
-	d, kv := newStoreDirectory(t)
+// This harmless copy has the same files as one that skipped the changes of a killed source.
+func TestOpenAsksAboutCopyAcrossCrash(t *testing.T) {
+	source, kv := newStoreDirectory(t)
+	target, killed := storeDirectory(t.TempDir()), storeDirectory(t.TempDir())
+	source.copyOver(t, target)
+	commitKeyValues(t, kv, true, "b", "2")
+	source.copyOver(t, killed)
 	must(t, kv.Close())
-	must(t, createMarker(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix, "100")) // in segment 0
+	killed.restart(t, 1)
 
-	d.wantOpens(t, "a=1")
-	if ends, err := listMarkers(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix); err != nil || len(ends) > 0 {
-		t.Errorf("markers after Open() = %v, %v, want none", ends, err)
+	killed.copyOver(t, target)
+	target.wantRejected(t, "except the last one")
+	target.removeOldManifestMarkers(t)
+	target.wantOpens(t, "a=1", "b=2")
+
+	// A crash before the first copy raises no question.
+	later := storeDirectory(t.TempDir())
+	killed.copyOver(t, later)
+	killed.restart(t, 1)
+	killed.copyOver(t, later)
+	later.wantOpens(t, "a=1", "b=2")
+}
+
+func TestOnlyRecoveryRemovesMarkerOfDeletedSegment(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, createMarker(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix, "100")) // in segment 0
+	killed := storeDirectory(t.TempDir())
+	d.copyOver(t, killed)
+	must(t, kv.Close())
+
+	for d, wantKept := range map[storeDirectory]bool{d: true, killed: false} {
+		d.wantOpens(t, "a=1")
+		ends, err := listMarkers(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix)
+		if err != nil || len(ends) != 1 || (ends[0] == "100") != wantKept {
+			t.Errorf("markers after Open() = %v, %v, want one; want the old one: %t", ends, err, wantKept)
+		}
+	}
+}
+
+func (d storeDirectory) removeOldManifestMarkers(t *testing.T) {
+	markers, err := filepath.Glob(filepath.Join(d.options().Dir, "marker.manifest.*"))
+	must(t, err)
+	for _, path := range markers[:len(markers)-1] {
+		must(t, os.Remove(path))
 	}
 }
 
@@ -204,12 +255,7 @@ func TestOpenAsksAboutCopiesOfEarlierRelease(t *testing.T) {
 	source.copyOver(t, target)
 	target.removeFiles(t, append(historyAndSegmentFiles, syncedMarkerFiles)...)
 	target.wantRejected(t, "except the last one")
-
-	markers, err := filepath.Glob(filepath.Join(target.options().Dir, "marker.manifest.*"))
-	must(t, err)
-	for _, path := range markers[:len(markers)-1] {
-		must(t, os.Remove(path))
-	}
+	target.removeOldManifestMarkers(t)
 	target.wantOpens(t, "a=1", "b=2")
 }
 
@@ -240,6 +286,26 @@ func TestOpenAcceptsInterruptedManifestChange(t *testing.T) {
 	}
 	d.wantOpens(t, "a=1")
 	d.wantOpens(t, "a=1")
+}
+
+func TestOpenSurvivesFailedRemovalOfManifestMarker(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+
+	o := d.options()
+	o.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpRemove && strings.Contains(op.Path, "marker.manifest.") {
+			return errorfs.ErrInjected
+		}
+		return nil
+	}))
+	if _, err := Open(o); !errors.Is(err, ErrFailed) || errors.Is(err, ErrDamaged) {
+		t.Errorf("Open() = %v, want ErrFailed", err)
+	}
+
+	restarted := storeDirectory(t.TempDir()) // the failed store keeps its lock
+	d.copyOver(t, restarted)
+	restarted.wantOpens(t, "a=1")
 }
 
 func TestOpenRejectsEarlierReleaseWithoutJournal(t *testing.T) {

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"errors"
+	"io/fs"
 	"strings"
 	"time"
 
@@ -28,6 +30,16 @@ func (f *blockOnErrorFS) Create(name string, category vfs.DiskWriteCategory) (vf
 func (f *blockOnErrorFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	file, err := f.FS.ReuseForWrite(oldname, newname, category)
 	return f.wrapFileByType(newname, file, err)
+}
+
+// Remove fails the store if an old manifest marker remains. Pebble would ignore that, and the next opening
+// would take the marker for a file of another copy.
+func (f *blockOnErrorFS) Remove(name string) error {
+	err := f.FS.Remove(name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(f.PathBase(name), manifestMarkerPrefix) {
+		f.kv.failAndBlockForever("replace the Pebble database's MANIFEST file: %w", err)
+	}
+	return err
 }
 
 func (f *blockOnErrorFS) OpenDir(name string) (vfs.File, error) {

@@ -23,6 +23,7 @@ const (
 const (
 	// currentManifestMarker is written by Pebble. Its value is the name of the manifest.
 	currentManifestMarker = "manifest"
+	manifestMarkerPrefix  = "marker." + currentManifestMarker + "."
 	// syncedManifestMarker has the value NAME.BYTES: a manifest, and how much of it is fsynced. Releases
 	// before 0.5.0 ignore it. They cannot make it wrong, because Pebble never reopens a manifest for writing.
 	syncedManifestMarker = "synced"

@@ -69,6 +69,10 @@ func checkOpenHistory(o PebbleOptions) error {
 		if slices.ContainsFunc(markers, func(id string) bool { return !known[id] }) {
 			return errMixedCopies
 		}
+		if newest := hex.EncodeToString(ids[len(ids)-openIDBytes:]); len(markers) > 0 &&
+			!slices.Contains(markers, newest) {
+			return errMixedCopies // a copy has replaced the marker, but skipped the history
+		}
 		if len(markers) > 1 {
 			return nil // the leftovers are from earlier states of this store
 		}
@@ -76,12 +80,11 @@ func checkOpenHistory(o PebbleOptions) error {
 	return checkNoCopiedManifestMarker(o)
 }
 
-// checkNoCopiedManifestMarker covers the releases before 0.5.0, which keep no history. Pebble removes the
-// marker of the previous manifest before it does anything else with the new one. If that marker is back,
-// it was copied in, and only the operator knows whether the two copies have diverged.
+// checkNoCopiedManifestMarker covers what the history cannot decide, such as copies of releases before 0.5.0.
+// Pebble removes the marker of the previous manifest before it does anything else with the new one. If that
+// marker is back, it was copied in, and only the operator knows whether the two copies have diverged.
 func checkNoCopiedManifestMarker(o PebbleOptions) error {
-	const prefix = "marker." + currentManifestMarker + "."
-	markers, err := listMarkers(o.FS, o.Dir, prefix)
+	markers, err := listMarkers(o.FS, o.Dir, manifestMarkerPrefix)
 	if err != nil || len(markers) < 2 {
 		return err
 	}
@@ -94,7 +97,7 @@ func checkNoCopiedManifestMarker(o PebbleOptions) error {
 
 	var manifestNumber uint64
 	if _, err := fmt.Sscanf(manifest, "MANIFEST-%d", &manifestNumber); err != nil {
-		return fmt.Errorf("%w: a file %s* has an invalid name: %w", ErrDamaged, prefix, err)
+		return fmt.Errorf("%w: a file %s* has an invalid name: %w", ErrDamaged, manifestMarkerPrefix, err)
 	}
 
 	hasNewerOptions := slices.ContainsFunc(optionsNumbers, func(n uint64) bool { return n > manifestNumber })
@@ -103,7 +106,7 @@ func checkNoCopiedManifestMarker(o PebbleOptions) error {
 	}
 	return fmt.Errorf("%w (harmless if the directory was never copied, or if no node has ever started on the copy "+
 		"that was overwritten; only then, delete all files %s* except the last one)",
-		errMixedCopies, o.FS.PathJoin(o.Dir, prefix))
+		errMixedCopies, o.FS.PathJoin(o.Dir, manifestMarkerPrefix))
 }
 
 // recordOpen adds an opening to the history. There is no marker while the history changes, so a crash
