@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,10 @@ func openPebble(o PebbleOptions) (*pebbleKV, error) {
 	go k.runWriterLoop()
 	err := k.open(o)
 	k.openCompleted.Store(true)
-	if err := errors.Join(err, k.failureErr()); err != nil {
+	if failure := k.failureErr(); failure != nil && !errors.Is(err, failure) {
+		err = errors.Join(err, failure)
+	}
+	if err != nil {
 		k.stopReclaimer()
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, err)
 	}
@@ -147,10 +151,10 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 // checkBeforeOpen finds the damage that Pebble or the journal would take for an older, valid state. It
 // must run first, because opening deletes the files that such a state does not use.
 func checkBeforeOpen(o PebbleOptions) error {
-	if err := checkOpenHistory(o); err != nil {
+	if err := cmp.Or(checkOpenHistory(o), checkJournalMarkers(o), checkNoCopiedManifestMarker(o)); err != nil {
 		return err
 	}
-	return errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS), checkJournalMarkers(o))
+	return errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS))
 }
 
 // checkManifestMarker rejects a store that has tables or a journal, but no file that names a manifest.

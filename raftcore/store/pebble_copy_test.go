@@ -191,47 +191,26 @@ func TestOpenRejectsCopyThatSkipsChangedFiles(t *testing.T) {
 				target := storeDirectory(t.TempDir())
 				target.writeFiles(t, files)
 				target.wantRejected(t, "two copies")
+
+				if name == "stopped" { // the loss is certain, so the operator cannot accept it
+					target.removeOldManifestMarkers(t)
+				} else if !deletes { // the trial has failed before it recorded its recovery
+					target.removeFiles(t, recoveredEndMarkerPrefix+"*")
+				}
+				target.wantRejected(t, "two copies")
 			})
 		}
 	}
 }
 
-// This harmless copy has the same files as one that skipped the changes of a killed source.
-func TestOpenAsksAboutCopyAcrossCrash(t *testing.T) {
-	source, kv := newStoreDirectory(t)
-	target, killed := storeDirectory(t.TempDir()), storeDirectory(t.TempDir())
-	source.copyOver(t, target)
-	commitKeyValues(t, kv, true, "b", "2")
-	source.copyOver(t, killed)
-	must(t, kv.Close())
-	killed.restart(t, 1)
-
-	killed.copyOver(t, target)
-	target.wantRejected(t, "except the last one")
-	target.removeOldManifestMarkers(t)
-	target.wantOpens(t, "a=1", "b=2")
-
-	// A crash before the first copy raises no question.
-	later := storeDirectory(t.TempDir())
-	killed.copyOver(t, later)
-	killed.restart(t, 1)
-	killed.copyOver(t, later)
-	later.wantOpens(t, "a=1", "b=2")
-}
-
-func TestOnlyRecoveryRemovesMarkerOfDeletedSegment(t *testing.T) {
+func TestOpenRemovesMarkerOfDeletedSegment(t *testing.T) {
 	d, kv := newStoreDirectory(t)
-	must(t, createMarker(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix, "100")) // in segment 0
-	killed := storeDirectory(t.TempDir())
-	d.copyOver(t, killed)
 	must(t, kv.Close())
+	must(t, createMarker(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix, "100")) // in segment 0
 
-	for d, wantKept := range map[storeDirectory]bool{d: true, killed: false} {
-		d.wantOpens(t, "a=1")
-		ends, err := listMarkers(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix)
-		if err != nil || len(ends) != 1 || (ends[0] == "100") != wantKept {
-			t.Errorf("markers after Open() = %v, %v, want one; want the old one: %t", ends, err, wantKept)
-		}
+	d.wantOpens(t, "a=1")
+	if ends, err := listMarkers(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix); err != nil || len(ends) > 0 {
+		t.Errorf("markers after Open() = %v, %v, want none", ends, err)
 	}
 }
 
@@ -350,7 +329,8 @@ func TestOpenRejectsOpenedCopyOverOriginal(t *testing.T) {
 	original.wantRejected(t, "two copies")
 }
 
-func TestOpenAcceptsCopyOverUnopenedCopy(t *testing.T) {
+// This harmless copy leaves the same file names as one that has skipped changed files.
+func TestOpenAsksAboutCopyOverUnopenedCopy(t *testing.T) {
 	source, kv := newStoreDirectory(t)
 	target := storeDirectory(t.TempDir())
 	source.copyOver(t, target)
@@ -359,7 +339,35 @@ func TestOpenAcceptsCopyOverUnopenedCopy(t *testing.T) {
 
 	source.restart(t, 3)
 	source.copyOver(t, target)
+	target.wantRejected(t, "except the last one")
+	target.removeOldManifestMarkers(t)
 	target.wantOpens(t, "a=1", "b=2")
+}
+
+func TestOpenAcceptsTwoCopiesOfOneOpening(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	kv = d.open(t)
+	target := storeDirectory(t.TempDir())
+	d.copyOver(t, target)
+	commitKeyValues(t, kv, true, "b", "2")
+	must(t, kv.Close())
+
+	d.copyOver(t, target)
+	target.wantOpens(t, "a=1", "b=2")
+}
+
+func TestInterruptedOpenKeepsNewestMarker(t *testing.T) {
+	for _, ids := range []string{"1111111122222222", "2222222211111111"} {
+		o := PebbleOptions{Dir: t.TempDir(), FS: vfs.Default}
+		must(t, replaceFileDurably(o.FS, o.Dir, openHistoryFileName, encodeOpenHistory([]byte(ids))))
+		must(t, createMarker(o.FS, o.Dir, openMarkerPrefix, strings.Repeat("31", openIDBytes)))
+		must(t, createMarker(o.FS, o.Dir, openMarkerPrefix, strings.Repeat("32", openIDBytes)))
+
+		checked := o
+		checked.FS = hookedFS{FS: o.FS, beforeOp: func() { must(t, checkOpenHistory(o)) }}
+		must(t, recordOpen(checked))
+	}
 }
 
 func TestOpenSurvivesLossOfOpenHistory(t *testing.T) {

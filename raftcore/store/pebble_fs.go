@@ -37,7 +37,7 @@ func (f *blockOnErrorFS) ReuseForWrite(oldname, newname string, category vfs.Dis
 func (f *blockOnErrorFS) Remove(name string) error {
 	err := f.FS.Remove(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(f.PathBase(name), manifestMarkerPrefix) {
-		f.kv.failAndBlockForever("replace the Pebble database's MANIFEST file: %w", err)
+		f.kv.failAndBlockForever("cannot replace the Pebble database's MANIFEST file: %w", err)
 	}
 	return err
 }

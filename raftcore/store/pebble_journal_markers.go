@@ -51,13 +51,9 @@ func listSegmentRanges(o PebbleOptions) (ranges []segmentRange, err error) {
 	return ranges, err
 }
 
-// recordRecoveredEnd adds a marker for end, and removes those of deleted segments. The segment's end frame
-// must be durable. If end is 0, it does nothing, so the marker of the latest recovery always remains.
+// recordRecoveredEnd adds a marker for end unless it is 0, and removes those of deleted segments. The
+// segment's end frame must be durable.
 func recordRecoveredEnd(o PebbleOptions, j *journal.Journal, end journal.Position) error {
-	if end == 0 {
-		return nil
-	}
-
 	ends, err := listNumberedFiles(o.FS, o.Dir, recoveredEndMarkerPrefix)
 	for _, old := range ends {
 		if !j.HasSegment(journal.Position(old).Segment()) {
@@ -65,7 +61,7 @@ func recordRecoveredEnd(o PebbleOptions, j *journal.Journal, end journal.Positio
 		}
 	}
 
-	if err != nil {
+	if err != nil || end == 0 {
 		return err
 	}
 	return createMarker(o.FS, o.Dir, recoveredEndMarkerPrefix, fmt.Sprint(uint64(end)))
@@ -84,7 +80,7 @@ func checkJournalMarkers(o PebbleOptions) error {
 	if o.JournalDir == "" {
 		return nil
 	}
-	return cmp.Or(checkSegmentRanges(o), checkRecoveredEnds(o), checkNoCopyAcrossRecovery(o))
+	return cmp.Or(checkSegmentRanges(o), checkRecoveredEnds(o))
 }
 
 func checkSegmentRanges(o PebbleOptions) error {
@@ -132,23 +128,6 @@ func checkRecoveredEnds(o PebbleOptions) error {
 		if continues || wasSyncedFurther {
 			return errMixedCopies
 		}
-	}
-	return nil
-}
-
-// checkNoCopyAcrossRecovery rejects a mix of files from before and after a crash recovery. If the recovery
-// ran on an older copy, rsync -u has skipped the segment that it changed, and a killed source leaves no
-// stop marker to reveal that.
-func checkNoCopyAcrossRecovery(o PebbleOptions) error {
-	ranges, rangesErr := listSegmentRanges(o)
-	ends, err := listNumberedFiles(o.FS, o.Dir, recoveredEndMarkerPrefix)
-	if err := errors.Join(rangesErr, err); err != nil || len(ends) == 0 {
-		return err
-	}
-
-	recovered := journal.Position(slices.Max(ends)).Segment()
-	if slices.ContainsFunc(ranges, func(r segmentRange) bool { return r.first <= recovered }) {
-		return checkNoCopiedManifestMarker(o)
 	}
 	return nil
 }

@@ -16,7 +16,8 @@ import (
 //
 // Each opening gets a random ID, which is appended to the history file and becomes the name of a marker.
 // A copy replaces the history file, but leaves the target's marker. If the history lacks that marker's
-// ID, the target has a state that the source never had.
+// ID, the target has a state that the source never had. rsync -u --delete can instead keep the target's
+// history and delete its marker.
 const (
 	// openHistoryFileName holds the IDs, oldest first, and their CRC-32C.
 	openHistoryFileName = "open-history"
@@ -61,26 +62,26 @@ func checkOpenHistory(o PebbleOptions) error {
 		return err
 	}
 
-	if len(ids) > 0 {
-		known := map[string]bool{}
-		for id := range slices.Chunk(ids, openIDBytes) {
-			known[hex.EncodeToString(id)] = true
-		}
-		if slices.ContainsFunc(markers, func(id string) bool { return !known[id] }) {
-			return errMixedCopies
-		}
-		if newest := hex.EncodeToString(ids[len(ids)-openIDBytes:]); len(markers) > 0 &&
-			!slices.Contains(markers, newest) {
-			return errMixedCopies // a copy has replaced the marker, but skipped the history
-		}
-		if len(markers) > 1 {
-			return nil // the leftovers are from earlier states of this store
-		}
+	if len(ids) == 0 || len(markers) == 0 {
+		return nil
 	}
-	return checkNoCopiedManifestMarker(o)
+
+	known := map[string]bool{}
+	for id := range slices.Chunk(ids, openIDBytes) {
+		known[hex.EncodeToString(id)] = true
+	}
+	hasUnknown := slices.ContainsFunc(markers, func(id string) bool { return !known[id] })
+	if hasUnknown || !slices.Contains(markers, newestOpenID(ids)) {
+		return errMixedCopies
+	}
+	return nil
 }
 
-// checkNoCopiedManifestMarker covers what the history cannot decide, such as copies of releases before 0.5.0.
+func newestOpenID(ids []byte) string { return hex.EncodeToString(ids[max(0, len(ids)-openIDBytes):]) }
+
+// checkNoCopiedManifestMarker covers what the history cannot decide. Releases before 0.5.0 keep none, and
+// rsync -u from a killed source can lose data but leave the same file names as a harmless copy.
+//
 // Pebble removes the marker of the previous manifest before it does anything else with the new one. If that
 // marker is back, it was copied in, and only the operator knows whether the two copies have diverged.
 func checkNoCopiedManifestMarker(o PebbleOptions) error {
@@ -117,10 +118,7 @@ func recordOpen(o PebbleOptions) error {
 		return err
 	}
 
-	if err := removeMarkers(o.FS, o.Dir, openMarkerPrefix); err != nil {
-		return err
-	}
-	if err := syncDir(o.FS, o.Dir); err != nil {
+	if err := removeOpenMarkers(o, newestOpenID(ids)); err != nil {
 		return err
 	}
 
@@ -134,4 +132,25 @@ func recordOpen(o PebbleOptions) error {
 		return err
 	}
 	return createMarker(o.FS, o.Dir, openMarkerPrefix, hex.EncodeToString(id))
+}
+
+// removeOpenMarkers removes the newest marker last, so that a crash cannot leave only the leftovers of a copy.
+func removeOpenMarkers(o PebbleOptions, newest string) error {
+	markers, err := listMarkers(o.FS, o.Dir, openMarkerPrefix)
+	if err != nil {
+		return err
+	}
+	if i := slices.Index(markers, newest); i >= 0 {
+		markers = append(slices.Delete(markers, i, i+1), newest)
+	}
+
+	for _, id := range markers {
+		if err := syncDir(o.FS, o.Dir); err != nil {
+			return err
+		}
+		if err := o.FS.Remove(o.FS.PathJoin(o.Dir, openMarkerPrefix+id)); err != nil {
+			return err
+		}
+	}
+	return syncDir(o.FS, o.Dir)
 }
