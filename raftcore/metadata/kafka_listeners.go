@@ -36,9 +36,17 @@ func KafkaListenerAt(n *metav1.Node, index int) KafkaListener {
 // String returns the listener's name, or else its position, counted from 1.
 func (l KafkaListener) String() string { return cmp.Or(l.Name, strconv.Itoa(l.index+1)) }
 
-// indexOn returns the index of n's address for l, or -1. Listeners with the same name match. The
-// remaining ones match by position, so a rolling restart can name or rename a listener.
+// indexOn returns the index of n's address for l, or -1. Listeners with different names never match.
 func (l KafkaListener) indexOn(n *metav1.Node) int {
+	i := l.closestIndexOn(n)
+	if i >= 0 && l.Name != "" && cmp.Or(KafkaListenerAt(n, i).Name, l.Name) != l.Name {
+		return -1
+	}
+	return i
+}
+
+// closestIndexOn matches listeners by name, and the remaining ones by position. It returns -1 for no match.
+func (l KafkaListener) closestIndexOn(n *metav1.Node) int {
 	i := l.index
 	if named := slices.Index(n.GetKafkaListenerNames(), l.Name); l.Name != "" && named >= 0 {
 		i = named
@@ -55,6 +63,16 @@ func (l KafkaListener) indexOn(n *metav1.Node) int {
 // AddrOn returns the address that n advertises for l, or "" if n lacks the listener.
 func (l KafkaListener) AddrOn(n *metav1.Node) string {
 	if i := l.indexOn(n); i >= 0 {
+		return n.GetKafkaAddrs()[i]
+	}
+	return ""
+}
+
+// ClientAddrOn returns the address of n that clients of l receive, or "". Unlike AddrOn, it accepts another
+// name at the same position, which keeps clients connected during a rename. That listener may also be
+// unrelated, so leader placement and health do not count on it.
+func (l KafkaListener) ClientAddrOn(n *metav1.Node) string {
+	if i := l.closestIndexOn(n); i >= 0 {
 		return n.GetKafkaAddrs()[i]
 	}
 	return ""

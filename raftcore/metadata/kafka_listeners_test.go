@@ -27,7 +27,7 @@ func TestKafkaListenerAddrs(t *testing.T) {
 	for _, tc := range []struct{ nodes, want string }{
 		{"- -|- -|-|", "[1:2 2:2]"},
 		{"a b|b a|b", "[1:2 2:1 3:1]"},
-		{"a b|a c|a", "[1:2 2:2]"},
+		{"a b|a c|a", "[1:2]"},
 		{"a b|c a", "[1:2]"},
 		{"a -|- a", "[1:2]"},
 		{"a b|- -|b -", "[1:2 2:2 3:1]"},
@@ -36,6 +36,15 @@ func TestKafkaListenerAddrs(t *testing.T) {
 		nodes := nodesWithListeners(tc.nodes)
 		if got := fmt.Sprint(KafkaListenerAt(nodes[0], 1).Addrs(nodes)); got != tc.want {
 			t.Errorf("Addrs(%q) = %s, want %s", tc.nodes, got, tc.want)
+		}
+	}
+}
+
+func TestClientsReachRenamedKafkaListener(t *testing.T) {
+	nodes := nodesWithListeners("a b|a c|c a|a|b c")
+	for i, want := range []string{"1:2", "2:2", "", "", "5:1"} {
+		if got := KafkaListenerAt(nodes[0], 1).ClientAddrOn(nodes[i]); got != want {
+			t.Errorf("ClientAddrOn(node %d) = %q, want %q", i+1, got, want)
 		}
 	}
 }
@@ -51,7 +60,8 @@ func TestRequiredKafkaListeners(t *testing.T) {
 		{"b|a b|a b", "[b a]", "[1]"},
 		{"b|b|a b", "[b]", "[]"},
 		{"- -|a b|a b", "[a b]", "[]"},
-		{"a|b|c", "[a]", "[]"},
+		{"a|b|c", "[a]", "[2 3]"},
+		{"a b|a b|a admin", "[a b]", "[3]"},
 	} {
 		nodes := nodesWithListeners(tc.nodes)
 		if got := fmt.Sprint(RequiredKafkaListeners(nodes)); got != tc.required {

@@ -33,7 +33,7 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 		}
 
 		try := fmt.Sprintf("restart the node with an address for each listener in --kafka-addr (other nodes "+
-			"have %.200s). If you are adding or removing a listener, continue with the next node "+
+			"have %.200s). If you are adding, renaming or removing a listener, continue with the next node "+
 			"(docs/kafka.md#listeners)", strings.Join(missing.Addrs(c.nodes), ", "))
 		if len(n.GetKafkaAddrs()) == 0 {
 			list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()),

@@ -40,7 +40,7 @@ func (c *MetadataLookup) listener() metadata.KafkaListener {
 
 // BrokerForNode returns a node as a Kafka broker, or false if it has no address for this listener.
 func (c *MetadataLookup) BrokerForNode(n *metav1.Node) (b kmsg.MetadataResponseBroker, ok bool) {
-	addr := c.listener().AddrOn(n)
+	addr := c.listener().ClientAddrOn(n)
 	if addr == "" {
 		return b, false
 	}
