@@ -109,15 +109,20 @@ func (o *readSink) Give(n int64) {
 // Send sends a response for which the caller has reserved buffer space. batchMemory is the pooled
 // memory that holds the batches. It is released once gRPC has written them.
 func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Memory, reservedBytes int64) error {
-	size := responseBytes(resp)
-	if o.largeBytes == 0 {
-		o.Give(reservedBytes - size)
-	}
-
 	packed, err := marshalReadResponse(resp, batchMemory)
 	if err != nil {
 		return err
 	}
+
+	size := responseBytes(resp)
+	if size >= trackedResponseBytesMin {
+		// The response also keeps the unused part of its memory, unless marshaling has copied every batch.
+		size = max(size, min(int64(batchMemory.BorrowedBytes()), reservedBytes))
+	}
+	if o.largeBytes == 0 {
+		o.Give(reservedBytes - size)
+	}
+
 	if err := o.sendMsg(packed); err != nil {
 		return err
 	}
@@ -228,7 +233,7 @@ func (o *readSink) relayResponsesToClient(
 	}
 }
 
-// responseBytes returns the buffer space that a response occupies until the client reads it.
+// responseBytes returns the size of the batches in a response.
 func responseBytes(resp *multiraftv1.ReadResponse) int64 {
 	return broker.TotalBatchBytes(resp.GetBatches())
 }

@@ -74,20 +74,27 @@ func (m *Memory) Release() {
 	m.freeBufferSpace = nil
 }
 
+// BorrowedBytes returns the capacity of m's buffers, or 0 if m is nil.
+func (m *Memory) BorrowedBytes() (n int) {
+	if m == nil {
+		return 0
+	}
+	for _, b := range m.borrowedBuffers {
+		n += cap(*b)
+	}
+	return n
+}
+
 // ReleaseIfMostlyUnused frees m early if most of its memory is wasted. values must list everything
 // in m that the caller still needs. If they fill only a small part of m, each element of values is
 // replaced with a copy, and m is released.
 func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
-	borrowedBytes, usedBytes := 0, 0
-	for _, b := range m.borrowedBuffers {
-		borrowedBytes += cap(*b)
-	}
-
+	usedBytes := 0
 	for _, v := range values {
 		usedBytes += len(v)
 	}
 
-	if borrowedBytes <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
+	if m.BorrowedBytes() <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
 		return
 	}
 
