@@ -39,5 +39,6 @@ fuzz: deps ## run every fuzz target for TIME (default 30s)
 
 # Runs without the race detector, whose own overhead would dominate the measurements.
 # `make test-long` runs smaller floods with the race detector.
+# A concurrent garbage collection counts everything that a flood allocates during the cycle as live.
 hostile: ## flood a cluster at full size and check its memory use (ARGS='-run TestFloods/pings')
-	TEST_LONG=1 HOSTILE_FULL=1 go test -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node
+	TEST_LONG=1 HOSTILE_FULL=1 go test -exec 'env GODEBUG=gcstoptheworld=1' -count=1 -timeout 30m -v -run TestFloods $(ARGS) ./node
