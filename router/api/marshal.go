@@ -17,6 +17,12 @@ const batchesFieldNumber = 1
 // instead of copying them. The server's gRPC codec accepts the result in place of a message.
 func marshalReadResponse(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Memory) (mem.BufferSlice, error) {
 	batches := resp.GetBatches()
+	if len(batches) == 0 { // every stalled stream holds such a response, which needs no pooled buffer
+		batchMemory.Release()
+		b, err := proto.Marshal(resp)
+		return mem.BufferSlice{mem.SliceBuffer(b)}, err
+	}
+
 	m := outgoing.NewMessage(batches)
 	for _, b := range batches {
 		m.CopiedBytes = protowire.AppendTag(m.CopiedBytes, batchesFieldNumber, protowire.BytesType)

@@ -328,7 +328,7 @@ func (r *readCursor) streamChunks() error {
 			continue
 		}
 
-		// A read that ends early fills a small part of its buffer, and only the batches are counted.
+		// A read that ends early fills a small part of its buffer. Free the rest for other calls.
 		chunk.ReleaseIfMostlyUnused(chunk.Batches)
 		resp := &multiraftv1.ReadResponse{
 			Batches:       chunk.Batches,
