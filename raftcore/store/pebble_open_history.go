@@ -105,8 +105,8 @@ func checkNoCopiedManifestMarker(o PebbleOptions) error {
 	if syncedBytes == 0 && !hasNewerOptions {
 		return nil // a crash has interrupted the change of the manifest
 	}
-	return fmt.Errorf("%w (harmless if the directory was never copied, or if no node has ever started on the copy "+
-		"that was overwritten; only then, delete all files %s* except the last one)",
+	return fmt.Errorf("%w (harmless if the directory was never copied, or if no start was ever attempted on "+
+		"the copy that was overwritten; only then, delete all files %s* except the last one)",
 		errMixedCopies, o.FS.PathJoin(o.Dir, manifestMarkerPrefix))
 }
 
