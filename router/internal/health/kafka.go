@@ -38,10 +38,15 @@ func (c *ClusterView) kafkaAddressFindings() (problems, notes []*multiraftv1.Hea
 		if len(n.GetKafkaAddrs()) == 0 {
 			list.Add(fmt.Sprintf("node %d has no address for Kafka clients", n.GetNodeId()),
 				explainUnreachableLeaders("Kafka clients", led), try)
-		} else {
-			list.Add(fmt.Sprintf("node %d lacks Kafka listener %s", n.GetNodeId(), missing),
-				explainUnreachableLeaders("Kafka clients of that listener", led), try)
+			continue
 		}
+
+		clients := "Kafka clients of that listener"
+		if addr := missing.ClientAddrOn(n); addr != "" {
+			clients += ", unless they can use " + addr + " instead,"
+		}
+		list.Add(fmt.Sprintf("node %d lacks Kafka listener %s", n.GetNodeId(), missing),
+			explainUnreachableLeaders(clients, led), try)
 	}
 
 	return unhealthy.findingsWithOverflowSummary(), others.findingsWithOverflowSummary()
