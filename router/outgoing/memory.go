@@ -74,8 +74,9 @@ func (m *Memory) Release() {
 	m.freeBufferSpace = nil
 }
 
-// BorrowedBytes returns the capacity of m's buffers, or 0 if m is nil.
-func (m *Memory) BorrowedBytes() (n int) {
+// BorrowedBytes returns the capacity of m's buffers, or 0 if m is nil. It is not a method, because the
+// methods of Memory are part of the stable API.
+func BorrowedBytes(m *Memory) (n int) {
 	if m == nil {
 		return 0
 	}
@@ -94,7 +95,7 @@ func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
 		usedBytes += len(v)
 	}
 
-	if m.BorrowedBytes() <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
+	if BorrowedBytes(m) <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
 		return
 	}
 
