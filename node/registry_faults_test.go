@@ -244,8 +244,8 @@ func TestRegistryRetriesHaveOneEffect(t *testing.T) {
 			`DELETE /subjects/a/versions/latest => 200 2`,
 			`DELETE /subjects/a => 200 [1]`)
 
-		if conn.lost != 5 {
-			t.Errorf("%d responses were lost, want 5", conn.lost)
+		if conn.lost != 7 {
+			t.Errorf("%d responses were lost, want 7: 5 changes and 2 reservations", conn.lost)
 		}
 	})
 }

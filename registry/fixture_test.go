@@ -75,6 +75,9 @@ func (f *fixture) register(subject, text string, references ...Reference) *Versi
 	f.t.Helper()
 	v, c, err := f.Register(subject, Request{Text: text, References: references}, f.writer, f.parse)
 	f.commit(v, c, err)
+	if c.IsReservation() {
+		return f.register(subject, text, references...)
+	}
 	return v
 }
 

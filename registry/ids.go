@@ -44,8 +44,9 @@ func (w Writer) clockSeconds() int32 {
 // idMarker is the value of the NOOP record that ends every batch. Other registries ignore it. It
 // preserves the last ID after that ID's schema has been deleted and compacted away.
 type idMarker struct {
-	LastID       int32 `json:"lastId"`
-	ClockSeconds int32 `json:"clock"`
+	LastID       int32         `json:"lastId"`
+	ClockSeconds int32         `json:"clock"`
+	Reservations []reservation `json:"reservations,omitempty"`
 	Origin
 }
 
@@ -96,7 +97,16 @@ type Append struct {
 
 // NewAppend encodes a change that was decided on s.
 func (s *State) NewAppend(c Change, w Writer) (Append, error) {
-	marker := idMarker{int32(max(s.lastUsedID(w), int64(c.usedID))), w.clockSeconds(), w.Origin}
+	marker := idMarker{
+		LastID:       int32(max(s.lastUsedID(w), int64(c.importedID))),
+		ClockSeconds: w.clockSeconds(),
+		Reservations: s.reservationsAfter(c, w),
+		Origin:       w.Origin,
+	}
+	if c.IsReservation() {
+		marker.LastID = c.reservation.ID
+	}
+
 	c.records = slices.Clone(c.records)
 	c.put(s, recordKey{Type: noopKey}, encodeJSON(marker))
 

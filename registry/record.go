@@ -214,11 +214,15 @@ type Change struct {
 	Warnings []string
 
 	records []recordbatch.Record
-	usedID  int
+	// assignedID is the ID of the version that the change adds.
+	assignedID int
+	// importedID is the highest ID that an import uses or skips.
+	importedID  int
+	reservation *reservation
 }
 
 // IsEmpty reports whether there is nothing to append.
-func (c Change) IsEmpty() bool { return len(c.records) == 0 }
+func (c Change) IsEmpty() bool { return len(c.records) == 0 && !c.IsReservation() }
 
 // put adds a record for each stored spelling of a key. A nil value is a tombstone.
 func (c *Change) put(s *State, key recordKey, value []byte, headers ...recordbatch.Header) {

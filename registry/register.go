@@ -32,7 +32,8 @@ func ValidateSubject(subject string) error {
 }
 
 // Register adds a schema to a subject. If the subject already has the schema, Register returns that
-// version, and changes nothing except to import its GUID.
+// version, and changes nothing except to import its GUID. A schema that needs a new ID takes two
+// changes: see [Change.IsReservation].
 func (s *State) Register(subject string, r Request, w Writer, parse schema.Parser) (*Version, Change, error) {
 	c, err := s.newCandidate(subject, r, parse)
 	if err != nil {
@@ -51,10 +52,11 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 	}
 
 	var change Change
+	var needed *reservation
 	if r.ID > 0 {
 		change.Warnings, err = c.prepareImport(r)
 	} else {
-		err = c.prepareNew(w)
+		needed, err = c.prepareNew(w)
 	}
 	if err != nil {
 		return nil, Change{}, err
@@ -66,15 +68,20 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 	}
 
 	c.setGUIDs()
-	change.usedID = c.ID
+	change.assignedID = c.ID
+	change.importedID = int(r.ID)
 	if r.ID > 0 && s.effectiveMode("") != modeImport {
 		// Other subjects take new IDs while one subject imports, so the skip cannot wait for the
 		// end of the import, as it does in skipIDsAfterImport.
-		change.usedID += min(skippedIDs, math.MaxInt32-c.ID)
+		change.importedID += min(skippedIDs, math.MaxInt32-c.ID)
 	}
 
 	change.putVersion(s, &c.Version)
-	return &c.Version, change, s.checkCapacity(change)
+	err = s.checkCapacity(change)
+	if needed != nil {
+		change = Change{Warnings: change.Warnings, reservation: needed}
+	}
+	return &c.Version, change, err
 }
 
 // findRegistered returns the version that makes the request a repetition, or nil.
@@ -215,50 +222,45 @@ func (c *candidate) repairedText() (string, error) {
 	return text, nil
 }
 
-func (c *candidate) prepareNew(w Writer) error {
+func (c *candidate) prepareNew(w Writer) (*reservation, error) {
 	for _, ref := range c.References {
 		if c.state.get(ref.Subject, ref.Version).IsDeleted {
-			return missingReference(ref, c.Type)
+			return nil, missingReference(ref, c.Type)
 		}
 	}
 	if err := c.inheritContract(); err != nil {
-		return err
+		return nil, err
 	}
 
 	reasons, err := c.compareWith(c.state.versionsToCompare(c.Subject))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(reasons) > 0 {
-		return Errorf(Incompatible, "the schema is incompatible with an earlier schema of subject %q at level %s: %s",
+		return nil, Errorf(Incompatible,
+			"the schema is incompatible with an earlier schema of subject %q at level %s: %s",
 			c.Subject, c.state.Level(c.Subject), strings.Join(reasons, ". "))
 	}
 
 	if err := cmp.Or(c.repair(), c.numberForEarlierReleases(w)); err != nil {
-		return err
+		return nil, err
 	}
 
 	other, err := c.findInAnySubject()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if other != nil {
 		c.shareIDOf(other)
-		return nil
+		return nil, nil
 	}
 
 	if c.state.effectiveMode("") == modeImport {
-		return Errorf(NotPermitted, "cannot assign a new schema ID: the registry is in IMPORT mode; "+
+		return nil, Errorf(NotPermitted, "cannot assign a new schema ID: the registry is in IMPORT mode; "+
 			ImportModeAdvice)
 	}
 
-	last := c.state.lastUsedID(w)
-	if last >= math.MaxInt32 {
-		return Errorf(NotPermitted, "the registry has reached the highest schema ID, %d", last)
-	}
-
-	c.ID = int(last) + 1
-	return nil
+	return c.assignNewID(w)
 }
 
 // shareIDOf also adopts the spelling of v, so that an ID has the same text in all subjects.

@@ -43,8 +43,9 @@ func TestRegisterParsesNoOtherSubject(t *testing.T) {
 		f.register(fmt.Sprint("s", i), fmt.Sprint("a", i))
 	}
 
-	if v := f.register("other", "A6"); v.ID != 7 || v.Text != "a6" || f.parses != 101 {
-		t.Errorf("Register(A6) = %+v after %d parses, want ID 7 with text a6 after 101", v, f.parses)
+	f.parses = 0
+	if v := f.register("other", "A6"); v.ID != 7 || v.Text != "a6" || f.parses != 1 {
+		t.Errorf("Register(A6) = %+v after %d parses, want ID 7 with text a6 after 1", v, f.parses)
 	}
 }
 

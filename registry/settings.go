@@ -191,7 +191,7 @@ func (s *State) SetMode(subject string, body Fields, isForced bool) (update Fiel
 	}
 
 	c, err = s.updateSettings(modeKey, subject, update)
-	c.usedID = int(lastID)
+	c.importedID = int(lastID)
 	if update.Text(modeField) != modeImport {
 		s.skipIDsAfterImport(subject, &c)
 	}
@@ -202,7 +202,7 @@ func (s *State) SetMode(subject string, body Fields, isForced bool) (update Fiel
 // may have assigned higher IDs, to schemas that are deleted or newer.
 func (s *State) skipIDsAfterImport(subject string, c *Change) {
 	if subject == "" && s.effectiveMode("") == modeImport {
-		c.usedID = min(max(s.highestID, c.usedID)+skippedIDs, math.MaxInt32)
+		c.importedID = min(max(s.highestID, c.importedID)+skippedIDs, math.MaxInt32)
 	}
 }
 

@@ -88,6 +88,7 @@ func FuzzRecord(f *testing.F) {
 	f.Add(deletionKey, `{"version":1}`)
 	f.Add(clearKey, `{}`)
 	f.Add(`{"keytype":"NOOP"}`, `{"lastId":2147483647,"clusterId":"c"}`)
+	f.Add(`{"keytype":"NOOP"}`, `{"reservations":[{"id":-1,"guid":""}],"clusterId":"c","topicId":1}`)
 	f.Add(`{"keytype":"CONFIG"}`, `{"compatibilityLevel":1}`)
 
 	f.Fuzz(func(t *testing.T, key, value string) {

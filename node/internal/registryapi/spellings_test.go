@@ -86,15 +86,7 @@ func TestEveryReaderResolvesWrittenMessage(t *testing.T) {
 func (s *spellingTest) registerInEveryOrder(state *registry.State, writers []writerModel) {
 	for i, w := range writers {
 		w.request.Type = schema.Protobuf
-		parse, release := s.service.parsers.open(s.Context())
-		v, change, err := state.Register("s", w.request, registry.Writer{}, parse)
-		release()
-		testkit.Must(s, err)
-
-		next := state
-		if !change.IsEmpty() {
-			next = applyChange(s.T, state, change)
-		}
+		v, next := s.register(state, w.request)
 		if key := w.name + v.Text; !s.checked[key] {
 			s.checked[key] = true
 			s.checkReaders(snapshot{State: next}, v, &w)
@@ -109,8 +101,27 @@ func (s *spellingTest) registerInEveryOrder(state *registry.State, writers []wri
 	}
 }
 
+var testWriter = registry.Writer{Origin: registry.Origin{ClusterID: "c"}}
+
+func (s *spellingTest) register(state *registry.State, r registry.Request) (*registry.Version, *registry.State) {
+	parse, release := s.service.parsers.open(s.Context())
+	defer release()
+
+	for {
+		v, change, err := state.Register("s", r, testWriter, parse)
+		testkit.Must(s, err)
+
+		if !change.IsEmpty() {
+			state = applyChange(s.T, state, change)
+		}
+		if !change.IsReservation() {
+			return v, state
+		}
+	}
+}
+
 func applyChange(t *testing.T, state *registry.State, change registry.Change) *registry.State {
-	a, err := state.NewAppend(change, registry.Writer{Origin: registry.Origin{ClusterID: "c"}})
+	a, err := state.NewAppend(change, testWriter)
 	testkit.Must(t, err)
 	recordbatch.SetBase(a.Batch, state.NextOffset, 0)
 	info, err := recordbatch.ParseStoredHeader(a.Batch)

@@ -103,6 +103,13 @@ func (w *writer) attempt(ctx context.Context, op *write) error {
 	}
 
 	err = w.topic.append(ctx, state.topic, batch)
+	if change.IsReservation() {
+		if err != nil {
+			return err
+		}
+		return w.attempt(ctx, op)
+	}
+
 	switch r := reasonOf(err); {
 	case err == nil:
 		op.outcome = access.Done

@@ -114,6 +114,7 @@ func (s *server) delete(subject string, number int, isPermanent bool) {
 
 // write reads, decides and appends until the request succeeds or is rejected.
 func (s *server) write(decide func() (registry.Change, error), onSuccess func()) {
+	again := func() { s.write(decide, onSuccess) }
 	s.readToEnd(func() {
 		change, err := decide()
 		switch {
@@ -123,8 +124,10 @@ func (s *server) write(decide func() (registry.Change, error), onSuccess func())
 			s.Failf("a valid request is rejected", "%v", err)
 		case change.IsEmpty():
 			onSuccess()
+		case change.IsReservation():
+			s.append(change, again, again)
 		default:
-			s.append(change, onSuccess, func() { s.write(decide, onSuccess) })
+			s.append(change, onSuccess, again)
 		}
 	})
 }

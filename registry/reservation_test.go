@@ -1,0 +1,84 @@
+package registry
+
+import (
+	"fmt"
+	"testing"
+)
+
+// appendOnce makes the next append of a registration, and reports whether it was the last.
+func (f *fixture) appendOnce(subject, text string) (isFinished bool) {
+	f.t.Helper()
+	v, c, err := f.Register(subject, Request{Text: text}, f.writer, f.parse)
+	f.commit(v, c, err)
+	return !c.IsReservation()
+}
+
+// TestRecoveryOfUncommittedAppendKeepsIDs leaves each append of a registration in turn on a deposed
+// leader. The next leader registers another schema, and then only the first disk survives.
+func TestRecoveryOfUncommittedAppendKeepsIDs(t *testing.T) {
+	for committed, isFinished := 0, false; !isFinished; committed++ {
+		f := newFixture(t)
+		f.register("earlier", "a")
+		for range committed {
+			f.appendOnce("interrupted", "b")
+		}
+
+		majority := f.State
+		isFinished = f.appendOnce("interrupted", "b")
+		deposed := f.State
+
+		f.State = majority
+		acknowledged := f.register("acknowledged", "c")
+
+		f.State = deposed
+		f.writer.Origin.Recovery++
+		f.writer.RecoveryCount++
+		f.register("later", "d")
+		if v := f.register("interrupted", "b"); v.ID == acknowledged.ID {
+			t.Errorf("after %d committed appends, ID %d means b, but was acknowledged for c", committed, v.ID)
+		}
+	}
+}
+
+func TestConcurrentRegistrationsLeaveNoGap(t *testing.T) {
+	f := newFixture(t)
+	f.appendOnce("x", "a")
+	f.appendOnce("y", "b")
+	f.compact()
+
+	got := [...]int{f.register("z", "a").ID, f.register("x", "a").ID, f.register("y", "b").ID, f.register("w", "c").ID}
+	if want := [...]int{1, 1, 2, 3}; got != want {
+		t.Errorf("IDs = %v, want %v", got, want)
+	}
+}
+
+func TestReservationEnds(t *testing.T) {
+	for name, end := range map[string]func(*fixture){
+		"used and deleted": func(f *fixture) {
+			f.register("s", "a")
+			f.commit(f.DeleteSubject("s", false))
+			f.commit(f.DeleteSubject("s", true))
+		},
+		"import": func(f *fixture) {
+			f.commit(f.SetMode("", Fields{modeField: encodeJSON(modeImport)}, false))
+			f.commit(f.SetMode("", Fields{modeField: encodeJSON(modeReadWrite)}, false))
+		},
+		"external registry": func(f *fixture) {
+			f.storeRecord(`{"keytype":"SCHEMA","subject":"other","version":1,"magic":1}`,
+				`{"subject":"other","version":1,"id":1,"schema":"b"}`)
+		},
+		"limit": func(f *fixture) {
+			for i := range reservationsMax {
+				f.appendOnce("abandoned", fmt.Sprint(i))
+			}
+		},
+	} {
+		f := newFixture(t)
+		f.appendOnce("s", "a")
+		end(f)
+
+		if v := f.register("s", "a"); v.ID <= 1 {
+			t.Errorf("%s: Register = ID %d, want an ID above the reserved ID 1", name, v.ID)
+		}
+	}
+}
