@@ -13,12 +13,16 @@ type waiter struct {
 	replica
 	records, locks  actors.Watch
 	isNotified      bool
+	isWritePending  bool // the end of a state machine write will notify the waiter
 	firstRangesMax  int
 	idleUntilMillis int64 // 0 until the first response
 }
 
 // ReplicaChanged implements actors.Watcher.
-func (w *waiter) ReplicaChanged(isVisible bool) { w.isNotified = w.isNotified || isVisible }
+func (w *waiter) ReplicaChanged(isVisible bool) {
+	w.isNotified = w.isNotified || isVisible
+	w.isWritePending = !isVisible
+}
 
 func (w *Workload) checkWakeupsLoop() {
 	t := w.randomTarget()
@@ -58,7 +62,9 @@ func (w *waiter) probe() {
 		}
 
 		w.CountEvent(IdlePeriodChecked)
-		if res.HasAvailable {
+
+		// At the limit of ranges, a deletion of records makes room before its write has ended.
+		if res.HasAvailable && !w.isWritePending {
 			w.failf("a waiting fetch is not woken", "it would wait for another %d ms", w.idleUntilMillis-w.NowMillis())
 		}
 		w.afterUpTo(100*time.Millisecond, w.probe)
