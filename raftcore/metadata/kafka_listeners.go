@@ -69,13 +69,24 @@ func (l KafkaListener) AddrOn(n *metav1.Node) string {
 }
 
 // ClientAddrOn returns the address of n that clients of l receive, or "". Unlike AddrOn, it accepts another
-// name at the same position, which keeps clients connected during a rename. That listener may also be
-// unrelated, so leader placement and health do not count on it.
+// name, which keeps clients connected during a rename. That listener may also be unrelated, so leader
+// placement and health do not count on it.
 func (l KafkaListener) ClientAddrOn(n *metav1.Node) string {
 	if i := l.closestIndexOn(n); i >= 0 {
 		return n.GetKafkaAddrs()[i]
 	}
+
+	// If the nodes differ in only one name, that listener may have been both renamed and moved.
+	names := n.GetKafkaListenerNames()
+	added := namesWithout(names, l.nodeNames)
+	if len(added) == 1 && slices.Equal(namesWithout(l.nodeNames, names), []string{l.Name}) {
+		return KafkaListenerAt(n, slices.Index(names, added[0])).AddrOn(n)
+	}
 	return ""
+}
+
+func namesWithout(names, excluded []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(excluded, name) })
 }
 
 // Addrs returns the addresses of the nodes that have l.

@@ -41,8 +41,8 @@ func TestKafkaListenerAddrs(t *testing.T) {
 }
 
 func TestClientsReachRenamedKafkaListener(t *testing.T) {
-	nodes := nodesWithListeners("a b|a c|c a|a|b c")
-	for i, want := range []string{"1:2", "2:2", "", "", "5:1"} {
+	nodes := nodesWithListeners("a b|a c|c a|a|b c|c a d|c")
+	for i, want := range []string{"1:2", "2:2", "3:1", "", "5:1", "", ""} {
 		if got := KafkaListenerAt(nodes[0], 1).ClientAddrOn(nodes[i]); got != want {
 			t.Errorf("ClientAddrOn(node %d) = %q, want %q", i+1, got, want)
 		}
