@@ -33,7 +33,8 @@ type Writer struct {
 	// MayHavePredecessor is true if IDs may have been assigned before this topic was created.
 	MayHavePredecessor bool
 	NowMillis          int64
-	// HasEarlierReleases is true while the topic may be served by nodes that count all map entries.
+	// HasEarlierReleases is true while the topic may be served by nodes that count all map entries
+	// and drop reservations.
 	HasEarlierReleases bool
 }
 
@@ -98,13 +99,10 @@ type Append struct {
 // NewAppend encodes a change that was decided on s.
 func (s *State) NewAppend(c Change, w Writer) (Append, error) {
 	marker := idMarker{
-		LastID:       int32(max(s.lastUsedID(w), int64(c.importedID))),
+		LastID:       int32(max(s.lastUsedID(w), int64(c.assignedID), int64(c.importedID))),
 		ClockSeconds: w.clockSeconds(),
 		Reservations: s.reservationsAfter(c, w),
 		Origin:       w.Origin,
-	}
-	if c.IsReservation() {
-		marker.LastID = c.reservation.ID
 	}
 
 	c.records = slices.Clone(c.records)

@@ -214,7 +214,7 @@ type Change struct {
 	Warnings []string
 
 	records []recordbatch.Record
-	// assignedID is the ID of the version that the change adds.
+	// assignedID is the ID that the change reserves, or gives to a version.
 	assignedID int
 	// importedID is the highest ID that an import uses or skips.
 	importedID  int

@@ -79,7 +79,7 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 	change.putVersion(s, &c.Version)
 	err = s.checkCapacity(change)
 	if needed != nil {
-		change = Change{Warnings: change.Warnings, reservation: needed}
+		change = Change{Warnings: change.Warnings, assignedID: c.ID, reservation: needed}
 	}
 	return &c.Version, change, err
 }

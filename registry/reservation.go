@@ -46,7 +46,8 @@ func (s *State) reservationsAfter(c Change, w Writer) []reservation {
 	return remaining[max(0, len(remaining)-reservationsMax):]
 }
 
-// assignNewID gives c its reserved ID. If there is none, it returns the reservation to make.
+// assignNewID gives c its reserved ID, or else the next one. It returns a reservation if that must be
+// committed first.
 func (c *candidate) assignNewID(w Writer) (*reservation, error) {
 	guid := c.deriveGUID()
 	for _, r := range c.state.reservations(w) {
@@ -63,5 +64,8 @@ func (c *candidate) assignNewID(w Writer) (*reservation, error) {
 	}
 
 	c.ID = int(last) + 1
+	if w.HasEarlierReleases { // every change on such a node would drop the reservation, and starve this one
+		return nil, nil
+	}
 	return &reservation{ID: int32(c.ID), GUID: guid}, nil
 }

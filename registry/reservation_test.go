@@ -52,6 +52,14 @@ func TestConcurrentRegistrationsLeaveNoGap(t *testing.T) {
 	}
 }
 
+func TestNoReservationBesideEarlierReleases(t *testing.T) {
+	f := newFixture(t)
+	f.writer.HasEarlierReleases = true
+	if isFinished := f.appendOnce("s", "a"); !isFinished || f.marker.LastID != 1 {
+		t.Errorf("after one append: finished = %t, last ID = %d, want true and 1", isFinished, f.marker.LastID)
+	}
+}
+
 func TestReservationEnds(t *testing.T) {
 	for name, end := range map[string]func(*fixture){
 		"used and deleted": func(f *fixture) {
