@@ -74,12 +74,14 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 		// Other subjects take new IDs while one subject imports, so the skip cannot wait for the
 		// end of the import, as it does in skipIDsAfterImport.
 		change.importedID += min(skippedIDs, math.MaxInt32-c.ID)
+		needed = s.reserveForImport(r.ID, w)
 	}
 
 	change.putVersion(s, &c.Version)
 	err = s.checkCapacity(change)
 	if needed != nil {
-		change = Change{Warnings: change.Warnings, assignedID: c.ID, reservation: needed}
+		change.records = nil
+		change.reservation = needed
 	}
 	return &c.Version, change, err
 }

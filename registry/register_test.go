@@ -154,7 +154,9 @@ func TestDeleteModeEndsImport(t *testing.T) {
 func TestSubjectImportSkipsIDs(t *testing.T) {
 	f := newFixture(t)
 	f.commit(f.SetMode("imported", Fields{modeField: encodeJSON(modeImport)}, false))
-	f.commit(f.Register("imported", Request{Text: "a", ID: 7}, f.writer, f.parse))
+	for range 2 { // the first append only skips IDs
+		f.commit(f.Register("imported", Request{Text: "a", ID: 7}, f.writer, f.parse))
+	}
 	f.commit(f.Register("imported", Request{Text: "b", ID: 8}, f.writer, f.parse))
 
 	if v := f.register("other", "c"); v.ID != skippedIDs+9 {

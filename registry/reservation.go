@@ -69,3 +69,13 @@ func (c *candidate) assignNewID(w Writer) (*reservation, error) {
 	}
 	return &reservation{ID: int32(c.ID), GUID: guid}, nil
 }
+
+// reserveForImport returns a reservation if another subject could still get the ID. The import's
+// skip then takes the ID out of use, so the reservation itself is not stored.
+func (s *State) reserveForImport(id int32, w Writer) *reservation {
+	isReserved := slices.ContainsFunc(s.reservations(w), func(r reservation) bool { return r.ID == id })
+	if w.HasEarlierReleases || int(id) <= s.highestID && !isReserved {
+		return nil
+	}
+	return &reservation{ID: id}
+}

@@ -40,6 +40,27 @@ func TestRecoveryOfUncommittedAppendKeepsIDs(t *testing.T) {
 	}
 }
 
+func TestImportIntoSubjectFirstWithholdsID(t *testing.T) {
+	for _, isReserved := range []bool{false, true} {
+		f := newFixture(t)
+		f.commit(f.SetMode("imported", Fields{modeField: encodeJSON(modeImport)}, false))
+		if isReserved {
+			f.appendOnce("other", "b")
+		}
+
+		request := Request{Text: "a", ID: 1}
+		f.commit(f.Register("imported", request, f.writer, f.parse))
+		if early, other := f.get("imported", 1), f.register("other", "b"); early != nil || other.ID == 1 {
+			t.Errorf("after the first append: imported = %v, other ID = %d, want ID 1 unused", early, other.ID)
+		}
+
+		f.commit(f.Register("imported", request, f.writer, f.parse))
+		if v := f.get("imported", 1); v == nil || v.ID != 1 {
+			t.Errorf("after the second append: imported = %v, want ID 1", v)
+		}
+	}
+}
+
 func TestConcurrentRegistrationsLeaveNoGap(t *testing.T) {
 	f := newFixture(t)
 	f.appendOnce("x", "a")
