@@ -274,7 +274,8 @@ func (d *recoveryPlanner) classifyNodes(meta *Metadata, lost []raftcore.NodeID) 
 
 	for _, id := range lost {
 		if !slices.ContainsFunc(meta.Nodes, func(n Node) bool { return n.ID == id }) {
-			return fmt.Errorf("%w: node %d is listed as lost but is not a member of the cluster", ErrInvalidReports, id)
+			return fmt.Errorf("%w: node %d is listed as lost but is not a member of the cluster; "+
+				"an earlier recovery may have removed it", ErrInvalidReports, id)
 		}
 	}
 	return nil
