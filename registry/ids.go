@@ -115,3 +115,14 @@ func (s *State) NewAppend(c Change, w Writer) (Append, error) {
 	batch, err := recordbatch.Encode(nil, recordbatch.None, c.records)
 	return Append{Batch: batch, ExpectedOffset: new(s.NextOffset)}, err
 }
+
+// After returns the state that follows s once a has been stored.
+func (s *State) After(a Append) (*State, error) {
+	batch := slices.Clone(a.Batch)
+	recordbatch.SetBase(batch, s.NextOffset, 0)
+	info, err := recordbatch.ParseStoredHeader(batch)
+	if err != nil {
+		return nil, err
+	}
+	return s.Advance([][]byte{batch}, info.EndOffset(), s.purgedEnd)
+}

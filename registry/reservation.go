@@ -21,7 +21,7 @@ type reservation struct {
 }
 
 // IsReservation reports whether c only reserves an ID. The request is then not finished: the caller
-// must append c, read to the end of the topic and decide again.
+// must append c, and then decide again.
 func (c Change) IsReservation() bool { return c.reservation != nil }
 
 func (s *State) reservations(w Writer) []reservation {
@@ -37,13 +37,15 @@ func (s *State) reservationsAfter(c Change, w Writer) []reservation {
 		return nil
 	}
 
-	remaining := slices.DeleteFunc(slices.Clone(s.reservations(w)), func(r reservation) bool {
-		return int(r.ID) == c.assignedID
-	})
+	remaining := withoutID(s.reservations(w), c.assignedID)
 	if c.IsReservation() {
 		remaining = append(remaining, *c.reservation)
 	}
 	return remaining[max(0, len(remaining)-reservationsMax):]
+}
+
+func withoutID(all []reservation, id int) []reservation {
+	return slices.DeleteFunc(slices.Clone(all), func(r reservation) bool { return int(r.ID) == id })
 }
 
 // assignNewID gives c its reserved ID, or else the next one. It returns a reservation if that must be
@@ -51,8 +53,7 @@ func (s *State) reservationsAfter(c Change, w Writer) []reservation {
 func (c *candidate) assignNewID(w Writer) (*reservation, error) {
 	guid := c.deriveGUID()
 	for _, r := range c.state.reservations(w) {
-		// An external registry ignores reservations, and may have taken the ID.
-		if r.GUID == guid && r.ID > 0 && first(c.state.WithID(int(r.ID))) == nil {
+		if r.GUID == guid && r.ID > 0 {
 			c.ID = int(r.ID)
 			return nil, nil
 		}

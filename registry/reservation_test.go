@@ -95,6 +95,8 @@ func TestReservationEnds(t *testing.T) {
 		"external registry": func(f *fixture) {
 			f.storeRecord(`{"keytype":"SCHEMA","subject":"other","version":1,"magic":1}`,
 				`{"subject":"other","version":1,"id":1,"schema":"b"}`)
+			f.commit(f.DeleteSubject("other", false))
+			f.commit(f.DeleteSubject("other", true))
 		},
 		"limit": func(f *fixture) {
 			for i := range reservationsMax {

@@ -178,6 +178,7 @@ func (s *State) applySchema(key recordKey, fields Fields, headers []recordbatch.
 	}
 
 	s.highestID = max(s.highestID, v.ID)
+	s.marker.Reservations = withoutID(s.marker.Reservations, v.ID) // an external registry ignores them
 	s.storeVersion(v)
 	return nil
 }

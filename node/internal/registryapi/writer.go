@@ -85,7 +85,10 @@ func (w *writer) attempt(ctx context.Context, op *write) error {
 			return err
 		}
 	}
+	return w.decideAndAppend(ctx, op, state)
+}
 
+func (w *writer) decideAndAppend(ctx context.Context, op *write, state snapshot) error {
 	facts := w.topic.describeWriter(state)
 	response, change, err := op.decide(state, facts)
 	if op.outcome == access.Unknown && registry.IsNotFound(err) {
@@ -107,7 +110,12 @@ func (w *writer) attempt(ctx context.Context, op *write) error {
 		if err != nil {
 			return err
 		}
-		return w.attempt(ctx, op)
+
+		// Reading the reservation back would give other nodes time to append first.
+		if state.State, err = state.After(batch); err != nil {
+			return err
+		}
+		return w.decideAndAppend(ctx, op, state)
 	}
 
 	switch r := reasonOf(err); {

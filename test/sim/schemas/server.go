@@ -114,20 +114,31 @@ func (s *server) delete(subject string, number int, isPermanent bool) {
 
 // write reads, decides and appends until the request succeeds or is rejected.
 func (s *server) write(decide func() (registry.Change, error), onSuccess func()) {
-	again := func() { s.write(decide, onSuccess) }
-	s.readToEnd(func() {
-		change, err := decide()
-		switch {
-		case registry.IsNotFound(err) || registry.CodeOf(err) == registry.Incompatible:
-			s.startNextRequest()
-		case err != nil:
-			s.Failf("a valid request is rejected", "%v", err)
-		case change.IsEmpty():
-			onSuccess()
-		case change.IsReservation():
-			s.append(change, again, again)
-		default:
-			s.append(change, onSuccess, again)
-		}
-	})
+	s.readToEnd(func() { s.decideAndAppend(decide, onSuccess) })
+}
+
+func (s *server) decideAndAppend(decide func() (registry.Change, error), onSuccess func()) {
+	retry := func() { s.write(decide, onSuccess) }
+	change, err := decide()
+	switch {
+	case registry.IsNotFound(err) || registry.CodeOf(err) == registry.Incompatible:
+		s.startNextRequest()
+	case err != nil:
+		s.Failf("a valid request is rejected", "%v", err)
+	case change.IsEmpty():
+		onSuccess()
+	case change.IsReservation():
+		s.append(change, func(a registry.Append) {
+			next, err := s.state.After(a)
+			if err != nil {
+				s.Failf("a reservation cannot be applied", "%v", err)
+				return
+			}
+
+			s.state = next
+			s.decideAndAppend(decide, onSuccess)
+		}, retry)
+	default:
+		s.append(change, func(registry.Append) { onSuccess() }, retry)
+	}
 }

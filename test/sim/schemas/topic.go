@@ -64,7 +64,7 @@ type proposeReply func(actors.ProposeResult)
 // OnProposalResult implements actors.ProposeReply.
 func (f proposeReply) OnProposalResult(res actors.ProposeResult) { f(res) }
 
-func (s *server) append(change registry.Change, done, retry func()) {
+func (s *server) append(change registry.Change, done func(registry.Append), retry func()) {
 	a, err := s.state.NewAppend(change, s.writer)
 	if err != nil {
 		s.Failf("a change cannot be encoded", "%v", err)
@@ -83,7 +83,7 @@ func (s *server) append(change registry.Change, done, retry func()) {
 			reply(res.Err == nil && res.Outcome.Verdict == raftcore.Accepted)
 		}
 		return &actors.Propose{Command: partition.NewAppend(a.Batch, options), Reply: proposeReply(onResult)}
-	}, func(Node) { done() }, retry)
+	}, func(Node) { done(a) }, retry)
 }
 
 type endOffsetReply func(raftcore.Offset, error)
