@@ -40,6 +40,10 @@ func retry(ctx context.Context, attempt func() error) error {
 			return err
 		}
 
+		if reasonOf(err) == reason.OffsetInUse {
+			backoff = backoffMin // the node that won does not wait, so a longer backoff would starve this one
+		}
+
 		cause = err
 		select {
 		case <-ctx.Done():

@@ -7,9 +7,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestRetryKeepsCauseIfLastAttemptTimesOut(t *testing.T) {
@@ -37,4 +41,22 @@ func TestRetryKeepsCauseIfLastAttemptTimesOut(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRetryKeepsShortBackoffAfterConflicts(t *testing.T) {
+	conflict, err := status.New(codes.Aborted, "").WithDetails(&errdetails.ErrorInfo{Reason: reason.OffsetInUse.Name()})
+	testkit.Must(t, err)
+
+	synctest.Test(t, func(t *testing.T) {
+		remaining := 20
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(remaining)*backoffMin)
+		defer cancel()
+
+		testkit.Must(t, retry(ctx, func() error {
+			if remaining--; remaining > 0 {
+				return conflict.Err()
+			}
+			return nil
+		}))
+	})
 }
