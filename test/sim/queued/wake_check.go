@@ -11,18 +11,15 @@ import (
 // Reservation.IdleMillis, unless one of its watches is notified.
 type waiter struct {
 	replica
+	board           *actors.Board
 	records, locks  actors.Watch
 	isNotified      bool
-	isWritePending  bool // the end of a state machine write will notify the waiter
 	firstRangesMax  int
 	idleUntilMillis int64 // 0 until the first response
 }
 
 // ReplicaChanged implements actors.Watcher.
-func (w *waiter) ReplicaChanged(isVisible bool) {
-	w.isNotified = w.isNotified || isVisible
-	w.isWritePending = !isVisible
-}
+func (w *waiter) ReplicaChanged(isVisible bool) { w.isNotified = w.isNotified || isVisible }
 
 func (w *Workload) checkWakeupsLoop() {
 	t := w.randomTarget()
@@ -38,7 +35,7 @@ func (r replica) startWaiter() {
 		return
 	}
 
-	w := &waiter{replica: r, firstRangesMax: r.currentRangesMax()}
+	w := &waiter{replica: r, board: board, firstRangesMax: r.currentRangesMax()}
 	w.records.Watcher = w
 	w.locks.Watcher = w
 	board.Watch(&w.records)
@@ -63,8 +60,8 @@ func (w *waiter) probe() {
 
 		w.CountEvent(IdlePeriodChecked)
 
-		// At the limit of ranges, a deletion of records makes room before its write has ended.
-		if res.HasAvailable && !w.isWritePending {
+		// At the limit of ranges, a deletion of records makes room before the end of its write notifies.
+		if res.HasAvailable && w.board.StoredBounds().Current {
 			w.failf("a waiting fetch is not woken", "it would wait for another %d ms", w.idleUntilMillis-w.NowMillis())
 		}
 		w.afterUpTo(100*time.Millisecond, w.probe)
