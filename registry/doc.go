@@ -4,7 +4,7 @@
 // replays that topic into a [State]. To make a change, it reads to the end of the topic, calls a
 // method such as [State.Register], and appends the result of [State.NewAppend]. The append succeeds
 // only if the topic has not grown, so the nodes need no primary. After any failure, the node reads
-// and decides again. A new ID takes two appends, of which the first reserves it.
+// and decides again. An unused ID takes two appends, of which the first reserves it.
 //
 // The package does not know the schema languages. Methods that need them take a schema.Parser.
 //

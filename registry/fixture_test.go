@@ -73,12 +73,19 @@ func (f *fixture) commit(_ any, c Change, err error) {
 
 func (f *fixture) register(subject, text string, references ...Reference) *Version {
 	f.t.Helper()
-	v, c, err := f.Register(subject, Request{Text: text, References: references}, f.writer, f.parse)
+	v, _ := f.finish(subject, Request{Text: text, References: references})
+	return v
+}
+
+// finish makes all appends of a registration, and returns the last change.
+func (f *fixture) finish(subject string, r Request) (*Version, Change) {
+	f.t.Helper()
+	v, c, err := f.Register(subject, r, f.writer, f.parse)
 	f.commit(v, c, err)
 	if c.IsReservation() {
-		return f.register(subject, text, references...)
+		return f.finish(subject, r)
 	}
-	return v
+	return v, c
 }
 
 func (f *fixture) wantCode(subject string, r Request, want Code) {

@@ -33,9 +33,11 @@ type Writer struct {
 	// MayHavePredecessor is true if IDs may have been assigned before this topic was created.
 	MayHavePredecessor bool
 	NowMillis          int64
-	// HasEarlierReleases is true while the topic may be served by nodes that count all map entries
-	// and drop reservations.
+	// HasEarlierReleases is true while the topic may be served by nodes that count all map entries.
 	HasEarlierReleases bool
+	// HasOutdatedNodes is true while some node runs a release without reservations. No ID is reserved
+	// then, because every change on that node would drop the reservation, and starve the others.
+	HasOutdatedNodes bool
 }
 
 func (w Writer) clockSeconds() int32 {
@@ -45,9 +47,9 @@ func (w Writer) clockSeconds() int32 {
 // idMarker is the value of the NOOP record that ends every batch. Other registries ignore it. It
 // preserves the last ID after that ID's schema has been deleted and compacted away.
 type idMarker struct {
-	LastID       int32         `json:"lastId"`
-	ClockSeconds int32         `json:"clock"`
-	Reservations []reservation `json:"reservations,omitempty"`
+	LastID       int32 `json:"lastId"`
+	ClockSeconds int32 `json:"clock"`
+	reservationState
 	Origin
 }
 
@@ -99,10 +101,10 @@ type Append struct {
 // NewAppend encodes a change that was decided on s.
 func (s *State) NewAppend(c Change, w Writer) (Append, error) {
 	marker := idMarker{
-		LastID:       int32(max(s.lastUsedID(w), int64(c.assignedID), int64(c.importedID))),
-		ClockSeconds: w.clockSeconds(),
-		Reservations: s.reservationsAfter(c, w),
-		Origin:       w.Origin,
+		LastID:           int32(max(s.lastUsedID(w), int64(c.assignedID), int64(c.importedID))),
+		ClockSeconds:     w.clockSeconds(),
+		reservationState: s.reservationsAfter(c, w),
+		Origin:           w.Origin,
 	}
 
 	c.records = slices.Clone(c.records)

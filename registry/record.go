@@ -217,8 +217,10 @@ type Change struct {
 	// assignedID is the ID that the change reserves, or gives to a version.
 	assignedID int
 	// importedID is the highest ID that an import uses or skips.
-	importedID  int
-	reservation *reservation
+	importedID int
+
+	reservation           *reservation
+	requiredHighWatermark int64
 }
 
 // IsEmpty reports whether there is nothing to append.

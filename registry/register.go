@@ -32,7 +32,7 @@ func ValidateSubject(subject string) error {
 }
 
 // Register adds a schema to a subject. If the subject already has the schema, Register returns that
-// version, and changes nothing except to import its GUID. A schema that needs a new ID takes two
+// version, and changes nothing except to import its GUID. A schema with an unused ID takes two
 // changes: see [Change.IsReservation].
 func (s *State) Register(subject string, r Request, w Writer, parse schema.Parser) (*Version, Change, error) {
 	c, err := s.newCandidate(subject, r, parse)
@@ -74,7 +74,9 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 		// Other subjects take new IDs while one subject imports, so the skip cannot wait for the
 		// end of the import, as it does in skipIDsAfterImport.
 		change.importedID += min(skippedIDs, math.MaxInt32-c.ID)
-		needed = s.reserveForImport(r.ID, w)
+	}
+	if r.ID > 0 {
+		needed, change.requiredHighWatermark = c.claimImportedID(w)
 	}
 
 	change.putVersion(s, &c.Version)

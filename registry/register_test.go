@@ -154,10 +154,8 @@ func TestDeleteModeEndsImport(t *testing.T) {
 func TestSubjectImportSkipsIDs(t *testing.T) {
 	f := newFixture(t)
 	f.commit(f.SetMode("imported", Fields{modeField: encodeJSON(modeImport)}, false))
-	for range 2 { // the first append only skips IDs
-		f.commit(f.Register("imported", Request{Text: "a", ID: 7}, f.writer, f.parse))
-	}
-	f.commit(f.Register("imported", Request{Text: "b", ID: 8}, f.writer, f.parse))
+	f.finish("imported", Request{Text: "a", ID: 7})
+	f.finish("imported", Request{Text: "b", ID: 8})
 
 	if v := f.register("other", "c"); v.ID != skippedIDs+9 {
 		t.Errorf("ID during the import = %d, want %d", v.ID, skippedIDs+9)
@@ -185,7 +183,7 @@ func TestRepeatedImportAddsGUID(t *testing.T) {
 	const guid = "11111111-2222-3333-4444-555555555555"
 	f := newFixture(t)
 	f.commit(f.SetMode("", Fields{modeField: encodeJSON(modeImport)}, false))
-	f.commit(f.Register("s", Request{Text: "a", ID: 7, Version: 1}, f.writer, f.parse))
+	f.finish("s", Request{Text: "a", ID: 7, Version: 1})
 	derived := f.get("s", 1).GUID()
 	f.commit(f.Register("s", Request{Text: "a", ID: 7, Version: 1, GUID: guid}, f.writer, f.parse))
 

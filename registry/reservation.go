@@ -1,59 +1,107 @@
 package registry
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
 
-// reservationsMax bounds the reservations of requests that never finish. A node makes one change at
-// a time, and a request whose reservation was dropped makes another.
-const reservationsMax = 32
+const (
+	// reservationsMax bounds the reservations of requests that never finish. A node makes one change at
+	// a time, and a request whose reservation was canceled makes another.
+	reservationsMax       = 32
+	reservationHashDigits = 32
+)
 
 // reservation sets an ID aside for one schema. It is committed before the schema is appended.
 //
 // Without it, a deposed leader could hold an uncommitted schema whose ID the next leader gave to
 // another. A disaster recovery from that disk commits its whole log, and would change the meaning
 // of the ID. Such a recovery can commit a reservation too, but it also changes the origin, which
-// cancels all reservations.
+// ends all reservations.
 type reservation struct {
-	ID   int32  `json:"id"`
-	GUID string `json:"guid"`
+	ID       int32  `json:"id"`
+	Hash     string `json:"hash"`
+	IsImport bool   `json:"import,omitempty"`
+}
+
+// canceledRange covers the IDs of canceled reservations. A replica may hold their schemas,
+// uncommitted, until its high watermark reaches EndOffset. Only an import can choose such an ID.
+type canceledRange struct {
+	FirstID   int32 `json:"firstId"`
+	LastID    int32 `json:"lastId"`
+	EndOffset int64 `json:"endOffset"`
+}
+
+// reservationState is a part of idMarker.
+type reservationState struct {
+	Reservations []reservation `json:"reservations,omitempty"`
+	Canceled     canceledRange `json:"canceled,omitzero"`
 }
 
 // IsReservation reports whether c only reserves an ID. The request is then not finished: the caller
 // must append c, and then decide again.
 func (c Change) IsReservation() bool { return c.reservation != nil }
 
-func (s *State) reservations(w Writer) []reservation {
+// RequiredHighWatermark returns the offset that all replicas of the topic must have reached before c
+// is appended, or 0.
+func (c Change) RequiredHighWatermark() int64 { return c.requiredHighWatermark }
+
+func (s *State) reservations(w Writer) reservationState {
 	if s.marker.Origin != w.Origin {
-		return nil
+		return reservationState{}
 	}
-	return s.marker.Reservations
+	return s.marker.reservationState
 }
 
-// reservationsAfter returns the reservations that remain once c is stored.
-func (s *State) reservationsAfter(c Change, w Writer) []reservation {
-	if c.importedID > 0 { // the other registry may have used a reserved ID
-		return nil
+// reservationsAfter returns the state of the reservations once c is stored.
+func (s *State) reservationsAfter(c Change, w Writer) (after reservationState) {
+	before := s.reservations(w)
+	if c.requiredHighWatermark == 0 {
+		after.Canceled = before.Canceled
 	}
 
-	remaining := withoutID(s.reservations(w), c.assignedID)
-	if c.IsReservation() {
-		remaining = append(remaining, *c.reservation)
+	for i, r := range before.Reservations {
+		isSameID := int(r.ID) == c.assignedID
+		isReplaced := c.IsReservation() && (isSameID || len(before.Reservations)-i >= reservationsMax)
+		mayBeTaken := c.importedID > 0 && !r.IsImport // by the registry that is imported
+		if isReplaced || mayBeTaken {
+			after.Canceled = after.Canceled.with(r.ID, s.NextOffset+1)
+		} else if !isSameID {
+			after.Reservations = append(after.Reservations, r)
+		}
 	}
-	return remaining[max(0, len(remaining)-reservationsMax):]
+
+	if c.IsReservation() {
+		after.Reservations = append(after.Reservations, *c.reservation)
+	}
+	return after
+}
+
+func (r canceledRange) with(id int32, endOffset int64) canceledRange {
+	return canceledRange{FirstID: min(cmp.Or(r.FirstID, id), id), LastID: max(r.LastID, id), EndOffset: endOffset}
 }
 
 func withoutID(all []reservation, id int) []reservation {
 	return slices.DeleteFunc(slices.Clone(all), func(r reservation) bool { return int(r.ID) == id })
 }
 
+// reservationHash covers all that an ID stands for. The GUID would not do: it joins the keys and
+// values of the metadata without separators.
+func (c *candidate) reservationHash() string {
+	parts := []any{c.textHash, c.CountsMapEntries}
+	for _, name := range contractFields {
+		parts = append(parts, canonicalJSON(c.otherFields[name]))
+	}
+	return c.hashWith(string(encodeJSON(parts)))[:reservationHashDigits]
+}
+
 // assignNewID gives c its reserved ID, or else the next one. It returns a reservation if that must be
 // committed first.
 func (c *candidate) assignNewID(w Writer) (*reservation, error) {
-	guid := c.deriveGUID()
-	for _, r := range c.state.reservations(w) {
-		if r.GUID == guid && r.ID > 0 {
+	hash := c.reservationHash()
+	for _, r := range c.state.reservations(w).Reservations {
+		if r.Hash == hash && r.ID > 0 && !r.IsImport {
 			c.ID = int(r.ID)
 			return nil, nil
 		}
@@ -65,18 +113,26 @@ func (c *candidate) assignNewID(w Writer) (*reservation, error) {
 	}
 
 	c.ID = int(last) + 1
-	if w.HasEarlierReleases { // every change on such a node would drop the reservation, and starve this one
+	if w.HasOutdatedNodes {
 		return nil, nil
 	}
-	return &reservation{ID: int32(c.ID), GUID: guid}, nil
+	return &reservation{ID: int32(c.ID), Hash: hash}, nil
 }
 
-// reserveForImport returns a reservation if another subject could still get the ID. The import's
-// skip then takes the ID out of use, so the reservation itself is not stored.
-func (s *State) reserveForImport(id int32, w Writer) *reservation {
-	isReserved := slices.ContainsFunc(s.reservations(w), func(r reservation) bool { return r.ID == id })
-	if w.HasEarlierReleases || int(id) <= s.highestID && !isReserved {
-		return nil
+// claimImportedID returns what must precede the import of c: first a reservation, and then, if the ID
+// may have had another, a high watermark on all replicas.
+func (c *candidate) claimImportedID(w Writer) (_ *reservation, requiredHighWatermark int64) {
+	if w.HasOutdatedNodes || first(c.state.WithID(c.ID)) != nil {
+		return nil, 0
 	}
-	return &reservation{ID: id}
+
+	own := reservation{ID: int32(c.ID), Hash: c.reservationHash(), IsImport: true}
+	current := c.state.reservations(w)
+	if !slices.Contains(current.Reservations, own) {
+		return &own, 0
+	}
+	if canceled := current.Canceled; canceled.FirstID <= own.ID && own.ID <= canceled.LastID {
+		return nil, canceled.EndOffset
+	}
+	return nil, 0
 }

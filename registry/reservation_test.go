@@ -40,6 +40,66 @@ func TestRecoveryOfUncommittedAppendKeepsIDs(t *testing.T) {
 	}
 }
 
+func TestImportOfReservedIDRequiresReplication(t *testing.T) {
+	for name, reserve := range map[string]func(*fixture){
+		"registration": func(f *fixture) { f.appendOnce("s", "a") },
+		"import": func(f *fixture) {
+			f.commit(f.Register("imported", Request{Text: "a", ID: 1}, f.writer, f.parse))
+		},
+	} {
+		for _, laterReservations := range []int{0, 2 * reservationsMax} {
+			f := newFixture(t)
+			f.commit(f.SetMode("imported", Fields{modeField: encodeJSON(modeImport)}, false))
+			reserve(f)
+			divergence := f.NextOffset
+			for i := range laterReservations {
+				f.appendOnce("abandoned", fmt.Sprint(i))
+			}
+
+			_, unreserved := f.finish("imported", Request{Text: "b", ID: 5000})
+			_, reserved := f.finish("imported", Request{Text: "c", ID: 1})
+			_, afterwards := f.finish("imported", Request{Text: "d", ID: 2})
+
+			committed := f.NextOffset - int64(len(reserved.records)+len(afterwards.records)) - 3 // markers
+			if got := reserved.RequiredHighWatermark(); got <= divergence || got > committed {
+				t.Errorf("%s, then %d reservations: RequiredHighWatermark = %d, want %d to %d",
+					name, laterReservations, got, divergence+1, committed)
+			}
+			if unreserved.RequiredHighWatermark() != 0 || afterwards.RequiredHighWatermark() != 0 {
+				t.Errorf("%s, then %d reservations: the import of another ID needs all replicas",
+					name, laterReservations)
+			}
+		}
+	}
+}
+
+func TestRepeatedImportKeepsItsReservation(t *testing.T) {
+	f := newFixture(t)
+	mode := Fields{modeField: encodeJSON(modeImport), lastIDField: encodeJSON(9)}
+	request := Request{Text: "a", ID: 1}
+	f.commit(f.SetMode("", mode, false))
+	f.commit(f.Register("s", request, f.writer, f.parse))
+
+	f.commit(f.SetMode("", mode, false))
+	f.finish("other", Request{Text: "b", ID: 2})
+	if _, c := f.finish("s", request); c.RequiredHighWatermark() != 0 {
+		t.Errorf("RequiredHighWatermark = %d, want 0", c.RequiredHighWatermark())
+	}
+}
+
+func TestEqualGUIDsShareNoReservation(t *testing.T) {
+	f := newFixture(t)
+	first, c, err := f.Register("x", Request{Text: "a", Metadata: []byte(`{"properties":{"v1":"1"}}`)},
+		f.writer, f.parse)
+	f.commit(first, c, err)
+
+	second, _ := f.finish("y", Request{Text: "a", Metadata: []byte(`{"properties":{"v":"11"}}`)})
+	if first.GUID() != second.GUID() || first.ID == second.ID {
+		t.Errorf("GUIDs = %s and %s, IDs = %d and %d, want one GUID and two IDs",
+			first.GUID(), second.GUID(), first.ID, second.ID)
+	}
+}
+
 func TestImportIntoSubjectFirstWithholdsID(t *testing.T) {
 	for _, isReserved := range []bool{false, true} {
 		f := newFixture(t)
@@ -75,7 +135,7 @@ func TestConcurrentRegistrationsLeaveNoGap(t *testing.T) {
 
 func TestNoReservationBesideEarlierReleases(t *testing.T) {
 	f := newFixture(t)
-	f.writer.HasEarlierReleases = true
+	f.writer.HasOutdatedNodes = true
 	if isFinished := f.appendOnce("s", "a"); !isFinished || f.marker.LastID != 1 {
 		t.Errorf("after one append: finished = %t, last ID = %d, want true and 1", isFinished, f.marker.LastID)
 	}

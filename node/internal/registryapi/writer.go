@@ -100,6 +100,12 @@ func (w *writer) decideAndAppend(ctx context.Context, op *write, state snapshot)
 		return err
 	}
 
+	if offset := change.RequiredHighWatermark(); offset > 0 {
+		if err := w.topic.checkReplicated(ctx, state.topic, offset); err != nil {
+			return err
+		}
+	}
+
 	batch, err := state.NewAppend(change, facts)
 	if err != nil {
 		return registry.Errorf(registry.Internal, "cannot encode the change: %v", err)

@@ -52,6 +52,7 @@ var guaranteeTests = map[string][2]string{
 	"apply-lowers-replicas":        {"./cmd/mrctl/internal/apply", "TestApplyKeepsRaisedRecordReplicas"},
 	"end-offset-unconfirmed":       {"./router/broker", "TestEndOffsetNeedsConfirmedLeader"},
 	"mirror-tail-too-short":        {"./mirror/convert", "TestConvertComparesLast16Records"},
+	"registry-import-no-wait":      {"./node", "TestImportOfReservedIDNeedsAllNodes"},
 	"registry-no-reservation":      {"./registry", "TestRecoveryOfUncommittedAppendKeepsIDs"},
 	"registry-single-replica":      {"./node", "TestRegistryReplicasCanBeRaised"},
 	"remote-error-is-final":        {"./router/internal/request", "TestRemoteReadErrorIsRetriable"},
