@@ -60,6 +60,9 @@ type JournaledKV struct {
 	bytesSinceIndexFlush uint64
 	watch                keyWatch // see checkThenWrite
 
+	replayStart journal.Position
+	hasReplayed bool // the index lacked some frames when it was opened
+
 	rewriteMu sync.Mutex  // serializes the users of watch; commits do not need it
 	stepBytes int         // size of one read or write of maintenance
 	isClosing atomic.Bool // makes maintenance stop at its next step
@@ -122,7 +125,8 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 
 	k.placement.largeValueBytesMin = cmp.Or(o.LargeValueBytesMin, journalValueBytesMin)
 	k.encoder.placement, k.indexBatchBuilder.placement = &k.placement, &k.placement
-	from, err := LoadReplayPosition(index)
+	var err error
+	k.replayStart, err = LoadReplayPosition(index)
 	if err == nil {
 		err = k.withIndexView(func(v View) error { return errors.Join(k.loadMaintenanceState(v), k.loadSealer(v, &o)) })
 	}
@@ -130,7 +134,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 		k.journal, err = journal.Open(journal.Options{
 			FS: o.SegmentDir, SealedFS: o.SealedDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail,
 			OnNewSegment: o.OnNewSegment,
-		}, from, k.replayFrame)
+		}, k.replayStart, k.replayFrame)
 	}
 	if err == nil {
 		if err = k.sealing.Start(k.journal); err != nil {
@@ -170,6 +174,7 @@ func (k *JournaledKV) replayFrame(f *journal.Frame) error {
 	if err := k.indexBatchBuilder.buildFromFrame(f); err != nil {
 		return err
 	}
+	k.hasReplayed = true
 	k.bytesSinceIndexFlush += uint64(len(f.EncodedOps))
 	return k.index.bufferCommit(&k.indexBatchBuilder.batch)
 }

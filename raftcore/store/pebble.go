@@ -47,6 +47,7 @@ type pebbleKV struct {
 	reusedBatch *pebble.Batch // reused by every commit
 
 	syncJournal func() error // fsyncs the journal; nil unless this store indexes a journal
+	previous    previousOpening
 }
 
 var _ JournalIndex = (*pebbleKV)(nil)
@@ -119,6 +120,9 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 		}
 		if opts.Lock != nil {
 			err = checkBeforeOpen(o)
+		}
+		if err == nil && opts.Lock != nil {
+			k.previous, err = readPreviousOpening(o)
 		}
 		if err == nil && k.syncJournal == nil {
 			err = checkWAL(o.Dir, o.FS)

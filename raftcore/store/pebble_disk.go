@@ -97,6 +97,10 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 				return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, k.Close()))
 			}
 
+			if tornEnd == 0 {
+				index.previous.warnOfMissingTail(o, k)
+			}
+
 			k.hasOtherLinks = func(id uint32) bool {
 				if journal.IsSealed(id) {
 					return sealedFiles.hasOtherLinks(id)
