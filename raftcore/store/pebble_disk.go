@@ -98,7 +98,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			}
 
 			if tornEnd == 0 {
-				index.previous.warnOfMissingTail(o, k)
+				index.previous.checkEndedJournal(o, k)
 			}
 
 			k.hasOtherLinks = func(id uint32) bool {

@@ -6,8 +6,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-const missingTailWarning = "recent writes may be missing: an earlier release did not stop cleanly, and the journal " +
-	"has no segment %s from it. This is harmless if no file was deleted or copied. Otherwise stop the node, " +
+const missingTailWarning = "recent writes may be missing: the journal of an earlier release ends before segment %s. " +
+	"This is harmless if no file of the data directory was deleted or copied. Otherwise stop the node, " +
 	"and copy the complete original into an empty directory, or restore a backup"
 
 // previousOpening is what the names of the index's files say about the process that last opened it.
@@ -38,13 +38,20 @@ func readPreviousOpening(o PebbleOptions) (previousOpening, error) {
 	return previousOpening{isLegacy: syncedBytes == 0, hasWrittenTable: table > options}, err
 }
 
-// warnOfMissingTail applies to a journal whose last segment had its end frame. Without a clean stop,
-// another segment should follow. This cannot be an error, because a crash just before the creation of
-// that segment leaves the same files.
-func (p previousOpening) warnOfMissingTail(o PebbleOptions, k *JournaledKV) {
+// checkEndedJournal applies to a journal whose last segment had its end frame. Without a clean stop,
+// another segment should follow.
+func (p previousOpening) checkEndedJournal(o PebbleOptions, k *JournaledKV) {
 	next := k.journal.EndPosition().Segment()
 	hasOpenedWithoutSegment := !p.hasWrittenTable && k.replayStart != 0 && k.replayStart.Segment() == next-1
-	if p.isLegacy && o.Logf != nil && (k.hasReplayed || hasOpenedWithoutSegment) {
-		o.Logf(missingTailWarning, journal.SegmentFileName(next))
+	if k.hasReplayed || hasOpenedWithoutSegment {
+		p.warnOfMissingSegment(o, next)
+	}
+}
+
+// warnOfMissingSegment cannot reject the store, because a crash just before the creation of the segment
+// leaves the same files.
+func (p previousOpening) warnOfMissingSegment(o PebbleOptions, id uint32) {
+	if p.isLegacy && o.Logf != nil {
+		o.Logf(missingTailWarning, journal.SegmentFileName(id))
 	}
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,9 +22,10 @@ func (d storeDirectory) warnsOfMissingTail(t *testing.T) bool {
 
 func (d storeDirectory) copyAsEarlierRelease(t *testing.T) storeDirectory {
 	target := storeDirectory(t.TempDir())
-	d.copyOver(t, target)
-	target.removeFiles(t, historyAndSegmentFiles...)
-	target.removeFiles(t, syncedMarkerFiles)
+	files := d.files(t)
+	maps.DeleteFunc(files, func(name, _ string) bool { return strings.Contains(name, stopMarkerPrefix) })
+	target.writeFiles(t, files)
+	target.removeFiles(t, openHistoryFileName, openMarkerPrefix+"*", segmentsMarkerPrefix+"*", syncedMarkerFiles)
 	return target
 }
 
@@ -45,6 +47,19 @@ func TestOpenWarnsOfMissingSegmentOfEarlierRelease(t *testing.T) {
 		must(t, os.Remove(segments[len(segments)-1]))
 		if !crashed.warnsOfMissingTail(t) {
 			t.Errorf("write %d: Open() did not warn about the missing segment", i)
+		}
+	}
+}
+
+func TestOpenWarnsOfMissingFirstSegmentOfEarlierRelease(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	defer func() { must(t, kv.Close()) }()
+
+	for _, name := range []string{"00000001.seg", ""} {
+		crashed := d.copyAsEarlierRelease(t)
+		must(t, os.RemoveAll(filepath.Join(crashed.options().JournalDir, name)))
+		if !crashed.warnsOfMissingTail(t) {
+			t.Errorf("Open() did not warn without journal/%s", name)
 		}
 	}
 }

@@ -65,6 +65,10 @@ func Open(o PebbleOptions) (KV, error) {
 		return nil, errors.Join(err, k.Close())
 	}
 	if raftcore.Version(format) >= firstVersionWithJournal {
+		// A small store migrates while it runs, so it should have had a journal.
+		if _, err := o.FS.Stat(o.JournalDir); err == nil || m.wasSmallAtOpen {
+			k.previous.warnOfMissingSegment(o, 1)
+		}
 		return m, m.migrateToJournal()
 	}
 	return m, nil
