@@ -179,9 +179,6 @@ const (
 	// FeatureMessageNumbering lets the schema registry store Protobuf text whose map entries do not
 	// count in message indexes. An earlier build would count them.
 	FeatureMessageNumbering = Feature(Version10)
-	// FeatureSchemaIDReservations lets the schema registry reserve an ID before it appends a schema. It
-	// applies once all nodes support it, because an earlier build only drops the reservations.
-	FeatureSchemaIDReservations = Feature(Version10)
 	// FeatureDeleteRecordsCall adds the gRPC call DeleteRecords. A partition leader of an earlier build
 	// does not know it.
 	FeatureDeleteRecordsCall = Feature(Version10)

@@ -220,6 +220,7 @@ type Change struct {
 	importedID int
 
 	reservation           *reservation
+	origin                Origin // of the reservation
 	requiredHighWatermark int64
 }
 

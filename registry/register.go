@@ -83,7 +83,7 @@ func (s *State) Register(subject string, r Request, w Writer, parse schema.Parse
 	err = s.checkCapacity(change)
 	if needed != nil {
 		change.records = nil
-		change.reservation = needed
+		change.reservation, change.origin = needed, w.Origin
 	}
 	return &c.Version, change, err
 }

@@ -40,7 +40,7 @@ type reservationState struct {
 }
 
 // IsReservation reports whether c only reserves an ID. The request is then not finished: the caller
-// must append c, and then decide again.
+// must append c, and then decide again, with c as [Writer.Reserved].
 func (c Change) IsReservation() bool { return c.reservation != nil }
 
 // RequiredHighWatermark returns the offset that all replicas of the topic must have reached before c
@@ -51,7 +51,16 @@ func (s *State) reservations(w Writer) reservationState {
 	if s.marker.Origin != w.Origin {
 		return reservationState{}
 	}
-	return s.marker.reservationState
+
+	current := s.marker.reservationState
+	if own := w.Reserved; w.HasEarlierReleases && own.IsReservation() && own.origin == w.Origin {
+		id := own.reservation.ID
+		isListed := slices.ContainsFunc(current.Reservations, func(r reservation) bool { return r.ID == id })
+		if !isListed && !current.Canceled.contains(id) && first(s.WithID(int(id))) == nil {
+			current.Reservations = append(slices.Clip(current.Reservations), *own.reservation)
+		}
+	}
+	return current
 }
 
 // reservationsAfter returns the state of the reservations once c is stored.
@@ -81,6 +90,8 @@ func (s *State) reservationsAfter(c Change, w Writer) (after reservationState) {
 func (r canceledRange) with(id int32, endOffset int64) canceledRange {
 	return canceledRange{FirstID: min(cmp.Or(r.FirstID, id), id), LastID: max(r.LastID, id), EndOffset: endOffset}
 }
+
+func (r canceledRange) contains(id int32) bool { return r.FirstID <= id && id <= r.LastID }
 
 func withoutID(all []reservation, id int) []reservation {
 	return slices.DeleteFunc(slices.Clone(all), func(r reservation) bool { return int(r.ID) == id })
@@ -113,16 +124,13 @@ func (c *candidate) assignNewID(w Writer) (*reservation, error) {
 	}
 
 	c.ID = int(last) + 1
-	if w.HasOutdatedNodes {
-		return nil, nil
-	}
 	return &reservation{ID: int32(c.ID), Hash: hash}, nil
 }
 
 // claimImportedID returns what must precede the import of c: first a reservation, and then, if the ID
 // may have had another, a high watermark on all replicas.
 func (c *candidate) claimImportedID(w Writer) (_ *reservation, requiredHighWatermark int64) {
-	if w.HasOutdatedNodes || first(c.state.WithID(c.ID)) != nil {
+	if first(c.state.WithID(c.ID)) != nil {
 		return nil, 0
 	}
 
@@ -131,8 +139,8 @@ func (c *candidate) claimImportedID(w Writer) (_ *reservation, requiredHighWater
 	if !slices.Contains(current.Reservations, own) {
 		return &own, 0
 	}
-	if canceled := current.Canceled; canceled.FirstID <= own.ID && own.ID <= canceled.LastID {
-		return nil, canceled.EndOffset
+	if current.Canceled.contains(own.ID) {
+		return nil, current.Canceled.EndOffset
 	}
 	return nil, 0
 }

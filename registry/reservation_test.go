@@ -133,11 +133,34 @@ func TestConcurrentRegistrationsLeaveNoGap(t *testing.T) {
 	}
 }
 
-func TestNoReservationBesideEarlierReleases(t *testing.T) {
-	f := newFixture(t)
-	f.writer.HasOutdatedNodes = true
-	if isFinished := f.appendOnce("s", "a"); !isFinished || f.marker.LastID != 1 {
-		t.Errorf("after one append: finished = %t, last ID = %d, want true and 1", isFinished, f.marker.LastID)
+func TestRequestKeepsReservationThatEarlierReleaseDrops(t *testing.T) {
+	for name, test := range map[string]struct {
+		meanwhile func(*fixture)
+		wantKept  bool
+	}{
+		"registration": {func(f *fixture) { f.register("other", "b") }, true},
+		"import": {func(f *fixture) {
+			f.commit(f.SetMode("other", Fields{modeField: encodeJSON(modeImport)}, false))
+			f.finish("other", Request{Text: "b", ID: 1})
+		}, false},
+		"recovery": {func(f *fixture) {
+			f.writer.Origin.Recovery++
+			f.register("other", "b")
+		}, false},
+	} {
+		f := newFixture(t)
+		f.writer.HasEarlierReleases = true
+		v, reserved, err := f.Register("s", Request{Text: "a"}, f.writer, f.parse)
+		f.commit(v, reserved, err)
+
+		marker := idMarker{LastID: 1, Origin: f.writer.Origin}
+		f.storeRecord(recordKey{Type: noopKey}.encode(), string(encodeJSON(marker)))
+		test.meanwhile(f)
+
+		f.writer.Reserved = reserved
+		if id := f.register("s", "a").ID; (id == v.ID) != test.wantKept {
+			t.Errorf("after a %s: ID = %d, reserved ID = %d, want equal = %t", name, id, v.ID, test.wantKept)
+		}
 	}
 }
 

@@ -137,8 +137,7 @@ func (c *topicClient) append(ctx context.Context, t *metav1.Topic, a registry.Ap
 
 // describeWriter returns the facts from which the next schema ID follows.
 func (c *topicClient) describeWriter(state snapshot) registry.Writer {
-	t, meta := state.topic, c.Meta()
-	known, _ := meta.KnownByAll()
+	t := state.topic
 	w := registry.Writer{
 		Origin: registry.Origin{
 			ClusterID:         c.ClusterID,
@@ -148,7 +147,6 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 			UndeletedMillis:   t.GetUndeletedMs(),
 		},
 		HasEarlierReleases: !c.Version().Has(raftcore.FeatureMessageNumbering),
-		HasOutdatedNodes:   !max(known, c.Version()).Has(raftcore.FeatureSchemaIDReservations),
 		RecoveryCount:      int(recovery.RecoveryNumber(c.Recovery).RecoveryCount()),
 		NowMillis:          time.Now().UnixMilli(),
 	}
@@ -156,6 +154,7 @@ func (c *topicClient) describeWriter(state snapshot) registry.Writer {
 	if state.NextOffset == 0 {
 		// An empty topic of another creator may be a restore in progress. Mirrored topics may carry
 		// the IDs of a _schemas topic that never arrived.
+		meta := c.Meta()
 		w.MayHavePredecessor = state.hasPredecessor || !isCreatedByRegistry(t) ||
 			len(meta.DeletedNamed(registry.Topic)) > 0 ||
 			slices.ContainsFunc(meta.Topics(), func(other *metav1.Topic) bool { return other.GetMirror() != nil })
