@@ -137,6 +137,7 @@ func (c *Config) readOnlyStoreOptions() store.PebbleOptions {
 		Dir:             filepath.Join(c.DataDir, storeDir),
 		JournalDir:      filepath.Join(c.DataDir, journalDir),
 		ReadWithoutLock: true,
+		OnMissingTail:   warnOffline,
 	}
 }
 

@@ -71,6 +71,7 @@ func openStore(
 		Counters:      counters,
 		MemtableBytes: b.memtableBytes,
 		CacheBytes:    int64(b.blockCacheBytes),
+		OnMissingTail: func(warning string) { cfg.Logger.Warn(warning) },
 		Logf: func(format string, args ...any) {
 			cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
 		},

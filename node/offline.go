@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,14 +38,18 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	}
 
 	kv, err := store.OpenReadOnly(store.PebbleOptions{
-		Dir:        filepath.Join(dir, storeDir),
-		JournalDir: filepath.Join(dir, journalDir),
+		Dir:           filepath.Join(dir, storeDir),
+		JournalDir:    filepath.Join(dir, journalDir),
+		OnMissingTail: warnOffline,
 	})
 	if err != nil {
 		return nil, storeOpenError(err, dir, 0)
 	}
 	return kv, nil
 }
+
+// warnOffline uses the default logger, because the commands for a stopped node have no other.
+func warnOffline(warning string) { slog.Warn(warning) }
 
 // RaiseOffline marks a data directory as using cluster version v. Builds that do not support that
 // version then refuse to open the directory. Call RaiseOffline before storing any data of that

@@ -5,19 +5,32 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 )
 
 func (d storeDirectory) warnsOfMissingTail(t *testing.T) bool {
-	var hasWarned atomic.Bool
+	warnings := 0
 	o := d.options()
-	o.Logf = func(format string, _ ...any) { hasWarned.CompareAndSwap(false, format == missingTailWarning) }
+	o.OnMissingTail = func(string) { warnings++ }
 
+	for _, open := range []func(PebbleOptions) (KV, error){OpenReadOnly, Open} {
+		kv, err := open(o)
+		must(t, err)
+		must(t, kv.Close())
+	}
+
+	if warnings != 0 && warnings != 2 {
+		t.Errorf("OpenReadOnly and Open gave %d warnings, want none or one each", warnings)
+	}
+	return warnings > 0
+}
+
+func (d storeDirectory) openWithoutCompactions(t *testing.T) KV {
+	o := d.options()
+	o.noCompactions = true
 	kv, err := Open(o)
 	must(t, err)
-	must(t, kv.Close())
-	return hasWarned.Load()
+	return kv
 }
 
 func (d storeDirectory) copyAsEarlierRelease(t *testing.T) storeDirectory {
@@ -32,7 +45,7 @@ func (d storeDirectory) copyAsEarlierRelease(t *testing.T) storeDirectory {
 func TestOpenWarnsOfMissingSegmentOfEarlierRelease(t *testing.T) {
 	d, kv := newStoreDirectory(t)
 	must(t, kv.Close())
-	kv = d.open(t)
+	kv = d.openWithoutCompactions(t) // which would change the files during a copy
 	defer func() { must(t, kv.Close()) }()
 
 	for i := range 3 {
@@ -61,6 +74,27 @@ func TestOpenWarnsOfMissingFirstSegmentOfEarlierRelease(t *testing.T) {
 		if !crashed.warnsOfMissingTail(t) {
 			t.Errorf("Open() did not warn without journal/%s", name)
 		}
+	}
+}
+
+func TestCompactionDoesNotCountAsFlush(t *testing.T) {
+	d, kv := newStoreDirectory(t)
+	must(t, kv.Close())
+	kv = d.openWithoutCompactions(t)
+	commitKeyValues(t, kv, true, "a", "2")
+	must(t, kv.Close())
+
+	o := d.options()
+	o.setDefaults()
+	index, err := openPebble(o)
+	must(t, err)
+	must(t, index.compact(t.Context(), keyRange{lo: []byte{0}, hi: []byte{0xff}}))
+	compactions := index.db.Metrics().Compact.Count
+	must(t, index.Close())
+
+	if hasWarned := d.copyAsEarlierRelease(t).warnsOfMissingTail(t); compactions == 0 || !hasWarned {
+		t.Errorf("after an opening with %d compactions and no segment: warned = %t, want some and true",
+			compactions, hasWarned)
 	}
 }
 

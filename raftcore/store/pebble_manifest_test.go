@@ -118,6 +118,10 @@ func FuzzManifestTornTail(f *testing.F) {
 			t.Errorf("the valid prefix has %d of %d bytes", at, len(raw))
 		}
 
+		if (isFlush(raw) || containsFlush(raw)) && bytes.IndexByte(raw, manifestTagNewTable) < 0 {
+			t.Error("a record without a new table counts as a flush")
+		}
+
 		var file bytes.Buffer
 		w := record.NewWriter(&file)
 		for _, size := range []uint16{firstBytes, lastBytes} {

@@ -55,23 +55,24 @@ func Open(o PebbleOptions) (KV, error) {
 		wasSmallAtOpen: k.sstableAndBlobBytes() < onlineMigrationBytesMax,
 	}
 
-	v, err := k.View()
+	format, err := k.readFormatVersion()
 	if err != nil {
-		return nil, err
-	}
-
-	format, err := loadFormatVersion(v)
-	if err := closeView(v, err); err != nil {
 		return nil, errors.Join(err, k.Close())
 	}
 	if raftcore.Version(format) >= firstVersionWithJournal {
-		// A small store migrates while it runs, so it should have had a journal.
-		if _, err := o.FS.Stat(o.JournalDir); err == nil || m.wasSmallAtOpen {
-			k.previous.warnOfMissingSegment(o, 1)
-		}
 		return m, m.migrateToJournal()
 	}
 	return m, nil
+}
+
+func (k *pebbleKV) readFormatVersion() (uint32, error) {
+	v, err := k.View()
+	if err != nil {
+		return 0, err
+	}
+
+	format, err := loadFormatVersion(v)
+	return format, closeView(v, err)
 }
 
 // openWithoutJournal opens a store in which findParts has found no journal. It returns ErrDamaged if
@@ -85,6 +86,9 @@ func openWithoutJournal(o PebbleOptions) (*pebbleKV, error) {
 	replayPosition, err := LoadReplayPosition(k)
 	if err == nil && replayPosition != 0 {
 		err = fmt.Errorf("%w: the journal %s is missing or empty", ErrDamaged, o.JournalDir)
+	}
+	if err == nil {
+		err = k.previous.checkAbsentJournal(o, k)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", o.Dir, errors.Join(err, k.Close()))

@@ -33,6 +33,9 @@ type PebbleOptions struct {
 	// Logf receives the errors that Pebble reports, and a notice when the journal was not closed
 	// cleanly. It may be nil.
 	Logf func(format string, args ...any)
+	// OnMissingTail receives a warning if the journal of an earlier release may have lost its end. It may
+	// be nil.
+	OnMissingTail func(warning string)
 	// Counters receives the store's metrics. It may be nil.
 	Counters *Counters
 
