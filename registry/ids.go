@@ -64,6 +64,10 @@ func (s *State) applyMarker(key recordKey, value []byte) {
 		marker = idMarker{} // another registry has written the key
 	}
 
+	s.setMarker(marker)
+}
+
+func (s *State) setMarker(marker idMarker) {
 	s.marker = marker
 	s.highestID = max(s.highestID, int(marker.LastID))
 }
@@ -97,6 +101,7 @@ func (s *State) lastUsedID(w Writer) int64 {
 type Append struct {
 	Batch          []byte
 	ExpectedOffset *int64
+	marker         idMarker
 }
 
 // NewAppend encodes a change that was decided on s.
@@ -116,16 +121,14 @@ func (s *State) NewAppend(c Change, w Writer) (Append, error) {
 	}
 
 	batch, err := recordbatch.Encode(nil, recordbatch.None, c.records)
-	return Append{Batch: batch, ExpectedOffset: new(s.NextOffset)}, err
+	return Append{Batch: batch, ExpectedOffset: new(s.NextOffset), marker: marker}, err
 }
 
-// After returns the state that follows s once a has been stored.
-func (s *State) After(a Append) (*State, error) {
-	batch := slices.Clone(a.Batch)
-	recordbatch.SetBase(batch, s.NextOffset, 0)
-	info, err := recordbatch.ParseStoredHeader(batch)
-	if err != nil {
-		return nil, err
-	}
-	return s.Advance([][]byte{batch}, info.EndOffset(), s.purgedEnd)
+// AfterReservation returns the state that follows s once a, the append of a reservation, has been stored.
+// Its only record is the marker, so the states can share their trees. Cloning them would race with Advance.
+func (s *State) AfterReservation(a Append) *State {
+	next := *s
+	next.NextOffset++
+	next.setMarker(a.marker)
+	return &next
 }

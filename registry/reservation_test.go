@@ -1,8 +1,11 @@
 package registry
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 // appendOnce makes the next append of a registration, and reports whether it was the last.
@@ -161,6 +164,25 @@ func TestRequestKeepsReservationThatEarlierReleaseDrops(t *testing.T) {
 		if id := f.register("s", "a").ID; (id == v.ID) != test.wantKept {
 			t.Errorf("after a %s: ID = %d, reserved ID = %d, want equal = %t", name, id, v.ID, test.wantKept)
 		}
+	}
+}
+
+// The race detector checks that a writer may go on while the reader replays the reservation.
+func TestAfterReservationEqualsReplay(t *testing.T) {
+	f := newFixture(t)
+	f.register("earlier", "a")
+	_, change, err := f.Register("s", Request{Text: "b"}, f.writer, f.parse)
+	testkit.Must(t, err)
+	a, err := f.NewAppend(change, f.writer)
+	testkit.Must(t, err)
+
+	before, after := f.State, make(chan *State)
+	go func() { after <- before.AfterReservation(a) }()
+	f.store(bytes.Clone(a.Batch))
+
+	describe := func(s *State) string { return fmt.Sprint(s.NextOffset, s.highestID, s.bytes, s.marker) }
+	if got, want := describe(<-after), describe(f.State); got != want {
+		t.Errorf("AfterReservation = %s, want %s", got, want)
 	}
 }
 

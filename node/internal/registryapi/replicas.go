@@ -5,32 +5,39 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/registry"
 )
 
+const replicationTimeout = 3 * time.Second
+
 var errReplicaLags = errors.New("the imported ID may belong to an interrupted registration; " +
 	"repeat the import when all replicas of topic " + registry.Topic + " have caught up")
 
-// checkReplicated returns an error if some node may hold a log of t that diverges below offset.
-func (c *topicClient) checkReplicated(ctx context.Context, t *metav1.Topic, offset int64) error {
-	ctx, cancel := context.WithTimeout(c.asNode(ctx), readTimeout)
+// awaitReplicated waits until no node can hold a log of t that diverges below offset. It gives up early,
+// because the other changes of this node wait meanwhile.
+func (c *topicClient) awaitReplicated(ctx context.Context, t *metav1.Topic, offset int64) error {
+	ctx, cancel := context.WithTimeout(c.asNode(ctx), replicationTimeout)
 	defer cancel()
+	return retry(ctx, func() error { return c.checkReplicated(ctx, t, offset) })
+}
 
+func (c *topicClient) checkReplicated(ctx context.Context, t *metav1.Topic, offset int64) error {
 	admin := multiraftv1.NewAdminServiceClient(c.Conn)
 	cluster, err := admin.ClusterStatus(ctx, &multiraftv1.ClusterStatusRequest{})
 	if err != nil {
 		return err
 	}
 
-	// All nodes count, because one that is down keeps a replica that has been replaced. The error is
-	// final, so that other changes do not wait behind this one.
+	// All nodes count, because one that is down keeps a replica that has been replaced.
 	for _, n := range cluster.GetNodes() {
 		if !n.GetAlive() {
 			return registry.Errorf(registry.Unavailable, "the imported ID may belong to an interrupted registration "+
-				"on node %d, which does not respond; start or replace that node, then repeat the import", n.GetNodeId())
+				"on node %d, which does not respond; start that node, or remove it and erase its data directory, "+
+				"then repeat the import", n.GetNodeId())
 		}
 	}
 

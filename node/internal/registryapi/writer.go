@@ -103,7 +103,7 @@ func (w *writer) decideAndAppend(ctx context.Context, op *write, state snapshot)
 	}
 
 	if offset := change.RequiredHighWatermark(); offset > 0 {
-		if err := w.topic.checkReplicated(ctx, state.topic, offset); err != nil {
+		if err := w.topic.awaitReplicated(ctx, state.topic, offset); err != nil {
 			return err
 		}
 	}
@@ -122,9 +122,7 @@ func (w *writer) decideAndAppend(ctx context.Context, op *write, state snapshot)
 		op.reserved = change
 
 		// Reading the reservation back would give other nodes time to append first.
-		if state.State, err = state.After(batch); err != nil {
-			return err
-		}
+		state.State = state.AfterReservation(batch)
 		return w.decideAndAppend(ctx, op, state)
 	}
 

@@ -129,13 +129,7 @@ func (s *server) decideAndAppend(decide func() (registry.Change, error), onSucce
 		onSuccess()
 	case change.IsReservation():
 		s.append(change, func(a registry.Append) {
-			next, err := s.state.After(a)
-			if err != nil {
-				s.Failf("a reservation cannot be applied", "%v", err)
-				return
-			}
-
-			s.state = next
+			s.state = s.state.AfterReservation(a)
 			s.decideAndAppend(decide, onSuccess)
 		}, retry)
 	default:
