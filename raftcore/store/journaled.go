@@ -60,7 +60,6 @@ type JournaledKV struct {
 	bytesSinceIndexFlush uint64
 	watch                keyWatch // see checkThenWrite
 
-	replayStart journal.Position
 	hasReplayed bool // the index lacked some frames when it was opened
 
 	rewriteMu sync.Mutex  // serializes the users of watch; commits do not need it
@@ -125,8 +124,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 
 	k.placement.largeValueBytesMin = cmp.Or(o.LargeValueBytesMin, journalValueBytesMin)
 	k.encoder.placement, k.indexBatchBuilder.placement = &k.placement, &k.placement
-	var err error
-	k.replayStart, err = LoadReplayPosition(index)
+	from, err := LoadReplayPosition(index)
 	if err == nil {
 		err = k.withIndexView(func(v View) error { return errors.Join(k.loadMaintenanceState(v), k.loadSealer(v, &o)) })
 	}
@@ -134,7 +132,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 		k.journal, err = journal.Open(journal.Options{
 			FS: o.SegmentDir, SealedFS: o.SealedDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail,
 			OnNewSegment: o.OnNewSegment,
-		}, k.replayStart, k.replayFrame)
+		}, from, k.replayFrame)
 	}
 	if err == nil {
 		if err = k.sealing.Start(k.journal); err != nil {

@@ -74,12 +74,11 @@ func isFlush(edit []byte) bool {
 }
 
 // checkEndedJournal applies to a journal whose last segment had its end frame. Another segment should
-// follow, unless the store was closed, which flushes the index.
+// follow, unless the store was closed, which flushes the index. A failed start flushes nothing, and so
+// causes a needless warning.
 func (p previousOpening) checkEndedJournal(o PebbleOptions, k *JournaledKV) {
-	next := k.journal.EndPosition().Segment()
-	hasOpenedWithoutSegment := !p.hasFlushed && k.replayStart != 0 && k.replayStart.Segment() == next-1
-	if k.hasReplayed || hasOpenedWithoutSegment {
-		p.warnOfMissingSegment(o, next)
+	if k.hasReplayed || !p.hasFlushed {
+		p.warnOfMissingSegment(o, k.journal.EndPosition().Segment())
 	}
 }
 

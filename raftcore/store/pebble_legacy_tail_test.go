@@ -45,6 +45,8 @@ func (d storeDirectory) copyAsEarlierRelease(t *testing.T) storeDirectory {
 func TestOpenWarnsOfMissingSegmentOfEarlierRelease(t *testing.T) {
 	d, kv := newStoreDirectory(t)
 	must(t, kv.Close())
+	must(t, d.open(t).Close()) // a failed start leaves an empty segment
+
 	kv = d.openWithoutCompactions(t) // which would change the files during a copy
 	defer func() { must(t, kv.Close()) }()
 
@@ -102,10 +104,10 @@ func TestOpenIsSilentAfterCleanStopOfEarlierRelease(t *testing.T) {
 	d, kv := newStoreDirectory(t)
 	must(t, kv.Close())
 
-	for emptyOpenings := range 3 {
+	for restarts := range 3 {
 		if d.copyAsEarlierRelease(t).warnsOfMissingTail(t) {
-			t.Errorf("Open() warned after %d openings without a write", emptyOpenings)
+			t.Errorf("Open() warned after %d restarts", restarts)
 		}
-		must(t, d.open(t).Close())
+		d.restart(t, 1)
 	}
 }
