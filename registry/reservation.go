@@ -25,18 +25,22 @@ type reservation struct {
 	IsImport bool   `json:"import,omitempty"`
 }
 
-// canceledRange covers the IDs of canceled reservations. A replica may hold their schemas,
+// cancellations covers the IDs of canceled reservations. A replica may hold their schemas,
 // uncommitted, until its high watermark reaches EndOffset. Only an import can choose such an ID.
-type canceledRange struct {
-	FirstID   int32 `json:"firstId"`
-	LastID    int32 `json:"lastId"`
-	EndOffset int64 `json:"endOffset"`
+type cancellations struct {
+	Ranges    []idRange `json:"ranges"`
+	EndOffset int64     `json:"endOffset"`
+}
+
+type idRange struct {
+	First int32 `json:"first"`
+	Last  int32 `json:"last"`
 }
 
 // reservationState is a part of idMarker.
 type reservationState struct {
 	Reservations []reservation `json:"reservations,omitempty"`
-	Canceled     canceledRange `json:"canceled,omitzero"`
+	Canceled     cancellations `json:"canceled,omitzero"`
 }
 
 // IsReservation reports whether c only reserves an ID. The request is then not finished: the caller
@@ -73,7 +77,7 @@ func (s *State) reservationsAfter(c Change, w Writer) (after reservationState) {
 	for i, r := range before.Reservations {
 		isSameID := int(r.ID) == c.assignedID
 		isReplaced := c.IsReservation() && (isSameID || len(before.Reservations)-i >= reservationsMax)
-		mayBeTaken := c.importedID > 0 && !r.IsImport // by the registry that is imported
+		mayBeTaken := int(r.ID) <= c.importedID && !r.IsImport // by the registry that is imported
 		if isReplaced || mayBeTaken {
 			after.Canceled = after.Canceled.with(r.ID, s.NextOffset+1)
 		} else if !isSameID {
@@ -87,11 +91,32 @@ func (s *State) reservationsAfter(c Change, w Writer) (after reservationState) {
 	return after
 }
 
-func (r canceledRange) with(id int32, endOffset int64) canceledRange {
-	return canceledRange{FirstID: min(cmp.Or(r.FirstID, id), id), LastID: max(r.LastID, id), EndOffset: endOffset}
+// with adds an ID. Above reservationsMax ranges, it merges the two that are closest.
+func (c cancellations) with(id int32, endOffset int64) cancellations {
+	if c.contains(id) {
+		return cancellations{c.Ranges, endOffset}
+	}
+
+	ranges := append(slices.Clone(c.Ranges), idRange{id, id})
+	slices.SortFunc(ranges, func(a, b idRange) int { return cmp.Compare(a.First, b.First) })
+	if len(ranges) > reservationsMax {
+		gapAfter := func(i int) int32 { return ranges[i+1].First - ranges[i].Last }
+		closest := 0
+		for i := range len(ranges) - 1 {
+			if gapAfter(i) < gapAfter(closest) {
+				closest = i
+			}
+		}
+
+		ranges[closest].Last = ranges[closest+1].Last
+		ranges = slices.Delete(ranges, closest+1, closest+2)
+	}
+	return cancellations{ranges, endOffset}
 }
 
-func (r canceledRange) contains(id int32) bool { return r.FirstID <= id && id <= r.LastID }
+func (c cancellations) contains(id int32) bool {
+	return slices.ContainsFunc(c.Ranges, func(r idRange) bool { return r.First <= id && id <= r.Last })
+}
 
 func withoutID(all []reservation, id int) []reservation {
 	return slices.DeleteFunc(slices.Clone(all), func(r reservation) bool { return int(r.ID) == id })

@@ -3,6 +3,7 @@ package registry
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -73,6 +74,23 @@ func TestImportOfReservedIDRequiresReplication(t *testing.T) {
 					name, laterReservations)
 			}
 		}
+	}
+}
+
+func TestCancellationsKeepLargeGaps(t *testing.T) {
+	var c cancellations
+	var ids []int32
+	for i := range int32(3 * reservationsMax) {
+		ids = append(ids, 50000-3*i, 1000+2*i)
+	}
+	for _, id := range ids {
+		c = c.with(id, 1)
+	}
+
+	missing := slices.DeleteFunc(ids, c.contains)
+	if len(missing) > 0 || len(c.Ranges) > reservationsMax || c.contains(20000) {
+		t.Errorf("ranges = %v, without %v, want at most %d with all IDs, and without 20000",
+			c.Ranges, missing, reservationsMax)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 const replicationTimeout = 3 * time.Second
 
 var errReplicaLags = errors.New("the imported ID may belong to an interrupted registration; " +
-	"repeat the import when all replicas of topic " + registry.Topic + " have caught up")
+	"wait until all replicas of topic " + registry.Topic + " have caught up")
 
 // awaitReplicated waits until no node can hold a log of t that diverges below offset. It gives up early,
 // because the other changes of this node wait meanwhile.
@@ -35,9 +35,9 @@ func (c *topicClient) checkReplicated(ctx context.Context, t *metav1.Topic, offs
 	// All nodes count, because one that is down keeps a replica that has been replaced.
 	for _, n := range cluster.GetNodes() {
 		if !n.GetAlive() {
-			return registry.Errorf(registry.Unavailable, "the imported ID may belong to an interrupted registration "+
-				"on node %d, which does not respond; start that node, or remove it and erase its data directory, "+
-				"then repeat the import", n.GetNodeId())
+			return registry.Errorf(registry.Unavailable, "cannot check for an interrupted registration of this ID "+
+				"on node %d, which does not respond; start the node, or replace it and erase its data directory",
+				n.GetNodeId())
 		}
 	}
 
