@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/formats"
 	"github.com/multiraftd/multiraftd/registry/schema"
@@ -122,8 +123,11 @@ func (s *spellingTest) register(state *registry.State, r registry.Request) (*reg
 func applyChange(t *testing.T, state *registry.State, change registry.Change) *registry.State {
 	a, err := state.NewAppend(change, testWriter)
 	testkit.Must(t, err)
+	recordbatch.SetBase(a.Batch, state.NextOffset, 0)
+	info, err := recordbatch.ParseStoredHeader(a.Batch)
+	testkit.Must(t, err)
 
-	next, err := state.After(a)
+	next, err := state.Advance([][]byte{a.Batch}, info.EndOffset(), 0)
 	testkit.Must(t, err)
 	return next
 }
