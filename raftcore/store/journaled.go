@@ -104,8 +104,9 @@ type JournalOptions struct {
 	// OnTornTail, if not nil, is called on opening if the journal was not closed cleanly. end is
 	// the position at which its valid frames end.
 	OnTornTail func(end journal.Position)
-	// OnNewSegment is passed to the journal; see journal.Options.
+	// OnNewSegment and KnownSynced are passed to the journal; see journal.Options.
 	OnNewSegment func(id uint32) error
+	KnownSynced  journal.Position
 }
 
 // OpenJournaled opens the journal and replays it into index. It does not close index on failure.
@@ -131,7 +132,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	if err == nil {
 		k.journal, err = journal.Open(journal.Options{
 			FS: o.SegmentDir, SealedFS: o.SealedDir, SegmentBytes: o.SegmentBytes, OnTornTail: o.OnTornTail,
-			OnNewSegment: o.OnNewSegment,
+			OnNewSegment: o.OnNewSegment, KnownSynced: o.KnownSynced,
 		}, from, k.replayFrame)
 	}
 	if err == nil {

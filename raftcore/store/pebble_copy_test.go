@@ -360,7 +360,7 @@ func TestOpenAcceptsTwoCopiesOfOneOpening(t *testing.T) {
 func TestInterruptedOpenKeepsNewestMarker(t *testing.T) {
 	for _, ids := range []string{"1111111122222222", "2222222211111111"} {
 		o := PebbleOptions{Dir: t.TempDir(), FS: vfs.Default}
-		must(t, replaceFileDurably(o.FS, o.Dir, openHistoryFileName, encodeOpenHistory([]byte(ids))))
+		must(t, replaceFileDurably(o.FS, o.Dir, openHistoryFileName, addChecksum([]byte(ids))))
 		must(t, createMarker(o.FS, o.Dir, openMarkerPrefix, strings.Repeat("31", openIDBytes)))
 		must(t, createMarker(o.FS, o.Dir, openMarkerPrefix, strings.Repeat("32", openIDBytes)))
 
@@ -400,12 +400,11 @@ func TestOpenHistoryIsBounded(t *testing.T) {
 	}
 }
 
-func FuzzDecodeOpenHistory(f *testing.F) {
-	f.Add(encodeOpenHistory([]byte("12345678")))
+func FuzzRemoveChecksum(f *testing.F) {
+	f.Add(addChecksum([]byte("12345678")))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		ids := decodeOpenHistory(data)
-		if len(ids) > 0 && (len(ids)%openIDBytes != 0 || !bytes.Equal(encodeOpenHistory(ids), data)) {
-			t.Errorf("decodeOpenHistory(%x) = %x, which does not encode to the input", data, ids)
+		if content := removeChecksum(data); content != nil && !bytes.Equal(addChecksum(content), data) {
+			t.Errorf("removeChecksum(%x) = %x, which does not encode to the input", data, content)
 		}
 	})
 }

@@ -66,7 +66,8 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 
 	segments := &segmentFS{FS: o.FS, dir: o.JournalDir, counters: o.Counters}
 	sealedFiles := newSealedFS(o)
-	err = segments.createDirDurably()
+	synced, err := readSyncedPosition(o)
+	err = errors.Join(err, segments.createDirDurably())
 	if err == nil {
 		var k *JournaledKV
 		var tornEnd journal.Position
@@ -84,6 +85,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			SegmentBytes: o.SegmentBytes,
 			OnFatal:      onFatal,
 			Counters:     o.Counters,
+			KnownSynced:  synced,
 			OnTornTail:   onCut,
 			OnNewSegment: newSegmentRecorder(o),
 			Logf:         o.Logf,
@@ -93,7 +95,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 			DirectoryCacheBytes: int(o.CacheBytes / directoryCacheDivisor),
 		})
 		if err == nil {
-			if err := recordRecoveredEnd(o, k.journal, tornEnd); err != nil {
+			if err := errors.Join(recordRecoveredEnd(o, k.journal, tornEnd), removeSyncedPosition(o)); err != nil {
 				return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, k.Close()))
 			}
 
@@ -112,7 +114,8 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		}
 	}
 
-	return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, index.Close()))
+	err = errors.Join(withLostTailHint(o, err), index.Close())
+	return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, err)
 }
 
 func startMaintenance(k *JournaledKV, index *pebbleKV, o PebbleOptions) *journaledPebble {

@@ -1,8 +1,12 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"io"
+	"io/fs"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -17,6 +21,29 @@ func readFile(fsys vfs.FS, path string) ([]byte, error) {
 
 	data, err := io.ReadAll(f)
 	return data, errors.Join(err, f.Close())
+}
+
+// readChecksummedFile is for files on which no data depends. It returns nil if the file is missing or corrupt.
+func readChecksummedFile(fsys vfs.FS, path string) ([]byte, error) {
+	data, err := readFile(fsys, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return removeChecksum(data), err
+}
+
+// addChecksum returns a copy of content that ends with its CRC-32C.
+func addChecksum(content []byte) []byte {
+	return binary.BigEndian.AppendUint32(slices.Clone(content), crc32.Checksum(content, walCRCTable))
+}
+
+// removeChecksum returns nil if the checksum does not match.
+func removeChecksum(data []byte) []byte {
+	n := len(data) - crc32.Size
+	if n < 0 || crc32.Checksum(data[:n], walCRCTable) != binary.BigEndian.Uint32(data[n:]) {
+		return nil
+	}
+	return data[:n]
 }
 
 func replaceFileDurably(fsys vfs.FS, dir, name string, data []byte) error {

@@ -37,6 +37,7 @@ func (d storeDirectory) copyAsEarlierRelease(t *testing.T) storeDirectory {
 	target := storeDirectory(t.TempDir())
 	files := d.files(t)
 	maps.DeleteFunc(files, func(name, _ string) bool { return strings.Contains(name, stopMarkerPrefix) })
+	delete(files, syncedPositionFile)
 	target.writeFiles(t, files)
 	target.removeFiles(t, openHistoryFileName, openMarkerPrefix+"*", segmentsMarkerPrefix+"*", syncedMarkerFiles)
 	return target

@@ -34,6 +34,7 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { repeatMaintenance(ctx, p.newGCTask()) })
 	tasks.Go(func() { repeatMaintenance(ctx, p.newScrubTask()) })
+	tasks.Go(func() { repeatMaintenance(ctx, p.newSyncedPositionTask()) })
 	if p.sealingOptions != nil {
 		tasks.Go(func() { repeatMaintenance(ctx, p.newSealTask(ctx)) })
 	}

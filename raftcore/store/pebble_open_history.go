@@ -2,12 +2,9 @@ package store
 
 import (
 	"crypto/rand"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"io/fs"
 	"slices"
 )
 
@@ -31,27 +28,11 @@ var errMixedCopies = fmt.Errorf("%w: the directory mixes files of two copies of 
 // readOpenHistory returns the IDs of the recent openings. It returns none if the file is missing or
 // corrupt, because no data depends on it.
 func readOpenHistory(o PebbleOptions) (ids []byte, err error) {
-	data, err := readFile(o.FS, o.FS.PathJoin(o.Dir, openHistoryFileName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+	ids, err = readChecksummedFile(o.FS, o.FS.PathJoin(o.Dir, openHistoryFileName))
+	if len(ids)%openIDBytes != 0 {
+		return nil, err
 	}
-	return decodeOpenHistory(data), err
-}
-
-func decodeOpenHistory(data []byte) (ids []byte) {
-	if len(data)%openIDBytes != crc32.Size {
-		return nil
-	}
-
-	ids, checksum := data[:len(data)-crc32.Size], data[len(data)-crc32.Size:]
-	if crc32.Checksum(ids, walCRCTable) != binary.BigEndian.Uint32(checksum) {
-		return nil
-	}
-	return ids
-}
-
-func encodeOpenHistory(ids []byte) []byte {
-	return binary.BigEndian.AppendUint32(slices.Clone(ids), crc32.Checksum(ids, walCRCTable))
+	return ids, err
 }
 
 // checkOpenHistory returns ErrDamaged if o.Dir has files of two copies that have diverged.
@@ -128,7 +109,7 @@ func recordOpen(o PebbleOptions) error {
 	}
 
 	ids = append(ids[max(0, len(ids)-(openHistoryIDsMax-1)*openIDBytes):], id...)
-	if err := replaceFileDurably(o.FS, o.Dir, openHistoryFileName, encodeOpenHistory(ids)); err != nil {
+	if err := replaceFileDurably(o.FS, o.Dir, openHistoryFileName, addChecksum(ids)); err != nil {
 		return err
 	}
 	return createMarker(o.FS, o.Dir, openMarkerPrefix, hex.EncodeToString(id))

@@ -43,6 +43,9 @@ type Options struct {
 	// OnNewSegment, if not nil, is called once a new segment exists durably, and before it gets a
 	// frame. An error makes the journal fail.
 	OnNewSegment func(id uint32) error
+	// KnownSynced is 0, or an earlier result of Journal.SyncedPosition that the caller has stored. Open
+	// returns ErrLostTail instead of ending the last segment before it.
+	KnownSynced Position
 }
 
 // Journal is an append-only log that is stored in segment files. Each of its frames holds one batch
@@ -50,6 +53,7 @@ type Options struct {
 type Journal struct {
 	segmentRegistry
 	segmentBytes    int64
+	knownSynced     Position
 	onTornTail      func(Position)
 	onNewSegment    func(id uint32) error
 	pageCacheBypass pageCacheBypassPolicy

@@ -11,13 +11,16 @@ import (
 // ReplayReadBufferBytes is the number of bytes that replay reads at a time.
 const ReplayReadBufferBytes = 64 << 10
 
+// ErrLostTail accompanies ErrDamaged if only Options.KnownSynced reveals the damage.
+var ErrLostTail = errors.New("recent writes are missing")
+
 // Open opens or creates the journal in o.FS. It passes each frame from position start onward to the
 // replay callback, in order, and then begins a new segment. start must be 0 or a position returned
 // by Journal.EndPosition. After ErrDamaged or ErrForeignDirectory, the journal must not be used.
 func Open(o Options, start Position, replay func(*Frame) error) (*Journal, error) {
 	j := &Journal{
 		segmentRegistry: newSegmentRegistry(o.FS, o.SealedFS), segmentBytes: o.SegmentBytes, onTornTail: o.OnTornTail,
-		onNewSegment: o.OnNewSegment,
+		onNewSegment: o.OnNewSegment, knownSynced: o.KnownSynced,
 	}
 	if j.segmentBytes == 0 {
 		j.segmentBytes = segmentBytesDefault
@@ -101,14 +104,20 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 		return fmt.Errorf("%w: Raft log segment file %s is corrupt at byte %d (a later segment exists, "+
 			"so this is not an interrupted write)", ErrDamaged, SegmentFileName(s.id), end.Offset())
 	case synced > end:
-		return fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d",
-			ErrDamaged, SegmentFileName(s.id), synced.Offset(), end.Offset())
+		return newSyncedDataError(synced, end)
+	case j.knownSynced > end && j.knownSynced.Segment() == s.id:
+		return fmt.Errorf("%w, so %w", newSyncedDataError(j.knownSynced, end), ErrLostTail)
 	}
 
 	if j.onTornTail != nil {
 		j.onTornTail(end)
 	}
 	return writeSegmentEndFrame(s.file, end)
+}
+
+func newSyncedDataError(synced, validEnd Position) error {
+	return fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d",
+		ErrDamaged, SegmentFileName(validEnd.Segment()), synced.Offset(), validEnd.Offset())
 }
 
 // ContinuesAt reports whether a segment's file has a valid frame at the given position, other than the
@@ -244,8 +253,7 @@ func (r *segmentReader) findSyncedPosition(file File, start Position) (synced Po
 	case err != nil:
 		return 0, err
 	case end < start:
-		return 0, fmt.Errorf("%w: Raft log segment file %s was fsynced up to byte %d, but is valid only up to byte %d",
-			ErrDamaged, SegmentFileName(r.segmentID), start.Offset(), end.Offset())
+		return 0, newSyncedDataError(start, end)
 	case hasEndFrame:
 		return synced, nil
 	}

@@ -53,6 +53,7 @@ var guaranteeTests = map[string][2]string{
 	"end-offset-unconfirmed":       {"./router/broker", "TestEndOffsetNeedsConfirmedLeader"},
 	"mirror-tail-too-short":        {"./mirror/convert", "TestConvertComparesLast16Records"},
 	"registry-import-no-wait":      {"./node", "TestImportOfReservedIDNeedsAllNodes"},
+	"truncated-tail-accepted":      {"./raftcore/store", "TestOpenRejectsTruncatedNewestSegment"},
 	"registry-no-reservation":      {"./registry", "TestRecoveryOfUncommittedAppendKeepsIDs"},
 	"registry-single-replica":      {"./node", "TestRegistryReplicasCanBeRaised"},
 	"remote-error-is-final":        {"./router/internal/request", "TestRemoteReadErrorIsRetriable"},
