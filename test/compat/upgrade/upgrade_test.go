@@ -164,9 +164,11 @@ func (r *upgradeCluster) runMrctl(stdin string, args ...string) string {
 	r.t.Helper()
 	cmd := r.MrctlCommand(r.ctx, args...)
 	cmd.Stdin = strings.NewReader(stdin)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		r.t.Fatalf("mrctl %v: %v, %s", args, err, out)
+		r.t.Fatalf("mrctl %v: %v, %s%s", args, err, out, &stderr)
 	}
 	return string(out)
 }
