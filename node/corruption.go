@@ -37,7 +37,17 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 		"again into an empty directory. Otherwise restore a backup if this is the only node, or replace this node: "+
 		"run mrctl node remove %s --force%s, then multiraftd start --data-dir NEW_DIR --client-addr HOST:PORT "+
 		"--peer-addr HOST:PORT --http-addr HOST:PORT --join ADDR, with this node's other settings, "+
-		"such as --kafka-addr", err, name, hint)
+		"such as --kafka-addr%s", err, name, hint, lostTailHint(err))
+}
+
+// lostTailHint requires a recovery in a cluster, because replicas that have forgotten writes can diverge.
+func lostTailHint(err error) string {
+	if !errors.Is(err, store.ErrLostTail) {
+		return ""
+	}
+	return fmt.Sprintf(". If no node is intact, you can give up the missing writes: delete %s/%s on one node only. "+
+		"In a cluster, run multiraftd recover there before you start it, with all other nodes as --lost",
+		storeDir, store.SyncedPositionFileName)
 }
 
 // checkMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.

@@ -114,8 +114,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 		}
 	}
 
-	err = errors.Join(withLostTailHint(o, err), index.Close())
-	return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, err)
+	return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, index.Close()))
 }
 
 func startMaintenance(k *JournaledKV, index *pebbleKV, o PebbleOptions) *journaledPebble {

@@ -64,6 +64,11 @@ func recordRecoveredEnd(o PebbleOptions, j *journal.Journal, end journal.Positio
 	if err != nil || end == 0 {
 		return err
 	}
+
+	// If the operator has accepted a lost tail, an interrupted stop can have recorded a position after end.
+	if err := removeMarkers(o.FS, o.Dir, stopMarkerPrefix); err != nil {
+		return err
+	}
 	return createMarker(o.FS, o.Dir, recoveredEndMarkerPrefix, fmt.Sprint(uint64(end)))
 }
 

@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -11,14 +10,18 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// syncedPositionFileName holds a position up to which the journal is durable. The journal's own record
+// SyncedPositionFileName holds a position up to which the journal is durable. The journal's own record
 // of that is at its end, so a truncated segment would look like an interrupted write.
 //
 // The file is never fsynced, because an older position is true too. It is not a marker, because a name
 // that changes every second would make du and rsync fail on a running node.
-const syncedPositionFileName = "journal-synced"
+const SyncedPositionFileName = "journal-synced"
 
-func syncedPositionPath(o PebbleOptions) string { return o.FS.PathJoin(o.Dir, syncedPositionFileName) }
+// ErrLostTail accompanies ErrDamaged if the journal ends before that position. Without the file, the store
+// opens with the writes that remain.
+var ErrLostTail = journal.ErrLostTail
+
+func syncedPositionPath(o PebbleOptions) string { return o.FS.PathJoin(o.Dir, SyncedPositionFileName) }
 
 // readSyncedPosition returns 0 if the file is missing or corrupt.
 func readSyncedPosition(o PebbleOptions) (journal.Position, error) {
@@ -70,12 +73,4 @@ func (p *journaledPebble) newSyncedPositionTask() func() error {
 		isFailing = err != nil
 		return nil
 	}
-}
-
-func withLostTailHint(o PebbleOptions, err error) error {
-	if !errors.Is(err, journal.ErrLostTail) {
-		return err
-	}
-	return fmt.Errorf("%w (only if no other node, copy or backup has them, delete %s to continue without them)",
-		err, syncedPositionPath(o))
 }

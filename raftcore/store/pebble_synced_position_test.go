@@ -12,27 +12,29 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const (
-	syncedPositionFile = "store/" + syncedPositionFileName
+	syncedPositionFile = "store/" + SyncedPositionFileName
 	secondSegmentFile  = "journal/00000002.seg"
 )
 
-func awaitMaintenance() {
-	time.Sleep(maintenanceInterval)
+func awaitMaintenance(t *testing.T) {
+	testkit.AdvanceClock(t, maintenanceInterval)
 	synctest.Wait()
 }
 
 // filesAfterKill returns a store that has a=1 in its first segment, and b=2 in its second.
 func filesAfterKill(t *testing.T) (files map[string]string) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Minute, func(t *testing.T) {
 		d, kv := newStoreDirectory(t)
 		must(t, kv.Close())
 		kv = d.open(t)
-		awaitMaintenance()
+		awaitMaintenance(t)
 		commitKeyValues(t, kv, true, "b", "2")
-		awaitMaintenance()
+		awaitMaintenance(t)
 		files = d.files(t)
 		must(t, kv.Close())
 	})
@@ -56,18 +58,35 @@ func TestOpenRejectsTruncatedNewestSegment(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			repaired := directoryWithReplacedFile(t, files, secondSegmentFile, rest)
-			repaired.wantDamaged(t, syncedPositionFileName)
-			repaired.wantDamaged(t, syncedPositionFileName)
+			repaired.wantDamaged(t, ErrLostTail.Error())
+			repaired.wantDamaged(t, ErrLostTail.Error())
 			repaired.writeFiles(t, map[string]string{secondSegmentFile: segment})
 			repaired.wantOpens(t, "a=1", "b=2")
 
 			accepted := directoryWithReplacedFile(t, files, secondSegmentFile, rest)
-			accepted.wantDamaged(t, syncedPositionFileName)
-			accepted.removeFiles(t, syncedPositionFileName)
+			accepted.wantDamaged(t, ErrLostTail.Error())
+			accepted.removeFiles(t, SyncedPositionFileName)
 			accepted.wantOpens(t, "a=1")
 			accepted.wantOpens(t, "a=1")
 		})
 	}
+}
+
+// The first crash came during a stop, which had already written its marker.
+func TestStoreSurvivesCrashAfterAcceptedLoss(t *testing.T) {
+	d := directoryWithReplacedFile(t, filesAfterKill(t), secondSegmentFile, "")
+	o := d.options()
+	o.FS = vfs.Default
+	synced, err := readSyncedPosition(o)
+	must(t, err)
+	must(t, recordStopPosition(o, synced))
+	d.removeFiles(t, SyncedPositionFileName)
+
+	kv := d.openWithoutCompactions(t)
+	crashed := storeDirectory(t.TempDir())
+	d.copyOver(t, crashed)
+	must(t, kv.Close())
+	crashed.wantOpens(t, "a=1")
 }
 
 func TestOpenIgnoresCorruptSyncedPosition(t *testing.T) {
@@ -78,29 +97,29 @@ func TestOpenIgnoresCorruptSyncedPosition(t *testing.T) {
 }
 
 func TestSyncedPositionExcludesUnsyncedWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Minute, func(t *testing.T) {
 		d, kv := newStoreDirectory(t)
 		must(t, kv.Close())
 		kv = d.open(t)
 		defer func() { must(t, kv.Close()) }()
 
-		awaitMaintenance()
+		awaitMaintenance(t)
 		synced := d.files(t)[secondSegmentFile]
 		commitKeyValues(t, kv, false, "b", "2")
-		awaitMaintenance()
+		awaitMaintenance(t)
 		directoryWithReplacedFile(t, d.files(t), secondSegmentFile, synced).wantOpens(t, "a=1")
 	})
 }
 
 func TestSyncedPositionOfLinkedCopyIsUnchanged(t *testing.T) {
 	files := filesAfterKill(t)
-	synctest.Test(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Minute, func(t *testing.T) {
 		d := storeDirectory(t.TempDir())
 		d.writeFiles(t, files)
 		must(t, os.Link(filepath.Join(string(d), syncedPositionFile), filepath.Join(string(d), "link")))
 
 		kv := d.open(t)
-		awaitMaintenance()
+		awaitMaintenance(t)
 		must(t, kv.Close())
 		if got, want := d.files(t)["link"], files[syncedPositionFile]; got != want {
 			t.Errorf("the linked file holds %x, want %x", got, want)
@@ -109,7 +128,7 @@ func TestSyncedPositionOfLinkedCopyIsUnchanged(t *testing.T) {
 }
 
 func TestFailedWriteOfSyncedPositionIsRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Minute, func(t *testing.T) {
 		d, kv := newStoreDirectory(t)
 		must(t, kv.Close())
 
@@ -117,7 +136,7 @@ func TestFailedWriteOfSyncedPositionIsRetried(t *testing.T) {
 		o := d.options()
 		o.Logf = func(string, ...any) { messages.Add(1) }
 		o.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			isWrite := op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, syncedPositionFileName)
+			isWrite := op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, SyncedPositionFileName)
 			if isWrite && attempts.Add(1) <= 2 {
 				return errorfs.ErrInjected
 			}
@@ -127,7 +146,7 @@ func TestFailedWriteOfSyncedPositionIsRetried(t *testing.T) {
 		must(t, err)
 
 		for range 5 {
-			awaitMaintenance()
+			awaitMaintenance(t)
 		}
 		commitKeyValues(t, kv, true, "b", "2")
 		must(t, kv.Close())
