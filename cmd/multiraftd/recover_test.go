@@ -237,8 +237,9 @@ func TestRecoverRefusesIfUnsafeOrUnneeded(t *testing.T) {
 	_, err = c.Kill(2)
 	must(t, err)
 	refused(exitOK, "There is no report from nodes 1 and 3", "--data-dir", c.DataDir(2), "--report", "two.json")
-	refused(exitOK, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3")
-	refused(exitDataDirError, "no data is lost", "--data-dir", one, "--reports", "two.json", "--lost", "3", "--apply")
+	refused(exitOK, "No recovery is needed", "--data-dir", one, "--reports", "two.json", "--lost", "3")
+	refused(exitDataDirError, "no recovery is needed",
+		"--data-dir", one, "--reports", "two.json", "--lost", "3", "--apply")
 	refused(exitDataDirError, "is listed as lost but also has a report",
 		"--data-dir", one, "--reports", "two.json", "--lost", "2,3")
 	refused(exitUsage, "not a report written by multiraftd recover",

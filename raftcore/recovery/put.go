@@ -17,8 +17,8 @@ import (
 )
 
 // ErrRecoveryNotNeeded means that no Raft group needs recovery.
-var ErrRecoveryNotNeeded = errors.New("no recovery is needed: every Raft group still has a majority of its replicas, " +
-	"so no data is lost; start the nodes normally")
+var ErrRecoveryNotNeeded = errors.New("no recovery is needed: every Raft group still has a majority of its replicas; " +
+	"start the nodes normally")
 
 // AddWritesToBatch adds to b the writes that apply the recovery plan to this node's store. The
 // caller must commit b atomically and with an fsync.
