@@ -150,3 +150,37 @@ func TestDisasterRecoveryAbortsTransactions(t *testing.T) {
 		})
 	})
 }
+
+// A reused ID would make a partition acknowledge the batches of one producer as duplicates of another's.
+func TestRecoverySkipsFirstProducerIDs(t *testing.T) {
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		c := newProxiedCluster(t, func(c *proxiedCluster) {
+			c.configureNode = func(cfg *Config) {
+				if cfg.KafkaAddrs == nil {
+					cfg.KafkaAddrs = []string{testkit.ReserveAddr(t)}
+				}
+			}
+		})
+		newProducerID := func(node raftcore.NodeID) int64 {
+			cl, err := kgo.NewClient(kgo.Dialer(testkit.NetworkOf(t).DialContext),
+				kgo.SeedBrokers(c.Configs[node].KafkaAddrs...))
+			must(t, err)
+			defer cl.Close()
+
+			id, _, err := cl.ProducerID(c.ctx)
+			must(t, err)
+			return id
+		}
+
+		c.Stop(1)
+		lost := newProducerID(2)
+		c.Stop(2)
+		c.Stop(3)
+		c.startNodes(1)
+		c.recoverOnNode1(func(*recovery.Report) {})
+		if next := newProducerID(1); next < lost+1_000_000 {
+			t.Errorf("producer ID after the recovery = %d, want it far above the lost ID %d", next, lost)
+		}
+	})
+}

@@ -19,10 +19,16 @@ const initialProducerIDMax = 1 << 52
 // From Version8 on, the IDs start at a number derived from the cluster's random ID, so different
 // clusters use different ranges. This matters when a backup is restored into a new cluster: a
 // producer that still has an ID from the old cluster must not collide with a new producer.
-func NewAllocateProducerIDsCommand(count uint32, v raftcore.Version, cluster string) *metav1.Command {
+//
+// Each disaster recovery raises that start. If a recovery has lost the first reservation, the counter that it
+// advances is still far below the start, so advancing it has no effect.
+func NewAllocateProducerIDsCommand(
+	count uint32, v raftcore.Version, cluster string, recoveryCount uint64,
+) *metav1.Command {
 	c := &metav1.AllocateProducers{Count: count}
 	if v.Has(raftcore.FeaturePerClusterProducerIDs) {
-		c.FirstId = 1 + int64(xxhash.Sum64String("producers of "+cluster)%initialProducerIDMax)
+		start := xxhash.Sum64String("producers of "+cluster) + recoveryCount*idsToSkipOnRecovery
+		c.FirstId = 1 + int64(start%initialProducerIDMax)
 	}
 	return &metav1.Command{Command: &metav1.Command_AllocateProducers{AllocateProducers: c}}
 }

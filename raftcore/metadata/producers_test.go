@@ -11,7 +11,7 @@ import (
 // From Version8 on, two clusters allocate different producer IDs.
 func TestProducerIDsDifferByCluster(t *testing.T) {
 	first := func(w *fixture, cluster string) int64 {
-		payload, err := proto.Marshal(NewAllocateProducerIDsCommand(10, raftcore.Version8, cluster))
+		payload, err := proto.Marshal(NewAllocateProducerIDsCommand(10, raftcore.Version8, cluster, 0))
 		if err != nil {
 			t.Fatal(err)
 		}

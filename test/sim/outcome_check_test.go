@@ -28,7 +28,7 @@ func TestOutcomeCheckerMatchesEveryWrite(t *testing.T) {
 		return &actors.Propose{Payload: payload, Reply: proposeReplyFunc(func(actors.ProposeResult) {})}
 	}
 
-	allocate := marshalCommand(metadata.NewAllocateProducerIDsCommand(1, raftcore.LatestSupportedVersion, "sim"))
+	allocate := marshalCommand(metadata.NewAllocateProducerIDsCommand(1, raftcore.LatestSupportedVersion, "sim", 0))
 	offsets := &coordinatorv1.Commit{Offsets: []*coordinatorv1.Committed{{Metadata: "1"}}}
 	commitOffsets := func() *coordinator.OffsetCommitRequest {
 		return &coordinator.OffsetCommitRequest{Offsets: offsets.GetOffsets(), Reply: func(error) {}}

@@ -34,7 +34,7 @@ func (wl *workload) allocateProducerID(onAllocated func(int64)) {
 			return
 		}
 
-		sim.proposeMetadata(nil, metadata.NewAllocateProducerIDsCommand(1, sim.upgrade.initialVersion, "sim"),
+		sim.proposeMetadata(nil, metadata.NewAllocateProducerIDsCommand(1, sim.upgrade.initialVersion, "sim", 0),
 			func(res actors.ProposeResult) {
 				r, ok := res.Outcome.Value.(*metadata.ProducerIDRange)
 				if res.Err != nil || !ok || done {

@@ -6,6 +6,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -64,7 +65,7 @@ func (s *ProducerIDAllocator) nextProducerID(ctx context.Context, h *dispatch.Ho
 	if p.nextID == p.endIDExclusive {
 		o, err := s.deps.Proposer.ProposeCommand(ctx, h,
 			metadata.NewAllocateProducerIDsCommand(ProducerIDsPerRange, s.deps.Backend.Version(),
-				s.deps.Config.ClusterID))
+				s.deps.Config.ClusterID, recovery.RecoveryNumber(s.deps.Config.DisasterRecoveryNumber).RecoveryCount()))
 		if err != nil {
 			return 0, err
 		}
