@@ -40,14 +40,12 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 		"such as --kafka-addr%s", err, name, hint, lostTailHint(err))
 }
 
-// lostTailHint requires a recovery in a cluster, because replicas that have forgotten writes can diverge.
 func lostTailHint(err error) string {
 	if !errors.Is(err, store.ErrLostTail) {
 		return ""
 	}
-	return fmt.Sprintf(". If no node is intact, you can give up the missing writes: delete %s/%s on one node only. "+
-		"In a cluster, run multiraftd recover there before you start it, with all other nodes as --lost",
-		storeDir, store.SyncedPositionFileName)
+	return ". Replacing the node needs an intact majority, and loses its partitions with replication factor 1. " +
+		"To give up only the missing writes instead, stop all nodes, and run multiraftd recover --data-dir DIR"
 }
 
 // checkMetadataIntact returns a *StorageError if the metadata replica is marked as corrupt.

@@ -406,8 +406,7 @@ func TestReplicaWithMissingEntryIsReplaced(t *testing.T) {
 func TestOnlyLostTailCanBeAccepted(t *testing.T) {
 	for cause, want := range map[error]bool{store.ErrDamaged: false, store.ErrLostTail: true} {
 		message := storeOpenError(errors.Join(store.ErrDamaged, cause), "data", 1).Error()
-		_, lastResort, _ := strings.Cut(message, "delete store/journal-synced on one node only")
-		if got := strings.Contains(lastResort, "multiraftd recover"); got != want {
+		if got := strings.Contains(message, "multiraftd recover"); got != want {
 			t.Errorf("%q offers to give up writes: %t, want %t", message, got, want)
 		}
 	}

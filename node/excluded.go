@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/multiraftd/multiraftd/internal/portable"
+	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // exclusionMarkerFileName marks the data directory of a node that a disaster recovery has removed
@@ -52,9 +53,14 @@ func checkNotExcludedByRecovery(dir string) error {
 }
 
 // ReadmitOffline lets a node start again on a data directory that an earlier disaster recovery
-// excluded from the cluster. It deletes the file that marks the exclusion. Call it after a new
-// recovery has been applied to the directory.
+// excluded from the cluster, or that has lost recent writes. Call it after a new recovery has been applied to
+// the directory.
 func ReadmitOffline(dir string) error {
+	err := store.ClearLostTail(store.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
 	if err := os.Remove(filepath.Join(dir, exclusionMarkerFileName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

@@ -42,11 +42,8 @@ func isCreatedByFileSystem(name string) bool {
 }
 
 // openStore opens the store in a data directory that has passed checkDataDir. It returns a
-// *DataError or *StorageError on failure.
-func openStore(
-	cfg Config, b memoryBudget, onFatal func(error), counters *store.Counters, space store.DiskSpace,
-	sealing *store.SealingOptions,
-) (store.KV, error) {
+// *DataError or *StorageError on failure. It sets the directories, sizes and loggers of o.
+func openStore(cfg Config, b memoryBudget, o store.PebbleOptions) (store.KV, error) {
 	if cfg.KV != nil {
 		return cfg.KV, nil
 	}
@@ -56,26 +53,18 @@ func openStore(
 
 	// If the disk cannot be measured, the segments get their default size. The disk monitor logs
 	// the error.
-	var segmentBytes int64
 	if _, total, err := freeSpace(cfg.DataDir); err == nil {
-		segmentBytes = store.SegmentBytesForDisk(total)
+		o.SegmentBytes = store.SegmentBytesForDisk(total)
 	}
 
-	kv, err := store.Open(store.PebbleOptions{
-		SegmentBytes:  segmentBytes,
-		DiskSpace:     space,
-		Sealing:       sealing,
-		Dir:           filepath.Join(cfg.DataDir, storeDir),
-		JournalDir:    filepath.Join(cfg.DataDir, journalDir),
-		OnFatal:       onFatal,
-		Counters:      counters,
-		MemtableBytes: b.memtableBytes,
-		CacheBytes:    int64(b.blockCacheBytes),
-		OnMissingTail: func(warning string) { cfg.Logger.Warn(warning) },
-		Logf: func(format string, args ...any) {
-			cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
-		},
-	})
+	o.Dir, o.JournalDir = filepath.Join(cfg.DataDir, storeDir), filepath.Join(cfg.DataDir, journalDir)
+	o.MemtableBytes, o.CacheBytes = b.memtableBytes, int64(b.blockCacheBytes)
+	o.OnMissingTail = func(warning string) { cfg.Logger.Warn(warning) }
+	o.Logf = func(format string, args ...any) {
+		cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
+	}
+
+	kv, err := store.Open(o)
 	if err != nil {
 		return nil, storeOpenError(err, cfg.DataDir, cfg.ID)
 	}

@@ -260,7 +260,9 @@ func (n *Node) openStore(context.Context) (err error) {
 	}
 
 	n.startDiskMonitor()
-	n.kv, err = openStore(n.cfg, n.memoryBudget, n.onStoreFailure, &n.counters.store, &n.diskSpace, n.sealingOptions())
+	n.kv, err = openStore(n.cfg, n.memoryBudget, store.PebbleOptions{
+		OnFatal: n.onStoreFailure, Counters: &n.counters.store, DiskSpace: &n.diskSpace, Sealing: n.sealingOptions(),
+	})
 	if err != nil {
 		return err
 	}

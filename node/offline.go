@@ -25,7 +25,19 @@ const preRecoveryBackupPrefix = "before-recovery-"
 // OpenOffline opens the store in the data directory of a stopped node. Pass change=true to write to
 // the store. With change=false, nothing on disk is modified: writes are accepted, but discarded
 // when the store is closed. OpenOffline returns the same error types as [Start].
-func OpenOffline(dir string, change bool) (store.KV, error) {
+func OpenOffline(dir string, change bool) (store.KV, error) { return openOffline(dir, change, false) }
+
+// OpenForRecovery is like [OpenOffline], but also opens a store whose most recent fsynced writes are missing,
+// and reports whether they are. The node of such a store cannot start until [ReadmitOffline] is called.
+func OpenForRecovery(dir string, change bool) (kv store.KV, hasLostTail bool, err error) {
+	kv, err = openOffline(dir, change, false)
+	if hasLostTail = errors.Is(err, store.ErrLostTail); hasLostTail {
+		kv, err = openOffline(dir, change, true)
+	}
+	return kv, hasLostTail, err
+}
+
+func openOffline(dir string, change, acceptLostTail bool) (store.KV, error) {
 	if _, err := os.Stat(filepath.Join(dir, storeDir)); err != nil {
 		return nil, &DataError{fmt.Sprintf("%s is not a node's data directory: %v", dir, err)}
 	}
@@ -34,13 +46,14 @@ func OpenOffline(dir string, change bool) (store.KV, error) {
 	}
 	if change {
 		cfg := Config{DataDir: dir}
-		return openStore(cfg.withDefaults(), memoryBudgetFor(0), nil, nil, nil, nil)
+		return openStore(cfg.withDefaults(), memoryBudgetFor(0), store.PebbleOptions{AcceptLostTail: acceptLostTail})
 	}
 
 	kv, err := store.OpenReadOnly(store.PebbleOptions{
-		Dir:           filepath.Join(dir, storeDir),
-		JournalDir:    filepath.Join(dir, journalDir),
-		OnMissingTail: warnOffline,
+		Dir:            filepath.Join(dir, storeDir),
+		JournalDir:     filepath.Join(dir, journalDir),
+		OnMissingTail:  warnOffline,
+		AcceptLostTail: acceptLostTail,
 	})
 	if err != nil {
 		return nil, storeOpenError(err, dir, 0)

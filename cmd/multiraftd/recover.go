@@ -43,7 +43,7 @@ func recoverCommand() *cobra.Command {
 			"transactions that would be aborted, and prints the next command to run.\n\n" +
 			"With --apply, it prints the same lists. The most recent surviving replica of each affected partition\n" +
 			"becomes its only replica. Records stored only on the lost disks are gone, even acknowledged ones.\n\n" +
-			"Do not use this command if every partition still has a majority of its replicas on readable\n" +
+			"Do not use this command if every partition still has a majority of its replicas on intact\n" +
 			"disks. Start the nodes with those disks instead, which loses no data.",
 		Args: cobra.NoArgs,
 		Example: `  # Show what a recovery would do.
@@ -134,13 +134,13 @@ func chownContentsToDirOwner(dir string) error {
 // In a dry run, it prints the plan. With --apply, it checks the preconditions and backs up the data
 // directory.
 func (r *disasterRecovery) prepareRecoveryPlan(ctx context.Context, lostNodes []raftcore.NodeID) (err error) {
-	kv, err := node.OpenOffline(r.dataDir, false)
+	kv, hasLostTail, err := node.OpenForRecovery(r.dataDir, false)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
 
-	r.localRecoveryReport, err = r.buildReport(kv)
+	r.localRecoveryReport, err = r.buildReport(kv, hasLostTail)
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (r *disasterRecovery) applyRecoveryPlan() (err error) {
 		return err
 	}
 
-	kv, err := node.OpenOffline(r.dataDir, true)
+	kv, _, err := node.OpenForRecovery(r.dataDir, true)
 	if err != nil {
 		return err
 	}

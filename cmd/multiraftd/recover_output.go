@@ -177,7 +177,7 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 	}
 
 	fmt.Fprintf(r.out, "\nThe table lists the %d Raft groups that --apply recovers%s. %s\n",
-		len(r.recoveryPlan.GroupRecoveries), without, describeIntactRaftGroups(r.recoveryPlan.HealthyGroupCount))
+		len(r.recoveryPlan.GroupRecoveries), without, describeIntactRaftGroups(r.recoveryPlan))
 	fmt.Fprint(r.out, "The NEWEST COPY column shows the most recent surviving replica, "+
 		"and NEXT OFFSET is that replica's log end offset.\n"+
 		"Records below the offset in the \"ALL IS THERE BELOW\" column are intact. "+
@@ -186,7 +186,12 @@ func (r *disasterRecovery) printAffectedRaftGroups() {
 		"A \"-\" in that column does not rule out a loss.\n\n")
 }
 
-func describeIntactRaftGroups(groups int) string {
+func describeIntactRaftGroups(plan *recovery.Plan) string {
+	if nodes := plan.NodesWithLostTail; len(nodes) > 0 {
+		return fmt.Sprintf("Recent writes are missing on %s, so every Raft group is recovered.", formatNodes(nodes))
+	}
+
+	groups := plan.HealthyGroupCount
 	if groups == 0 {
 		return "No Raft group has a majority of its replicas left."
 	}

@@ -21,13 +21,15 @@ import (
 const standardStream = "-"
 
 // buildReport returns the node's recovery report, which lists the replicas on its disk.
-func (o *recoverOptions) buildReport(kv store.KV) (*recovery.Report, error) {
+func (o *recoverOptions) buildReport(kv store.KV, hasLostTail bool) (*recovery.Report, error) {
 	report, err := recovery.BuildReport(kv, partition.Limits{})
 	if err != nil {
 		return nil, &node.DataError{
 			Reason: fmt.Sprintf("cannot read the replicas in data directory %s: %v", o.dataDir, err),
 		}
 	}
+
+	report.HasLostTail = hasLostTail
 	return report, nil
 }
 
@@ -37,13 +39,13 @@ func (o *recoverOptions) printReport(out io.Writer) (err error) {
 		return usageErrorf("--report - prints only the report: it cannot be combined with --reports, --lost or --apply")
 	}
 
-	kv, err := node.OpenOffline(o.dataDir, false)
+	kv, hasLostTail, err := node.OpenForRecovery(o.dataDir, false)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, kv.Close()) }()
 
-	report, err := o.buildReport(kv)
+	report, err := o.buildReport(kv, hasLostTail)
 	if err != nil {
 		return err
 	}

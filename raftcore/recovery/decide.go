@@ -54,6 +54,10 @@ type Plan struct {
 	// NodesWithOldReport lists the nodes whose reports come from an earlier release and omit the
 	// transactions. If there is one, AbortedTransactions and IntactEndOffset may be wrong.
 	NodesWithOldReport []Node
+	// NodesWithLostTail lists the surviving nodes that have lost fsynced writes.
+	NodesWithLostTail []Node
+	// discardedReplicas are deleted before their nodes start.
+	discardedReplicas []survivingReplica
 	// Number of the previous disaster recovery. All surviving nodes took part in that recovery.
 	previousRecoveryNumber RecoveryNumber
 }
@@ -155,6 +159,7 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 		return nil, err
 	}
 
+	d.planLostTails()
 	d.planPartitionRecoveries(meta)
 	d.planOffsetResets()
 	d.planTransactionAborts(meta)
@@ -295,10 +300,10 @@ func (d *recoveryPlanner) planPartitionRecoveries(meta *Metadata) {
 
 // hasQuorum reports whether the Raft group still has a quorum. A majority must have survived in
 // every voter set that may be in effect. A replica that is about to be deleted or replaced does not
-// count, because its node will stop running it.
+// count, because its node will stop running it. After a lost tail, no quorum can be trusted.
 func (d *recoveryPlanner) hasQuorum(p Partition) bool {
 	best := d.mostUpToDateReplica(p.Group)
-	if best == nil {
+	if best == nil || len(d.plan.NodesWithLostTail) > 0 {
 		return false
 	}
 

@@ -39,6 +39,9 @@
 // abort. Neither loses data if a majority of its replicas survived. All other Raft groups are
 // unchanged.
 //
+// A node that has lost the end of its journal may have forgotten entries, votes and whole replicas. If
+// one takes part, every Raft group is treated as having lost its majority.
+//
 // The package uses no clock, files or network. It deliberately breaks Raft's safety guarantees: no
 // node may use the store during a recovery, and a disk that was declared lost must never be used
 // again.

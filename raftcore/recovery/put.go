@@ -55,6 +55,7 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 		}
 	}
 
+	p.applyLostTails(&self, b)
 	self.Recovery = uint64(p.RecoveryNumber)
 	self.Contacts = peers
 	self.Format = uint32(max(self.Version(), raftcore.FeatureMinorityRecovery.Version()))

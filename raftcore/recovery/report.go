@@ -25,6 +25,8 @@ type Report struct {
 	ConsumerOffsets []CommittedOffset `json:"positions,omitempty"`
 	// Transactions is nil in a report of an earlier release.
 	Transactions *TransactionReport `json:"transactions,omitempty"`
+	// HasLostTail is true if the store's most recent fsynced writes are missing. The caller of BuildReport sets it.
+	HasLostTail bool `json:"lost_tail,omitempty"`
 }
 
 const reportFormatVersion = 1

@@ -66,7 +66,7 @@ func openIndexAndJournal(o PebbleOptions) (*JournaledKV, *pebbleKV, error) {
 
 	segments := &segmentFS{FS: o.FS, dir: o.JournalDir, counters: o.Counters}
 	sealedFiles := newSealedFS(o)
-	synced, err := readSyncedPosition(o)
+	synced, err := requiredJournalEnd(o)
 	err = errors.Join(err, segments.createDirDurably())
 	if err == nil {
 		var k *JournaledKV

@@ -36,6 +36,9 @@ type PebbleOptions struct {
 	// OnMissingTail receives a warning if the journal of an earlier release may have lost its end. It may
 	// be nil.
 	OnMissingTail func(warning string)
+	// AcceptLostTail opens a store despite ErrLostTail. Without the option, the store keeps returning that
+	// error until ClearLostTail is called.
+	AcceptLostTail bool
 	// Counters receives the store's metrics. It may be nil.
 	Counters *Counters
 

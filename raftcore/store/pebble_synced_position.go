@@ -10,18 +10,14 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-// SyncedPositionFileName holds a position up to which the journal is durable. The journal's own record
+// syncedPositionFileName holds a position up to which the journal is durable. The journal's own record
 // of that is at its end, so a truncated segment would look like an interrupted write.
 //
 // The file is never fsynced, because an older position is true too. It is not a marker, because a name
 // that changes every second would make du and rsync fail on a running node.
-const SyncedPositionFileName = "journal-synced"
+const syncedPositionFileName = "journal-synced"
 
-// ErrLostTail accompanies ErrDamaged if the journal ends before that position. Without the file, the store
-// opens with the writes that remain.
-var ErrLostTail = journal.ErrLostTail
-
-func syncedPositionPath(o PebbleOptions) string { return o.FS.PathJoin(o.Dir, SyncedPositionFileName) }
+func syncedPositionPath(o PebbleOptions) string { return o.FS.PathJoin(o.Dir, syncedPositionFileName) }
 
 // readSyncedPosition returns 0 if the file is missing or corrupt.
 func readSyncedPosition(o PebbleOptions) (journal.Position, error) {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	syncedPositionFile = "store/" + SyncedPositionFileName
+	syncedPositionFile = "store/" + syncedPositionFileName
 	secondSegmentFile  = "journal/00000002.seg"
 )
 
@@ -49,6 +49,14 @@ func directoryWithReplacedFile(t *testing.T, files map[string]string, name, data
 	return d
 }
 
+func (d storeDirectory) openDespiteLostTail(t *testing.T) KV {
+	o := d.options()
+	o.AcceptLostTail, o.noCompactions = true, true
+	kv, err := Open(o)
+	must(t, err)
+	return kv
+}
+
 func TestOpenRejectsTruncatedNewestSegment(t *testing.T) {
 	files := filesAfterKill(t)
 	segment := files[secondSegmentFile]
@@ -65,7 +73,10 @@ func TestOpenRejectsTruncatedNewestSegment(t *testing.T) {
 
 			accepted := directoryWithReplacedFile(t, files, secondSegmentFile, rest)
 			accepted.wantDamaged(t, ErrLostTail.Error())
-			accepted.removeFiles(t, SyncedPositionFileName)
+			must(t, accepted.openDespiteLostTail(t).Close())
+			accepted.wantDamaged(t, "recovery was interrupted")
+			must(t, accepted.openDespiteLostTail(t).Close())
+			must(t, ClearLostTail(accepted.options()))
 			accepted.wantOpens(t, "a=1")
 			accepted.wantOpens(t, "a=1")
 		})
@@ -80,9 +91,9 @@ func TestStoreSurvivesCrashAfterAcceptedLoss(t *testing.T) {
 	synced, err := readSyncedPosition(o)
 	must(t, err)
 	must(t, recordStopPosition(o, synced))
-	d.removeFiles(t, SyncedPositionFileName)
 
-	kv := d.openWithoutCompactions(t)
+	kv := d.openDespiteLostTail(t)
+	must(t, ClearLostTail(o))
 	crashed := storeDirectory(t.TempDir())
 	d.copyOver(t, crashed)
 	must(t, kv.Close())
@@ -136,7 +147,7 @@ func TestFailedWriteOfSyncedPositionIsRetried(t *testing.T) {
 		o := d.options()
 		o.Logf = func(string, ...any) { messages.Add(1) }
 		o.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			isWrite := op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, SyncedPositionFileName)
+			isWrite := op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, syncedPositionFileName)
 			if isWrite && attempts.Add(1) <= 2 {
 				return errorfs.ErrInjected
 			}

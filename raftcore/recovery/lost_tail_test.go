@@ -1,0 +1,50 @@
+package recovery
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/proto/lineage"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/test/testkit"
+)
+
+func TestLostTailRecoversEveryRaftGroup(t *testing.T) {
+	older := []Replica{newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(3, 2, 5, 5, 5)}
+	damaged := newReport(3, older[0], older[1], newReplica(3, 2, 8, 5, 8), newReplica(4, 2, 5, 5, 5))
+	damaged.HasLostTail = true
+
+	p := mustBuildPlan(t, nil, newReport(1, older...), newReport(2, older...), damaged)
+	if g := groupRecoveryOf(t, p, 3); p.HealthyGroupCount != 0 || g.SoleVoterNode != 3 || g.MajoritySurvived {
+		t.Errorf("plan = %+v, want every Raft group recovered, and group 3 from node 3", p)
+	}
+}
+
+func TestLostTailDiscardsOlderReplicas(t *testing.T) {
+	d := newPopulatedDisk(t)
+	damaged, newer := d.buildReport(), d.buildReport()
+	damaged.HasLostTail, newer.Node = true, 2
+	for i := range newer.Replicas {
+		if r := &newer.Replicas[i]; r.Group == topicGroup {
+			r.LastIndex++
+		} else {
+			r.LastIndex--
+		}
+	}
+
+	self := store.Node{Cluster: damaged.ClusterID, NodeID: 1, Start: damaged.NodeStartCount}
+	d.commitBatch(func(b *store.Batch) {
+		testkit.Must(t, mustBuildPlan(t, nil, damaged, newer).AddWritesToBatch(d.kv, self, "", 1, b))
+	})
+
+	recovered := d.buildReport()
+	for _, r := range recovered.Replicas {
+		if r.Group == topicGroup {
+			t.Errorf("node 1 still has the older replica %+v", r)
+		}
+	}
+
+	forgotten := self.LatestStart().Next([]byte("forgotten"))
+	if next := (lineage.Start{Number: recovered.NodeStartCount}).Next([]byte("next")); !next.Follows(forgotten) {
+		t.Errorf("start %d does not follow the forgotten start %d", next.Number, forgotten.Number)
+	}
+}
