@@ -89,9 +89,9 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 // checkOwnReport returns an error if a report of this node, read from file, is stale. currentJSON is
 // the encoding of the node's current report.
 func (r *disasterRecovery) checkOwnReport(report *recovery.Report, currentJSON []byte, file string) error {
-	// A report of an earlier release has no transactions, so compare only its other fields.
+	// A report of an earlier release lacks these fields, so compare only the others.
 	if report.Transactions == nil {
-		report.Transactions = r.localRecoveryReport.Transactions
+		report.Transactions, report.Deleted = r.localRecoveryReport.Transactions, r.localRecoveryReport.Deleted
 	}
 
 	reportJSON, err := json.Marshal(report)

@@ -41,10 +41,6 @@ func (r *disasterRecovery) printAbortedTransaction(t recovery.AbortedTransaction
 
 	for _, p := range t.Partitions {
 		name := p.String()
-		if p.IsDeleted {
-			name = "deleted " + name
-		}
-
 		if p.FirstOffset == nil {
 			fmt.Fprintf(r.out, "  %s: no records to abort (not written, lost, or already committed or aborted)\n", name)
 			continue

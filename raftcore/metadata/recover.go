@@ -46,9 +46,11 @@ func (m *StateMachine) applyDisasterRecovery(
 	}
 
 	for _, g := range c.GetGroups() {
-		m.placementCommandHandler.resetToSurvivingReplica(g, b)
+		p := m.state.partition(raftcore.GroupID(g.GetGroupId()))
+		m.placementCommandHandler.putPartition(p, m.placementCommandHandler.keepSurvivingReplica(p, g, b), b)
 	}
 
+	m.placementCommandHandler.recoverDeletedTopics(c.GetDeletedGroups(), b)
 	m.clampShareStartOffsets(c, b)
 	return raftcore.Outcome{}
 }
@@ -70,6 +72,9 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 		if m.state.partition(raftcore.GroupID(g.GetGroupId())) == nil {
 			return fmt.Errorf("%w: %d", ErrUnknownRaftGroup, g.GetGroupId())
 		}
+	}
+
+	for _, g := range slices.Concat(c.GetGroups(), c.GetDeletedGroups()) {
 		if _, err := m.nodeCommandHandler.lookupCurrentNode(g.GetReplica().GetNodeId()); err != nil {
 			return err
 		}
@@ -119,10 +124,35 @@ func (t *machineState) withIDsSkippedAfterRecovery(p *metav1.Partition) *metav1.
 	return next
 }
 
-// resetToSurvivingReplica makes the replica in g the only member of its partition's Raft group, as
-// part of a disaster recovery. Any other surviving replicas are scheduled for removal.
-func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b *store.Batch) {
-	p := m.state.partition(raftcore.GroupID(g.GetGroupId()))
+// recoverDeletedTopics records the surviving replicas of topics that can still be undeleted.
+func (m *placementCommandHandler) recoverDeletedTopics(groups []*metav1.Recovered, b *store.Batch) {
+	if len(groups) == 0 {
+		return
+	}
+
+	recovered := map[uint64]*metav1.Recovered{}
+	for _, g := range groups {
+		recovered[g.GetGroupId()] = g
+	}
+
+	for _, d := range m.state.deletedTopics {
+		next := proto.CloneOf(d)
+		for i, p := range next.GetTopic().GetPartitions() {
+			if g := recovered[p.GetGroupId()]; g != nil {
+				next.Topic.Partitions[i] = m.keepSurvivingReplica(p, g, b)
+			}
+		}
+
+		m.state = withDeletedTopic(withoutDeletedTopic(m.state, d), next)
+		putProtoMessage(b, m.storeKeyForIDs(deletedTopicKeySpace, next.GetTopic().GetTopicId()), next)
+	}
+}
+
+// keepSurvivingReplica returns p with the replica in g as its only member. It schedules any other
+// surviving replicas for removal.
+func (m *placementCommandHandler) keepSurvivingReplica(
+	p *metav1.Partition, g *metav1.Recovered, b *store.Batch,
+) *metav1.Partition {
 	only := g.GetReplica()
 	ids := m.withIDsSkippedAfterRecovery(p)
 	next := &metav1.Partition{
@@ -151,7 +181,7 @@ func (m *placementCommandHandler) resetToSurvivingReplica(g *metav1.Recovered, b
 	}
 
 	m.scheduleReplicaRemovals(p, next.GetMembers(), b)
-	m.putPartition(p, next, b)
+	return next
 }
 
 // Cuts returns one element for each disaster recovery of a Raft group, oldest first. Each element
@@ -161,4 +191,9 @@ func (s *State) Cuts(g raftcore.GroupID) []*metav1.Cut { return s.partition(g).G
 // NextReplica returns the ID that the Raft group's next new replica will get.
 func (s *State) NextReplica(g raftcore.GroupID) raftcore.ReplicaID {
 	return raftcore.ReplicaID(nextReplicaID(s.partition(g)))
+}
+
+// NextReplicaOf is like State.NextReplica, but also accepts a partition of a deleted topic.
+func NextReplicaOf(g Group) raftcore.ReplicaID {
+	return raftcore.ReplicaID(nextReplicaID(g.Topic.GetPartitions()[g.Partition]))
 }

@@ -85,3 +85,23 @@ func TestDisasterRecoveryIsAtomic(t *testing.T) {
 		t.Error("a rejected recovery changed the state, want it unchanged")
 	}
 }
+
+func TestDisasterRecoveryOfDeletedTopic(t *testing.T) {
+	w := newFixtureWithPartition(t)
+	w.entryClusterVersion = raftcore.LatestSupportedVersion
+	topic := w.partitionRaftGroup().Topic.GetTopicId()
+	w.mustApplyCommand(softDeleteCmd(topic, 1))
+
+	g := &metav1.Recovered{GroupId: 2, Replica: &metav1.Replica{ReplicaId: 1, NodeId: 1}, Cut: &metav1.Cut{End: 7}}
+	w.mustApplyCommand(encodeCommand(&metav1.Command{
+		Command: &metav1.Command_Recover{Recover: &metav1.Recover{Voter: 1, DeletedGroups: []*metav1.Recovered{g}}},
+	}))
+	w.reopenStateMachine()
+	w.mustApplyCommand(undeleteCmd(topic, ""))
+	w.reopenStateMachine()
+
+	s, got := w.machine.State(), w.partitionRaftGroup()
+	if !slices.Equal(got.Placed(), []Member{{1, 1}}) || got.Copies() != 3 || len(s.Cuts(2)) != 1 {
+		t.Errorf("undeleted partition = %+v with truncations %v, want one replica of 3, truncated once", got, s.Cuts(2))
+	}
+}

@@ -295,7 +295,7 @@ func (t *machineState) dropShareSubscriptions(topic *metav1.Topic, b *store.Batc
 // reused offsets.
 func (t *machineState) clampShareStartOffsets(c *metav1.Recover, b *store.Batch) {
 	cuts := map[uint64]*metav1.Cut{}
-	for _, recovered := range c.GetGroups() {
+	for _, recovered := range slices.Concat(c.GetGroups(), c.GetDeletedGroups()) {
 		cuts[recovered.GetGroupId()] = recovered.GetCut()
 	}
 

@@ -22,7 +22,6 @@ type AbortedTransaction struct {
 // AbortedPartition is a partition of an aborted transaction.
 type AbortedPartition struct {
 	Partition
-	IsDeleted bool // the topic is deleted, and can still be undeleted
 	// FirstOffset is the offset of the first aborted record. It is nil if there are no records to
 	// abort: none were written, they are lost, or the transaction has already ended here.
 	FirstOffset *int64
@@ -77,7 +76,7 @@ func (d *recoveryPlanner) predictAborts(newestMetadata *Report) {
 		}
 	}
 
-	partitions := slices.Concat(newestMetadata.Metadata.Partitions, newestMetadata.transactions().DeletedPartitions)
+	partitions := slices.Concat(newestMetadata.Metadata.Partitions, newestMetadata.Deleted.Partitions)
 	slices.SortFunc(partitions, func(a, b Partition) int { return cmp.Compare(a.Group, b.Group) })
 
 	a := &abortPredictor{
@@ -214,8 +213,7 @@ func (a *abortPredictor) addAbort(p Partition, open OpenTransaction) {
 	}
 
 	if n := len(t.Partitions); n == 0 || t.Partitions[n-1].Group != p.Group {
-		_, isLive := a.planner.partitionByGroup[p.Group]
-		t.Partitions = append(t.Partitions, AbortedPartition{Partition: p, IsDeleted: !isLive})
+		t.Partitions = append(t.Partitions, AbortedPartition{Partition: p})
 	}
 
 	last := &t.Partitions[len(t.Partitions)-1]

@@ -159,7 +159,10 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 		return nil, err
 	}
 
-	d.planLostTails()
+	if err := d.planLostTails(); err != nil {
+		return nil, err
+	}
+
 	d.planPartitionRecoveries(meta)
 	d.planOffsetResets()
 	d.planTransactionAborts(meta)
@@ -362,7 +365,12 @@ func (d *recoveryPlanner) nodeWithCorruptReplica(g raftcore.GroupID) raftcore.No
 // recovered. For each coordinator, it uses only the report of the newest replica.
 func (d *recoveryPlanner) committedOffsets() (all []CommittedOffset) {
 	for _, r := range d.reports {
-		for _, p := range r.ConsumerOffsets {
+		offsets := r.ConsumerOffsets
+		if len(d.plan.NodesWithLostTail) > 0 {
+			offsets = slices.Concat(offsets, r.Deleted.ConsumerOffsets)
+		}
+
+		for _, p := range offsets {
 			_, cut := d.recoveryIndexByGroup[p.PartitionRaftGroup]
 			if cut && d.mostUpToDateReplica(p.CoordinatorRaftGroup).node == r.Node {
 				all = append(all, p)
@@ -484,11 +492,10 @@ func (d *recoveryPlanner) planMetadataGroupRecovery(newest *survivingReplica) {
 // assignRecoveryNumber sets the plan's RecoveryNumber, which identifies this recovery. It includes
 // a hash of the reports and the lost nodes, so nodes with the same inputs get the same number.
 func (d *recoveryPlanner) assignRecoveryNumber(lost []raftcore.NodeID) error {
-	// Leave out the transactions, so that a node of an earlier release computes the same number.
+	// A node of an earlier release must compute the same number.
 	reports := make([]Report, len(d.reports))
 	for i, r := range d.reports {
-		reports[i] = *r
-		reports[i].Transactions = nil
+		reports[i] = r.withoutNewFields()
 	}
 
 	inputs, err := json.Marshal(struct {

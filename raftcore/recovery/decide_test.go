@@ -15,6 +15,7 @@ import (
 // group has voters 1 to 3, and replica i is on node i.
 func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 	r := &Report{FormatVersion: reportFormatVersion, ClusterID: "c", Node: n, StoreID: "s", NodeStartCount: 1}
+	r.Transactions = newTransactionReport()
 	for _, one := range replicas {
 		one.ReplicaID = raftcore.ReplicaID(n)
 		if one.VoterSets == nil {

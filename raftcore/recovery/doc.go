@@ -40,7 +40,7 @@
 // unchanged.
 //
 // A node that has lost the end of its journal may have forgotten entries, votes and whole replicas. If
-// one takes part, every Raft group is treated as having lost its majority.
+// one takes part, every Raft group is treated as having lost its majority, also those of deleted topics.
 //
 // The package uses no clock, files or network. It deliberately breaks Raft's safety guarantees: no
 // node may use the store during a recovery, and a disk that was declared lost must never be used

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -10,16 +11,28 @@ import (
 )
 
 // planLostTails keeps only the newest replica of each Raft group if a node has lost fsynced writes. The other
-// replicas can be a majority, which could elect a leader before the metadata removes them. The rule includes the
-// Raft groups of deleted topics, because an undelete would start them.
-func (d *recoveryPlanner) planLostTails() {
+// replicas can be a majority, which could elect a leader before the metadata removes them. Deleted topics are
+// recovered too, because an undelete could otherwise start them from replicas that have forgotten writes.
+func (d *recoveryPlanner) planLostTails() error {
 	for _, n := range d.plan.SurvivingNodes {
 		if d.reportOf(n.ID).HasLostTail {
 			d.plan.NodesWithLostTail = append(d.plan.NodesWithLostTail, n)
 		}
 	}
 	if len(d.plan.NodesWithLostTail) == 0 {
-		return
+		return nil
+	}
+
+	for _, r := range d.reports {
+		if r.Transactions == nil {
+			return fmt.Errorf("%w: the report of node %d is from an earlier release, which cannot recover from "+
+				"missing writes: use this release on all nodes", ErrInvalidReports, r.Node)
+		}
+	}
+
+	for _, p := range d.reportOf(d.plan.SoleMetadataVoter).Deleted.Partitions {
+		d.partitionByGroup[p.Group] = p
+		d.planGroupRecovery(p)
 	}
 
 	for _, g := range slices.Sorted(maps.Keys(d.replicasByGroup)) {
@@ -30,6 +43,7 @@ func (d *recoveryPlanner) planLostTails() {
 			}
 		}
 	}
+	return nil
 }
 
 // applyLostTails deletes the node's discarded replicas, and updates its start history.

@@ -1,6 +1,8 @@
 package recovery
 
 import (
+	"errors"
+	"reflect"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/proto/lineage"
@@ -46,5 +48,30 @@ func TestLostTailDiscardsOlderReplicas(t *testing.T) {
 	forgotten := self.LatestStart().Next([]byte("forgotten"))
 	if next := (lineage.Start{Number: recovered.NodeStartCount}).Next([]byte("next")); !next.Follows(forgotten) {
 		t.Errorf("start %d does not follow the forgotten start %d", next.Number, forgotten.Number)
+	}
+}
+
+func TestLostTailRecoversDeletedTopics(t *testing.T) {
+	r := newReport(1, newReplica(1, 4, 9, 0, 0), newReplica(2, 4, 9, 0, 0), newReplica(5, 2, 5, 5, 5))
+	withoutDeleted := mustBuildPlan(t, nil, r)
+
+	r.Deleted.Partitions = []Partition{{Group: 5, TopicID: 8, IsDeleted: true}}
+	r.Deleted.ConsumerOffsets = []CommittedOffset{{CoordinatorRaftGroup: 2, PartitionRaftGroup: 5, Offset: 9}}
+	if p := mustBuildPlan(t, nil, r); !reflect.DeepEqual(p, withoutDeleted) {
+		t.Errorf("plan without a lost tail = %+v, want that of an earlier release, %+v", p, withoutDeleted)
+	}
+
+	r.HasLostTail = true
+	p := mustBuildPlan(t, nil, r)
+	if got := p.newRecoverCommand().GetRecover().GetDeletedGroups(); len(got) != 1 || got[0].GetCut().GetEnd() != 5 {
+		t.Errorf("recovered deleted partitions = %v, want one that ends at offset 5", got)
+	}
+	if got := p.ConsumerOffsetResets; len(got) != 1 || got[0].NewOffset != 5 {
+		t.Errorf("offset resets = %+v, want one to offset 5", got)
+	}
+
+	old := newReport(2).withoutNewFields()
+	if _, err := BuildPlan([]*Report{r, &old}, nil); !errors.Is(err, ErrInvalidReports) {
+		t.Errorf("BuildPlan(report of an earlier release) = %v, want ErrInvalidReports", err)
 	}
 }

@@ -146,7 +146,11 @@ func (p *Plan) newRecoverCommand() *metav1.Command {
 			r.Cut.FirstAborted = g.firstAbortedOffset
 		}
 
-		c.Groups = append(c.Groups, r)
+		if g.IsDeleted {
+			c.DeletedGroups = append(c.DeletedGroups, r)
+		} else {
+			c.Groups = append(c.Groups, r)
+		}
 	}
 
 	return &metav1.Command{Command: &metav1.Command_Recover{Recover: c}}

@@ -27,6 +27,20 @@ type Report struct {
 	Transactions *TransactionReport `json:"transactions,omitempty"`
 	// HasLostTail is true if the store's most recent fsynced writes are missing. The caller of BuildReport sets it.
 	HasLostTail bool `json:"lost_tail,omitempty"`
+	// Deleted is empty in a report of an earlier release.
+	Deleted DeletedTopics `json:"deleted,omitzero"`
+}
+
+// DeletedTopics describes the topics that can still be undeleted.
+type DeletedTopics struct {
+	Partitions      []Partition       `json:"partitions,omitempty"`
+	ConsumerOffsets []CommittedOffset `json:"consumer_offsets,omitempty"`
+}
+
+// withoutNewFields returns r as an earlier release would have written it for the same store.
+func (r Report) withoutNewFields() Report {
+	r.Transactions, r.Deleted = nil, DeletedTopics{}
+	return r
 }
 
 const reportFormatVersion = 1
@@ -84,6 +98,8 @@ type Partition struct {
 	NextReplicaID    raftcore.ReplicaID   `json:"next_replica"`
 	// IsFollowing is true if the partition belongs to a mirror that has not been promoted.
 	IsFollowing bool `json:"following,omitempty"`
+	// IsDeleted is true if the topic is deleted, and can still be undeleted.
+	IsDeleted bool `json:"deleted,omitempty"`
 }
 
 // String returns a human-readable name for the Raft group.
@@ -93,6 +109,8 @@ func (p *Partition) String() string {
 		return "the metadata"
 	case p.TopicID == 0:
 		return fmt.Sprintf("consumer group coordinator %d", p.PartitionIndex)
+	case p.IsDeleted:
+		return fmt.Sprintf("deleted topic %s partition %d", p.TopicName, p.PartitionIndex)
 	}
 	return fmt.Sprintf("topic %s partition %d", p.TopicName, p.PartitionIndex)
 }

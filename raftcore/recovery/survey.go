@@ -144,7 +144,7 @@ func (s *reportBuilder) addReplica(g store.StoredReplica) error {
 	switch m := m.(type) {
 	case *metadata.StateMachine:
 		s.clusterMetadata = m.State()
-		s.report.Metadata = summarizeMetadata(s.clusterMetadata)
+		s.report.Metadata, s.report.Deleted.Partitions = summarizeMetadata(s.clusterMetadata)
 	case *coordinator.StateMachine:
 		s.coordinators = append(s.coordinators, m)
 		s.coordinatorRaftGroupIDs = append(s.coordinatorRaftGroupIDs, g.Group)
@@ -252,35 +252,44 @@ func (r *Replica) addTransactions(states []*coordinatorv1.TransactionalState) {
 	r.TransactionParticipants = slices.Compact(groups)
 }
 
-func summarizeMetadata(s *metadata.State) *Metadata {
-	m := new(Metadata)
+func summarizeMetadata(s *metadata.State) (m *Metadata, deleted []Partition) {
+	m = new(Metadata)
 	for _, n := range s.Nodes() {
 		m.Nodes = append(m.Nodes, Node{raftcore.NodeID(n.GetNodeId()), n.GetPeerAddr(), n.GetClientAddr()})
 	}
 
-	s.Groups(func(g metadata.Group) bool {
-		p := Partition{
-			Group:          g.ID,
-			TopicID:        g.Topic.GetTopicId(),
-			TopicName:      g.Topic.GetName(),
-			PartitionIndex: g.Partition,
-			FirstOffset:    metadata.PartitionInitialOffset(g.Topic, g.Partition),
-			NextReplicaID:  s.NextReplica(g.ID),
-			IsFollowing:    metadata.IsFollowing(g.Topic),
+	for _, g := range s.AllGroups() {
+		switch g.Kind {
+		case metadata.KindPartition, metadata.KindCoordinator:
+			m.Partitions = append(m.Partitions, summarizePartition(g))
+		case metadata.KindDeletedPartition:
+			deleted = append(deleted, summarizePartition(g))
 		}
+	}
+	return m, deleted
+}
 
-		placed := g.Placed()
-		for _, r := range placed {
-			// Skip replica r if its node has been assigned a newer replica of the same Raft group.
-			if !slices.ContainsFunc(placed, func(o metadata.Member) bool { return o.Node == r.Node && o.ID > r.ID }) {
-				p.AssignedReplicas = append(p.AssignedReplicas, r.ID)
-			}
+func summarizePartition(g metadata.ListedGroup) Partition {
+	p := Partition{
+		Group:          g.ID,
+		TopicID:        g.Topic.GetTopicId(),
+		TopicName:      g.Topic.GetName(),
+		PartitionIndex: g.Partition,
+		FirstOffset:    metadata.PartitionInitialOffset(g.Topic, g.Partition),
+		NextReplicaID:  metadata.NextReplicaOf(g.Group),
+		IsFollowing:    metadata.IsFollowing(g.Topic),
+		IsDeleted:      g.Kind == metadata.KindDeletedPartition,
+	}
+
+	placed := g.Placed()
+	for _, r := range placed {
+		// Skip replica r if its node has been assigned a newer replica of the same Raft group.
+		if !slices.ContainsFunc(placed, func(o metadata.Member) bool { return o.Node == r.Node && o.ID > r.ID }) {
+			p.AssignedReplicas = append(p.AssignedReplicas, r.ID)
 		}
+	}
 
-		m.Partitions = append(m.Partitions, p)
-		return true
-	})
-	return m
+	return p
 }
 
 // addConsumerOffsets adds the consumer offsets that the recovery may have to reset to the report.
@@ -300,7 +309,12 @@ func (s *reportBuilder) addConsumerOffsets() {
 			if sure, here := s.committedEndByGroup[g]; !ok || here && raftcore.Offset(o.GetOffset()) <= sure {
 				return
 			}
-			s.report.ConsumerOffsets = append(s.report.ConsumerOffsets, CommittedOffset{
+
+			offsets := &s.report.ConsumerOffsets
+			if _, isDeleted := s.clusterMetadata.DeletedTopic(o.GetTopicId()); isDeleted {
+				offsets = &s.report.Deleted.ConsumerOffsets
+			}
+			*offsets = append(*offsets, CommittedOffset{
 				s.coordinatorRaftGroupIDs[i], consumers, g, raftcore.Offset(o.GetOffset()), o.GetMetadata(), pendingFor,
 				o.GetCopied(),
 			})
@@ -314,7 +328,7 @@ func (s *reportBuilder) addConsumerOffsets() {
 }
 
 func raftGroupOfCommittedOffset(s *metadata.State, o *coordinatorv1.Committed) (raftcore.GroupID, bool) {
-	t, ok := s.Topic(o.GetTopicId())
+	t, ok := s.Known(o.GetTopicId())
 	if !ok || int(o.GetPartition()) >= len(t.GetPartitions()) {
 		return 0, false
 	}

@@ -4,7 +4,6 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
@@ -13,8 +12,6 @@ import (
 type TransactionReport struct {
 	Coordinated map[raftcore.GroupID][]CoordinatedTransaction `json:"coordinated,omitempty"`
 	Open        map[raftcore.GroupID][]OpenTransaction        `json:"open,omitempty"`
-	// DeletedPartitions lists the partitions of the topics that can still be undeleted.
-	DeletedPartitions []Partition `json:"deleted_partitions,omitempty"`
 }
 
 // TransactionKey identifies a transaction by its transactional ID and its number.
@@ -61,9 +58,6 @@ func newTransactionKey(id string, n *coordinatorv1.TransactionNumber) Transactio
 // addReplica adds the replica of Raft group g, whose whole log must have been applied to m.
 func (r *TransactionReport) addReplica(g raftcore.GroupID, m stateMachine) {
 	switch m := m.(type) {
-	case *metadata.StateMachine:
-		r.addDeletedTopics(m.State())
-
 	case *partition.StateMachine:
 		r.addOpen(g, m.Transactions().AllOpen(), nil)
 
@@ -101,19 +95,5 @@ func (r *TransactionReport) addOpen(
 			FirstOffset:    t.FirstOffset,
 			PendingOffsets: pendingByProducer[begin.GetProducer().GetId()],
 		})
-	}
-}
-
-func (r *TransactionReport) addDeletedTopics(s *metadata.State) {
-	for _, deleted := range s.Deleted() {
-		topic := deleted.GetTopic()
-		for i, p := range topic.GetPartitions() {
-			r.DeletedPartitions = append(r.DeletedPartitions, Partition{
-				Group:          raftcore.GroupID(p.GetGroupId()),
-				TopicID:        topic.GetTopicId(),
-				TopicName:      topic.GetName(),
-				PartitionIndex: uint32(i),
-			})
-		}
 	}
 }

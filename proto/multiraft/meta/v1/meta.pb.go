@@ -2628,7 +2628,10 @@ type Recover struct {
 	// ID of the node that becomes the only voter of the metadata Raft group.
 	Voter uint64 `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
 	// Recovered Raft groups, sorted by ID.
-	Groups        []*Recovered `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
+	Groups []*Recovered `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Recovered partitions of topics that can still be undeleted. They are not in Recover.groups,
+	// because earlier releases would refuse the whole command.
+	DeletedGroups []*Recovered `protobuf:"bytes,5,rep,name=deleted_groups,json=deletedGroups,proto3" json:"deleted_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2687,6 +2690,13 @@ func (x *Recover) GetVoter() uint64 {
 func (x *Recover) GetGroups() []*Recovered {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *Recover) GetDeletedGroups() []*Recovered {
+	if x != nil {
+		return x.DeletedGroups
 	}
 	return nil
 }
@@ -5938,12 +5948,13 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\b_time_ms\"B\n" +
 	"\fDateDeletion\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x17\n" +
-	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"\x85\x01\n" +
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"\xca\x01\n" +
 	"\aRecover\x12\x1a\n" +
 	"\brecovery\x18\x01 \x01(\x04R\brecovery\x12\x12\n" +
 	"\x04lost\x18\x02 \x03(\x04R\x04lost\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\x04R\x05voter\x124\n" +
-	"\x06groups\x18\x04 \x03(\v2\x1c.multiraft.meta.v1.RecoveredR\x06groups\"\x86\x01\n" +
+	"\x06groups\x18\x04 \x03(\v2\x1c.multiraft.meta.v1.RecoveredR\x06groups\x12C\n" +
+	"\x0edeleted_groups\x18\x05 \x03(\v2\x1c.multiraft.meta.v1.RecoveredR\rdeletedGroups\"\x86\x01\n" +
 	"\tRecovered\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x124\n" +
 	"\areplica\x18\x02 \x01(\v2\x1a.multiraft.meta.v1.ReplicaR\areplica\x12(\n" +
@@ -6349,43 +6360,44 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	71, // 50: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
 	65, // 51: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
 	29, // 52: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	60, // 53: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	30, // 54: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	33, // 55: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	36, // 56: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	36, // 57: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	35, // 58: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	35, // 59: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	34, // 60: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	35, // 61: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	44, // 62: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	56, // 63: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	45, // 64: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	44, // 65: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	12, // 66: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	46, // 67: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	72, // 68: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
-	46, // 69: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	56, // 70: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 71: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 72: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 73: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	60, // 74: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 75: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	60, // 76: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	61, // 77: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	60, // 78: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	60, // 79: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	30, // 80: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	64, // 81: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	45, // 82: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	12, // 83: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	60, // 84: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	85, // [85:85] is the sub-list for method output_type
-	85, // [85:85] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	29, // 53: multiraft.meta.v1.Recover.deleted_groups:type_name -> multiraft.meta.v1.Recovered
+	60, // 54: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	30, // 55: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	33, // 56: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	36, // 57: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	36, // 58: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	35, // 59: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	35, // 60: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	34, // 61: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	35, // 62: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	44, // 63: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	56, // 64: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	45, // 65: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	44, // 66: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	12, // 67: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	46, // 68: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	72, // 69: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	46, // 70: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	56, // 71: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	0,  // 72: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	1,  // 73: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	0,  // 74: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	60, // 75: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	1,  // 76: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	60, // 77: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	61, // 78: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	60, // 79: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	60, // 80: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	30, // 81: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	64, // 82: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	45, // 83: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	12, // 84: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	60, // 85: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	86, // [86:86] is the sub-list for method output_type
+	86, // [86:86] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
