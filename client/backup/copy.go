@@ -280,6 +280,9 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 	err = c.copyBatches(ctx, r, w, watcher, isResumed)
 	if part.Generation == c.oldManifestEntry.Generation {
 		c.disasterRecoveryNumber = r.Recovery()
+		if err == nil || errors.Is(err, errNeedsFullCopy) {
+			err = cmp.Or(c.checkLastRecordKept(ctx, &part, r.Recovery()), err)
+		}
 	} else if err == nil && r.Recovery() != c.disasterRecoveryNumber {
 		// A disaster recovery has happened since the existing backup was checked against the
 		// cluster, so the cluster may have lost backed-up records. Start over to repeat that check.
