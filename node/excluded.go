@@ -20,13 +20,17 @@ import (
 // never gets.
 const exclusionMarkerFileName = "EXCLUDED-BY-RECOVERY"
 
+const exclusionRemedy = "Start a replacement with --join on an empty data directory. " +
+	"If the recovery used this node's report, keep its data instead: stop all nodes, undo the recovery where it " +
+	"was applied (see docs/disaster-recovery.md), and recover again with new reports"
+
 // markExcludedAndStopNode marks the data directory as excluded from the cluster, and stops the
 // node with an error. It is called when a peer reports that a disaster recovery has rebuilt the
 // cluster without this node's data.
 func (r *registration) markExcludedAndStopNode(peer uint64) {
 	reason := fmt.Sprintf("node %d reports that the cluster was recovered without this data directory (%s) in a "+
 		"disaster recovery. This node is no longer part of the cluster and "+
-		"must not be started again. Start a replacement with --join on an empty data directory", peer, r.cfg.DataDir)
+		"must not be started again. %s", peer, r.cfg.DataDir, exclusionRemedy)
 	if r.cfg.KV == nil {
 		if err := writeFileSynced(r.cfg.DataDir, exclusionMarkerFileName, reason+"\n"); err != nil {
 			reason += fmt.Sprintf(". The node also failed to mark its data directory as excluded from the cluster: %v",
@@ -47,8 +51,8 @@ func checkNotExcludedByRecovery(dir string) error {
 
 	return &DataError{
 		fmt.Sprintf("this node cannot rejoin the cluster, because a disaster recovery (multiraftd recover) excluded "+
-			"it. The exclusion is recorded in data directory %s, in the file %s. "+
-			"Start a replacement with --join on an empty data directory", dir, exclusionMarkerFileName),
+			"it. The exclusion is recorded in data directory %s, in the file %s. %s",
+			dir, exclusionMarkerFileName, exclusionRemedy),
 	}
 }
 

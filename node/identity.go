@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/multiraftd/multiraftd/internal/portable"
+	"github.com/multiraftd/multiraftd/internal/safetycopy"
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -144,7 +145,7 @@ func isAllowedInDataDir(name string) bool {
 	return slices.Contains([]string{
 		storeDir, journalDir, store.SealedDirName, reserveFileName, clusterVersionFileName, exclusionMarkerFileName,
 	}, name) ||
-		strings.HasPrefix(name, preRecoveryBackupPrefix) || isCreatedByFileSystem(name)
+		strings.HasPrefix(name, safetycopy.Prefix) || isCreatedByFileSystem(name)
 }
 
 // loadIdentity reads the node's identity from the store and checks it against cfg. For an empty

@@ -271,6 +271,8 @@ func (n *Node) openStore(context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
+	markRecoveryStarted(n.cfg, n.advertisedIdentity)
 	return checkMetadataIntact(n.kv, n.advertisedIdentity.NodeID)
 }
 

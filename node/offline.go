@@ -13,14 +13,11 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/portable"
+	"github.com/multiraftd/multiraftd/internal/safetycopy"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
-
-// preRecoveryBackupPrefix is the name prefix of the backup directories that CopyOffline makes
-// before a disaster recovery. They are inside the data directory, so that they can use hard links
-// and take almost no space.
-const preRecoveryBackupPrefix = "before-recovery-"
 
 // OpenOffline opens the store in the data directory of a stopped node. Pass change=true to write to
 // the store. With change=false, nothing on disk is modified: writes are accepted, but discarded
@@ -78,14 +75,17 @@ func RaiseOffline(dir string, v raftcore.Version) error {
 // CopyOffline backs up a node's data before a disaster recovery. It copies the data to the
 // subdirectory "before-recovery-NAME" of the data directory, and returns the path of the copy.
 // Immutable files are hard-linked if the file system supports that. If a copy with the same name
-// exists, CopyOffline keeps it, because that copy was made before the recovery changed any data.
+// still holds a store, CopyOffline keeps it, because that copy was made before the recovery changed any data.
 //
 // The caller must hold the store open with OpenOffline(dir, false), so that no node can modify the
 // data during the copy.
 func CopyOffline(dir, name string) (to string, err error) {
-	to = filepath.Join(dir, preRecoveryBackupPrefix+name)
-	if _, err := os.Stat(to); err == nil {
-		return to, nil
+	to = string(safetycopy.Of(dir, name))
+	if _, err := os.Stat(filepath.Join(to, storeDir)); !errors.Is(err, fs.ErrNotExist) {
+		return to, err
+	}
+	if err := safetycopy.Dir(to).RemoveEmptied(); err != nil {
+		return to, err
 	}
 
 	unfinished := to + ".unfinished"
@@ -99,6 +99,17 @@ func CopyOffline(dir, name string) (to string, err error) {
 		}
 	}
 	return to, errors.Join(portable.SyncDir(unfinished), os.Rename(unfinished, to), portable.SyncDir(dir))
+}
+
+// markRecoveryStarted lets "multiraftd recover" notice later that the node's recovery has been undone. A failure
+// is only logged, so that the node can start on a full disk.
+func markRecoveryStarted(cfg Config, self store.Node) {
+	if cfg.KV != nil || self.Recovery == 0 {
+		return
+	}
+	if err := safetycopy.Of(cfg.DataDir, recovery.RecoveryNumber(self.Recovery).String()).MarkStarted(); err != nil {
+		cfg.Logger.Warn("cannot write to the safety copy: do not use it to undo the disaster recovery", "err", err)
+	}
 }
 
 func copyFiles(from, to string) error {

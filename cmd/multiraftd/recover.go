@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/safetycopy"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
@@ -96,7 +97,11 @@ func (o *recoverOptions) run(ctx context.Context, out, stderr io.Writer) error {
 		r.out = stderr
 	}
 
-	if err := r.prepareRecoveryPlan(ctx, lost); err != nil {
+	err = r.prepareRecoveryPlan(ctx, lost)
+	if interrupted, ok := errors.AsType[*interruptedError](err); ok && o.applyChanges {
+		return r.finishInterrupted(interrupted.result, out)
+	}
+	if err != nil {
 		return err
 	}
 
@@ -213,8 +218,13 @@ func (r *disasterRecovery) applyRecoveryPlan() (err error) {
 	if err := r.recoveryPlan.AddWritesToBatch(kv, self, r.survivingPeerAddrs(), nowMillis(), b); err != nil {
 		return err
 	}
+
+	safetyCopy := safetycopy.Dir(r.dataDirBackupPath)
+	if err := safetyCopy.BeginApply(); err != nil {
+		return err
+	}
 	if err := kv.Commit(b, true); err != nil {
 		return err
 	}
-	return node.ReadmitOffline(r.dataDir)
+	return r.readmit(safetyCopy)
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/safetycopy"
 	"github.com/multiraftd/multiraftd/internal/textfile"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -29,8 +30,14 @@ func (o *recoverOptions) buildReport(kv store.KV, hasLostTail bool) (*recovery.R
 		}
 	}
 
+	started, err := safetycopy.HighestStartedCount(o.dataDir)
+	if err != nil {
+		return nil, err
+	}
+
 	report.HasLostTail = hasLostTail
-	return report, nil
+	report.UndoneCount = started - min(started, report.RecoveryNumber.RecoveryCount())
+	return report, o.checkNotInterrupted(report)
 }
 
 // printReport writes the node's recovery report to out, and nothing else.

@@ -56,6 +56,8 @@ type Plan struct {
 	NodesWithOldReport []Node
 	// NodesWithLostTail lists the surviving nodes that have lost fsynced writes.
 	NodesWithLostTail []Node
+	// undoneCount is the highest Report.UndoneCount. The plan skips the numbers, terms and IDs of those recoveries.
+	undoneCount uint64
 	// discardedReplicas are deleted before their nodes start.
 	discardedReplicas []survivingReplica
 	// Number of the previous disaster recovery. All surviving nodes took part in that recovery.
@@ -143,6 +145,13 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 		SoleMetadataVoter:      voter.node,
 		NewTerm:                d.termAfterRecovery(),
 	}
+
+	for _, r := range d.reports {
+		// The limit prevents an overflow, and still causes ErrTermOverflow.
+		d.plan.undoneCount = max(d.plan.undoneCount, min(r.UndoneCount, math.MaxInt32))
+	}
+
+	d.plan.NewTerm += d.plan.undoneCount * RecoveryTermIncrement
 	if d.plan.NewTerm > math.MaxInt32 {
 		return nil, ErrTermOverflow
 	}
@@ -188,7 +197,8 @@ func (d *recoveryPlanner) validateReports() error {
 				ErrInvalidReports, first.Node, first.ClusterID, r.Node, r.ClusterID)
 		case r.RecoveryNumber != first.RecoveryNumber:
 			return fmt.Errorf("%w: one node missed an earlier disaster recovery: node %d is at recovery number %s, "+
-				"but node %d is at %s. Treat the node with the lower number as lost",
+				"but node %d is at %s. If that recovery used the report of the node with the lower number, apply it "+
+				"there with the original reports. Otherwise treat that node as lost",
 				ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
 		case i > 0 && r.Node == d.reports[i-1].Node:
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrInvalidReports, r.Node)
@@ -506,7 +516,7 @@ func (d *recoveryPlanner) assignRecoveryNumber(lost []raftcore.NodeID) error {
 		return fmt.Errorf("encode recovery reports: %w", err)
 	}
 
-	d.plan.RecoveryNumber = RecoveryNumber((d.plan.previousRecoveryNumber.RecoveryCount()+1)<<recoveryNumberHashBits |
-		uint64(uint32(xxhash.Sum64(inputs))))
+	count := d.plan.previousRecoveryNumber.RecoveryCount() + d.plan.undoneCount + 1
+	d.plan.RecoveryNumber = RecoveryNumber(count<<recoveryNumberHashBits | uint64(uint32(xxhash.Sum64(inputs))))
 	return nil
 }

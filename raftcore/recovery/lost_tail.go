@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/proto/lineage"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -46,17 +45,11 @@ func (d *recoveryPlanner) planLostTails() error {
 	return nil
 }
 
-// applyLostTails deletes the node's discarded replicas, and updates its start history.
-func (p *Plan) applyLostTails(self *store.Node, b *store.Batch) {
+// deleteDiscardedReplicas deletes those of the node's replicas that planLostTails does not keep.
+func (p *Plan) deleteDiscardedReplicas(self store.Node, b *store.Batch) {
 	for _, r := range p.discardedReplicas {
 		if r.node == self.NodeID {
 			store.PutTombstone(b, r.Group, r.ReplicaID)
 		}
-	}
-
-	// The lost writes can include the node's latest start. Peers that know of that start would reject the node as
-	// an old copy, so it skips more starts than they compare.
-	if slices.ContainsFunc(p.NodesWithLostTail, func(n Node) bool { return n.ID == self.NodeID }) {
-		self.SetStart(lineage.Start{Number: self.Start + 1 + lineage.EarlierMax})
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/proto/lineage"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -55,13 +56,25 @@ func (p *Plan) AddWritesToBatch(kv store.KV, self store.Node, peers string, nowM
 		}
 	}
 
-	p.applyLostTails(&self, b)
+	p.deleteDiscardedReplicas(self, b)
+	p.skipForgottenStarts(&self)
 	self.Recovery = uint64(p.RecoveryNumber)
 	self.Contacts = peers
 	self.Format = uint32(max(self.Version(), raftcore.FeatureMinorityRecovery.Version()))
 	store.PutNodeRecord(b, self)
 	b.Require(raftcore.FeatureMinorityRecovery.Version())
 	return nil
+}
+
+// startsToSkip is far more than the number of starts that peers compare.
+const startsToSkip = 16 * lineage.EarlierMax
+
+// skipForgottenStarts raises the node's start counter after a lost tail or an undone recovery. A peer that knows of
+// a start which the node has forgotten would reject the node as an old copy.
+func (p *Plan) skipForgottenStarts(self *store.Node) {
+	if p.undoneCount > 0 || slices.ContainsFunc(p.NodesWithLostTail, func(n Node) bool { return n.ID == self.NodeID }) {
+		self.SetStart(lineage.Start{Number: self.Start + (1+p.undoneCount)*startsToSkip})
+	}
 }
 
 // recreateEmptyGroup recreates a Raft group that has no surviving replica.
@@ -99,8 +112,7 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 	}
 
 	if g.Group == raftcore.MetadataGroup {
-		entry.Payloads = marshalCommands(metadata.NewRaiseVersionCommand(raftcore.FeatureMinorityRecovery.Version(),
-			p.ClusterID), p.newRecoverCommand())
+		entry.Payloads = marshalCommands(p.metadataCommands()...)
 	} else if g.TopicID == 0 {
 		entry.Payloads = p.offsetResetCommands(g.Group)
 		if g.transactionAbortCommand != nil {
@@ -115,6 +127,16 @@ func (p *Plan) makeReplicaSoleVoter(kv store.KV, g *GroupRecovery, nowMillis int
 		finalEntryData = entry.AppendTo(nil)
 	}
 	return log.ForceSoleVoter(b, g.SoleVoterNode, p.NewTerm, finalEntryData)
+}
+
+func (p *Plan) metadataCommands() []*metav1.Command {
+	all := []*metav1.Command{metadata.NewRaiseVersionCommand(raftcore.FeatureMinorityRecovery.Version(), p.ClusterID)}
+	for range p.undoneCount {
+		// Each Recover command skips one range of IDs.
+		skipIDs := &metav1.Recover{Recovery: uint64(p.RecoveryNumber), Voter: uint64(p.SoleMetadataVoter)}
+		all = append(all, &metav1.Command{Command: &metav1.Command_Recover{Recover: skipIDs}})
+	}
+	return append(all, p.newRecoverCommand())
 }
 
 // newRecoverCommand returns the metadata command that records the lost nodes and the recovered Raft

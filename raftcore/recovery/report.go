@@ -27,6 +27,9 @@ type Report struct {
 	Transactions *TransactionReport `json:"transactions,omitempty"`
 	// HasLostTail is true if the store's most recent fsynced writes are missing. The caller of BuildReport sets it.
 	HasLostTail bool `json:"lost_tail,omitempty"`
+	// UndoneCount is the number of later recoveries that the node has run with, and that were undone. The caller
+	// of BuildReport sets it.
+	UndoneCount uint64 `json:"undone,omitempty"`
 	// Deleted is empty in a report of an earlier release.
 	Deleted DeletedTopics `json:"deleted,omitzero"`
 }
@@ -39,7 +42,7 @@ type DeletedTopics struct {
 
 // withoutNewFields returns r as an earlier release would have written it for the same store.
 func (r Report) withoutNewFields() Report {
-	r.Transactions, r.Deleted = nil, DeletedTopics{}
+	r.Transactions, r.Deleted, r.UndoneCount = nil, DeletedTopics{}, 0
 	return r
 }
 

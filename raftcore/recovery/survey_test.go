@@ -272,3 +272,29 @@ func TestReportContinuesPastCorruptReplica(t *testing.T) {
 				"want 2 intact and only group %d corrupt", r.Replicas, r.CorruptReplicas, topicGroup)
 	}
 }
+
+func TestRecoverySkipsWhatUndoneOneHasUsed(t *testing.T) {
+	recoverAfter := func(undone uint64) (*Plan, *Report) {
+		d := newPopulatedDisk(t)
+		r := d.buildReport()
+		r.UndoneCount = undone
+		plan := mustBuildPlan(t, []raftcore.NodeID{2, 3}, r)
+		d.commitBatch(func(b *store.Batch) {
+			self := store.Node{Cluster: r.ClusterID, NodeID: 1, Start: r.NodeStartCount}
+			if err := plan.AddWritesToBatch(d.kv, self, "", 1, b); err != nil {
+				t.Fatal(err)
+			}
+		})
+		return plan, d.buildReport()
+	}
+
+	first, afterFirst := recoverAfter(0)
+	second, afterSecond := recoverAfter(1)
+	if second.RecoveryNumber.RecoveryCount() != 2 || second.NewTerm != first.NewTerm+RecoveryTermIncrement ||
+		len(second.metadataCommands()) != len(first.metadataCommands())+1 {
+		t.Errorf("plan after an undo = %+v, want it to skip the number, terms and IDs of %+v", second, first)
+	}
+	if got, used := afterSecond.NodeStartCount, afterFirst.NodeStartCount; got < used+startsToSkip {
+		t.Errorf("start count after an undo = %d, want it far above %d", got, used)
+	}
+}
