@@ -120,6 +120,34 @@ func TestUnpinnedViewRetainsOnlySealedRows(t *testing.T) {
 	}
 }
 
+// Listing sealed entries reads their files, which compaction can delete as soon as the view is unpinned.
+func TestSnapshotListsEntriesBeforeUnpinning(t *testing.T) {
+	f := newSealedFixture(t, nil)
+	must(t, f.seal())
+	f.kv.OnCorruption(func(e *CorruptionError) { t.Errorf("an intact store reports %v", e) })
+
+	v, err := f.kv.View()
+	must(t, err)
+	prefix := StateMachineKeyPrefix(2, 1)
+	s := &Snapshot{view: v, keyPrefix: prefix[:len(prefix)-1]}
+	s.State.LastTruncated.Index, s.State.AppliedIndex = sealedTestEntries-1, sealedTestEntries-1
+
+	r := NewResumableSnapshot(s, f.kv.View)
+	defer func() { must(t, r.Close()) }()
+	must(t, r.UnpinJournal())
+
+	b := new(Batch)
+	b.DeleteRange([]byte{keySpaceData}, []byte{keySpaceData + 1})
+	must(t, f.kv.Commit(b, true))
+	f.collect()
+
+	_, _, err = r.ReadChunk(1 << 10)
+	if err != nil || len(r.unread) != 1 || r.unread[0].End != sealedTestEntries || f.files.Bytes() > 20_000 {
+		t.Errorf("ReadChunk() = %v, lists %v and keeps %d bytes, want all entries listed and only the rows kept",
+			err, r.unread, f.files.Bytes())
+	}
+}
+
 // File names are equal on all nodes, so an operator may copy a file from another node.
 func TestScrubFindsReplacedSealedFile(t *testing.T) {
 	f := newSealedFixture(t, nil)

@@ -37,7 +37,6 @@ type ResumableSnapshot struct {
 	buffered []byte
 
 	heldEntries entryLister // lists the entries that are stored before the start of the Raft log
-	keysView    View        // the view that heldEntries reads
 	stateCursor SnapshotCursor
 
 	kept, unread   entrySet // the entries that the receiver has, and those still to be sent
@@ -56,12 +55,11 @@ func NewResumableSnapshot(s *Snapshot, openView func() (View, error)) *Resumable
 		openView:    openView,
 		unpinner:    newJournalUnpinner(StateMachineKeyPrefix(g, generation)),
 		heldEntries: newEntryLister(g, generation, IndexRange{0, s.State.LastTruncated.Index + 1}),
-		keysView:    s.view,
 		stateCursor: SnapshotCursor{keySuffix: []byte{keyKindStateMachine}},
 	}
 
 	r.addRecord([]byte{keyKindAppliedState}, s.State.encode())
-	r.readMore = r.readEntryRuns
+	r.readMore = r.omitKeptEntries
 	return r
 }
 
@@ -79,12 +77,10 @@ func (r *ResumableSnapshot) ReadChunk(bytesMax int) (data []byte, last bool, err
 		return nil, false, err
 	}
 
-	for r.readMore != nil && len(r.buffered) < bytesMax {
+	// Listing yields few bytes, so each step ends a chunk. Otherwise the stream would look stalled.
+	for r.heldEntries.isDone() && r.readMore != nil && len(r.buffered) < bytesMax {
 		if err := r.readMore(bytesMax - len(r.buffered)); err != nil {
 			return nil, false, err
-		}
-		if !r.heldEntries.isDone() {
-			break // listing yields few bytes, and the stream must not look stalled
 		}
 	}
 
@@ -94,8 +90,15 @@ func (r *ResumableSnapshot) ReadChunk(bytesMax int) (data []byte, last bool, err
 }
 
 // UnpinJournal takes one step towards releasing the journal files that the snapshot's view keeps on
-// disk. One step is enough unless the state machine has hundreds of thousands of keys.
+// disk. One step is enough unless the state machine or a compacted log has tens of thousands of keys.
 func (r *ResumableSnapshot) UnpinJournal() (err error) {
+	// Listing needs the pin, because the keys of sealed entries are in the sealed files.
+	if !r.heldEntries.isDone() {
+		if err := r.readEntryRuns(); err != nil || !r.heldEntries.isDone() {
+			return err
+		}
+	}
+
 	r.snapshot.view, err = r.unpinner.step(r.snapshot.view)
 	return err
 }
@@ -122,7 +125,7 @@ func (r *ResumableSnapshot) Close() error {
 		return nil
 	}
 
-	r.snapshot.view, r.keysView = nil, nil
+	r.snapshot.view = nil
 	r.unpinner = journalUnpinner{}
 	return v.Close()
 }
@@ -132,9 +135,9 @@ func (r *ResumableSnapshot) addRecord(suffix, value []byte) {
 	r.buffered = append(r.buffered, value...)
 }
 
-func (r *ResumableSnapshot) readEntryRuns(int) error {
+func (r *ResumableSnapshot) readEntryRuns() error {
 	var held entrySet
-	if err := r.heldEntries.listMore(r.keysView, &held); err != nil {
+	if err := r.heldEntries.listMore(r.snapshot.view, &held); err != nil {
 		return err
 	}
 
@@ -146,9 +149,13 @@ func (r *ResumableSnapshot) readEntryRuns(int) error {
 
 	if r.heldEntries.isDone() {
 		r.unread.add(r.snapshot.State.LastTruncated.Index+1, r.snapshot.State.AppliedIndex+1, 0)
-		r.unread = r.unread.without(r.kept)
-		r.readMore = r.readStateMachine
 	}
+	return nil
+}
+
+func (r *ResumableSnapshot) omitKeptEntries(int) error {
+	r.unread = r.unread.without(r.kept)
+	r.readMore = r.readStateMachine
 	return nil
 }
 

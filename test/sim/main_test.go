@@ -327,6 +327,7 @@ var regressionSeeds = map[uint64]string{
 	4026123404: "store: a log whose first entry was corrupt did not open on a view that reads values while scanning",
 	7026129524: "mrsim: a read was expected to succeed on a replica that had just been replaced with an empty one",
 	7026130749: "recovery: a replica whose replacement was already ordered counted towards a surviving quorum",
+	1798909591: "store: a snapshot listed sealed entries after releasing their files, and reported corruption",
 
 	24: "controller: replaced nodes stayed metadata voters after the voters had grown to five",
 }
