@@ -1,36 +1,59 @@
 package backup
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
 )
 
+// Recovery numbers of the cluster. The fake cluster's read responses have none.
+const recoveryUndone, recoveryAtBackup, recoveryLater = 0, 1, 2
+
+// checkLastRecordOf compares the first partition of the backup in dir with the cluster.
+func (r *fixture) checkLastRecordOf(dir string, current uint64, logStart int64) error {
+	topic := &mustVerify(r.T, dir).Topics[0]
+	topic.Partitions[0].Recovery = recoveryAtBackup
+
+	run := &backupRun{client: r.client, destination: &backupDestination{Place: Folder(dir)}}
+	job := partitionCopyJob{backupRun: run, topic: topic, logStartOffset: logStart}
+	return job.checkLastRecordKept(r.ctx(), &topic.Partitions[0], current)
+}
+
 func TestBackupComparesLastRecordAfterRecovery(t *testing.T) {
-	const undone, copiedAt, later = 0, 1, 2
-	clusterWith := func(recordCounts ...int) *fixture {
-		r := newFixture(t)
-		r.cluster.CreateTopic("a", 1)
-		r.appendBatches("a", 0, recordCounts...)
-		return r
+	source, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	source.appendKeyedRecords("a=1 b=1")
+	source.mustBackUpIncrementally(Folder(dir), 0)
+
+	for _, tc := range []struct {
+		records string
+		current uint64
+		want    error
+	}{
+		{"a=1 b=1 c=1", recoveryLater, nil},
+		{"a=1 b=1 c=1", recoveryUndone, nil},
+		{"a=1 x=1 c=1", recoveryLater, client.ErrLogRewound},
+		{"x=1 b=1 b=2", recoveryLater, client.ErrLogRewound},
+		{"a=1 b=1 b=2", recoveryLater, errNeedsFullCopy},
+		{"a=1 b=1 b=2", recoveryUndone, client.ErrLogRewound},
+	} {
+		r := newCompactedTopicFixture(t)
+		r.appendKeyedRecords(tc.records)
+		r.compact()
+		if err := r.checkLastRecordOf(dir, tc.current, 0); !errors.Is(err, tc.want) {
+			t.Errorf("records %q after recovery %d: got %v, want %v", tc.records, tc.current, err, tc.want)
+		}
 	}
+}
 
-	source, dir := clusterWith(3), newBackupDir(t)
-	source.mustBackUp(dir)
-	topic := &mustVerify(t, dir).Topics[0]
-	topic.Partitions[0].Recovery = copiedAt
-	check := func(r *fixture, current uint64) error {
-		run := &backupRun{client: r.client, destination: &backupDestination{Place: Folder(dir)}}
-		job := partitionCopyJob{backupRun: run, topic: topic}
-		return job.checkLastRecordKept(r.ctx(), &topic.Partitions[0], current)
-	}
+func TestBackupAllowsRetentionAfterRecovery(t *testing.T) {
+	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	r.appendKeyedRecords("a=1", "b=1")
+	r.mustBackUpIncrementally(Folder(dir), 0)
 
-	source.appendBatches("a", 0, 4)
-	source.must(check(source, later))
-	source.must(check(source, undone))
-	wantError(t, check(clusterWith(1, 1, 5), later), client.ErrLogRewound, "offset 2")
-
-	source.cluster.Truncate("a", 0)
-	source.must(check(source, later))
-	wantError(t, check(source, undone), client.ErrLogRewound)
+	r.cluster.Truncate("c", 0)
+	r.must(r.checkLastRecordOf(dir, recoveryUndone, 1))
+	r.cluster.Truncate("c", 0)
+	r.must(r.checkLastRecordOf(dir, recoveryLater, 2))
+	wantError(t, r.checkLastRecordOf(dir, recoveryUndone, 2), client.ErrLogRewound)
 }

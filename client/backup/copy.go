@@ -281,6 +281,7 @@ func (c *partitionCopyJob) extendPartitionCopy(ctx context.Context, part Partiti
 	if part.Generation == c.oldManifestEntry.Generation {
 		c.disasterRecoveryNumber = r.Recovery()
 		if err == nil || errors.Is(err, errNeedsFullCopy) {
+			c.logStartOffset, _ = r.Bounds()
 			err = cmp.Or(c.checkLastRecordKept(ctx, &part, r.Recovery()), err)
 		}
 	} else if err == nil && r.Recovery() != c.disasterRecoveryNumber {
