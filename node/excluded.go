@@ -21,8 +21,9 @@ import (
 const exclusionMarkerFileName = "EXCLUDED-BY-RECOVERY"
 
 const exclusionRemedy = "Start a replacement with --join on an empty data directory. " +
-	"If the recovery used this node's report, keep its data instead: stop all nodes, undo the recovery where it " +
-	"was applied (see docs/disaster-recovery.md), and recover again with new reports"
+	"If the recovery used this node's report, keep this directory, because it may have the only copy of some " +
+	"partitions. Recovering them needs an undo, which discards all writes since the recovery: back those up first " +
+	"(see docs/disaster-recovery.md)"
 
 // markExcludedAndStopNode marks the data directory as excluded from the cluster, and stops the
 // node with an error. It is called when a peer reports that a disaster recovery has rebuilt the

@@ -197,6 +197,9 @@ const (
 	// FeatureListenerNames matches the Kafka listeners of different nodes by name. An earlier build
 	// matches them by position.
 	FeatureListenerNames = Feature(Version10)
+	// FeatureDeletedTopicRecovery lets a disaster recovery include deleted topics. An earlier build would
+	// ignore that part of the command.
+	FeatureDeletedTopicRecovery = Feature(Version10)
 )
 
 // Version returns the cluster version that introduced f.

@@ -187,7 +187,7 @@ func parseNodeIDs(words []string) (nodes []raftcore.NodeID, err error) {
 // applyRecoveryPlan writes the changes of the disaster recovery plan to this node's store in one
 // atomic batch.
 func (r *disasterRecovery) applyRecoveryPlan() (err error) {
-	if err := node.RaiseOffline(r.dataDir, raftcore.FeatureMinorityRecovery.Version()); err != nil {
+	if err := node.RaiseOffline(r.dataDir, r.recoveryPlan.FirstStartVersion()); err != nil {
 		return err
 	}
 

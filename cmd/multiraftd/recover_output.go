@@ -130,6 +130,10 @@ func (r *disasterRecovery) printRecoveryPlan() {
 // printLosses prints everything that the recovery loses, resets or aborts.
 func (r *disasterRecovery) printLosses() {
 	r.printAffectedRaftGroups()
+	if r.recoveryPlan.RecoversDeletedTopics() {
+		fmt.Fprint(r.out, "Deleted topics keep only one replica until you undelete them.\n\n")
+	}
+
 	r.printConsumerOffsetResets()
 	r.printAbortedTransactions()
 }

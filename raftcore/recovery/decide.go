@@ -168,10 +168,7 @@ func BuildPlan(reports []*Report, lost []raftcore.NodeID) (*Plan, error) {
 		return nil, err
 	}
 
-	if err := d.planLostTails(); err != nil {
-		return nil, err
-	}
-
+	d.planLostTails()
 	d.planPartitionRecoveries(meta)
 	d.planOffsetResets()
 	d.planTransactionAborts(meta)
@@ -186,6 +183,7 @@ func (d *recoveryPlanner) validateReports() error {
 	}
 
 	first := d.reports[0]
+	hasLostWrites := slices.ContainsFunc(d.reports, func(r *Report) bool { return r.HasLostTail || r.UndoneCount > 0 })
 	for i, r := range d.reports {
 		switch {
 		case r.FormatVersion != reportFormatVersion:
@@ -200,6 +198,9 @@ func (d *recoveryPlanner) validateReports() error {
 				"but node %d is at %s. If that recovery used the report of the node with the lower number, apply it "+
 				"there with the original reports. Otherwise treat that node as lost",
 				ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
+		case hasLostWrites && r.Transactions == nil:
+			return fmt.Errorf("%w: the report of node %d is from an earlier release, which cannot recover after "+
+				"missing writes or an undo: use this release on all nodes", ErrInvalidReports, r.Node)
 		case i > 0 && r.Node == d.reports[i-1].Node:
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrInvalidReports, r.Node)
 		}

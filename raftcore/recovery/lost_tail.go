@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -12,21 +11,14 @@ import (
 // planLostTails keeps only the newest replica of each Raft group if a node has lost fsynced writes. The other
 // replicas can be a majority, which could elect a leader before the metadata removes them. Deleted topics are
 // recovered too, because an undelete could otherwise start them from replicas that have forgotten writes.
-func (d *recoveryPlanner) planLostTails() error {
+func (d *recoveryPlanner) planLostTails() {
 	for _, n := range d.plan.SurvivingNodes {
 		if d.reportOf(n.ID).HasLostTail {
 			d.plan.NodesWithLostTail = append(d.plan.NodesWithLostTail, n)
 		}
 	}
 	if len(d.plan.NodesWithLostTail) == 0 {
-		return nil
-	}
-
-	for _, r := range d.reports {
-		if r.Transactions == nil {
-			return fmt.Errorf("%w: the report of node %d is from an earlier release, which cannot recover from "+
-				"missing writes: use this release on all nodes", ErrInvalidReports, r.Node)
-		}
+		return
 	}
 
 	for _, p := range d.reportOf(d.plan.SoleMetadataVoter).Deleted.Partitions {
@@ -42,7 +34,6 @@ func (d *recoveryPlanner) planLostTails() error {
 			}
 		}
 	}
-	return nil
 }
 
 // deleteDiscardedReplicas deletes those of the node's replicas that planLostTails does not keep.
@@ -52,4 +43,18 @@ func (p *Plan) deleteDiscardedReplicas(self store.Node, b *store.Batch) {
 			store.PutTombstone(b, r.Group, r.ReplicaID)
 		}
 	}
+}
+
+// RecoversDeletedTopics reports whether the plan includes a topic that can be undeleted.
+func (p *Plan) RecoversDeletedTopics() bool {
+	return slices.ContainsFunc(p.GroupRecoveries, func(g GroupRecovery) bool { return g.IsDeleted })
+}
+
+// FirstStartVersion returns the cluster version that a build must support to start a recovered node for the first
+// time. The cluster's own version does not have to be as high.
+func (p *Plan) FirstStartVersion() raftcore.Version {
+	if p.RecoversDeletedTopics() {
+		return raftcore.FeatureDeletedTopicRecovery.Version()
+	}
+	return raftcore.FeatureMinorityRecovery.Version()
 }
