@@ -50,6 +50,11 @@ func recoverAllNodes(ctx context.Context, t *testing.T, c *localcluster.Cluster,
 	for id := 1; id <= nodes; id++ {
 		runRecover(ctx, t, c, exitOK, "--data-dir", c.DataDir(id), "--reports", strings.Join(reports, ","), "--apply")
 	}
+
+	again := runRecover(ctx, t, c, exitDataDirError, "--data-dir", c.DataDir(1), "--reports", reports[0], "--apply")
+	if !strings.Contains(again, "already applied") {
+		t.Errorf("a repeated --apply does not say that it is done:\n%s", again)
+	}
 }
 
 // The damaged nodes lose everything since their latest start, including the record of that start.

@@ -96,6 +96,12 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 // checkOwnReport returns an error if a report of this node, read from file, is stale. currentJSON is
 // the encoding of the node's current report.
 func (r *disasterRecovery) checkOwnReport(report *recovery.Report, currentJSON []byte, file string) error {
+	if applied := r.localRecoveryReport.RecoveryNumber; applied > report.RecoveryNumber {
+		return &node.DataError{Reason: fmt.Sprintf("node %d has already applied recovery %s, after its report in %s "+
+			"was written. Keep using that report on the nodes that have not. Only another recovery needs new reports",
+			report.Node, applied, describeReportFile(file))}
+	}
+
 	// A report of an earlier release lacks these fields, so compare only the others.
 	if report.Transactions == nil {
 		report.Transactions, report.Deleted = r.localRecoveryReport.Transactions, r.localRecoveryReport.Deleted
