@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"os"
 	"path/filepath"
@@ -16,23 +17,31 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
-// awaitSyncedSegment returns the path of the segment that a running node has recorded as fsynced.
-func awaitSyncedSegment(t *testing.T, dataDir string) (path string) {
-	testkit.Eventually(t, "the node has recorded its fsynced position", func() error {
-		data, err := os.ReadFile(filepath.Join(dataDir, "store", "journal-synced"))
-		if err != nil {
-			return err
+// prepareLostTail returns a function that makes a stopped node lose all later writes. Truncating the journal
+// would work only until the node's next index flush, so the function restores the index too.
+func prepareLostTail(t *testing.T, dataDir string) (lose func()) {
+	replaceStore := func(from, to string) {
+		for _, name := range []string{"store", "journal", "sealed"} {
+			must(t, os.RemoveAll(filepath.Join(to, name)))
+			if _, err := os.Stat(filepath.Join(from, name)); !os.IsNotExist(err) {
+				must(t, os.CopyFS(filepath.Join(to, name), os.DirFS(filepath.Join(from, name))))
+			}
 		}
+	}
 
-		var synced journal.Position
-		_, err = binary.Decode(data, binary.BigEndian, &synced)
-		path = filepath.Join(dataDir, "journal", journal.SegmentFileName(synced.Segment()))
-		if err == nil && synced.Offset() == 0 {
-			return fmt.Errorf("nothing is fsynced in %s", path)
-		}
-		return err
-	})
-	return path
+	saved := t.TempDir()
+	replaceStore(dataDir, saved)
+
+	segments, err := filepath.Glob(filepath.Join(saved, "journal", "*.seg"))
+	must(t, err)
+	var newest uint32
+	_, err = fmt.Sscanf(filepath.Base(slices.Max(segments)), "%d.seg", &newest)
+	must(t, err)
+
+	beyondEnd := binary.BigEndian.AppendUint64(nil, uint64(journal.PositionAt(newest, 1<<24)))
+	beyondEnd = binary.BigEndian.AppendUint32(beyondEnd, crc32.Checksum(beyondEnd, crc32.MakeTable(crc32.Castagnoli)))
+	must(t, os.WriteFile(filepath.Join(saved, "store", "journal-synced"), beyondEnd, 0o600))
+	return func() { replaceStore(saved, dataDir) }
 }
 
 // recoverAllNodes exchanges the reports of the stopped nodes, and applies the recovery to each.
@@ -84,11 +93,12 @@ func TestRecoverAfterLostTail(t *testing.T) {
 			}
 			must(t, c.KillAll())
 
-			start()
-			var segments []string
+			var losses []func()
 			for id := 1; id <= tc.damaged; id++ {
-				segments = append(segments, awaitSyncedSegment(t, c.DataDir(id)))
+				losses = append(losses, prepareLostTail(t, c.DataDir(id)))
 			}
+
+			start()
 			firstRunning := 1
 			if tc.damaged < tc.nodes {
 				must(t, killNode(c, 1)) // so that every acknowledged write is on the intact node
@@ -99,8 +109,8 @@ func TestRecoverAfterLostTail(t *testing.T) {
 			for id := firstRunning; id <= tc.nodes; id++ {
 				must(t, killNode(c, id))
 			}
-			for _, path := range segments {
-				must(t, os.Truncate(path, 0))
+			for _, lose := range losses {
+				lose()
 			}
 
 			recoverAllNodes(ctx, t, c, tc.nodes)
