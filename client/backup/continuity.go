@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,8 +13,10 @@ import (
 )
 
 // checkLastRecordKept returns client.ErrLogRewound if a disaster recovery has removed the last record of part.
-// The cluster cannot report that if the recovery has lost the whole partition, or has been undone. If compaction
-// hides the answer, it returns errNeedsFullCopy. current is the number of the cluster's latest recovery.
+// The cluster cannot report that if the recovery has lost the whole partition, or has been undone. current is the
+// number of the cluster's latest recovery.
+//
+// A doubt must not cause a new full copy, which would discard the records that only the backup still has.
 func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partition, current uint64) error {
 	if part.Recovery == current || len(part.Segments) == 0 {
 		return nil
@@ -23,57 +26,59 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 	lost := fmt.Errorf("%w: the cluster no longer has the backed-up record at offset %d",
 		client.ErrLogRewound, segment.End-1)
 
-	isUndone := current < part.Recovery
-	if c.logStartOffset >= segment.End { // nothing is left to compare
-		if isUndone {
-			return lost
-		}
+	newest, isSaved, err := c.compareNewestRecord(ctx, part)
+	switch {
+	case err != nil:
+		return err
+	case newest != nil && !isSaved:
+		return lost
+	case newest != nil && newest.Offset == segment.End-1:
+		return nil
+	case current < part.Recovery: // undone
+		return lost
+	case c.logStartOffset >= segment.End: // removed by retention
 		return nil
 	}
 
-	r, err := c.openSegmentRange(ctx, part.Partition, segment)
+	last, err := readSavedRecord(ctx, c.backupRun.destination, segment, segment.End-1)
+	if err != nil || last == nil {
+		return cmp.Or(err, lost)
+	}
+	if ok, err := c.mayBeCompacted(ctx, part.Partition, last); err != nil || !ok {
+		return cmp.Or(err, lost)
+	}
+	return nil
+}
+
+// compareNewestRecord returns the cluster's newest record at a backed-up offset, or nil if there is none, and
+// reports whether the backup has the same record.
+func (c *partitionCopyJob) compareNewestRecord(ctx context.Context, part *Partition) (*client.Record, bool, error) {
+	for _, s := range slices.Backward(part.Segments) {
+		if s.End <= c.logStartOffset {
+			break
+		}
+
+		newest, err := c.readLastRecord(ctx, part.Partition, &s)
+		if err != nil {
+			return nil, false, err
+		}
+		if newest != nil {
+			saved, err := readSavedRecord(ctx, c.backupRun.destination, &s, newest.Offset)
+			return newest, reflect.DeepEqual(saved, newest), err
+		}
+	}
+	return nil, false, nil
+}
+
+// readLastRecord returns the cluster's last record at the offsets of s, or nil if there is none.
+func (c *partitionCopyJob) readLastRecord(ctx context.Context, partition uint32, s *Segment) (*client.Record, error) {
+	r, err := c.openRange(ctx, partition, s.Start, client.Offset(s.End))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer r.Close()
 
-	last, err := readLastRecord(ctx, r)
-	if err != nil {
-		return err
-	}
-
-	if last != nil {
-		if isSaved, err := segmentContains(ctx, c.backupRun.destination, segment, last); !isSaved || err != nil {
-			return cmp.Or(err, lost)
-		}
-		if last.Offset == segment.End-1 {
-			return nil
-		}
-	}
-
-	if r.Compaction() != nil && !isUndone {
-		return errNeedsFullCopy
-	}
-	return lost
-}
-
-// openSegmentRange reads the records that the cluster still has at the offsets of s.
-func (c *partitionCopyJob) openSegmentRange(ctx context.Context, partition uint32, s *Segment) (*client.Reader, error) {
-	timeout := c.backupRun.options.Timeout
-	ctx, cancel := withTimeout(ctx, timeout)
-	defer cancel()
-
-	r, err := c.backupRun.client.NewReader(ctx, c.topic.Name, client.ReadConfig{
-		Partition: partition, From: client.Offset(s.Start), To: client.Offset(s.End), RetryTimeout: timeout,
-	})
-	if err == nil {
-		r.SkipTruncated(func(_, _ int64) {})
-	}
-	return r, err
-}
-
-// readLastRecord returns nil if r has no records.
-func readLastRecord(ctx context.Context, r *client.Reader) (last *client.Record, _ error) {
+	var last *client.Record
 	for record, err := range r.All(ctx) {
 		if err != nil {
 			return nil, err
@@ -83,21 +88,64 @@ func readLastRecord(ctx context.Context, r *client.Reader) (last *client.Record,
 	return last, nil
 }
 
-func segmentContains(ctx context.Context, p Place, s *Segment, want *client.Record) (_ bool, err error) {
-	r, err := openSegment(ctx, p, s)
+// mayBeCompacted reports whether compaction explains why the cluster lacks a record. That needs a later record
+// with the same key, or an expired tombstone.
+func (c *partitionCopyJob) mayBeCompacted(ctx context.Context, partition uint32, missing *client.Record) (bool, error) {
+	r, err := c.openRange(ctx, partition, missing.Offset, client.End())
 	if err != nil {
 		return false, err
+	}
+	defer r.Close()
+
+	for record, err := range r.All(ctx) {
+		if err != nil || r.Compaction() == nil {
+			return false, err
+		}
+		if bytes.Equal(record.Key, missing.Key) {
+			return true, nil
+		}
+	}
+	return r.Compaction().GetPurgedEnd() > missing.Offset, nil
+}
+
+// openRange reads the records that the cluster still has in a range of offsets.
+func (c *partitionCopyJob) openRange(
+	ctx context.Context, partition uint32, from int64, to client.Position,
+) (*client.Reader, error) {
+	timeout := c.backupRun.options.Timeout
+	ctx, cancel := withTimeout(ctx, timeout)
+	defer cancel()
+
+	r, err := c.backupRun.client.NewReader(ctx, c.topic.Name, client.ReadConfig{
+		Partition: partition, From: client.Offset(from), To: to, RetryTimeout: timeout,
+	})
+	if err == nil {
+		r.SkipTruncated(func(_, _ int64) {})
+	}
+	return r, err
+}
+
+// readSavedRecord returns the record of s at offset, or nil if there is none.
+func readSavedRecord(ctx context.Context, p Place, s *Segment, offset int64) (_ *client.Record, err error) {
+	r, err := openSegment(ctx, p, s)
+	if err != nil {
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.file.Close()) }()
 
 	for { // the segment's last offset has a record
 		batch, info, err := r.nextBatch()
 		if err != nil {
-			return false, err
+			return nil, err
 		}
-		if info.EndOffset() > want.Offset {
-			records, err := decodeBatch(batch)
-			return slices.ContainsFunc(records, func(r client.Record) bool { return reflect.DeepEqual(r, *want) }), err
+		if info.EndOffset() <= offset {
+			continue
 		}
+
+		records, err := decodeBatch(batch)
+		if i := slices.IndexFunc(records, func(r client.Record) bool { return r.Offset == offset }); i >= 0 {
+			return &records[i], err
+		}
+		return nil, err
 	}
 }

@@ -22,8 +22,10 @@ func (r *fixture) checkLastRecordOf(dir string, current uint64, logStart int64) 
 
 func TestBackupComparesLastRecordAfterRecovery(t *testing.T) {
 	source, dir := newCompactedTopicFixture(t), newBackupDir(t)
-	source.appendKeyedRecords("a=1 b=1")
-	source.mustBackUpIncrementally(Folder(dir), 0)
+	for _, segment := range []string{"a=1", "b=1"} {
+		source.appendKeyedRecords(segment)
+		source.mustBackUpIncrementally(Folder(dir), 0)
+	}
 
 	for _, tc := range []struct {
 		records string
@@ -34,12 +36,17 @@ func TestBackupComparesLastRecordAfterRecovery(t *testing.T) {
 		{"a=1 b=1 c=1", recoveryUndone, nil},
 		{"a=1 x=1 c=1", recoveryLater, client.ErrLogRewound},
 		{"x=1 b=1 b=2", recoveryLater, client.ErrLogRewound},
-		{"a=1 b=1 b=2", recoveryLater, errNeedsFullCopy},
+		{"a=1 b=1 b=2", recoveryLater, nil},
+		{"a=1 b=1 b=2 a=2", recoveryLater, nil},
+		{"a=1 b=1 b c=1", recoveryLater, nil},
+		{"a=1 b=1 b", recoveryLater, nil},
+		{"a=1 x=1 x=2", recoveryLater, client.ErrLogRewound},
+		{"x=1 x=2 x=3", recoveryLater, client.ErrLogRewound},
 		{"a=1 b=1 b=2", recoveryUndone, client.ErrLogRewound},
 	} {
 		r := newCompactedTopicFixture(t)
 		r.appendKeyedRecords(tc.records)
-		r.compact()
+		r.compactAndExpireTombstones()
 		if err := r.checkLastRecordOf(dir, tc.current, 0); !errors.Is(err, tc.want) {
 			t.Errorf("records %q after recovery %d: got %v, want %v", tc.records, tc.current, err, tc.want)
 		}
