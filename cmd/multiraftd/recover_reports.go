@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -35,8 +36,7 @@ func (o *recoverOptions) buildReport(kv store.KV, hasLostTail bool) (*recovery.R
 		return nil, err
 	}
 
-	report.HasLostTail = hasLostTail
-	report.UndoneCount = started - min(started, report.RecoveryNumber.RecoveryCount())
+	report.SetLostWrites(hasLostTail, started-min(started, report.RecoveryNumber.RecoveryCount()))
 	return report, o.checkNotInterrupted(report)
 }
 
@@ -84,9 +84,17 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 			if other.Node != r.localRecoveryReport.Node {
 				reports = append(reports, other)
 				r.reportPathByNode[other.Node] = file
-			} else if err := r.checkOwnReport(other, ownJSON, file); err != nil {
+				continue
+			}
+
+			if err := r.checkOwnReport(*other, ownJSON, file); err != nil {
 				return nil, err
 			}
+
+			// If the other nodes refuse this report because of its release, this node must do so too.
+			own := *r.localRecoveryReport
+			own.BuildVersion = other.BuildVersion
+			reports[0] = &own
 		}
 	}
 
@@ -95,7 +103,7 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 
 // checkOwnReport returns an error if a report of this node, read from file, is stale. currentJSON is
 // the encoding of the node's current report.
-func (r *disasterRecovery) checkOwnReport(report *recovery.Report, currentJSON []byte, file string) error {
+func (r *disasterRecovery) checkOwnReport(report recovery.Report, currentJSON []byte, file string) error {
 	if applied := r.localRecoveryReport.RecoveryNumber; applied > report.RecoveryNumber {
 		return &node.DataError{Reason: fmt.Sprintf("node %d has already applied recovery %s, after its report in %s "+
 			"was written. Keep using that report on the nodes that have not. Only another recovery needs new reports",
@@ -103,9 +111,11 @@ func (r *disasterRecovery) checkOwnReport(report *recovery.Report, currentJSON [
 	}
 
 	// A report of an earlier release lacks these fields, so compare only the others.
-	if report.Transactions == nil {
-		report.Transactions, report.Deleted = r.localRecoveryReport.Transactions, r.localRecoveryReport.Deleted
+	own := r.localRecoveryReport
+	if report.BuildVersion == 0 {
+		report.Transactions, report.Deleted = cmp.Or(report.Transactions, own.Transactions), own.Deleted
 	}
+	report.BuildVersion = own.BuildVersion
 
 	reportJSON, err := json.Marshal(report)
 	if err != nil || bytes.Equal(reportJSON, currentJSON) {

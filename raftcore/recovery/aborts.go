@@ -76,7 +76,10 @@ func (d *recoveryPlanner) predictAborts(newestMetadata *Report) {
 		}
 	}
 
-	partitions := slices.Concat(newestMetadata.Metadata.Partitions, newestMetadata.Deleted.Partitions)
+	partitions := slices.Concat(newestMetadata.Metadata.Partitions, newestMetadata.transactions().DeletedPartitions)
+	for i := len(newestMetadata.Metadata.Partitions); i < len(partitions); i++ {
+		partitions[i].IsDeleted = true
+	}
 	slices.SortFunc(partitions, func(a, b Partition) int { return cmp.Compare(a.Group, b.Group) })
 
 	a := &abortPredictor{

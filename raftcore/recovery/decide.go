@@ -183,13 +183,13 @@ func (d *recoveryPlanner) validateReports() error {
 	}
 
 	first := d.reports[0]
-	hasLostWrites := slices.ContainsFunc(d.reports, func(r *Report) bool { return r.HasLostTail || r.UndoneCount > 0 })
+	hasLostWrites := slices.ContainsFunc(d.reports, (*Report).hasLostWrites)
 	for i, r := range d.reports {
 		switch {
-		case r.FormatVersion != reportFormatVersion:
+		case r.FormatVersion < reportFormatVersion || r.FormatVersion > lostWritesFormatVersion:
 			return fmt.Errorf(
-				"%w: the recovery report of node %d has format version %d, but this build supports version %d",
-				ErrInvalidReports, r.Node, r.FormatVersion, reportFormatVersion)
+				"%w: the recovery report of node %d has format version %d, but this build supports versions 1 to %d",
+				ErrInvalidReports, r.Node, r.FormatVersion, lostWritesFormatVersion)
 		case r.ClusterID != first.ClusterID:
 			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s",
 				ErrInvalidReports, first.Node, first.ClusterID, r.Node, r.ClusterID)
@@ -198,9 +198,10 @@ func (d *recoveryPlanner) validateReports() error {
 				"but node %d is at %s. If that recovery used the report of the node with the lower number, apply it "+
 				"there with the original reports. Otherwise treat that node as lost",
 				ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
-		case hasLostWrites && r.Transactions == nil:
+		case hasLostWrites && r.BuildVersion == 0:
 			return fmt.Errorf("%w: the report of node %d is from an earlier release, which cannot recover after "+
-				"missing writes or an undo: use this release on all nodes", ErrInvalidReports, r.Node)
+				"missing writes or an undo: use this release on all nodes, and write that report again",
+				ErrInvalidReports, r.Node)
 		case i > 0 && r.Node == d.reports[i-1].Node:
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrInvalidReports, r.Node)
 		}

@@ -15,7 +15,7 @@ import (
 // group has voters 1 to 3, and replica i is on node i.
 func newReport(n raftcore.NodeID, replicas ...Replica) *Report {
 	r := &Report{FormatVersion: reportFormatVersion, ClusterID: "c", Node: n, StoreID: "s", NodeStartCount: 1}
-	r.Transactions = newTransactionReport()
+	r.BuildVersion, r.Transactions = raftcore.LatestSupportedVersion, newTransactionReport()
 	for _, one := range replicas {
 		one.ReplicaID = raftcore.ReplicaID(n)
 		if one.VoterSets == nil {
@@ -213,7 +213,7 @@ func TestPlanRejectsInconsistentReports(t *testing.T) {
 	format := newReport(2)
 	foreign.ClusterID = "d"
 	later.RecoveryNumber = 1 << recoveryNumberHashBits
-	format.FormatVersion = 2
+	format.FormatVersion = 3
 
 	for name, c := range map[string]struct {
 		reports []*Report

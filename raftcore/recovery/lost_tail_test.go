@@ -75,11 +75,13 @@ func TestLostTailRecoversDeletedTopics(t *testing.T) {
 }
 
 func TestLostWritesNeedCurrentReports(t *testing.T) {
-	damaged, undone, old := newReport(1), newReport(1), newReport(2).withoutNewFields()
-	damaged.HasLostTail, undone.UndoneCount = true, 1
+	damaged, undone, old := newReport(1), newReport(1), newReport(2)
+	damaged.SetLostWrites(true, 0)
+	undone.SetLostWrites(false, 1)
+	old.BuildVersion = 0
 
 	for _, r := range []*Report{damaged, undone} {
-		if _, err := BuildPlan([]*Report{r, &old}, nil); !errors.Is(err, ErrInvalidReports) {
+		if _, err := BuildPlan([]*Report{r, old}, nil); !errors.Is(err, ErrInvalidReports) {
 			t.Errorf("BuildPlan(%+v and a report of an earlier release) = %v, want ErrInvalidReports", r, err)
 		}
 	}

@@ -23,14 +23,15 @@ type Report struct {
 	// because they may be beyond the end of their partition's surviving log. It omits an offset if
 	// this node's replica of the partition has committed records up to that offset.
 	ConsumerOffsets []CommittedOffset `json:"positions,omitempty"`
-	// Transactions is nil in a report of an earlier release.
+	// BuildVersion is the highest cluster version that the report's writer supports, or 0 before version 10.
+	BuildVersion raftcore.Version `json:"build_version,omitempty"`
+	// Transactions is nil in a report of a release before 0.4.0.
 	Transactions *TransactionReport `json:"transactions,omitempty"`
-	// HasLostTail is true if the store's most recent fsynced writes are missing. The caller of BuildReport sets it.
+	// HasLostTail is true if the store's most recent fsynced writes are missing.
 	HasLostTail bool `json:"lost_tail,omitempty"`
-	// UndoneCount is the number of later recoveries that the node has run with, and that were undone. The caller
-	// of BuildReport sets it.
+	// UndoneCount is the number of later recoveries that the node has run with, and that were undone.
 	UndoneCount uint64 `json:"undone,omitempty"`
-	// Deleted is empty in a report of an earlier release.
+	// Deleted is empty if BuildVersion is 0.
 	Deleted DeletedTopics `json:"deleted,omitzero"`
 }
 
@@ -40,13 +41,27 @@ type DeletedTopics struct {
 	ConsumerOffsets []CommittedOffset `json:"consumer_offsets,omitempty"`
 }
 
-// withoutNewFields returns r as an earlier release would have written it for the same store.
+// SetLostWrites sets HasLostTail and UndoneCount, which BuildReport cannot read from the store.
+func (r *Report) SetLostWrites(hasLostTail bool, undoneCount uint64) {
+	r.HasLostTail, r.UndoneCount = hasLostTail, undoneCount
+	if r.hasLostWrites() {
+		r.FormatVersion = lostWritesFormatVersion
+	}
+}
+
+func (r *Report) hasLostWrites() bool { return r.HasLostTail || r.UndoneCount > 0 }
+
+// withoutNewFields returns r as a release before 0.4.0 would have written it for the same store.
 func (r Report) withoutNewFields() Report {
-	r.Transactions, r.Deleted, r.UndoneCount = nil, DeletedTopics{}, 0
+	r.BuildVersion, r.Transactions, r.Deleted, r.UndoneCount = 0, nil, DeletedTopics{}, 0
 	return r
 }
 
-const reportFormatVersion = 1
+const (
+	reportFormatVersion = 1
+	// lostWritesFormatVersion makes earlier releases refuse a report from which they would build another plan.
+	lostWritesFormatVersion = 2
+)
 
 // Replica describes one surviving replica of a Raft group.
 type Replica struct {

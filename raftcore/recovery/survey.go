@@ -62,6 +62,7 @@ func BuildReport(kv store.KV, limits partition.Limits) (r *Report, err error) {
 		committedEndByGroup: map[raftcore.GroupID]raftcore.Offset{},
 		report: Report{
 			FormatVersion:  reportFormatVersion,
+			BuildVersion:   raftcore.LatestSupportedVersion,
 			ClusterID:      self.Cluster,
 			Node:           self.NodeID,
 			StoreID:        self.StoreID,

@@ -4,6 +4,7 @@ import (
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
@@ -12,6 +13,9 @@ import (
 type TransactionReport struct {
 	Coordinated map[raftcore.GroupID][]CoordinatedTransaction `json:"coordinated,omitempty"`
 	Open        map[raftcore.GroupID][]OpenTransaction        `json:"open,omitempty"`
+	// DeletedPartitions lists the partitions of the topics that can still be undeleted. Unlike Report.Deleted,
+	// release 0.4.0 writes and reads it too.
+	DeletedPartitions []Partition `json:"deleted_partitions,omitempty"`
 }
 
 // TransactionKey identifies a transaction by its transactional ID and its number.
@@ -58,6 +62,9 @@ func newTransactionKey(id string, n *coordinatorv1.TransactionNumber) Transactio
 // addReplica adds the replica of Raft group g, whose whole log must have been applied to m.
 func (r *TransactionReport) addReplica(g raftcore.GroupID, m stateMachine) {
 	switch m := m.(type) {
+	case *metadata.StateMachine:
+		r.addDeletedTopics(m.State())
+
 	case *partition.StateMachine:
 		r.addOpen(g, m.Transactions().AllOpen(), nil)
 
@@ -95,5 +102,19 @@ func (r *TransactionReport) addOpen(
 			FirstOffset:    t.FirstOffset,
 			PendingOffsets: pendingByProducer[begin.GetProducer().GetId()],
 		})
+	}
+}
+
+func (r *TransactionReport) addDeletedTopics(s *metadata.State) {
+	for _, deleted := range s.Deleted() {
+		topic := deleted.GetTopic()
+		for i, p := range topic.GetPartitions() {
+			r.DeletedPartitions = append(r.DeletedPartitions, Partition{
+				Group:          raftcore.GroupID(p.GetGroupId()),
+				TopicID:        topic.GetTopicId(),
+				TopicName:      topic.GetName(),
+				PartitionIndex: uint32(i),
+			})
+		}
 	}
 }
