@@ -147,6 +147,7 @@ type backupRun struct {
 	restorePointTopics []Topic // topics of the restore point that this run creates
 
 	unselectedTopics   []uint64 // IDs of the cluster's topics that Options.Topics omits
+	isTopicListStale   bool     // the list of topics is not the metadata leader's
 	unstablePartitions map[topicPartition]BlockedPartition
 	history            offsetHistory
 }
@@ -300,6 +301,8 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 	if err != nil {
 		return nil, nil, err
 	}
+
+	b.isTopicListStale = mayBeStale
 	if mayBeStale {
 		b.addWarning("the metadata leader did not list the topics, so the backup can lack new topics and " +
 			"partitions, including records that were committed with the stored offsets")
@@ -333,8 +336,8 @@ func (b *backupRun) listTopics(ctx context.Context) (topics []*multiraftv1.Topic
 	leaderCtx, cancelLeader := context.WithTimeout(ctx, timeout)
 	defer cancelLeader()
 
-	topics, err = b.client.ListTopicsFromLeader(leaderCtx)
-	if err == nil {
+	topics, leaderErr := b.client.ListTopicsFromLeader(leaderCtx)
+	if leaderErr == nil {
 		return topics, false, nil
 	}
 
@@ -343,6 +346,11 @@ func (b *backupRun) listTopics(ctx context.Context) (topics []*multiraftv1.Topic
 	defer cancel()
 
 	topics, err = b.client.ListTopics(callCtx)
+	if err == nil && len(topics) == 0 {
+		// A node has no metadata after it has joined, or after a disaster recovery, until it reaches the leader.
+		err = fmt.Errorf("backup: the node that responded knows no topics, and the metadata leader did not "+
+			"confirm that: %w", leaderErr)
+	}
 	return topics, true, err
 }
 
@@ -453,7 +461,10 @@ func (b *backupRun) warnAboutDeletedTopics(topics []*multiraftv1.TopicSummary) {
 		}
 	}
 
-	if len(gone) > 0 {
+	if len(gone) > 0 && b.isTopicListStale {
+		b.addWarning("these topics were not listed, so they keep the state of the previous backup: %s",
+			formatTruncatedList(gone))
+	} else if len(gone) > 0 {
 		keptIn := "the backup"
 		if b.hasRestorePoints {
 			keptIn = "earlier restore points"

@@ -36,8 +36,8 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 		return nil
 	case current < part.Recovery: // undone
 		return lost
-	case c.logStartOffset >= segment.End: // removed by retention
-		return nil
+	case c.logStartOffset >= segment.End:
+		return c.checkRemovedByRetention(ctx, part, lost)
 	}
 
 	last, err := readSavedRecord(ctx, c.backupRun.destination, segment, segment.End-1)
@@ -48,6 +48,31 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 		return cmp.Or(err, lost)
 	}
 	return nil
+}
+
+// checkRemovedByRetention is for a partition that starts after the end of its backup. It returns lost if a recovery
+// may be the cause: one that finds no replica restarts the partition at its highest committed offset.
+func (c *partitionCopyJob) checkRemovedByRetention(ctx context.Context, part *Partition, lost error) error {
+	run := c.backupRun
+	if !run.hasRestorePoints { // the records stay in the backup either way
+		return nil
+	}
+
+	ctx, cancel := withTimeout(ctx, run.options.Timeout)
+	defer cancel()
+
+	topic, err := run.client.Describe(ctx, c.topic.Name, false, part.Partition)
+	if err != nil || len(topic.GetPartitions()) == 0 {
+		return cmp.Or(err, lost)
+	}
+
+	group, err := run.client.DescribeGroup(ctx, topic.GetPartitions()[0].GetGroupId())
+	for _, r := range group.GetLost() {
+		if r.GetRecovery() > part.Recovery && r.GetSureOffset() < part.End {
+			return lost
+		}
+	}
+	return err
 }
 
 // compareNewestRecord returns the cluster's newest record at a backed-up offset, or nil if there is none, and

@@ -1,10 +1,14 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"testing"
 
+	"google.golang.org/grpc"
+
 	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // Recovery numbers of the cluster. The fake cluster's read responses have none.
@@ -12,10 +16,12 @@ const recoveryUndone, recoveryAtBackup, recoveryLater = 0, 1, 2
 
 // checkLastRecordOf compares the first partition of the backup in dir with the cluster.
 func (r *fixture) checkLastRecordOf(dir string, current uint64, logStart int64) error {
-	topic := &mustVerify(r.T, dir).Topics[0]
+	m := mustVerify(r.T, dir)
+	topic := &m.Topics[0]
 	topic.Partitions[0].Recovery = recoveryAtBackup
 
 	run := &backupRun{client: r.client, destination: &backupDestination{Place: Folder(dir)}}
+	run.hasRestorePoints = len(m.Points) > 0
 	job := partitionCopyJob{backupRun: run, topic: topic, logStartOffset: logStart}
 	return job.checkLastRecordKept(r.ctx(), &topic.Partitions[0], current)
 }
@@ -63,4 +69,29 @@ func TestBackupAllowsRetentionAfterRecovery(t *testing.T) {
 	r.cluster.Truncate("c", 0)
 	r.must(r.checkLastRecordOf(dir, recoveryLater, 2))
 	wantError(t, r.checkLastRecordOf(dir, recoveryUndone, 2), client.ErrLogRewound)
+}
+
+func TestBackupTellsEmptiedPartitionFromRetention(t *testing.T) {
+	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	r.appendKeyedRecords("a=1", "b=1")
+	r.mustBackUpIncrementally(Folder(dir), 2)
+
+	var loss *multiraftv1.LostRange
+	r.openNewClient(grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
+		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
+			group.Lost = append(group.Lost, loss)
+			return nil
+		}
+		return invoke(ctx, method, req, resp, conn, opts...)
+	}))
+
+	loss = &multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 0, EndOffset: 2}
+	wantError(t, r.checkLastRecordOf(dir, recoveryLater, 2), client.ErrLogRewound)
+
+	loss = &multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 2, EndOffset: 2}
+	r.must(r.checkLastRecordOf(dir, recoveryLater, 2))
+
+	loss = &multiraftv1.LostRange{Recovery: recoveryAtBackup}
+	r.must(r.checkLastRecordOf(dir, recoveryLater, 2))
 }

@@ -73,8 +73,8 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 // isTopicDeleted confirms an UnknownTopic error by checking the cluster's topic list. The error
 // alone is not enough to skip a topic, because it may come from a node with stale metadata.
 func (b *backupRun) isTopicDeleted(ctx context.Context, id uint64) bool {
-	topics, _, err := b.listTopics(ctx)
-	return err == nil &&
+	topics, mayBeStale, err := b.listTopics(ctx)
+	return err == nil && !mayBeStale &&
 		!slices.ContainsFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetTopicId() == id })
 }
 
@@ -121,11 +121,11 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	return nil
 }
 
-// keepUnselectedTopics handles a backup run that copies only the topics in Options.Topics. It
-// copies the entries of all other topics from the previous restore point to the new one, so that
-// the new restore point is complete.
+// keepUnselectedTopics handles a backup run that copies only the topics in Options.Topics, or
+// in a stale list. It copies the entries of all other topics from the previous restore point to the
+// new one, so that the new restore point is complete.
 func (b *backupRun) keepUnselectedTopics(copies []partitionCopyJob) {
-	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 {
+	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 && !b.isTopicListStale {
 		return
 	}
 

@@ -44,10 +44,10 @@ func newFixture(t *testing.T) *fixture {
 }
 
 // openNewClient replaces the fixture's client with a new one.
-func (r *fixture) openNewClient() {
+func (r *fixture) openNewClient(options ...grpc.DialOption) {
 	r.Helper()
 	dialer := grpc.WithContextDialer(testkit.NetworkOf(r.T).Dial)
-	c, err := client.Open(client.Config{Addrs: r.cluster.Addrs(), DialOptions: []grpc.DialOption{dialer}})
+	c, err := client.Open(client.Config{Addrs: r.cluster.Addrs(), DialOptions: append(options, dialer)})
 	r.must(err)
 	r.client = c
 	r.Cleanup(func() { r.must(c.Close()) })
