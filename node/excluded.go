@@ -22,8 +22,8 @@ const exclusionMarkerFileName = "EXCLUDED-BY-RECOVERY"
 
 const exclusionRemedy = "Start a replacement with --join on an empty data directory. " +
 	"If the recovery used this node's report, keep this directory, because it may have the only copy of some " +
-	"partitions. Recovering them needs an undo, which discards all writes since the recovery: back those up first " +
-	"(see docs/disaster-recovery.md)"
+	"partitions. Recovering them needs an undo, which discards all writes since the recovery: save those first " +
+	"with mrctl consume TOPIC --partition N (see docs/disaster-recovery.md)"
 
 // markExcludedAndStopNode marks the data directory as excluded from the cluster, and stops the
 // node with an error. It is called when a peer reports that a disaster recovery has rebuilt the
