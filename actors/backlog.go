@@ -1,6 +1,10 @@
 package actors
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/multiraftd/multiraftd/raftcore"
+)
 
 // Backlog measures a node's overload in two ways: how many ticks its Raft log writes wait for the
 // disk, and how many of its replicas wait for a CPU. It keeps its own tick count, because a busy
@@ -20,6 +24,7 @@ type Backlog struct {
 	oldestQueuedTick, lastProgressTick atomic.Int64
 	bytesPerSecond                     atomic.Int64
 	lateReplicaCount                   atomic.Int64
+	largeCommitBytes                   atomic.Int64 // size of the running commit if it has a large entry
 
 	lastBackgroundWorkCount uint64 // result of the Progress function at the latest tick
 
@@ -67,11 +72,17 @@ func (b *Backlog) Log() int {
 }
 
 // Stalled returns the number of ticks for which writes have been pending without disk progress.
+//
+// A large entry shows no progress until all of it is written, so its time is divided by the number of
+// ordinary entries that it equals. Otherwise a slow disk would depose each leader that writes it, and
+// the client would send it again without end.
 func (b *Backlog) Stalled() int {
 	if b == nil || b.pendingWrites.Load() == 0 {
 		return 0
 	}
-	return int(b.nowTicks.Load() - b.lastProgressTick.Load())
+
+	parts := 1 + b.largeCommitBytes.Load()/raftcore.OrdinaryEntryBytesMax
+	return int((b.nowTicks.Load() - b.lastProgressTick.Load()) / parts)
 }
 
 // Overloaded reports whether the node is short of CPU time: when the latest tick arrived, many replicas
@@ -117,6 +128,13 @@ func (b *Backlog) recordWriteStarted(queuedAtTick int64) {
 	}
 }
 
+// recordLargeCommit records that the LogWriter starts a commit with a large entry.
+func (b *Backlog) recordLargeCommit(bytes int) {
+	if b != nil {
+		b.largeCommitBytes.Store(int64(bytes))
+	}
+}
+
 // recordWritesFinished records that a commit of the given number of writes has completed. It
 // restarts the wait time for the writes that are still queued.
 func (b *Backlog) recordWritesFinished(writes int) {
@@ -127,6 +145,7 @@ func (b *Backlog) recordWritesFinished(writes int) {
 	now := b.nowTicks.Load()
 	b.oldestQueuedTick.Store(now)
 	b.lastProgressTick.Store(now)
+	b.largeCommitBytes.Store(0) // after lastProgressTick, which Stalled reads second
 
 	// Decrement pendingWrites last. Once it is 0, a concurrent recordWriteQueued call sets
 	// oldestQueuedTick and lastProgressTick. The Store calls above must not overwrite those values.

@@ -44,8 +44,8 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 	d.log.Append(w.Batch, m)
 
 	// Let the store treat a follower's entries as rarely read (cold), because most clients read
-	// from the leader.
-	if d.leaderTerm == 0 && d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
+	// from the leader. A large entry may not fit the entry cache, and is then read back to be applied.
+	if d.leaderTerm == 0 && !w.isLarge() && d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
 		w.Batch.MarkCold()
 	}
 

@@ -127,6 +127,10 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 	follow := func(r *fixture) {
 		r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{[]byte(payload)}}))
 	}
+	followLarge := func(r *fixture) {
+		large := append(make([]byte, raftcore.OrdinaryEntryBytesMax), payload...)
+		r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{large}}))
+	}
 	lead := func(r *fixture) {
 		r.electAsLeader()
 		ms, _ := newProposals(t, payload)
@@ -139,6 +143,7 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		cold    bool
 	}{
 		"a follower":         {raftcore.Version7, follow, true},
+		"a large entry":      {raftcore.Version10, followLarge, false},
 		"a leader":           {raftcore.Version7, lead, false},
 		"before the version": {raftcore.Version6, follow, false},
 	} {
@@ -147,7 +152,7 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		r := newFixtureWith(t, func(mem store.KV) store.KV {
 			kv.KV = mem
 			return kv
-		}, func(cfg *ReplicaConfig) { cfg.Gate = gate })
+		}, func(cfg *ReplicaConfig) { cfg.Gate, cfg.PayloadBytesMax = gate, raftcore.LargeEntryBytesMax })
 		c.append(r)
 		r.runUntilIdle()
 		if len(kv.coldFlags) != 1 || kv.coldFlags[0] != c.cold || gate.Version() != c.version {

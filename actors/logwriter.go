@@ -69,7 +69,7 @@ type LogWriter struct {
 	unsyncedChunkBytes      int
 	lastOtherBytes          int // size of the previous commit without its snapshot chunks
 	batch                   store.Batch
-	hasWrittenLargeEntry    bool // in the previous commit
+	hasWrittenLargeEntry    bool // in the latest commit
 	failed                  bool
 }
 
@@ -233,6 +233,10 @@ func (l *LogWriter) commitAndRecordMetrics(ws []*WriteRequest) (err error) {
 	l.measureChunks(ws)
 	if sync || l.unsyncedChunkBytes >= unsyncedChunkBytesMax {
 		sync, l.unsyncedChunkBytes = true, 0
+	}
+
+	if l.hasWrittenLargeEntry {
+		l.cfg.Backlog.recordLargeCommit(l.batch.Bytes())
 	}
 
 	c := l.cfg.Counters

@@ -57,6 +57,31 @@ func TestSmallWritesWaitForOneLargeEntryAtMost(t *testing.T) {
 	}
 }
 
+func TestSlowWriteOfLargeEntryIsNoStall(t *testing.T) {
+	backlog := new(Backlog)
+	var stalled int
+	slowDisk := &failingKV{injectFailure: func() error {
+		for range 30 {
+			backlog.Tick()
+		}
+		stalled = backlog.Stalled()
+		return nil
+	}}
+	l := &LogWriter{cfg: LogWriterConfig{Log: slowDisk, Backlog: backlog, Counters: new(Counters)}}
+
+	for _, tc := range []struct{ bytes, want int }{{20 << 20, 10}, {8 << 20, 30}} {
+		w := newTestWrite("key", true, nil, nil)
+		w.Batch.Set([]byte("entry"), make([]byte, tc.bytes))
+		backlog.recordWriteQueued()
+		l.queue = append(l.queue, w)
+
+		l.commitNextBatch(nil)
+		if stalled != tc.want {
+			t.Errorf("Stalled() after 30 ticks of writing %d bytes = %d, want %d", tc.bytes, stalled, tc.want)
+		}
+	}
+}
+
 func TestLogWriterAcksNothingAfterFailure(t *testing.T) {
 	for name, how := range map[string]func() error{
 		"an error": func() error { return errors.New("disk is gone") },
