@@ -173,6 +173,7 @@ func TestMaxSizeRecordAndBatchEndToEnd(t *testing.T) {
 			testkit.WithFakeClock(t, func(t *testing.T) {
 				l := &maxRecordSizeFixture{recordBytesMax: cmp.Or(most, recordBytesMaxDefault)}
 				l.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
+					a.realDiskDir = t.TempDir()
 					a.configureNode = func(c *Config) { c.RecordBytesMax = most }
 				})
 

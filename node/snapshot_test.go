@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -32,6 +33,9 @@ type proxiedCluster struct {
 	disks        map[raftcore.NodeID]vfs.FS
 	kvs          map[raftcore.NodeID]store.KV
 	storeOptions store.PebbleOptions
+	// realDiskDir, if set, replaces disks. With the race detector, Pebble's in-memory file system changes
+	// each byte after writing it, which is so slow that a write of 8 MiB can count as a stalled disk.
+	realDiskDir string
 	// configureNode is called before each start of a node. It may wrap the store.
 	configureNode func(*Config)
 }
@@ -105,6 +109,9 @@ func (a *proxiedCluster) openStore(id raftcore.NodeID) store.KV {
 	options := a.storeOptions
 	options.Dir = "store"
 	options.FS = a.disks[id]
+	if a.realDiskDir != "" {
+		options.Dir, options.FS = filepath.Join(a.realDiskDir, fmt.Sprint(id)), vfs.Default
+	}
 	options.OnFatal = func(err error) { a.t.Errorf("store of node %d failed: %v", id, err) }
 
 	kv, err := store.OpenPebble(options)

@@ -173,10 +173,10 @@ func TestRecoverySkipsFirstProducerIDs(t *testing.T) {
 			return id
 		}
 
-		c.Stop(1)
+		c.stopNode(1)
 		lost := newProducerID(2)
-		c.Stop(2)
-		c.Stop(3)
+		c.stopNode(2)
+		c.stopNode(3)
 		c.startNodes(1)
 		c.recoverOnNode1(func(*recovery.Report) {})
 		if next := newProducerID(1); next < lost+1_000_000 {
