@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/multiraftd/multiraftd/registry/schema"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -230,6 +231,7 @@ func TestEncodeReadsNoFileOrURL(t *testing.T) {
 func TestLimitsOnEncoding(t *testing.T) {
 	testkit.Integration(t)
 
+	const timeLimit = "limit of 5s"
 	const doubling = `{"name":"f§","default":{},"type":{"type":"record","name":"R§","fields":[
 		{"name":"a","type":"R¶","default":{}},{"name":"b","type":"R¶","default":{}}]}}`
 	const first = `{"name":"f0","default":{},"type":{"type":"record","name":"R0","fields":[]}},`
@@ -257,7 +259,7 @@ func TestLimitsOnEncoding(t *testing.T) {
 				`1`, "300000 steps"},
 			{definitions(1000, `"d¶":{"$ref":"#/definitions/d§"}`, `{"items":{"$ref":"#"}}`), nest(20, "[", "]"),
 				"20000 nested calls"},
-			{`{"pattern":"^(a|aa|a?a)+\\1(?=b)"}`, `"` + strings.Repeat("a", 200) + `"`, "limit of 5s"},
+			{`{"pattern":"^(a|aa|a?a)+\\1(?=b)"}`, `"` + strings.Repeat("a", 200) + `"`, timeLimit},
 			{`{"pattern":"` + strings.Repeat("a", 20_000) + `"}`, `""`, "16384 bytes"},
 			{closed(series(9_990, `"p§":{}`, ",")), `{}`, ""},
 			{closed(series(10_000, `"p§":{}`, ",")), `{}`, "10000 objects"},
@@ -268,8 +270,11 @@ func TestLimitsOnEncoding(t *testing.T) {
 		for i, c := range cases {
 			t.Run(fmt.Sprint(language, "/", i), func(t *testing.T) {
 				encode, err := mustParse(t, language, c.text).(schema.Typed).NewEncoder("")
-				if err == nil {
+				if err == nil && c.want == timeLimit {
 					_, err = encode([]byte(c.input))
+				} else if err == nil {
+					// The fake clock stands still, so that a slow machine does not reach the time limit first.
+					synctest.Test(t, func(*testing.T) { _, err = encode([]byte(c.input)) })
 				}
 
 				checkError(t, c.text, err, c.want)
