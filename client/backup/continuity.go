@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // checkLastRecordKept returns client.ErrLogRewound if a disaster recovery has removed the last record of part.
@@ -47,32 +48,47 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 	if ok, err := c.mayBeCompacted(ctx, part.Partition, last); err != nil || !ok {
 		return cmp.Or(err, lost)
 	}
-	return nil
+	return c.checkRecoveryNotUndone(ctx, part, lost)
+}
+
+// checkRecoveryNotUndone returns lost if part was copied after a recovery of which the partition has no record.
+// An undo of that recovery would have removed records without a trace.
+func (c *partitionCopyJob) checkRecoveryNotUndone(ctx context.Context, part *Partition, lost error) error {
+	if part.Recovery == 0 {
+		return nil
+	}
+
+	ranges, err := c.listLostRanges(ctx, part.Partition)
+	if slices.ContainsFunc(ranges, func(r *multiraftv1.LostRange) bool { return r.GetRecovery() == part.Recovery }) {
+		return nil
+	}
+	return cmp.Or(err, lost)
 }
 
 // checkRemovedByRetention is for a partition that starts after the end of its backup. It returns lost if a recovery
 // may be the cause: one that finds no replica restarts the partition at its highest committed offset.
 func (c *partitionCopyJob) checkRemovedByRetention(ctx context.Context, part *Partition, lost error) error {
-	run := c.backupRun
-	if !run.hasRestorePoints { // the records stay in the backup either way
-		return nil
-	}
-
-	ctx, cancel := withTimeout(ctx, run.options.Timeout)
-	defer cancel()
-
-	topic, err := run.client.Describe(ctx, c.topic.Name, false, part.Partition)
-	if err != nil || len(topic.GetPartitions()) == 0 {
-		return cmp.Or(err, lost)
-	}
-
-	group, err := run.client.DescribeGroup(ctx, topic.GetPartitions()[0].GetGroupId())
-	for _, r := range group.GetLost() {
+	ranges, err := c.listLostRanges(ctx, part.Partition)
+	for _, r := range ranges {
 		if r.GetRecovery() > part.Recovery && r.GetSureOffset() < part.End {
 			return lost
 		}
 	}
 	return err
+}
+
+func (c *partitionCopyJob) listLostRanges(ctx context.Context, partition uint32) ([]*multiraftv1.LostRange, error) {
+	run := c.backupRun
+	ctx, cancel := withTimeout(ctx, run.options.Timeout)
+	defer cancel()
+
+	topic, err := run.client.Describe(ctx, c.topic.Name, false, partition)
+	if err != nil || len(topic.GetPartitions()) == 0 {
+		return nil, cmp.Or(err, errors.New("the cluster does not describe the partition"))
+	}
+
+	group, err := run.client.DescribeGroup(ctx, topic.GetPartitions()[0].GetGroupId())
+	return group.GetLost(), err
 }
 
 // compareNewestRecord returns the cluster's newest record at a backed-up offset, or nil if there is none, and
@@ -109,6 +125,7 @@ func (c *partitionCopyJob) readLastRecord(ctx context.Context, partition uint32,
 			return nil, err
 		}
 		last = &record
+		Moving(ctx)
 	}
 	return last, nil
 }
@@ -129,6 +146,7 @@ func (c *partitionCopyJob) mayBeCompacted(ctx context.Context, partition uint32,
 		if bytes.Equal(record.Key, missing.Key) {
 			return true, nil
 		}
+		Moving(ctx)
 	}
 	return r.Compaction().GetPurgedEnd() > missing.Offset, nil
 }
@@ -164,6 +182,7 @@ func readSavedRecord(ctx context.Context, p Place, s *Segment, offset int64) (_ 
 			return nil, err
 		}
 		if info.EndOffset() <= offset {
+			Moving(ctx)
 			continue
 		}
 

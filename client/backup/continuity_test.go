@@ -14,16 +14,30 @@ import (
 // Recovery numbers of the cluster. The fake cluster's read responses have none.
 const recoveryUndone, recoveryAtBackup, recoveryLater = 0, 1, 2
 
+// newCopyJob returns a job for the first topic of the backup in dir.
+func (r *fixture) newCopyJob(dir string) *partitionCopyJob {
+	run := &backupRun{client: r.client, destination: &backupDestination{Place: Folder(dir)}}
+	return &partitionCopyJob{backupRun: run, topic: &mustVerify(r.T, dir).Topics[0]}
+}
+
 // checkLastRecordOf compares the first partition of the backup in dir with the cluster.
 func (r *fixture) checkLastRecordOf(dir string, current uint64, logStart int64) error {
-	m := mustVerify(r.T, dir)
-	topic := &m.Topics[0]
-	topic.Partitions[0].Recovery = recoveryAtBackup
+	job := r.newCopyJob(dir)
+	part := &job.topic.Partitions[0]
+	job.logStartOffset, part.Recovery = logStart, recoveryAtBackup
+	return job.checkLastRecordKept(r.ctx(), part, current)
+}
 
-	run := &backupRun{client: r.client, destination: &backupDestination{Place: Folder(dir)}}
-	run.hasRestorePoints = len(m.Points) > 0
-	job := partitionCopyJob{backupRun: run, topic: topic, logStartOffset: logStart}
-	return job.checkLastRecordKept(r.ctx(), &topic.Partitions[0], current)
+// reportLoss makes the cluster describe every Raft group with the given loss.
+func (r *fixture) reportLoss(loss *multiraftv1.LostRange) {
+	r.openNewClient(grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
+		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
+			group.Lost = append(group.Lost, loss)
+			return nil
+		}
+		return invoke(ctx, method, req, resp, conn, opts...)
+	}))
 }
 
 func TestBackupComparesLastRecordAfterRecovery(t *testing.T) {
@@ -53,6 +67,7 @@ func TestBackupComparesLastRecordAfterRecovery(t *testing.T) {
 		r := newCompactedTopicFixture(t)
 		r.appendKeyedRecords(tc.records)
 		r.compactAndExpireTombstones()
+		r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryAtBackup})
 		if err := r.checkLastRecordOf(dir, tc.current, 0); !errors.Is(err, tc.want) {
 			t.Errorf("records %q after recovery %d: got %v, want %v", tc.records, tc.current, err, tc.want)
 		}
@@ -63,6 +78,7 @@ func TestBackupAllowsRetentionAfterRecovery(t *testing.T) {
 	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
 	r.appendKeyedRecords("a=1", "b=1")
 	r.mustBackUpIncrementally(Folder(dir), 0)
+	r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryAtBackup})
 
 	r.cluster.Truncate("c", 0)
 	r.must(r.checkLastRecordOf(dir, recoveryUndone, 1))
@@ -74,24 +90,40 @@ func TestBackupAllowsRetentionAfterRecovery(t *testing.T) {
 func TestBackupTellsEmptiedPartitionFromRetention(t *testing.T) {
 	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
 	r.appendKeyedRecords("a=1", "b=1")
-	r.mustBackUpIncrementally(Folder(dir), 2)
+	r.mustBackUpIncrementally(Folder(dir), 0)
 
-	var loss *multiraftv1.LostRange
-	r.openNewClient(grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
-		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
-			group.Lost = append(group.Lost, loss)
-			return nil
-		}
-		return invoke(ctx, method, req, resp, conn, opts...)
-	}))
-
-	loss = &multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 0, EndOffset: 2}
+	r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 0, EndOffset: 2})
 	wantError(t, r.checkLastRecordOf(dir, recoveryLater, 2), client.ErrLogRewound)
 
-	loss = &multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 2, EndOffset: 2}
+	r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 2, EndOffset: 2})
 	r.must(r.checkLastRecordOf(dir, recoveryLater, 2))
+}
 
-	loss = &multiraftv1.LostRange{Recovery: recoveryAtBackup}
-	r.must(r.checkLastRecordOf(dir, recoveryLater, 2))
+func TestBackupRefusesIfCompactionMayHideUndo(t *testing.T) {
+	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	r.appendKeyedRecords("a=1 b=1")
+	r.mustBackUpIncrementally(Folder(dir), 0)
+	r.appendKeyedRecords("b=2")
+	r.compactAndExpireTombstones()
+
+	r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 3, EndOffset: 3})
+	wantError(t, r.checkLastRecordOf(dir, recoveryLater, 0), client.ErrLogRewound)
+
+	// No undo can affect a backup from before the first recovery.
+	job := r.newCopyJob(dir)
+	r.must(job.checkLastRecordKept(r.ctx(), &job.topic.Partitions[0], recoveryLater))
+}
+
+func TestComparisonAfterRecoveryCountsAsProgress(t *testing.T) {
+	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	r.appendKeyedRecords("a=1 b=1")
+	r.mustBackUpIncrementally(Folder(dir), 0)
+	r.appendKeyedRecords("c=1 d=1 e=1 b=2")
+	r.compactAndExpireTombstones()
+
+	job, progress := r.newCopyJob(dir), new(Progress)
+	r.must(job.checkLastRecordKept(progress.attachToContext(r.ctx()), &job.topic.Partitions[0], recoveryLater))
+	if got := progress.progressEventCount.Load(); got < 4 {
+		t.Errorf("%d progress events, want one for each of the 4 records before the new value of b", got)
+	}
 }

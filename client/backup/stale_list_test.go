@@ -46,3 +46,14 @@ func TestStaleTopicListDropsNoTopic(t *testing.T) {
 		t.Errorf("restored topics = %+v, want a and b", restored)
 	}
 }
+
+func TestStaleTopicListConfirmsNoDeletion(t *testing.T) {
+	r, dir := newFixtureWithRecords(t), newBackupDir(t)
+	r.mustBackUp(dir)
+
+	r.listOnlyFirstTopics(1)
+	run := &backupRun{client: r.client, progress: new(Progress)}
+	if unlisted := mustVerify(t, dir).Topics[1]; run.isTopicDeleted(r.ctx(), unlisted.ID) {
+		t.Errorf("topic %s counts as deleted without the metadata leader's confirmation", unlisted.Name)
+	}
+}
