@@ -1,6 +1,8 @@
 package actors
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -29,6 +31,8 @@ type diskWriteTracker struct {
 	catchUp           catchUpThrottle
 }
 
+func isLargeEntry(e *raftpb.Entry) bool { return len(e.GetData()) > raftcore.OrdinaryEntryBytesMax }
+
 // submitStorageAppend submits Raft's MsgStorageAppend to the LogWriter, along with the responses to
 // send once the write is durable. u is an RPC that was just passed to Raft, or nil. answered
 // reports whether the responses include the one for that RPC.
@@ -45,7 +49,8 @@ func (d *diskWriteTracker) submitStorageAppend(effects *raftcore.Effects, u *Raf
 
 	// Let the store treat a follower's entries as rarely read (cold), because most clients read
 	// from the leader. A large entry may not fit the entry cache, and is then read back to be applied.
-	if d.leaderTerm == 0 && !w.isLarge() && d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
+	if d.leaderTerm == 0 && !slices.ContainsFunc(m.GetEntries(), isLargeEntry) &&
+		d.cfg.Gate.Version().Has(raftcore.FeatureJournalFollowerDataLast) {
 		w.Batch.MarkCold()
 	}
 

@@ -131,6 +131,11 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 		large := append(make([]byte, raftcore.OrdinaryEntryBytesMax), payload...)
 		r.queueForReplica(appendFromLeader(initialPosition, &raftcore.Entry{Payloads: [][]byte{large}}))
 	}
+	catchUp := func(r *fixture) {
+		half := &raftcore.Entry{Payloads: [][]byte{make([]byte, raftcore.OrdinaryEntryBytesMax/2)}}
+		last := &raftcore.Entry{Payloads: [][]byte{[]byte(payload)}}
+		r.queueForReplica(appendFromLeader(initialPosition, half, half, last))
+	}
 	lead := func(r *fixture) {
 		r.electAsLeader()
 		ms, _ := newProposals(t, payload)
@@ -144,6 +149,7 @@ func TestFollowerMarksEntriesAsRarelyRead(t *testing.T) {
 	}{
 		"a follower":         {raftcore.Version7, follow, true},
 		"a large entry":      {raftcore.Version10, followLarge, false},
+		"ordinary entries":   {raftcore.Version10, catchUp, true},
 		"a leader":           {raftcore.Version7, lead, false},
 		"before the version": {raftcore.Version6, follow, false},
 	} {

@@ -40,16 +40,22 @@ func newClusterVersion2Fixture(t *testing.T, blockOlderBuilds func(raftcore.Vers
 }
 
 // appendFromLeader returns an append message from node 2, the leader in term 5. The message appends
-// the entry e directly after the given log position, and commits it.
-func appendFromLeader(after raftcore.Position, e *raftcore.Entry) *InboundMessages {
-	next := uint64(after.Index) + 1
+// the entries directly after the given log position, and commits them.
+func appendFromLeader(after raftcore.Position, entries ...*raftcore.Entry) *InboundMessages {
+	last := uint64(after.Index)
+	var encoded []*raftv1.LogEntry
+	for _, e := range entries {
+		last++
+		encoded = append(encoded, &raftv1.LogEntry{Term: 5, Index: last, Data: e.AppendTo(nil)})
+	}
+
 	return newInboundMessages(2, &raftv1.Envelope{
 		Type:    raftv1.MessageType_MESSAGE_TYPE_APPEND,
 		Term:    5,
 		Index:   uint64(after.Index),
 		LogTerm: after.Term,
-		Commit:  next,
-		Entries: []*raftv1.LogEntry{{Term: 5, Index: next, Data: e.AppendTo(nil)}},
+		Commit:  last,
+		Entries: encoded,
 	})
 }
 
