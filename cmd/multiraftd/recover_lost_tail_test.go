@@ -57,7 +57,13 @@ func recoverAllNodes(ctx context.Context, t *testing.T, c *localcluster.Cluster,
 	}
 
 	for id := 1; id <= nodes; id++ {
-		runRecover(ctx, t, c, exitOK, "--data-dir", c.DataDir(id), "--reports", strings.Join(reports, ","), "--apply")
+		args := []string{
+			"--data-dir", c.DataDir(id), "--report", reports[id-1], "--reports", strings.Join(reports, ","), "--apply",
+		}
+		runRecover(ctx, t, c, exitOK, args...)
+		if id < nodes { // a repeated run must keep the report that the next node needs
+			runRecover(ctx, t, c, exitDataDirError, args...)
+		}
 	}
 
 	again := runRecover(ctx, t, c, exitDataDirError, "--data-dir", c.DataDir(1), "--reports", reports[0], "--apply")

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/internal/safetycopy"
@@ -67,20 +69,14 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 		return nil, err
 	}
 
-	if r.reportOutputPath != "" {
-		if err := os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600); err != nil {
-			return nil, err
-		}
+	reportsByFile, err := r.readReportFiles()
+	if err := errors.Join(err, r.writeOwnReport(ownJSON, slices.Concat(reportsByFile...))); err != nil {
+		return nil, err
 	}
 
 	reports = append(reports, r.localRecoveryReport)
-	for _, file := range r.peerReportPaths {
-		others, err := r.readRecoveryReports(file)
-		if err != nil {
-			return nil, err
-		}
-
-		for _, other := range others {
+	for i, file := range r.peerReportPaths {
+		for _, other := range reportsByFile[i] {
 			if other.Node != r.localRecoveryReport.Node {
 				reports = append(reports, other)
 				r.reportPathByNode[other.Node] = file
@@ -99,6 +95,29 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 	}
 
 	return reports, nil
+}
+
+// readReportFiles returns the reports in each file of --reports.
+func (o *recoverOptions) readReportFiles() (reports [][]*recovery.Report, err error) {
+	reports = make([][]*recovery.Report, len(o.peerReportPaths))
+	for i, file := range o.peerReportPaths {
+		if reports[i], err = o.readRecoveryReports(file); err != nil {
+			return nil, err
+		}
+	}
+	return reports, nil
+}
+
+// writeOwnReport writes the file of --report, unless this run repeats an --apply and is about to be refused. The
+// other nodes may then still need the original report.
+func (r *disasterRecovery) writeOwnReport(ownJSON []byte, others []*recovery.Report) error {
+	isRepeated := r.applyChanges && slices.ContainsFunc(others, func(other *recovery.Report) bool {
+		return other.RecoveryNumber < r.localRecoveryReport.RecoveryNumber
+	})
+	if r.reportOutputPath == "" || isRepeated {
+		return nil
+	}
+	return os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600)
 }
 
 // checkOwnReport returns an error if a report of this node, read from file, is stale. currentJSON is
@@ -136,11 +155,18 @@ func describeReportFile(file string) string {
 	return file
 }
 
+// readRecoveryReports returns no reports for the file that --report replaces.
 func (o *recoverOptions) readRecoveryReports(file string) ([]*recovery.Report, error) {
 	if file == standardStream {
 		return decodeRecoveryReports(o.stdin, file)
 	}
 	if err := cliutil.ExpandHomeInPaths(&file); err != nil {
+		return nil, err
+	}
+
+	input, inputErr := filepath.Abs(file)
+	output, outputErr := filepath.Abs(o.reportOutputPath)
+	if err := cmp.Or(inputErr, outputErr); err != nil || o.reportOutputPath != "" && input == output {
 		return nil, err
 	}
 

@@ -200,7 +200,8 @@ func (d *recoveryPlanner) validateReports() error {
 				ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
 		case hasLostWrites && r.BuildVersion == 0:
 			return fmt.Errorf("%w: the report of node %d is from an earlier release, which cannot recover after "+
-				"missing writes or an undo: use this release on all nodes, and write that report again",
+				"missing writes or an undo: use this release on all nodes, and write that report again. "+
+				"If a node has already applied this recovery, undo it there first (see docs/disaster-recovery.md)",
 				ErrInvalidReports, r.Node)
 		case i > 0 && r.Node == d.reports[i-1].Node:
 			return fmt.Errorf("%w: two recovery reports were given for node %d", ErrInvalidReports, r.Node)
