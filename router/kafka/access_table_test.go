@@ -279,9 +279,11 @@ func hasAuthorizationError(v reflect.Value) bool {
 // Each request type must be denied for an anonymous client, for a user without ACLs, and for a user
 // with a DENY on a required ACL. It must be allowed for a user with the required ACLs. Requests
 // that need no ACL must always be allowed.
+//
+// The test is not parallel. It makes hundreds of round trips in sequence, and on the real clock
+// each would wait behind the goroutines of other tests' clusters.
 func TestRequestsRequireListedACLs(t *testing.T) {
 	testkit.Integration(t)
-	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		g := startAuthCluster(t)
 		g.createUser("ada")

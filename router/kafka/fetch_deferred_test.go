@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -61,7 +62,7 @@ func TestDeferredReadsEqualImmediateReads(t *testing.T) {
 
 			for _, got := range all {
 				want := f.fetchFrom(1, f.backlogRequest(version, offset, got.Partition)).Topics[0].Partitions[0]
-				if len(want.RecordBatches) == 0 || fmt.Sprint(got) != fmt.Sprint(want) {
+				if len(want.RecordBatches) == 0 || !reflect.DeepEqual(got, want) {
 					f.t.Errorf("Fetch v%d returns %d bytes of partition %d, and %d different ones if it is alone",
 						version, len(got.RecordBatches), got.Partition, len(want.RecordBatches))
 				}
