@@ -313,6 +313,10 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
+	if err := b.checkNoTopicLost(chosen, st.GetRecovery()); err != nil {
+		return nil, nil, err
+	}
+
 	for _, t := range chosen {
 		if err := m.addOrUpdateTopic(t, b.hasRestorePoints); err != nil {
 			return nil, nil, err

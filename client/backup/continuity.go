@@ -13,6 +13,33 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
+// checkNoTopicLost returns ErrShorter if the new restore point would omit a topic that a disaster recovery may have
+// lost with the metadata. Its only copy would otherwise expire with the older restore points. current is the number
+// of the cluster's latest recovery.
+func (b *backupRun) checkNoTopicLost(chosen []*multiraftv1.TopicSummary, current uint64) error {
+	if !b.hasRestorePoints || b.oldManifest == nil {
+		return nil
+	}
+
+	isIDChosen, isNameChosen := map[uint64]bool{}, map[string]bool{}
+	for _, t := range chosen {
+		isIDChosen[t.GetTopicId()], isNameChosen[t.GetName()] = true, true
+	}
+
+	for _, t := range b.oldManifest.Latest().Topics {
+		if isIDChosen[t.ID] || !isNameChosen[t.Name] && !b.copiesAllTopics() {
+			continue
+		}
+
+		stored, ok := b.oldManifest.topicByID(t.ID) // a restore point has no recovery numbers
+		if ok && slices.ContainsFunc(stored.Partitions, func(p Partition) bool { return p.Recovery != current }) {
+			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed the backed-up topic; "+
+				"keep this backup and start a new backup in another location", t.Name, ErrShorter)
+		}
+	}
+	return nil
+}
+
 // checkLastRecordKept returns client.ErrLogRewound if a disaster recovery has removed the last record of part.
 // The cluster cannot report that if the recovery has lost the whole partition, or has been undone. current is the
 // number of the cluster's latest recovery.
@@ -38,7 +65,7 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 	case current < part.Recovery: // undone
 		return lost
 	case c.logStartOffset >= segment.End:
-		return c.checkRemovedByRetention(ctx, part, lost)
+		return c.checkRecoveryHistory(ctx, part, false, lost)
 	}
 
 	last, err := readSavedRecord(ctx, c.backupRun.destination, segment, segment.End-1)
@@ -48,33 +75,34 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 	if ok, err := c.mayBeCompacted(ctx, part.Partition, last); err != nil || !ok {
 		return cmp.Or(err, lost)
 	}
-	return c.checkRecoveryNotUndone(ctx, part, lost)
+
+	// Partition 0 is as old as its topic. Another one may have been lost with the metadata, and added again.
+	mayBeRecreated := newest == nil && part.Partition > 0
+	return c.checkRecoveryHistory(ctx, part, mayBeRecreated, lost)
 }
 
-// checkRecoveryNotUndone returns lost if part was copied after a recovery of which the partition has no record.
-// An undo of that recovery would have removed records without a trace.
-func (c *partitionCopyJob) checkRecoveryNotUndone(ctx context.Context, part *Partition, lost error) error {
-	if part.Recovery == 0 {
-		return nil
+// checkRecoveryHistory is for a partition whose last backed-up record may have been removed by retention or
+// compaction. It returns lost unless the partition's list of recoveries rules them out as the cause.
+func (c *partitionCopyJob) checkRecoveryHistory(
+	ctx context.Context, part *Partition, mayBeRecreated bool, lost error,
+) error {
+	ranges, err := c.listLostRanges(ctx, part.Partition)
+	if err != nil {
+		return err
 	}
 
-	ranges, err := c.listLostRanges(ctx, part.Partition)
-	if slices.ContainsFunc(ranges, func(r *multiraftv1.LostRange) bool { return r.GetRecovery() == part.Recovery }) {
-		return nil
-	}
-	return cmp.Or(err, lost)
-}
-
-// checkRemovedByRetention is for a partition that starts after the end of its backup. It returns lost if a recovery
-// may be the cause: one that finds no replica restarts the partition at its highest committed offset.
-func (c *partitionCopyJob) checkRemovedByRetention(ctx context.Context, part *Partition, lost error) error {
-	ranges, err := c.listLostRanges(ctx, part.Partition)
+	mayBeUndone := part.Recovery != 0 // an undo also removes the recovery from the list
 	for _, r := range ranges {
 		if r.GetRecovery() > part.Recovery && r.GetSureOffset() < part.End {
 			return lost
 		}
+		mayBeUndone = mayBeUndone && r.GetRecovery() != part.Recovery
 	}
-	return err
+
+	if mayBeUndone || mayBeRecreated && len(ranges) == 0 {
+		return lost
+	}
+	return nil
 }
 
 func (c *partitionCopyJob) listLostRanges(ctx context.Context, partition uint32) ([]*multiraftv1.LostRange, error) {

@@ -28,15 +28,20 @@ func (r *fixture) checkLastRecordOf(dir string, current uint64, logStart int64) 
 	return job.checkLastRecordKept(r.ctx(), part, current)
 }
 
-// reportLoss makes the cluster describe every Raft group with the given loss.
-func (r *fixture) reportLoss(loss *multiraftv1.LostRange) {
+// reportLoss makes the cluster describe every Raft group with the given losses, and report a later recovery.
+func (r *fixture) reportLoss(losses ...*multiraftv1.LostRange) {
 	r.openNewClient(grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
 		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
-			group.Lost = append(group.Lost, loss)
+			group.Lost = losses
 			return nil
 		}
-		return invoke(ctx, method, req, resp, conn, opts...)
+
+		err := invoke(ctx, method, req, resp, conn, opts...)
+		if status, ok := resp.(*multiraftv1.ClusterStatusResponse); ok {
+			status.Recovery = recoveryLater
+		}
+		return err
 	}))
 }
 
@@ -92,11 +97,15 @@ func TestBackupTellsEmptiedPartitionFromRetention(t *testing.T) {
 	r.appendKeyedRecords("a=1", "b=1")
 	r.mustBackUpIncrementally(Folder(dir), 0)
 
-	r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 0, EndOffset: 2})
+	earlier := &multiraftv1.LostRange{Recovery: recoveryAtBackup}
+	r.reportLoss(earlier, &multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 0, EndOffset: 2})
 	wantError(t, r.checkLastRecordOf(dir, recoveryLater, 2), client.ErrLogRewound)
 
-	r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 2, EndOffset: 2})
+	r.reportLoss(earlier, &multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 2, EndOffset: 2})
 	r.must(r.checkLastRecordOf(dir, recoveryLater, 2))
+
+	r.reportLoss() // the earlier recovery was undone
+	wantError(t, r.checkLastRecordOf(dir, recoveryLater, 2), client.ErrLogRewound)
 }
 
 func TestBackupRefusesIfCompactionMayHideUndo(t *testing.T) {
@@ -120,10 +129,61 @@ func TestComparisonAfterRecoveryCountsAsProgress(t *testing.T) {
 	r.mustBackUpIncrementally(Folder(dir), 0)
 	r.appendKeyedRecords("c=1 d=1 e=1 b=2")
 	r.compactAndExpireTombstones()
+	r.reportLoss()
 
 	job, progress := r.newCopyJob(dir), new(Progress)
 	r.must(job.checkLastRecordKept(progress.attachToContext(r.ctx()), &job.topic.Partitions[0], recoveryLater))
 	if got := progress.progressEventCount.Load(); got < 4 {
 		t.Errorf("%d progress events, want one for each of the 4 records before the new value of b", got)
 	}
+}
+
+func TestBackupRefusesIfRecoveryMayHaveLostTopic(t *testing.T) {
+	r, dir := newFixtureWithRecords(t), newBackupDir(t)
+	backUp := func(topics ...string) error {
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true, Topics: topics})
+		return err
+	}
+
+	r.must(backUp())
+	r.reportLoss()
+	r.must(backUp())
+
+	r.cluster.DeleteTopic("b")
+	wantError(t, backUp(), ErrShorter, "backup of b")
+	r.must(backUp("a"))
+
+	r.cluster.CreateTopic("b", 1)
+	wantError(t, backUp("b"), ErrShorter, "backup of b")
+}
+
+func TestBackupAllowsDeletionLongAfterRecovery(t *testing.T) {
+	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	r.appendKeyedRecords("a=1")
+	r.mustBackUpIncrementally(Folder(dir), 1)
+
+	run := &backupRun{oldManifest: mustVerify(t, dir), hasRestorePoints: true}
+	run.oldManifest.Topics[0].Partitions[0].Recovery = recoveryAtBackup
+	r.must(run.checkNoTopicLost(nil, recoveryAtBackup))
+	wantError(t, run.checkNoTopicLost(nil, recoveryUndone), ErrShorter)
+}
+
+func TestBackupRefusesIfCompactionMayHideLostPartition(t *testing.T) {
+	r, dir := newClusterVersion8Fixture(t), newBackupDir(t)
+	_, _, err := r.client.CreateTopicOf(r.ctx(), [client.RequestIDBytes]byte{1}, client.NewTopic{
+		Name: "c", Partitions: 2, Replicas: 3, Settings: map[string]string{"cleanup.policy": "compact"},
+	})
+	r.must(err)
+	r.must(r.cluster.Append("c", 1, r.encodeKeyedRecords("a=1")))
+	r.mustBackUpIncrementally(Folder(dir), 0)
+	r.must(r.cluster.Append("c", 1, r.encodeKeyedRecords("a=2")))
+	r.must(r.cluster.Compact("c", 1, false))
+
+	check := func(losses ...*multiraftv1.LostRange) error {
+		r.reportLoss(losses...)
+		job := r.newCopyJob(dir)
+		return job.checkLastRecordKept(r.ctx(), &job.topic.Partitions[1], recoveryLater)
+	}
+	wantError(t, check(), client.ErrLogRewound)
+	r.must(check(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 1, EndOffset: 1}))
 }

@@ -121,11 +121,13 @@ func (b *backupRun) addCopiesToManifest(ctx context.Context, m *Manifest, copies
 	return nil
 }
 
+func (b *backupRun) copiesAllTopics() bool { return len(b.options.Topics) == 0 && !b.isTopicListStale }
+
 // keepUnselectedTopics handles a backup run that copies only the topics in Options.Topics, or
 // in a stale list. It copies the entries of all other topics from the previous restore point to the
 // new one, so that the new restore point is complete.
 func (b *backupRun) keepUnselectedTopics(copies []partitionCopyJob) {
-	if !b.hasRestorePoints || b.oldManifest == nil || len(b.options.Topics) == 0 && !b.isTopicListStale {
+	if !b.hasRestorePoints || b.oldManifest == nil || b.copiesAllTopics() {
 		return
 	}
 
