@@ -63,6 +63,8 @@ func recoverAllNodes(ctx context.Context, t *testing.T, c *localcluster.Cluster,
 		runRecover(ctx, t, c, exitOK, args...)
 		if id < nodes { // a repeated run must keep the report that the next node needs
 			runRecover(ctx, t, c, exitDataDirError, args...)
+			runRecover(ctx, t, c, exitDataDirError, args[:len(args)-1]...)
+			runRecover(ctx, t, c, exitUsage, append(args, "--reports", os.DevNull)...)
 		}
 	}
 

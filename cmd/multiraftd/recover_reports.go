@@ -70,6 +70,9 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 	}
 
 	reportsByFile, err := r.readReportFiles()
+	if err != nil && r.localRecoveryReport.RecoveryNumber > 0 {
+		return nil, err // writeOwnReport needs the other reports to decide
+	}
 	if err := errors.Join(err, r.writeOwnReport(ownJSON, slices.Concat(reportsByFile...))); err != nil {
 		return nil, err
 	}
@@ -108,10 +111,10 @@ func (o *recoverOptions) readReportFiles() (reports [][]*recovery.Report, err er
 	return reports, nil
 }
 
-// writeOwnReport writes the file of --report, unless this run repeats an --apply and is about to be refused. The
-// other nodes may then still need the original report.
+// writeOwnReport writes the file of --report, unless this node has applied a recovery that another has not. The run
+// is then refused, and the other node still needs the original report.
 func (r *disasterRecovery) writeOwnReport(ownJSON []byte, others []*recovery.Report) error {
-	isRepeated := r.applyChanges && slices.ContainsFunc(others, func(other *recovery.Report) bool {
+	isRepeated := slices.ContainsFunc(others, func(other *recovery.Report) bool {
 		return other.RecoveryNumber < r.localRecoveryReport.RecoveryNumber
 	})
 	if r.reportOutputPath == "" || isRepeated {
