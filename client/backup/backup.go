@@ -148,6 +148,7 @@ type backupRun struct {
 
 	unselectedTopics   []uint64 // IDs of the cluster's topics that Options.Topics omits
 	isTopicListStale   bool     // the list of topics is not the metadata leader's
+	knownRecoveries    []uint64 // disaster recoveries that were certainly not undone
 	unstablePartitions map[topicPartition]BlockedPartition
 	history            offsetHistory
 }
@@ -279,7 +280,7 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
-	b.clusterVersion = st.GetVersion()
+	b.clusterVersion, b.knownRecoveries = st.GetVersion(), st.GetPartitionRecoveries()
 	m, err := b.newManifest(st.GetClusterId())
 	if err != nil {
 		return nil, nil, err

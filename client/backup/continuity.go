@@ -91,7 +91,8 @@ func (c *partitionCopyJob) checkRecoveryHistory(
 		return err
 	}
 
-	mayBeUndone := part.Recovery != 0 // an undo also removes the recovery from the list
+	// An undo removes the recovery from the lists of all partitions.
+	mayBeUndone := part.Recovery != 0 && !slices.Contains(c.backupRun.knownRecoveries, part.Recovery)
 	for _, r := range ranges {
 		if r.GetRecovery() > part.Recovery && r.GetSureOffset() < part.End {
 			return lost

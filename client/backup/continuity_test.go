@@ -121,6 +121,10 @@ func TestBackupRefusesIfCompactionMayHideUndo(t *testing.T) {
 	// No undo can affect a backup from before the first recovery.
 	job := r.newCopyJob(dir)
 	r.must(job.checkLastRecordKept(r.ctx(), &job.topic.Partitions[0], recoveryLater))
+
+	// Another partition shows that the recovery was not undone.
+	job.topic.Partitions[0].Recovery, job.backupRun.knownRecoveries = recoveryAtBackup, []uint64{recoveryAtBackup}
+	r.must(job.checkLastRecordKept(r.ctx(), &job.topic.Partitions[0], recoveryLater))
 }
 
 func TestComparisonAfterRecoveryCountsAsProgress(t *testing.T) {

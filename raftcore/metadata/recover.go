@@ -188,6 +188,20 @@ func (m *placementCommandHandler) keepSurvivingReplica(
 // describes which records may have been lost in that recovery.
 func (s *State) Cuts(g raftcore.GroupID) []*metav1.Cut { return s.partition(g).GetCuts() }
 
+// PartitionRecoveries returns the numbers of the disaster recoveries in all partitions' Cuts, in ascending order.
+func (s *State) PartitionRecoveries() (numbers []uint64) {
+	for _, t := range s.Topics() {
+		for _, p := range t.GetPartitions() {
+			for _, cut := range p.GetCuts() {
+				numbers = append(numbers, cut.GetRecovery())
+			}
+		}
+	}
+
+	slices.Sort(numbers)
+	return slices.Compact(numbers)
+}
+
 // NextReplica returns the ID that the Raft group's next new replica will get.
 func (s *State) NextReplica(g raftcore.GroupID) raftcore.ReplicaID {
 	return raftcore.ReplicaID(nextReplicaID(s.partition(g)))

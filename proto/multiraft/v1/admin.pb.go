@@ -3160,8 +3160,11 @@ type ClusterStatusResponse struct {
 	Recovery uint64 `protobuf:"varint,20,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	// URL or directory of the remote storage. Empty if no node has any.
 	RemoteStorage string `protobuf:"bytes,21,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Numbers of the disaster recoveries that existing partitions have undergone, in ascending order.
+	// It never includes a recovery that was undone. Older builds omit this field.
+	PartitionRecoveries []uint64 `protobuf:"varint,22,rep,packed,name=partition_recoveries,json=partitionRecoveries,proto3" json:"partition_recoveries,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
@@ -3262,6 +3265,13 @@ func (x *ClusterStatusResponse) GetRemoteStorage() string {
 		return x.RemoteStorage
 	}
 	return ""
+}
+
+func (x *ClusterStatusResponse) GetPartitionRecoveries() []uint64 {
+	if x != nil {
+		return x.PartitionRecoveries
+	}
+	return nil
 }
 
 // ClusterHealthRequest has no fields.
@@ -8039,7 +8049,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aleaders\x18\x06 \x01(\rR\aleaders\x12\x1a\n" +
 	"\breplicas\x18\a \x01(\rR\breplicas\x12\x1a\n" +
 	"\bdraining\x18\b \x01(\bR\bdraining\x12\x18\n" +
-	"\aversion\x18\t \x01(\rR\aversion\"\x86\x03\n" +
+	"\aversion\x18\t \x01(\rR\aversion\"\xb9\x03\n" +
 	"\x15ClusterStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
@@ -8053,7 +8063,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aversion\x18\a \x01(\rR\aversion\x127\n" +
 	"\x17authentication_required\x18\b \x01(\bR\x16authenticationRequired\x12\x1a\n" +
 	"\brecovery\x18\x14 \x01(\x04R\brecovery\x12%\n" +
-	"\x0eremote_storage\x18\x15 \x01(\tR\rremoteStorage\"\x16\n" +
+	"\x0eremote_storage\x18\x15 \x01(\tR\rremoteStorage\x121\n" +
+	"\x14partition_recoveries\x18\x16 \x03(\x04R\x13partitionRecoveries\"\x16\n" +
 	"\x14ClusterHealthRequest\"\x89\x01\n" +
 	"\fHealthReason\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x10\n" +
