@@ -322,6 +322,9 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		if err := m.addOrUpdateTopic(t, b.hasRestorePoints); err != nil {
 			return nil, nil, err
 		}
+		if err := b.checkNoPartitionLost(m, t); err != nil {
+			return nil, nil, err
+		}
 	}
 
 	b.warnAboutDeletedTopics(topics)

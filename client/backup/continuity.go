@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/recoveryid"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -40,6 +41,17 @@ func (b *backupRun) checkNoTopicLost(chosen []*multiraftv1.TopicSummary, current
 	return nil
 }
 
+// checkNoPartitionLost returns ErrShorter if a topic has fewer partitions than its backup.
+func (b *backupRun) checkNoPartitionLost(m *Manifest, t *multiraftv1.TopicSummary) error {
+	stored, ok := m.topicByID(t.GetTopicId())
+	if !ok || b.isTopicListStale || len(stored.Partitions) <= int(t.GetPartitions()) {
+		return nil
+	}
+	return fmt.Errorf("backup of %s: %w: the topic has %d partitions in the cluster but %d in the backup; "+
+		"keep this backup and start a new backup in another location",
+		t.GetName(), ErrShorter, t.GetPartitions(), len(stored.Partitions))
+}
+
 // checkLastRecordKept returns client.ErrLogRewound if a disaster recovery has removed the last record of part.
 // The cluster cannot report that if the recovery has lost the whole partition, or has been undone. current is the
 // number of the cluster's latest recovery.
@@ -65,7 +77,7 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 	case current < part.Recovery: // undone
 		return lost
 	case c.logStartOffset >= segment.End:
-		return c.checkRecoveryHistory(ctx, part, false, lost)
+		return c.checkRecoveryHistory(ctx, part, lost)
 	}
 
 	last, err := readSavedRecord(ctx, c.backupRun.destination, segment, segment.End-1)
@@ -75,20 +87,22 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 	if ok, err := c.mayBeCompacted(ctx, part.Partition, last); err != nil || !ok {
 		return cmp.Or(err, lost)
 	}
-
-	// Partition 0 is as old as its topic. Another one may have been lost with the metadata, and added again.
-	mayBeRecreated := newest == nil && part.Partition > 0
-	return c.checkRecoveryHistory(ctx, part, mayBeRecreated, lost)
+	return c.checkRecoveryHistory(ctx, part, lost)
 }
 
 // checkRecoveryHistory is for a partition whose last backed-up record may have been removed by retention or
 // compaction. It returns lost unless the partition's list of recoveries rules them out as the cause.
-func (c *partitionCopyJob) checkRecoveryHistory(
-	ctx context.Context, part *Partition, mayBeRecreated bool, lost error,
-) error {
-	ranges, err := c.listLostRanges(ctx, part.Partition)
+func (c *partitionCopyJob) checkRecoveryHistory(ctx context.Context, part *Partition, lost error) error {
+	group, ranges, err := c.describeRaftGroup(ctx, part.Partition)
 	if err != nil {
 		return err
+	}
+
+	// A Raft group that is newer than a recovery after the backup replaces a partition lost with the metadata.
+	// The count in a recovery number cannot show that, because it includes recoveries that were undone.
+	recoveriesBeforeBackup, _ := slices.BinarySearch(c.backupRun.knownRecoveries, part.Recovery+1)
+	if recoveryid.MaxRecoveriesBefore(group) > uint64(recoveriesBeforeBackup) {
+		return lost
 	}
 
 	// An undo removes the recovery from the lists of all partitions.
@@ -100,24 +114,27 @@ func (c *partitionCopyJob) checkRecoveryHistory(
 		mayBeUndone = mayBeUndone && r.GetRecovery() != part.Recovery
 	}
 
-	if mayBeUndone || mayBeRecreated && len(ranges) == 0 {
+	if mayBeUndone {
 		return lost
 	}
 	return nil
 }
 
-func (c *partitionCopyJob) listLostRanges(ctx context.Context, partition uint32) ([]*multiraftv1.LostRange, error) {
+func (c *partitionCopyJob) describeRaftGroup(
+	ctx context.Context, partition uint32,
+) (id uint64, losses []*multiraftv1.LostRange, err error) {
 	run := c.backupRun
 	ctx, cancel := withTimeout(ctx, run.options.Timeout)
 	defer cancel()
 
 	topic, err := run.client.Describe(ctx, c.topic.Name, false, partition)
 	if err != nil || len(topic.GetPartitions()) == 0 {
-		return nil, cmp.Or(err, errors.New("the cluster does not describe the partition"))
+		return 0, nil, cmp.Or(err, errors.New("the cluster does not describe the partition"))
 	}
 
-	group, err := run.client.DescribeGroup(ctx, topic.GetPartitions()[0].GetGroupId())
-	return group.GetLost(), err
+	id = topic.GetPartitions()[0].GetGroupId()
+	group, err := run.client.DescribeGroup(ctx, id)
+	return id, group.GetLost(), err
 }
 
 // compareNewestRecord returns the cluster's newest record at a backed-up offset, or nil if there is none, and

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/recoveryid"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -30,6 +31,11 @@ func (r *fixture) checkLastRecordOf(dir string, current uint64, logStart int64) 
 
 // reportLoss makes the cluster describe every Raft group with the given losses, and report a later recovery.
 func (r *fixture) reportLoss(losses ...*multiraftv1.LostRange) {
+	r.reportLossAndEdit(func(any) {}, losses...)
+}
+
+// reportLossAndEdit is like reportLoss, and also lets edit change the other responses.
+func (r *fixture) reportLossAndEdit(edit func(resp any), losses ...*multiraftv1.LostRange) {
 	r.openNewClient(grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
 		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
@@ -41,6 +47,7 @@ func (r *fixture) reportLoss(losses ...*multiraftv1.LostRange) {
 		if status, ok := resp.(*multiraftv1.ClusterStatusResponse); ok {
 			status.Recovery = recoveryLater
 		}
+		edit(resp)
 		return err
 	}))
 }
@@ -172,7 +179,7 @@ func TestBackupAllowsDeletionLongAfterRecovery(t *testing.T) {
 	wantError(t, run.checkNoTopicLost(nil, recoveryUndone), ErrShorter)
 }
 
-func TestBackupRefusesIfCompactionMayHideLostPartition(t *testing.T) {
+func TestBackupRefusesLostPartition(t *testing.T) {
 	r, dir := newClusterVersion8Fixture(t), newBackupDir(t)
 	_, _, err := r.client.CreateTopicOf(r.ctx(), [client.RequestIDBytes]byte{1}, client.NewTopic{
 		Name: "c", Partitions: 2, Replicas: 3, Settings: map[string]string{"cleanup.policy": "compact"},
@@ -183,11 +190,38 @@ func TestBackupRefusesIfCompactionMayHideLostPartition(t *testing.T) {
 	r.must(r.cluster.Append("c", 1, r.encodeKeyedRecords("a=2")))
 	r.must(r.cluster.Compact("c", 1, false))
 
-	check := func(losses ...*multiraftv1.LostRange) error {
-		r.reportLoss(losses...)
+	var recovery uint64 // at the time of the backup
+	check := func(skippedIDs uint64, logStart int64, losses []*multiraftv1.LostRange) error {
+		r.reportLossAndEdit(func(resp any) {
+			if topic, ok := resp.(*multiraftv1.DescribeResponse); ok {
+				topic.Partitions[0].GroupId += skippedIDs
+			}
+		}, losses...)
+
 		job := r.newCopyJob(dir)
+		job.logStartOffset, job.topic.Partitions[1].Recovery = logStart, recovery
+		job.backupRun.knownRecoveries = []uint64{recoveryAtBackup, recoveryLater}
 		return job.checkLastRecordKept(r.ctx(), &job.topic.Partitions[1], recoveryLater)
 	}
-	wantError(t, check(), client.ErrLogRewound)
-	r.must(check(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: 1, EndOffset: 1}))
+
+	// Compaction or retention has removed the backed-up record, so only the Raft group's ID shows the loss.
+	for _, logStart := range []int64{0, 1} {
+		for _, losses := range [][]*multiraftv1.LostRange{nil, {{Recovery: recoveryLater, SureOffset: 1}}} {
+			r.must(check(0, logStart, losses))
+			wantError(t, check(recoveryid.IDsToSkip, logStart, losses), client.ErrLogRewound)
+		}
+	}
+
+	// A partition that was created between an earlier recovery and the backup is intact.
+	recovery = recoveryAtBackup
+	r.must(check(recoveryid.IDsToSkip, 0, nil))
+	wantError(t, check(2*recoveryid.IDsToSkip, 0, nil), client.ErrLogRewound)
+
+	r.reportLossAndEdit(func(resp any) {
+		if list, ok := resp.(*multiraftv1.ListTopicsResponse); ok {
+			list.Topics[0].Partitions = 1
+		}
+	})
+	_, err = Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true})
+	wantError(t, err, ErrShorter, "keep this backup")
 }

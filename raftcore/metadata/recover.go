@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/recoveryid"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -88,9 +89,7 @@ func (m *StateMachine) validateDisasterRecovery(c *metav1.Recover) error {
 // collide with an old one on a surviving disk, or a partition could mistake a new producer for an
 // old one.
 const (
-	// idsToSkipOnRecovery is how far a disaster recovery advances each of four ID counters: those
-	// for topics, Raft groups, producers and replica moves.
-	idsToSkipOnRecovery = 1 << 20
+	idsToSkipOnRecovery = recoveryid.IDsToSkip
 	// replicaIDsToSkipOnRecovery is how many replica IDs a partition skips after a disaster
 	// recovery. The partition skips them when its replicas next change.
 	replicaIDsToSkipOnRecovery = 1000
