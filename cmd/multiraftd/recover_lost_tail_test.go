@@ -61,10 +61,15 @@ func recoverAllNodes(ctx context.Context, t *testing.T, c *localcluster.Cluster,
 			"--data-dir", c.DataDir(id), "--report", reports[id-1], "--reports", strings.Join(reports, ","), "--apply",
 		}
 		runRecover(ctx, t, c, exitOK, args...)
-		if id < nodes { // a repeated run must keep the report that the next node needs
+		if id < nodes { // a repeated run must save the report that the next node needs
 			runRecover(ctx, t, c, exitDataDirError, args...)
 			runRecover(ctx, t, c, exitDataDirError, args[:len(args)-1]...)
 			runRecover(ctx, t, c, exitUsage, append(args, "--reports", os.DevNull)...)
+
+			path := filepath.Join(filepath.Dir(c.DataDir(1)), reports[id-1])
+			if err := os.Rename(path+".original", path); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 

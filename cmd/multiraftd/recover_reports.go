@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"slices"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/internal/safetycopy"
@@ -69,17 +67,23 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 		return nil, err
 	}
 
-	reportsByFile, err := r.readReportFiles()
-	if err != nil && r.localRecoveryReport.RecoveryNumber > 0 {
-		return nil, err // writeOwnReport needs the other reports to decide
-	}
-	if err := errors.Join(err, r.writeOwnReport(ownJSON, slices.Concat(reportsByFile...))); err != nil {
-		return nil, err
+	if r.reportOutputPath != "" {
+		if err := r.saveOriginalReport(); err != nil {
+			return nil, fmt.Errorf("cannot save the report that --report would replace: %w", err)
+		}
+		if err := os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600); err != nil {
+			return nil, err
+		}
 	}
 
 	reports = append(reports, r.localRecoveryReport)
-	for i, file := range r.peerReportPaths {
-		for _, other := range reportsByFile[i] {
+	for _, file := range r.peerReportPaths {
+		others, err := r.readRecoveryReports(file)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, other := range others {
 			if other.Node != r.localRecoveryReport.Node {
 				reports = append(reports, other)
 				r.reportPathByNode[other.Node] = file
@@ -100,27 +104,28 @@ func (r *disasterRecovery) collectRecoveryReports() (reports []*recovery.Report,
 	return reports, nil
 }
 
-// readReportFiles returns the reports in each file of --reports.
-func (o *recoverOptions) readReportFiles() (reports [][]*recovery.Report, err error) {
-	reports = make([][]*recovery.Report, len(o.peerReportPaths))
-	for i, file := range o.peerReportPaths {
-		if reports[i], err = o.readRecoveryReports(file); err != nil {
-			return nil, err
-		}
-	}
-	return reports, nil
-}
-
-// writeOwnReport writes the file of --report, unless this node has applied a recovery that another has not. The run
-// is then refused, and the other node still needs the original report.
-func (r *disasterRecovery) writeOwnReport(ownJSON []byte, others []*recovery.Report) error {
-	isRepeated := slices.ContainsFunc(others, func(other *recovery.Report) bool {
-		return other.RecoveryNumber < r.localRecoveryReport.RecoveryNumber
-	})
-	if r.reportOutputPath == "" || isRepeated {
+// saveOriginalReport copies the file that --report is about to replace, if it is from before this node's latest
+// recovery. A node that has not applied that recovery yet still needs it.
+func (r *disasterRecovery) saveOriginalReport() error {
+	applied := r.localRecoveryReport.RecoveryNumber
+	info, err := os.Stat(r.reportOutputPath)
+	if applied == 0 || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	return os.WriteFile(r.reportOutputPath, append(ownJSON, '\n'), 0o600)
+	if err != nil || !info.Mode().IsRegular() {
+		return err
+	}
+
+	text, err := os.ReadFile(r.reportOutputPath)
+	if err != nil {
+		return err
+	}
+
+	reports, err := decodeRecoveryReports(bytes.NewReader(text), r.reportOutputPath)
+	if isOriginal := err == nil && reports[0].RecoveryNumber < applied; !isOriginal {
+		return nil
+	}
+	return os.WriteFile(r.reportOutputPath+".original", text, 0o600)
 }
 
 // checkOwnReport returns an error if a report of this node, read from file, is stale. currentJSON is
@@ -158,18 +163,11 @@ func describeReportFile(file string) string {
 	return file
 }
 
-// readRecoveryReports returns no reports for the file that --report replaces.
 func (o *recoverOptions) readRecoveryReports(file string) ([]*recovery.Report, error) {
 	if file == standardStream {
 		return decodeRecoveryReports(o.stdin, file)
 	}
 	if err := cliutil.ExpandHomeInPaths(&file); err != nil {
-		return nil, err
-	}
-
-	input, inputErr := filepath.Abs(file)
-	output, outputErr := filepath.Abs(o.reportOutputPath)
-	if err := cmp.Or(inputErr, outputErr); err != nil || o.reportOutputPath != "" && input == output {
 		return nil, err
 	}
 
