@@ -1,4 +1,3 @@
-// Package recoveryid defines how disaster recoveries affect the IDs that a cluster allocates.
 package recoveryid
 
 // IDsToSkip is how far a recovery advances each of four ID counters: those for topics, Raft groups, producers and

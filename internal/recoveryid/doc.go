@@ -1,0 +1,2 @@
+// Package recoveryid defines how disaster recoveries affect the IDs that a cluster allocates.
+package recoveryid
