@@ -148,6 +148,7 @@ type backupRun struct {
 
 	unselectedTopics   []uint64 // IDs of the cluster's topics that Options.Topics omits
 	isTopicListStale   bool     // the list of topics is not the metadata leader's
+	recoveryAtStart    uint64   // number of the cluster's latest disaster recovery when the run started
 	knownRecoveries    []uint64 // disaster recoveries that were certainly not undone
 	unstablePartitions map[topicPartition]BlockedPartition
 	history            offsetHistory
@@ -280,7 +281,8 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
-	b.clusterVersion, b.knownRecoveries = st.GetVersion(), st.GetPartitionRecoveries()
+	b.clusterVersion = st.GetVersion()
+	b.recoveryAtStart, b.knownRecoveries = st.GetRecovery(), st.GetPartitionRecoveries()
 	m, err := b.newManifest(st.GetClusterId())
 	if err != nil {
 		return nil, nil, err
@@ -314,15 +316,15 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
-	if err := b.checkNoTopicLost(chosen, st.GetRecovery()); err != nil {
+	if err := b.checkNoTopicLost(ctx, chosen); err != nil {
 		return nil, nil, err
 	}
 
 	for _, t := range chosen {
-		if err := m.addOrUpdateTopic(t, b.hasRestorePoints); err != nil {
+		if err := b.checkNoPartitionLost(m, t); err != nil {
 			return nil, nil, err
 		}
-		if err := b.checkNoPartitionLost(m, t); err != nil {
+		if err := m.addOrUpdateTopic(t, b.hasRestorePoints); err != nil {
 			return nil, nil, err
 		}
 	}

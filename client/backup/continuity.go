@@ -14,44 +14,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// checkNoTopicLost returns ErrShorter if the new restore point would omit a topic that a disaster recovery may have
-// lost with the metadata. Its only copy would otherwise expire with the older restore points. current is the number
-// of the cluster's latest recovery.
-func (b *backupRun) checkNoTopicLost(chosen []*multiraftv1.TopicSummary, current uint64) error {
-	if !b.hasRestorePoints || b.oldManifest == nil {
-		return nil
-	}
-
-	isIDChosen, isNameChosen := map[uint64]bool{}, map[string]bool{}
-	for _, t := range chosen {
-		isIDChosen[t.GetTopicId()], isNameChosen[t.GetName()] = true, true
-	}
-
-	for _, t := range b.oldManifest.Latest().Topics {
-		if isIDChosen[t.ID] || !isNameChosen[t.Name] && !b.copiesAllTopics() {
-			continue
-		}
-
-		stored, ok := b.oldManifest.topicByID(t.ID) // a restore point has no recovery numbers
-		if ok && slices.ContainsFunc(stored.Partitions, func(p Partition) bool { return p.Recovery != current }) {
-			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed the backed-up topic; "+
-				"keep this backup and start a new backup in another location", t.Name, ErrShorter)
-		}
-	}
-	return nil
-}
-
-// checkNoPartitionLost returns ErrShorter if a topic has fewer partitions than its backup.
-func (b *backupRun) checkNoPartitionLost(m *Manifest, t *multiraftv1.TopicSummary) error {
-	stored, ok := m.topicByID(t.GetTopicId())
-	if !ok || b.isTopicListStale || len(stored.Partitions) <= int(t.GetPartitions()) {
-		return nil
-	}
-	return fmt.Errorf("backup of %s: %w: the topic has %d partitions in the cluster but %d in the backup; "+
-		"keep this backup and start a new backup in another location",
-		t.GetName(), ErrShorter, t.GetPartitions(), len(stored.Partitions))
-}
-
 // checkLastRecordKept returns client.ErrLogRewound if a disaster recovery has removed the last record of part.
 // The cluster cannot report that if the recovery has lost the whole partition, or has been undone. current is the
 // number of the cluster's latest recovery.
@@ -91,15 +53,15 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 }
 
 // checkRecoveryHistory is for a partition whose last backed-up record may have been removed by retention or
-// compaction. It returns lost unless the partition's list of recoveries rules them out as the cause.
+// compaction. It returns lost unless the cluster's metadata shows that no recovery removed the record.
 func (c *partitionCopyJob) checkRecoveryHistory(ctx context.Context, part *Partition, lost error) error {
 	group, ranges, err := c.describeRaftGroup(ctx, part.Partition)
 	if err != nil {
 		return err
 	}
 
-	// A Raft group that is newer than a recovery after the backup replaces a partition lost with the metadata.
-	// The count in a recovery number cannot show that, because it includes recoveries that were undone.
+	// If the Raft group was created after a recovery that followed the backup, the original partition was lost.
+	// Count the known recoveries, because part.Recovery also counts those that were undone.
 	recoveriesBeforeBackup, _ := slices.BinarySearch(c.backupRun.knownRecoveries, part.Recovery+1)
 	if recoveryid.MaxRecoveriesBefore(group) > uint64(recoveriesBeforeBackup) {
 		return lost
@@ -129,7 +91,7 @@ func (c *partitionCopyJob) describeRaftGroup(
 
 	topic, err := run.client.Describe(ctx, c.topic.Name, false, partition)
 	if err != nil || len(topic.GetPartitions()) == 0 {
-		return 0, nil, cmp.Or(err, errors.New("the cluster does not describe the partition"))
+		return 0, nil, cmp.Or(err, errors.New("the partition no longer exists in the cluster"))
 	}
 
 	id = topic.GetPartitions()[0].GetGroupId()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -40,6 +41,10 @@ func (r *fixture) reportLossAndEdit(edit func(resp any), losses ...*multiraftv1.
 		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
 			group.Lost = losses
+			return nil
+		}
+		if _, ok := resp.(*multiraftv1.ListDeletedTopicsResponse); ok {
+			edit(resp)
 			return nil
 		}
 
@@ -173,10 +178,80 @@ func TestBackupAllowsDeletionLongAfterRecovery(t *testing.T) {
 	r.appendKeyedRecords("a=1")
 	r.mustBackUpIncrementally(Folder(dir), 1)
 
-	run := &backupRun{oldManifest: mustVerify(t, dir), hasRestorePoints: true}
-	run.oldManifest.Topics[0].Partitions[0].Recovery = recoveryAtBackup
-	r.must(run.checkNoTopicLost(nil, recoveryAtBackup))
-	wantError(t, run.checkNoTopicLost(nil, recoveryUndone), ErrShorter)
+	r.reportLoss()
+	run := &backupRun{
+		client: r.client, progress: new(Progress), oldManifest: mustVerify(t, dir), hasRestorePoints: true,
+		recoveryAtStart: recoveryLater,
+	}
+
+	part := &run.oldManifest.Topics[0].Partitions[0]
+	part.Recovery = recoveryLater
+	r.must(run.checkNoTopicLost(r.ctx(), nil))
+	part.Recovery = recoveryLater + 1 // undone
+	wantError(t, run.checkNoTopicLost(r.ctx(), nil), ErrShorter)
+}
+
+func TestBackupAllowsDeletionNearRecovery(t *testing.T) {
+	r, dir := newFixtureWithRecords(t), newBackupDir(t)
+	m := r.mustBackUpIncrementally(Folder(dir), 1).Manifest
+	r.cluster.DeleteTopic("b")
+
+	backUp := func(deletedAt time.Time) error {
+		r.reportLossAndEdit(func(resp any) {
+			if list, ok := resp.(*multiraftv1.ListDeletedTopicsResponse); ok {
+				list.Topics = []*multiraftv1.DeletedTopicSummary{
+					{TopicId: m.Topics[1].ID, DeletedMs: deletedAt.UnixMilli()},
+				}
+			}
+		})
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true})
+		return err
+	}
+
+	wantError(t, backUp(m.Began.Add(-time.Minute)), ErrShorter) // the recovery has lost the undeletion
+	r.must(backUp(m.Ended.Add(time.Second)))
+}
+
+func TestBackupFailsIfRecoveryRemovesTopicDuringRun(t *testing.T) {
+	for _, isListed := range []bool{false, true} {
+		r, dir := newFixtureWithRecords(t), newBackupDir(t)
+		r.mustBackUpIncrementally(Folder(dir), 1)
+
+		isRecovered := false
+		r.reportLossAndEdit(func(resp any) {
+			status, isStatus := resp.(*multiraftv1.ClusterStatusResponse)
+			_, isList := resp.(*multiraftv1.ListTopicsResponse)
+			if isRecovered {
+				return
+			}
+
+			if isStatus {
+				status.Recovery = 0
+			}
+			if isListed && isList || !isListed && isStatus {
+				isRecovered = true
+				r.cluster.DeleteTopic("b")
+			}
+		})
+
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true})
+		wantError(t, err, errRecoveredDuringBackup)
+	}
+}
+
+func TestBackupTellsLostTailFromRetention(t *testing.T) {
+	r, dir := newCompactedTopicFixture(t), newBackupDir(t)
+	r.appendKeyedRecords("a=1")
+	r.mustBackUpIncrementally(Folder(dir), 0)
+	r.appendKeyedRecords("b=1", "c=1")
+	r.cluster.Truncate("c", 0)
+	r.cluster.Truncate("c", 0)
+
+	for sureOffset, want := range []error{ErrShorter, ErrRetired} {
+		r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: int64(sureOffset)})
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, NoUsers: true})
+		wantError(t, err, want)
+	}
 }
 
 func TestBackupRefusesLostPartition(t *testing.T) {

@@ -67,6 +67,12 @@ func (b *backupRun) copyAllPartitions(ctx context.Context, m *Manifest, chosen [
 	if err != nil {
 		return err
 	}
+
+	if slices.ContainsFunc(todo, func(c partitionCopyJob) bool { return c.topicDeleted }) {
+		if err := b.checkNoRecoveryDuringRun(ctx); err != nil {
+			return err
+		}
+	}
 	return b.addCopiesToManifest(ctx, m, todo)
 }
 
@@ -200,6 +206,12 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 			return fmt.Errorf("backup of %s: %w: all %d attempts failed because tombstones or old records expire "+
 				"faster than the backup copies them; raise the topic's delete.retention.ms or its retention",
 				where, ErrRetired, try)
+		}
+
+		// If retention has passed the offset at which a recovery truncated the log, the read reports only retention.
+		if old := c.oldManifestEntry; errors.Is(err, client.OffsetOutOfRange) && len(old.Segments) > 0 &&
+			old.Recovery != c.backupRun.recoveryAtStart {
+			err = cmp.Or(c.checkRecoveryHistory(ctx, old, fmt.Errorf("%w: %w", client.ErrLogRewound, err)), err)
 		}
 
 		if errors.Is(err, client.ErrLogRewound) {

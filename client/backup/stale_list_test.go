@@ -57,3 +57,16 @@ func TestStaleTopicListConfirmsNoDeletion(t *testing.T) {
 		t.Errorf("topic %s counts as deleted without the metadata leader's confirmation", unlisted.Name)
 	}
 }
+
+func TestStaleTopicListReplacesNoTopic(t *testing.T) {
+	r, dir := newFixtureWithRecords(t), newBackupDir(t)
+	r.mustBackUpIncrementally(Folder(dir), 1)
+	r.cluster.DeleteTopic("b")
+	r.cluster.CreateTopic("b", 1)
+
+	r.listOnlyFirstTopics(2)
+	_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true})
+	if err == nil || !strings.Contains(err.Error(), "lists another topic with this name") {
+		t.Errorf("Backup() with another topic b in a stale list = %v, want it refused", err)
+	}
+}
