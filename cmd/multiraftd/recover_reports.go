@@ -125,7 +125,13 @@ func (r *disasterRecovery) saveOriginalReport() error {
 	if isOriginal := err == nil && reports[0].RecoveryNumber < applied; !isOriginal {
 		return nil
 	}
-	return os.WriteFile(r.reportOutputPath+".original", text, 0o600)
+
+	path := r.reportOutputPath + ".original"
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(r.out, "The report from before recovery %s is saved as %s.\n", applied, path)
+	return err
 }
 
 // checkOwnReport returns an error if a report of this node, read from file, is stale. currentJSON is

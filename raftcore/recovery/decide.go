@@ -194,11 +194,11 @@ func (d *recoveryPlanner) validateReports() error {
 			return fmt.Errorf("%w: node %d belongs to cluster %s, but node %d belongs to cluster %s",
 				ErrInvalidReports, first.Node, first.ClusterID, r.Node, r.ClusterID)
 		case r.RecoveryNumber != first.RecoveryNumber:
-			return fmt.Errorf("%w: one node missed an earlier disaster recovery: node %d is at recovery number %s, "+
-				"but node %d is at %s. If both nodes have applied it and another recovery is needed, write new "+
-				"reports. If the node with the lower number took part but has not applied it, apply it there with "+
-				"the original reports (--report saves a replaced one as FILE.original). If that node did not take "+
-				"part, treat it as lost",
+			return fmt.Errorf("%w: the reports differ by an earlier disaster recovery: node %d is at recovery number "+
+				"%s, but node %d is at %s. If both nodes have applied that recovery, write new reports. If the node "+
+				"with the lower number took part but has not applied it, apply it there with the original reports "+
+				"(a report that was replaced is kept with the suffix .original). If that node did not take part, "+
+				"treat it as lost",
 				ErrInvalidReports, first.Node, first.RecoveryNumber, r.Node, r.RecoveryNumber)
 		case hasLostWrites && r.BuildVersion == 0:
 			return fmt.Errorf("%w: the report of node %d is from an earlier release, which cannot recover after "+
