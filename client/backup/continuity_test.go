@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -41,10 +40,6 @@ func (r *fixture) reportLossAndEdit(edit func(resp any), losses ...*multiraftv1.
 		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
 			group.Lost = losses
-			return nil
-		}
-		if _, ok := resp.(*multiraftv1.ListDeletedTopicsResponse); ok {
-			edit(resp)
 			return nil
 		}
 
@@ -189,27 +184,6 @@ func TestBackupAllowsDeletionLongAfterRecovery(t *testing.T) {
 	r.must(run.checkNoTopicLost(r.ctx(), nil))
 	part.Recovery = recoveryLater + 1 // undone
 	wantError(t, run.checkNoTopicLost(r.ctx(), nil), ErrShorter)
-}
-
-func TestBackupAllowsDeletionNearRecovery(t *testing.T) {
-	r, dir := newFixtureWithRecords(t), newBackupDir(t)
-	m := r.mustBackUpIncrementally(Folder(dir), 1).Manifest
-	r.cluster.DeleteTopic("b")
-
-	backUp := func(deletedAt time.Time) error {
-		r.reportLossAndEdit(func(resp any) {
-			if list, ok := resp.(*multiraftv1.ListDeletedTopicsResponse); ok {
-				list.Topics = []*multiraftv1.DeletedTopicSummary{
-					{TopicId: m.Topics[1].ID, DeletedMs: deletedAt.UnixMilli()},
-				}
-			}
-		})
-		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Keep: 1, NoUsers: true})
-		return err
-	}
-
-	wantError(t, backUp(m.Began.Add(-time.Minute)), ErrShorter) // the recovery has lost the undeletion
-	r.must(backUp(m.Ended.Add(time.Second)))
 }
 
 func TestBackupFailsIfRecoveryRemovesTopicDuringRun(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -30,22 +29,12 @@ func (b *backupRun) checkNoTopicLost(ctx context.Context, chosen []*multiraftv1.
 		return err
 	}
 
-	predatesRecovery := func(p Partition) bool { return p.Recovery != b.recoveryAtStart }
-	omitted = slices.DeleteFunc(omitted, func(t *Topic) bool {
-		return !slices.ContainsFunc(t.Partitions, predatesRecovery)
-	})
-	if len(omitted) == 0 {
-		return nil
-	}
-
-	isDeleted, err := b.topicsDeletedAfter(ctx, b.oldManifest.Ended)
-	if err != nil {
-		return err
-	}
+	// A deletion does not rule out a loss: the recovery may have truncated the topic, or lost its undeletion.
 	for _, t := range omitted {
-		if !isDeleted[t.ID] {
-			return fmt.Errorf("backup of %s: %w: a disaster recovery may have removed the backed-up topic; "+
-				"keep this backup and start a new backup in another location", t.Name, ErrShorter)
+		if slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Recovery != b.recoveryAtStart }) {
+			return fmt.Errorf("backup of %s: %w: the backed-up topic no longer exists, and a disaster recovery may "+
+				"have removed it or its records; keep this backup and start a new backup in another location",
+				t.Name, ErrShorter)
 		}
 	}
 	return nil
@@ -69,21 +58,6 @@ func (b *backupRun) omittedTopics(chosen []*multiraftv1.TopicSummary) (omitted [
 		}
 	}
 	return omitted
-}
-
-// topicsDeletedAfter returns the IDs of the topics that were deleted after since and can still be undeleted. An
-// earlier deletion proves nothing, because a recovery may have lost the undeletion that followed it.
-func (b *backupRun) topicsDeletedAfter(ctx context.Context, since time.Time) (map[uint64]bool, error) {
-	ctx, cancel := withTimeout(ctx, b.options.Timeout)
-	defer cancel()
-	defer b.progress.progressEventCount.Add(1)
-
-	resp, err := b.client.ListDeletedTopics(ctx)
-	isDeleted := map[uint64]bool{}
-	for _, t := range resp.GetTopics() {
-		isDeleted[t.GetTopicId()] = t.GetDeletedMs() > since.UnixMilli()
-	}
-	return isDeleted, err
 }
 
 // checkNoRecoveryDuringRun must succeed before the run treats a missing topic as deleted.
