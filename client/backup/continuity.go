@@ -52,6 +52,23 @@ func (c *partitionCopyJob) checkLastRecordKept(ctx context.Context, part *Partit
 	return c.checkRecoveryHistory(ctx, part, lost)
 }
 
+func (c *partitionCopyJob) hasUncheckedRecovery() bool {
+	old := c.oldManifestEntry
+	return old.Start != startOffsetUnset && old.Recovery != c.backupRun.recoveryAtStart && !c.isIntactAtStart
+}
+
+// checkRecoveryBelowLogStart handles a read that failed with outOfRange after a recovery. The cluster restarts such
+// a read where the recovery truncated the log, and retention may have passed that offset, whether or not records
+// were lost. If the result is nil, the next read does not restart there.
+func (c *partitionCopyJob) checkRecoveryBelowLogStart(ctx context.Context, outOfRange error) error {
+	read := *c.oldManifestEntry
+	read.End += read.TrailingGap
+
+	err := c.checkRecoveryHistory(ctx, &read, fmt.Errorf("%w: %w", client.ErrLogRewound, outOfRange))
+	c.isIntactAtStart = err == nil
+	return err
+}
+
 // checkRecoveryHistory is for a partition whose last backed-up record may have been removed by retention or
 // compaction. It returns lost unless the cluster's metadata shows that no recovery removed the record.
 func (c *partitionCopyJob) checkRecoveryHistory(ctx context.Context, part *Partition, lost error) error {

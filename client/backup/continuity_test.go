@@ -36,7 +36,11 @@ func (r *fixture) reportLoss(losses ...*multiraftv1.LostRange) {
 
 // reportLossAndEdit is like reportLoss, and also lets edit change the other responses.
 func (r *fixture) reportLossAndEdit(edit func(resp any), losses ...*multiraftv1.LostRange) {
-	r.openNewClient(grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
+	r.openNewClient(withReportedLosses(edit, losses))
+}
+
+func withReportedLosses(edit func(resp any), losses []*multiraftv1.LostRange) grpc.DialOption {
+	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any,
 		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if group, ok := resp.(*multiraftv1.DescribeGroupResponse); ok {
 			group.Lost = losses
@@ -49,6 +53,31 @@ func (r *fixture) reportLossAndEdit(edit func(resp any), losses ...*multiraftv1.
 		}
 		edit(resp)
 		return err
+	})
+}
+
+// rewindingStream restarts a read from before the later recovery at an offset, as a real node does.
+type rewindingStream struct {
+	grpc.ClientStream
+	offset int64
+}
+
+func (s rewindingStream) SendMsg(m any) error {
+	req, ok := m.(*multiraftv1.ReadRequest)
+	if ok && req.Recovery != nil && req.GetRecovery() < recoveryLater && req.GetOffset() > s.offset {
+		req.From = &multiraftv1.ReadRequest_Offset{Offset: s.offset}
+	}
+	return s.ClientStream.SendMsg(m)
+}
+
+// reportTruncation makes the cluster behave as if the later recovery had truncated every partition at offset.
+func (r *fixture) reportTruncation(offset int64) {
+	losses := []*multiraftv1.LostRange{{Recovery: recoveryLater, SureOffset: offset, EndOffset: offset}}
+	r.openNewClient(withReportedLosses(func(any) {}, losses), grpc.WithChainStreamInterceptor(func(
+		ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer,
+		opts ...grpc.CallOption) (grpc.ClientStream, error) {
+		stream, err := open(ctx, desc, conn, method, opts...)
+		return rewindingStream{stream, offset}, err
 	}))
 }
 
@@ -221,10 +250,21 @@ func TestBackupTellsLostTailFromRetention(t *testing.T) {
 	r.cluster.Truncate("c", 0)
 	r.cluster.Truncate("c", 0)
 
-	for sureOffset, want := range []error{ErrShorter, ErrRetired} {
-		r.reportLoss(&multiraftv1.LostRange{Recovery: recoveryLater, SureOffset: int64(sureOffset)})
-		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, NoUsers: true})
-		wantError(t, err, want)
+	for _, tc := range []struct {
+		truncatedAt int64
+		keep        int
+		want        error
+	}{
+		{0, 0, ErrShorter},
+		{0, 2, ErrShorter},
+		{1, 0, ErrRetired},
+		{1, 2, nil},
+	} {
+		r.reportTruncation(tc.truncatedAt)
+		_, err := Backup(r.ctx(), r.client, Options{Dir: dir, Incremental: true, Keep: tc.keep, NoUsers: true})
+		if !errors.Is(err, tc.want) {
+			t.Errorf("Backup(Keep: %d) after a truncation at %d = %v, want %v", tc.keep, tc.truncatedAt, err, tc.want)
+		}
 	}
 }
 

@@ -27,6 +27,7 @@ type partitionCopyJob struct {
 	// ascending order.
 	disasterRecoveryNumber uint64
 	topicDeleted           bool // whether the topic was deleted during the backup
+	isIntactAtStart        bool // the recoveries before this run are known to have kept every backed-up offset
 }
 
 func (c *partitionCopyJob) key() topicPartition {
@@ -208,10 +209,11 @@ func (c *partitionCopyJob) copyNewRecords(ctx context.Context) (err error) {
 				where, ErrRetired, try)
 		}
 
-		// If retention has passed the offset at which a recovery truncated the log, the read reports only retention.
-		if old := c.oldManifestEntry; errors.Is(err, client.OffsetOutOfRange) && len(old.Segments) > 0 &&
-			old.Recovery != c.backupRun.recoveryAtStart {
-			err = cmp.Or(c.checkRecoveryHistory(ctx, old, fmt.Errorf("%w: %w", client.ErrLogRewound, err)), err)
+		if errors.Is(err, client.OffsetOutOfRange) && c.hasUncheckedRecovery() {
+			err = c.checkRecoveryBelowLogStart(ctx, err)
+			if err == nil {
+				continue
+			}
 		}
 
 		if errors.Is(err, client.ErrLogRewound) {
@@ -358,6 +360,9 @@ func (c *partitionCopyJob) openReader(ctx context.Context, part *Partition) (*cl
 	if part.Start != startOffsetUnset {
 		cfg.From = client.Offset(part.End + part.TrailingGap)
 		cfg.Recovery = new(part.Recovery)
+		if c.isIntactAtStart {
+			cfg.Recovery = new(c.backupRun.recoveryAtStart)
+		}
 	}
 
 	callCtx, cancel := withTimeout(ctx, timeout)
