@@ -188,7 +188,7 @@ func (m *placementCommandHandler) keepSurvivingReplica(
 func (s *State) Cuts(g raftcore.GroupID) []*metav1.Cut { return s.partition(g).GetCuts() }
 
 // PartitionRecoveries returns the numbers of the disaster recoveries in all partitions' Cuts, in ascending order.
-func (s *State) PartitionRecoveries() (numbers []uint64) {
+func PartitionRecoveries(s *State) (numbers []uint64) {
 	for _, t := range s.Topics() {
 		for _, p := range t.GetPartitions() {
 			for _, cut := range p.GetCuts() {
