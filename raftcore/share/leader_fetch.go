@@ -30,6 +30,10 @@ func (r *Reserve) serve(g *groupLeader) {
 
 	res.Ticket = g.newTicket()
 	slices.SortFunc(res.Deliveries, func(a, b Delivery) int { return cmp.Compare(a.First, b.First) })
+	if r.IsProbe {
+		r.Reply(res, nil)
+		return
+	}
 
 	settleBy := min(g.newDeadline(), g.host.SteadyMillis()+reservationMillisMax)
 	for _, d := range res.Deliveries {

@@ -18,6 +18,26 @@ func TestLeaderSlowRecordBlocksNothing(t *testing.T) {
 	f.want(f.fetch(3, 500).Deliveries, "[{{0 1} 1}]")
 }
 
+func TestLeaderProbeWithholdsNoRecord(t *testing.T) {
+	f := newFixture(t, 3)
+	f.reserve(1, 0) // starts the subscription
+
+	var probe Reservation
+	f.serve(&Reserve{Owner: 2, RecordsMax: 1, IsProbe: true, Reply: func(res Reservation, err error) {
+		f.want(err, nil)
+		probe = res
+	}})
+	f.want(probe.Deliveries, "[{{0 1} 1}]")
+	f.want(f.fetch(1, 9).Deliveries, "[{{0 3} 1}]")
+
+	// The probe's findings arrive late, and must not affect the worker's locks.
+	late := Findings{Delayed: []Delay{{Span: Span{0, 1}, DueMillis: f.wall + 1000}}}
+	f.serve(probe.NewSettle(late, func(err error) { f.want(err, nil) }))
+	f.want(f.acknowledge(1, ack(0, 3, Accept)), nil)
+	f.advance(1000)
+	f.want(f.fetch(1, 9).HasAvailable, false)
+}
+
 func TestLeaderBacksOffThenKeepsRecord(t *testing.T) {
 	f := newFixture(t, 1)
 	f.sub.Settings.BackoffMillis = 1000

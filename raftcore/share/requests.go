@@ -33,7 +33,8 @@ type Reserve struct {
 	// PrefersNew is for a worker whose jobs keep failing. It gets retries only if nothing else is
 	// available, so that it does not use up the attempts of any one record.
 	PrefersNew bool
-	// IsProbe is for a caller that only reads the records and delivers none. It ignores a pause.
+	// IsProbe is for a caller that only reads the records and delivers none. It ignores a pause,
+	// and reserves nothing, so that a concurrent fetch does not skip the records.
 	IsProbe bool
 	Reply   func(Reservation, error)
 }
