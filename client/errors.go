@@ -297,6 +297,15 @@ func (e *Error) logStartOffset() int64 {
 	return first
 }
 
+// recoveryDetails returns the offset at which the node would have started a read, and the number of
+// the latest disaster recovery. An OffsetOutOfRange error has them if the read has missed a recovery,
+// unless the node runs release 0.5.0 or earlier.
+func (e *Error) recoveryDetails() (nextOffset int64, recovery uint64, ok bool) {
+	nextOffset, offsetErr := strconv.ParseInt(e.Metadata["next_offset"], 10, 64)
+	recovery, recoveryErr := strconv.ParseUint(e.Metadata["recovery"], 10, 64)
+	return nextOffset, recovery, e.Reason == OffsetOutOfRange && offsetErr == nil && recoveryErr == nil
+}
+
 // errorFromStatus turns the error of a gRPC call into an *Error.
 func errorFromStatus(op string, err error) *Error {
 	st := status.Convert(err)

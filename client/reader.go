@@ -275,7 +275,7 @@ func (r *Reader) Next(ctx context.Context) (Record, error) {
 // they are read. Next and NextBatch then call skipped with the deleted range [from, next).
 //
 // Without SkipTruncated the Reader fails with [OffsetOutOfRange] in that case, unless it started at
-// [Start] and has not returned a record yet.
+// [Start] and has not returned a record yet. SkipTruncated does not suppress [ErrLogRewound].
 func (r *Reader) SkipTruncated(skipped func(from, next int64)) { r.onRecordsSkipped = skipped }
 
 // Buffered returns the number of records that Next can return without blocking.

@@ -95,8 +95,13 @@ func (r *Reader) handleError(ctx context.Context, err error) error {
 		return nil
 	}
 
-	if r.onRecordsSkipped != nil && r.skipToLogStart(e.logStartOffset()) {
-		return nil
+	if r.onRecordsSkipped != nil {
+		if to, recovery, ok := e.recoveryDetails(); ok {
+			r.terminalErr = r.handleRecoveryTruncation(to, &recovery)
+		}
+		if r.terminalErr != nil || r.skipToLogStart(e.logStartOffset()) {
+			return r.terminalErr
+		}
 	}
 
 	othersMayKnow := e.Reason == UnknownTopic || e.Reason == WrongCluster || e.addrLacksClientAPI()
@@ -192,7 +197,7 @@ func (r *Reader) openStream(ctx context.Context) error {
 	r.client.rpcClient.logOutage("", time.Now())
 	r.stream = rpc
 	r.streamOpenedAt = time.Now()
-	r.terminalErr = r.handleRecoveryTruncation(first)
+	r.terminalErr = r.handleRecoveryTruncation(first.GetNextOffset(), first.Recovery)
 	if r.terminalErr != nil {
 		r.disconnect()
 		return r.terminalErr
@@ -202,12 +207,12 @@ func (r *Reader) openStream(ctx context.Context) error {
 	return nil
 }
 
-// handleRecoveryTruncation checks whether a new stream starts before the requested offset, which
-// means that a disaster recovery has truncated the partition. With ReadConfig.Follow, the Reader
-// continues at the earlier offset. Otherwise the result is ErrLogRewound.
-func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error {
+// handleRecoveryTruncation takes the offset at which a node starts the read, and the node's recovery
+// number, which may be nil. A start before the requested offset means that a disaster recovery has
+// truncated the partition. With ReadConfig.Follow, the Reader continues at the earlier offset.
+// Otherwise the result is ErrLogRewound.
+func (r *Reader) handleRecoveryTruncation(to int64, recovery *uint64) error {
 	requested := r.buildReadRequest().GetOffset()
-	to := first.GetNextOffset()
 	if to < requested && !r.cfg.Follow {
 		return fmt.Errorf(
 			"read %s/%d at offset %d: %w: records already read from offset %d onward may have "+
@@ -219,13 +224,14 @@ func (r *Reader) handleRecoveryTruncation(first *multiraftv1.ReadResponse) error
 			"reading continues at an earlier offset",
 			"topic", r.topic, "partition", r.cfg.Partition, "from", requested, "to", to)
 		r.nextOffset = to
+		r.startPosition = Offset(to)
 		if r.onOffsetRewound != nil {
 			r.onOffsetRewound(to)
 		}
 	}
 
-	if first.Recovery != nil {
-		r.disasterRecoveryNumber = first.Recovery
+	if recovery != nil {
+		r.disasterRecoveryNumber = recovery
 	}
 	return nil
 }

@@ -1,11 +1,16 @@
 package broker
 
 import (
+	"errors"
+	"strconv"
+
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -16,7 +21,7 @@ func (r *readCursor) rewindAfterDisasterRecovery(
 	req *multiraftv1.ReadRequest, logStart raftcore.Offset,
 ) (*multiraftv1.ReadRequest, error) {
 	from, byOffset := req.GetFrom().(*multiraftv1.ReadRequest_Offset)
-	if !byOffset || req.Recovery == nil || req.GetRecovery() >= r.reader.deps.Config.DisasterRecoveryNumber {
+	if !byOffset || !r.hasMissedRecovery(req) {
 		return req, nil
 	}
 
@@ -32,6 +37,25 @@ func (r *readCursor) rewindAfterDisasterRecovery(
 	req = proto.CloneOf(req)
 	req.From = &multiraftv1.ReadRequest_Offset{Offset: offset}
 	return req, nil
+}
+
+func (r *readCursor) hasMissedRecovery(req *multiraftv1.ReadRequest) bool {
+	return req.Recovery != nil && req.GetRecovery() < r.reader.deps.Config.DisasterRecoveryNumber
+}
+
+// addRecoveryDetails adds to an out-of-range error what the first response would have reported about
+// a disaster recovery. Without the details, a client that skips to the log start offset would be
+// rewound to the truncation point again, even if retention has passed that point.
+func (r *readCursor) addRecoveryDetails(req *multiraftv1.ReadRequest, err error) error {
+	outOfRange, ok := errors.AsType[*partition.OutOfRangeError](err)
+	if !ok || !r.hasMissedRecovery(req) {
+		return err
+	}
+
+	detailed := request.ClassifyError(outOfRange, r.reader.deps.Backend.Table().Meta)
+	detailed.Metadata["next_offset"] = strconv.FormatInt(int64(outOfRange.Offset), 10)
+	detailed.Metadata["recovery"] = strconv.FormatUint(r.reader.deps.Config.DisasterRecoveryNumber, 10)
+	return detailed
 }
 
 // offsetAfterTruncations returns the offset at which a reader resumes after disaster recoveries

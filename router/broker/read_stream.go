@@ -195,7 +195,7 @@ func (r *readCursor) resolveOffsetRange(req *multiraftv1.ReadRequest) (*multiraf
 	r.lastStableOffsetAtStart = max(local.LastStableOffset, end.LastStableOffset)
 	r.nextOffset, err = r.resolveStartOffset(req, local, end)
 	if err != nil {
-		return nil, err
+		return nil, r.addRecoveryDetails(req, err)
 	}
 
 	localEnd := r.readableEndOffset(local)
