@@ -13,7 +13,7 @@ import (
 // additionsFile lists the members that no release has yet.
 var additionsFile = filepath.Join(releasesDir, "additions")
 
-// memberSet holds the names, fields and methods that a program can reach.
+// memberSet holds the names, fields and methods that the public packages declare.
 type memberSet struct {
 	names   map[string]bool
 	visited map[*types.TypeName]bool
@@ -73,12 +73,11 @@ func (s memberSet) walkNamed(t *types.Named) {
 	}
 	s.visited[name] = true
 
-	path, isOurs := strings.CutPrefix(name.Pkg().Path(), modulePrefix)
-	if !isOurs || strings.HasPrefix(path, "proto/multiraft/") {
+	if !isPublic(name.Pkg().Path()) {
 		return
 	}
 
-	owner := path + "." + name.Name()
+	owner := strings.TrimPrefix(name.Pkg().Path(), modulePrefix) + "." + name.Name()
 	s.walk(owner, t.Origin().Underlying())
 	for method := range t.Origin().Methods() {
 		s.add(owner, method)
@@ -88,8 +87,11 @@ func (s memberSet) walkNamed(t *types.Named) {
 // checkAdditions compares the unreleased members with additionsFile, or writes them to it.
 func checkAdditions(unreleased map[string]bool, accepts bool) error {
 	if accepts {
-		text := strings.Join(slices.Sorted(maps.Keys(unreleased)), "\n")
-		return os.WriteFile(additionsFile, []byte(text+"\n"), 0o644)
+		var text strings.Builder
+		for _, name := range slices.Sorted(maps.Keys(unreleased)) {
+			text.WriteString(name + "\n")
+		}
+		return os.WriteFile(additionsFile, []byte(text.String()), 0o644)
 	}
 
 	listed, err := os.ReadFile(additionsFile)
@@ -101,7 +103,7 @@ func checkAdditions(unreleased map[string]bool, accepts bool) error {
 	}
 
 	if len(unreleased) > 0 {
-		return fmt.Errorf("programs can now reach these members, so the next release must keep them:\n%s\n"+
+		return fmt.Errorf("the public packages have these new members, and the next release must keep them:\n%s\n"+
 			"Hide them, or run bin/apicheck -accept and commit %s",
 			strings.Join(slices.Sorted(maps.Keys(unreleased)), "\n"), additionsFile)
 	}

@@ -10,11 +10,14 @@ import (
 // this module correspond if a program reaches them in the same way, so a type may move to another
 // package.
 type comparison struct {
+	isInAPI    scope
 	successors map[string]string // the current name of each released type that was compared
 	changes    []string
 }
 
-func newComparison() *comparison { return &comparison{successors: map[string]string{}} }
+func newComparison(isInAPI scope) *comparison {
+	return &comparison{isInAPI: isInAPI, successors: map[string]string{}}
+}
 
 func (c *comparison) report(subject, change string) {
 	c.changes = append(c.changes, strings.ReplaceAll(subject+": "+change, modulePrefix, ""))
@@ -98,7 +101,7 @@ func (c *comparison) namedCorrespond(subject string, before, after *types.Named)
 	}
 
 	name, currentName := qualifiedName(before), qualifiedName(after)
-	if !ok || !strings.HasPrefix(name, modulePrefix) {
+	if !ok || !isInModule(name) {
 		return ok && name == currentName
 	}
 
@@ -107,6 +110,9 @@ func (c *comparison) namedCorrespond(subject string, before, after *types.Named)
 		return successor == currentName
 	}
 	c.successors[name] = currentName
+	if !c.isInAPI(before.Obj().Pkg().Path()) {
+		return true
+	}
 
 	before, after = before.Origin(), after.Origin()
 	c.compareTypes(name, before.Underlying(), after.Underlying())

@@ -14,11 +14,13 @@ type singleImporter struct{ imported *types.Package }
 func (i singleImporter) Import(string) (*types.Package, error) { return i.imported, nil }
 
 // compileAlias returns a public package that only has an alias of the type T in the declarations.
-func compileAlias(t *testing.T, declarations string) (p *types.Package) {
-	for _, source := range []string{
-		"package inner; " + declarations,
-		`package public; import "inner"; type Alias = inner.T`,
-	} {
+func compileAlias(t *testing.T, declarations string) *types.Package {
+	return compile(t, "package inner; "+declarations, `package client; import "inner"; type Alias = inner.T`)
+}
+
+// compile returns the package of the last source. Each source may import the previous one.
+func compile(t *testing.T, sources ...string) (p *types.Package) {
+	for _, source := range sources {
 		files := token.NewFileSet()
 		file, err := parser.ParseFile(files, "", source, 0)
 		if err != nil {
@@ -52,11 +54,42 @@ func TestChangesBehindAlias(t *testing.T) {
 		{nested + "func (U) M() {}", nested + "func (U) M(int) {}", "inner.U.M: changed"},
 	} {
 		before, after := compileAlias(t, c.before), compileAlias(t, c.after)
-		changes := findBreakingChanges([]*types.Package{before}, map[string]*types.Package{after.Path(): after})
-
-		got := strings.Join(changes, "\n")
+		got := describeChanges("62d9825a", before, after)
 		if !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("changes from %q to %q = %q, want %q", c.before, c.after, got, c.want)
+		}
+	}
+}
+
+func describeChanges(release string, before, after *types.Package) string {
+	current := map[string]*types.Package{after.Path(): after}
+	return strings.Join(findBreakingChanges([]*types.Package{before}, current, scopeOfRelease(release)), "\n")
+}
+
+// A release after 0.5.0 promises only the members that the public packages declare.
+func TestChangesAfterRelease5(t *testing.T) {
+	const public = `package client; import "inner"; type Alias = inner.T; `
+	before := compile(t, "package inner; type T struct{ A int }", public+"type Own struct{ B int }")
+
+	after := compile(t, "package inner; type T struct{}", public+"type Own struct{ B int }")
+	if got := describeChanges("later", before, after); got != "" {
+		t.Errorf("changes after removing an inner member = %q, want none", got)
+	}
+
+	after = compile(t, "package inner; type T struct{ A int }", public+"type Own struct{}")
+	if got := describeChanges("later", before, after); !strings.Contains(got, "client.Own.B: removed") {
+		t.Errorf("changes after removing a public member = %q, want its removal", got)
+	}
+}
+
+func TestIsPublic(t *testing.T) {
+	for dir, want := range map[string]bool{
+		"client": true, "client/backup": true, "router": true, "transport/tlsfiles/issue": true,
+		"router/broker": false, "node/internal": false, "node/internal/workers": false,
+		"proto/multiraft/v1": false, "transport": false, "nodes": false, "actors": false,
+	} {
+		if got := isPublic(modulePrefix + dir); got != want {
+			t.Errorf("isPublic(%s) = %v, want %v", dir, got, want)
 		}
 	}
 }

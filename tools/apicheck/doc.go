@@ -1,13 +1,19 @@
 // Command apicheck fails if a Go program written against an earlier release would no longer compile.
 // Run it in the root of the repository, as `make lint-api` does.
 //
-// Each release has a directory in test/compat/programs/testdata/api, with the export data of its
-// public packages. apidiff compares the declarations of those packages. This command also follows
-// their aliases, fields, parameters and results into the other packages of the module, and compares
-// every member that a program can reach that way.
+// The stable API has two parts:
 //
-// A member that no release has must be listed in the file additions, so that the API grows only on
-// purpose. The flag -accept rewrites that file.
+//   - Everything that the public packages declare.
+//   - The fields and methods that a program could reach in a release up to 0.5.0, although their type
+//     is declared in another package. A program reaches them through an alias, field, parameter or
+//     result. Members that are added to such a type later are not part of the API.
+//
+// A later addition must still not break a program of those releases. An interface that programs can
+// implement gets no new method, and a comparable struct stays comparable.
+//
+// Each release has a directory in test/compat/programs/testdata/api, with the export data of its
+// public packages. An addition to the API that no release has must be listed in the file additions,
+// so that the API grows only on purpose. The flag -accept rewrites that file.
 //
 // To record a release, run this in a checkout of that release, and copy proto/image.binpb to DIR:
 //

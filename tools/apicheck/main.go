@@ -15,12 +15,7 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-const (
-	modulePrefix = "github.com/multiraftd/multiraftd/"
-	releasesDir  = "test/compat/programs/testdata/api"
-)
-
-var publicPatterns = []string{"./client/...", "./node/...", "./proto/...", "./router", "./transport/tlsfiles/..."}
+const releasesDir = "test/compat/programs/testdata/api"
 
 func main() {
 	recordDir := flag.String("record", "", "write the current API to this directory instead of checking it")
@@ -45,7 +40,6 @@ func run(recordDir string, accepts bool) error {
 	return checkReleases(public, accepts)
 }
 
-// loadPublicPackages omits the generated protobuf packages, because buf checks their schema.
 func loadPublicPackages() ([]*packages.Package, error) {
 	loaded, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes}, publicPatterns...)
 	if err != nil {
@@ -55,9 +49,7 @@ func loadPublicPackages() ([]*packages.Package, error) {
 		return nil, errors.New("the public packages do not compile")
 	}
 
-	return slices.DeleteFunc(loaded, func(p *packages.Package) bool {
-		return strings.Contains(p.PkgPath, "/internal/") || strings.Contains(p.PkgPath, "/proto/multiraft/")
-	}), nil
+	return slices.DeleteFunc(loaded, func(p *packages.Package) bool { return !isPublic(p.PkgPath) }), nil
 }
 
 func checkReleases(public []*packages.Package, accepts bool) error {
@@ -94,7 +86,8 @@ func checkReleases(public []*packages.Package, accepts bool) error {
 			delete(unreleased, name)
 		}
 
-		changes := slices.DeleteFunc(findBreakingChanges(released, current), func(change string) bool {
+		changes := findBreakingChanges(released, current, scopeOfRelease(release.Name()))
+		changes = slices.DeleteFunc(changes, func(change string) bool {
 			return slices.ContainsFunc(allowed, func(prefix string) bool { return strings.HasPrefix(change, prefix) })
 		})
 		if len(changes) > 0 {
@@ -108,8 +101,8 @@ func checkReleases(public []*packages.Package, accepts bool) error {
 
 // findBreakingChanges compares the public packages of a release with the current ones, which are
 // indexed by import path. It returns one line per change, sorted.
-func findBreakingChanges(released []*types.Package, current map[string]*types.Package) []string {
-	c := newComparison()
+func findBreakingChanges(released []*types.Package, current map[string]*types.Package, isInAPI scope) []string {
+	c := newComparison(isInAPI)
 	for _, before := range released {
 		after := current[before.Path()]
 		if after == nil {
