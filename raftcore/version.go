@@ -23,8 +23,9 @@ const (
 	Version8  Version = 8
 	Version9  Version = 9
 	Version10 Version = 10
+	Version11 Version = 11
 	// LatestSupportedVersion is the latest version that this build supports.
-	LatestSupportedVersion = Version10
+	LatestSupportedVersion = Version11
 )
 
 // Feature is a change to a log, a state machine, a stored value or a message that an earlier build

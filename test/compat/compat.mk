@@ -4,13 +4,13 @@
 
 .PHONY: test-upgrade test-upgrade-newest
 
-test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd bin/v9/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
+test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd bin/v9/multiraftd bin/v10/multiraftd ## upgrade a cluster from each earlier release under load, roll it back, and finalize it
 	@test/tools/need mkfs.ext4=e2fsprogs
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 25m -v ./test/compat/upgrade $(ARGS)
 
-test-upgrade-newest: build bin/v9/multiraftd ## do the same from the newest release only (1 minute)
+test-upgrade-newest: build bin/v10/multiraftd ## do the same from the newest release only (1 minute)
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/compat/upgrade \
-		-run '^(TestUpgradeRollbackFinalize|TestFinalizeRefusesOldNode|TestOldAndNewClientsInteroperate)$$/^v9$$'
+		-run '^(TestUpgradeRollbackFinalize|TestFinalizeRefusesOldNode|TestOldAndNewClientsInteroperate)$$/^v10$$'
 
 # The commit of each earlier release, named after its cluster version. The rule below builds these
 # releases from this repository's history.
@@ -18,6 +18,7 @@ v2 := 7d1c418
 v7 := aa49b17
 v8 := 8f61bb0e
 v9 := fd01f1b5
+v10 := 62d9825a
 bin/v%/multiraftd: export GIT_DIR = $(shell git rev-parse --absolute-git-dir)
 bin/v%/multiraftd: deps
 	@source=$$(mktemp -d); trap 'rm -rf "$$source"' EXIT; mkdir -p $(@D); \

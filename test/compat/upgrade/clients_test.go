@@ -52,8 +52,14 @@ func testOldAndNewClientsInteroperate(t *testing.T, r *upgradeCluster) {
 	r.runMrctl("", "backup", dir)
 	r.runOldMrctl("", "restore", dir, "--topic", "t", "--as", "restored")
 	r.verifyOldAndNewMrctlRead("restored", numberedLines())
+
+	oldBackup := filepath.Join(t.TempDir(), "backup")
+	r.runOldMrctl("", "backup", oldBackup)
 	r.rollingRestart("", 1, 2, 3, 4, 5)
 	r.runMrctl("", "cluster", "finalize")
+	r.runMrctl("", "restore", oldBackup, "--topic", "t", "--as", "upgraded")
+	r.verifyOldAndNewMrctlRead("upgraded", numberedLines())
+
 	r.runMrctl(numberedLines(), "append", "t", "--compress", "zstd")
 	r.runOldMrctl(numberedLines(), "append", "t")
 	r.verifyOldAndNewMrctlRead("t", numberedLines()+numberedLines()+numberedLines())

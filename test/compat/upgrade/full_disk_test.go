@@ -93,7 +93,7 @@ func mountSparseDisk(t *testing.T, bytes int64) string {
 func TestUpgradeSealsOnFullDisk(t *testing.T) {
 	const diskBytes, usedPercent = 6 << 30, 85
 	dir := mountSparseDisk(t, diskBytes)
-	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], dir, 1, 16)
+	c := newSealedCluster(t, lastUnsealedRelease, dir, 1, 16)
 	c.appendRecords(sealedEntries, 40<<10)
 
 	var disk syscall.Statfs_t

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -14,9 +15,15 @@ import (
 // The partition has one replica, so each move has a known sender, and only the receiver can serve
 // the records afterwards.
 func TestMoveBetweenOldAndNewNode(t *testing.T) {
+	for _, from := range append([]release{lastReleaseWithout(raftcore.FeatureResumableSnapshots)},
+		releasesWith(raftcore.FeatureResumableSnapshots)...) {
+		t.Run(from.binDirName(), func(t *testing.T) { testMoveBetweenOldAndNewNode(t, from) })
+	}
+}
+
+func testMoveBetweenOldAndNewNode(t *testing.T, from release) {
 	const oldNode, newNode, otherNewNode = 1, 2, 3
-	previous := oldReleases[len(oldReleases)-1]
-	r := startOldRelease(t, previous, localcluster.Config{Dir: t.TempDir(), Nodes: 3}, 3*time.Minute)
+	r := startOldRelease(t, from, localcluster.Config{Dir: t.TempDir(), Nodes: 3}, 3*time.Minute)
 	r.runMrctl("", "topic", "create", "moved", "--partitions", "1", "--replicas", "1")
 
 	p := &movedPartition{upgradeCluster: r}

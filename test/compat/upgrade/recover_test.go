@@ -3,6 +3,7 @@ package upgrade
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,20 +13,21 @@ import (
 // The builds that runRecover can run.
 const thisBuild, oldBuild = false, true
 
-// forEachStoppedRelease runs test on a stopped cluster of each release that has "multiraftd recover". The cluster
-// has a deleted topic.
-func forEachStoppedRelease(t *testing.T, test func(*testing.T, *upgradeCluster)) {
-	forEachRelease(t, oldReleases[len(releasesWithout(raftcore.FeatureMinorityRecovery)):],
-		func(t *testing.T, r *upgradeCluster) {
-			r.createAndVerifyTopic()
-			r.runMrctl("", "topic", "delete", "t0")
+// releasesWithRecover lists the releases that have "multiraftd recover".
+var releasesWithRecover = releasesWith(raftcore.FeatureMinorityRecovery)
 
-			for id := 5; id >= 1; id-- {
-				_, err := r.Stop(id)
-				r.must(err)
-			}
-			test(t, r)
-		})
+// forEachStoppedRelease runs test on a stopped cluster of each release. The cluster has a deleted topic.
+func forEachStoppedRelease(t *testing.T, releases []release, test func(*testing.T, *upgradeCluster)) {
+	forEachRelease(t, releases, func(t *testing.T, r *upgradeCluster) {
+		r.createAndVerifyTopic()
+		r.runMrctl("", "topic", "delete", "t0")
+
+		for id := 5; id >= 1; id-- {
+			_, err := r.Stop(id)
+			r.must(err)
+		}
+		test(t, r)
+	})
 }
 
 func (r *upgradeCluster) runRecover(isOld bool, id int, args ...string) (string, error) {
@@ -48,7 +50,7 @@ func (r *upgradeCluster) writeRecoveryReport(isOld bool, id int) (path string) {
 }
 
 func TestRecoverWithMixedReleases(t *testing.T) {
-	forEachStoppedRelease(t, func(t *testing.T, r *upgradeCluster) {
+	forEachStoppedRelease(t, releasesWithRecover, func(t *testing.T, r *upgradeCluster) {
 		reports := r.writeRecoveryReport(oldBuild, 1) + "," + r.writeRecoveryReport(thisBuild, 2)
 
 		// Each node reads a report of its own that the other build has written.
@@ -70,7 +72,12 @@ func TestRecoverWithMixedReleases(t *testing.T) {
 }
 
 func TestRecoverAfterLostTailRefusesOldRelease(t *testing.T) {
-	forEachStoppedRelease(t, func(t *testing.T, r *upgradeCluster) {
+	// The support for a lost tail came with the same release as this feature.
+	releases := slices.DeleteFunc(slices.Clone(releasesWithRecover), func(r release) bool {
+		return r.has(raftcore.FeatureDeletedTopicRecovery)
+	})
+
+	forEachStoppedRelease(t, releases, func(t *testing.T, r *upgradeCluster) {
 		r.must(os.WriteFile(filepath.Join(r.DataDir(1), "store", "lost-tail"), nil, 0o600))
 		damaged := r.writeRecoveryReport(thisBuild, 1)
 		reports := damaged + "," + r.writeRecoveryReport(oldBuild, 2)

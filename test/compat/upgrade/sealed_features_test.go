@@ -18,7 +18,7 @@ const compactedKeys = 50
 
 func TestFeaturesWorkOnSealedRecords(t *testing.T) {
 	t.Parallel()
-	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], t.TempDir(), 3, 2)
+	c := newSealedCluster(t, lastUnsealedRelease, t.TempDir(), 3, 2)
 	c.appendRecords(sealedEntries, 2000)
 	committed := c.writeTransactions()
 

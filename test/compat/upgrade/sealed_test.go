@@ -27,6 +27,9 @@ const (
 	sealingWait   = testkit.WaitTimeout(3 * time.Minute)
 )
 
+// lastUnsealedRelease is the newest release whose records an upgrade converts to sealed files.
+var lastUnsealedRelease = lastReleaseWithout(raftcore.FeatureSealedFiles)
+
 // sealedCluster has a topic whose partitions hold one record per Raft entry.
 type sealedCluster struct {
 	*upgradeCluster
@@ -91,11 +94,14 @@ func (c *sealedCluster) verifyRecords(topic string) {
 }
 
 // restartToSeal ends each node's segment, and starts this build without a delay for sealing.
-func (c *sealedCluster) restartToSeal() {
+func (c *sealedCluster) restartToSeal() { c.restartToSealWith("") }
+
+// restartToSealWith is like restartToSeal, but starts the given binary; "" selects this build.
+func (c *sealedCluster) restartToSealWith(build string) {
 	for _, id := range c.nodes {
 		_, err := c.Stop(id)
 		c.must(err)
-		c.SetNodeBinary(id, "")
+		c.SetNodeBinary(id, build)
 		c.SetNodeFlags(id, []string{"--kafka-addr", c.kafkaAddrs[id], "--seal-after", "0"})
 		c.must(c.Start(id))
 		testkit.Eventually(c.t, "the node is ready", func() error {
@@ -143,7 +149,7 @@ func (c *sealedCluster) countIndexKeys(dir string) store.IndexKeyCounts {
 }
 
 func TestUpgradeSealsRecordsOfEveryRelease(t *testing.T) {
-	for _, from := range oldReleases {
+	for _, from := range releasesWithout(raftcore.FeatureSealedFiles) {
 		t.Run(from.binDirName(), func(t *testing.T) {
 			t.Parallel()
 			c := newSealedCluster(t, from, t.TempDir(), 3, 4)
@@ -185,10 +191,33 @@ func TestUpgradeSealsRecordsOfEveryRelease(t *testing.T) {
 	}
 }
 
+// Until the upgrade is finalized, each build must read the files that the other one has sealed.
+func TestUpgradeKeepsSealedFiles(t *testing.T) {
+	for _, from := range releasesWith(raftcore.FeatureSealedFiles) {
+		t.Run(from.binDirName(), func(t *testing.T) {
+			t.Parallel()
+			c := newSealedCluster(t, from, t.TempDir(), 3, 2)
+
+			for _, build := range []string{c.oldBinary, "", c.oldBinary, ""} {
+				c.appendRecords(sealedEntries/4, 2000)
+				c.restartToSealWith(build)
+				c.must(c.WaitHealthy(c.ctx))
+				c.awaitSealing("current")
+				c.verifyRecords("old")
+			}
+
+			c.runMrctl("", "cluster", "finalize")
+			c.appendRecords(10, 2000)
+			c.restartToSeal()
+			c.verifyRecords("old")
+		})
+	}
+}
+
 // The copy of a data directory can be incomplete, and a read error can be temporary.
 func TestOnlyReplicaSurvivesAbsenceOfSealedFile(t *testing.T) {
 	t.Parallel()
-	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], t.TempDir(), 1, 2)
+	c := newSealedCluster(t, lastUnsealedRelease, t.TempDir(), 1, 2)
 	c.appendRecords(sealedEntries, 2000)
 	c.restartToSeal()
 	c.runMrctl("", "cluster", "finalize")
@@ -212,7 +241,7 @@ func TestOnlyReplicaSurvivesAbsenceOfSealedFile(t *testing.T) {
 
 func TestTwoOfThreeNodesLoseSealedFiles(t *testing.T) {
 	t.Parallel()
-	c := newSealedCluster(t, oldReleases[len(oldReleases)-1], t.TempDir(), 3, 3)
+	c := newSealedCluster(t, lastUnsealedRelease, t.TempDir(), 3, 3)
 	c.appendRecords(sealedEntries, 2000)
 	c.restartToSeal()
 	c.must(c.WaitHealthy(c.ctx))

@@ -46,14 +46,21 @@ var oldReleases = []release{
 	{7, "a later build is needed"},
 	{8, "a later build is needed"},
 	{9, "a later build is needed"},
+	{10, "a later build is needed"},
 }
 
 // releasesWithout returns the earlier releases that lack a feature.
 func releasesWithout(f raftcore.Feature) []release {
-	return slices.DeleteFunc(slices.Clone(oldReleases), func(r release) bool {
-		return raftcore.Version(r.clusterVersion).Has(f)
-	})
+	return slices.DeleteFunc(slices.Clone(oldReleases), func(r release) bool { return r.has(f) })
 }
+
+// releasesWith returns the earlier releases that have a feature.
+func releasesWith(f raftcore.Feature) []release { return oldReleases[len(releasesWithout(f)):] }
+
+// lastReleaseWithout returns the newest release that lacks a feature.
+func lastReleaseWithout(f raftcore.Feature) release { return oldReleases[len(releasesWithout(f))-1] }
+
+func (r release) has(f raftcore.Feature) bool { return raftcore.Version(r.clusterVersion).Has(f) }
 
 // forEachOldRelease runs test once for each earlier multiraftd release, on a cluster bootstrapped
 // with that release.
@@ -306,7 +313,7 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		// release stops at the marker file, whose name sorts first.
 		want := r.oldRelease.dataDirTooNewError
 		_, err = os.Stat(filepath.Join(r.DataDir(id), store.SealedDirName))
-		if err == nil && r.oldRelease.clusterVersion > 2 {
+		if err == nil && r.oldRelease.clusterVersion > 2 && !r.oldRelease.has(raftcore.FeatureSealedFiles) {
 			want = strconv.Quote(store.SealedDirName)
 		}
 

@@ -25,7 +25,7 @@ const (
 	HostIP = network.HostIP
 
 	// previousRelease is the directory in bin/ with the previous release's binaries and chart.
-	previousRelease = "v9"
+	previousRelease = "v10"
 )
 
 // suite holds the parts that all scenarios share. Main sets it.
