@@ -78,6 +78,9 @@ type comparison struct {
 	steps        []*comparedRequest // the steps that were compared
 	skippedSteps int                // how many of the script's later steps were not compared
 	problems     []string           // why the script or its comparison could not finish
+	// notRunReason is set if Kafka did not reach a state that the script needs. The requests before
+	// that point are still compared.
+	notRunReason string
 }
 
 // compareTranscripts compares Kafka's and multiraftd's responses to one script. It normally stops
@@ -92,7 +95,9 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", t.Script, err)
 		}
-		if t.Failure != "" {
+		if t == kafka && t.HasMissedState {
+			c.notRunReason = fmt.Sprintf("Apache Kafka stopped after %d requests: %s", len(t.Exchanges), t.Failure)
+		} else if t.Failure != "" {
 			c.problems = append(c.problems, fmt.Sprintf("the script failed on %s after %d requests: %s",
 				[]string{kafkaName, multiraftdName}[side], len(t.Exchanges), t.Failure))
 		}
@@ -130,7 +135,7 @@ func compareTranscripts(kafka, multiraftd *transcript, accepted acceptedDifferen
 	}
 
 	c.skippedSteps = max(len(kafka.Exchanges), len(multiraftd.Exchanges)) - len(c.steps)
-	if c.skippedSteps > 0 && !diverged {
+	if c.skippedSteps > 0 && !diverged && c.notRunReason == "" {
 		c.recordRequestMismatch(fmt.Sprintf("the script sent %d requests to kafka and %d to multiraftd",
 			len(kafka.Exchanges), len(multiraftd.Exchanges)))
 	}

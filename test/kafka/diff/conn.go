@@ -176,7 +176,7 @@ const (
 // poll calls check until it returns nil or the timeout expires. The timeout error includes the text
 // in condition.
 func poll(ctx context.Context, timeout time.Duration, condition string, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errStateNotReached)
 	defer cancel()
 
 	for interval := pollIntervalMin; ; interval = min(interval*3/2, pollIntervalMax) {
@@ -187,7 +187,7 @@ func poll(ctx context.Context, timeout time.Duration, condition string, check fu
 
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("waiting until %s: %w; last result: %w", condition, ctx.Err(), err)
+			return fmt.Errorf("waiting until %s: %w; last result: %w", condition, context.Cause(ctx), err)
 		case <-time.After(interval):
 		}
 	}

@@ -109,6 +109,9 @@ func run(ctx context.Context, o options) error {
 	}
 
 	kafka, multiraftd, err := recordBothClusters(ctx, o)
+	if errors.Is(err, errKafkaNotReady) {
+		return errors.Join(fmt.Errorf("not run: %w", err), reportNotRun(errKafkaNotReady.Error()))
+	}
 	if err != nil {
 		return err
 	}
@@ -127,7 +130,19 @@ func run(ctx context.Context, o options) error {
 	if !r.passed() {
 		return fmt.Errorf("failed; %s lists every failure with both responses", path)
 	}
+	if scripts := r.scriptsNotRun(); len(scripts) > 0 {
+		return reportNotRun("Apache Kafka did not reach the state needed by " + strings.Join(scripts, ", "))
+	}
 	return nil
+}
+
+// reportNotRun passes the reason to .ci/run, if that has started this program.
+func reportNotRun(reason string) error {
+	path := os.Getenv("NOT_RUN_FILE")
+	if path == "" {
+		return nil
+	}
+	return os.WriteFile(path, []byte(reason+"\n"), 0o644)
 }
 
 // recordBothClusters runs the scripts against Kafka and multiraftd concurrently, and returns both
@@ -226,7 +241,11 @@ func (r *recorder) runScriptsOnNewCluster(ctx context.Context, round int) (err e
 	defer func() { err = errors.Join(err, processes.exitError(), processes.stop()) }()
 
 	c := &cluster{servers: processes}
-	if err := c.prepare(ctx); err != nil {
+	err = c.prepare(ctx)
+	if r.name == kafkaName && errors.Is(err, errStateNotReached) {
+		return fmt.Errorf("%w: %w", errKafkaNotReady, err)
+	}
+	if err != nil {
 		return err
 	}
 	if r.name == multiraftdName {

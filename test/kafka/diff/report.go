@@ -29,7 +29,7 @@ type report struct {
 }
 
 // compareRecordings compares Kafka's and multiraftd's responses for each test script in the plan.
-// It makes two more checks:
+// Unless Kafka kept a script from running, it makes two more checks:
 //   - If the plan has no filter, every request version that multiraftd offers must have been
 //     compared.
 //   - If the plan includes all default scripts, the differences in accepted.yaml must have
@@ -60,6 +60,10 @@ func compareRecordings(p testPlan, kafka, multiraftd *recording, accepted accept
 	if len(r.comparisons) == 0 {
 		r.problems = append(r.problems, "no script was compared")
 	}
+	if len(r.scriptsNotRun()) > 0 {
+		return r, nil
+	}
+
 	if p.filter == nil {
 		r.checkCoverage(multiraftd.Offered)
 	}
@@ -107,6 +111,15 @@ func (r *report) failures() []*comparison {
 	return slices.DeleteFunc(slices.Clone(r.comparisons), func(c *comparison) bool { return !c.failed() })
 }
 
+func (r *report) scriptsNotRun() (names []string) {
+	for _, c := range r.comparisons {
+		if c.notRunReason != "" {
+			names = append(names, c.script)
+		}
+	}
+	return names
+}
+
 func (r *report) passed() bool { return len(r.problems) == 0 && len(r.failures()) == 0 }
 
 // reportWriter formats a report. A brief report has only the first failures, and short lines.
@@ -137,6 +150,10 @@ func (r *report) write(out io.Writer, brief bool) error {
 
 	var steps, skipped, differences, unaccepted int
 	for _, c := range r.comparisons {
+		if c.notRunReason != "" {
+			w.line("NOT RUN %s: %s", c.script, c.notRunReason)
+		}
+
 		steps = steps + len(c.steps)
 		skipped = skipped + c.skippedSteps
 		unaccepted = unaccepted + len(c.unacceptedDifferences())
@@ -145,8 +162,8 @@ func (r *report) write(out io.Writer, brief bool) error {
 		}
 	}
 
-	w.line("%d of %d scripts failed. %d requests were compared, and %d were skipped after the clusters had diverged.",
-		len(failures), len(r.comparisons), steps, skipped)
+	w.line("%d of %d scripts failed, and %d were not run.", len(failures), len(r.comparisons), len(r.scriptsNotRun()))
+	w.line("%d requests were compared, and %d were skipped after a divergence or an early stop.", steps, skipped)
 	w.line("%d differing fields are listed in accepted.yaml, and %d are not.", differences-unaccepted, unaccepted)
 	_, err := io.WriteString(out, w.String())
 	return err

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"hash/fnv"
@@ -93,7 +92,7 @@ func nextBroker(broker int32) int32 { return broker%int32(len(allBrokers)) + 1 }
 // must ends the script if err is not nil. Only the script's own goroutine may call it.
 func (s *script) must(err error) {
 	if err != nil {
-		s.transcript.Failure = cmp.Or(s.transcript.Failure, err.Error())
+		s.transcript.recordFailure(err)
 		runtime.Goexit()
 	}
 }

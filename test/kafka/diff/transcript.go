@@ -43,6 +43,15 @@ type transcript struct {
 	BrokerByPort map[int32]int32
 	Start, End   time.Time
 	Failure      string // why the script stopped early, or empty
+	// HasMissedState is true if the script stopped because the cluster did not reach a needed state.
+	HasMissedState bool
+}
+
+// recordFailure keeps only the first error, because a later one is usually its consequence.
+func (t *transcript) recordFailure(err error) {
+	if t.Failure == "" {
+		t.Failure, t.HasMissedState = err.Error(), errors.Is(err, errStateNotReached)
+	}
 }
 
 // exchange is one request and its response. It also records the cluster state at the time of the
