@@ -22,6 +22,9 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BINARIES := multiraftd mrctl mrbench
 TIME ?= 30s
 ARGS ?=
+# The longest suites can run in parts: SHARD=2 SHARDS=3 selects the second of three.
+SHARD ?= 1
+SHARDS ?= 1
 UNOPTIMIZED := -gcflags='all=-N -l -dwarf=false' -ldflags=-s
 STATICCHECK := go tool -modfile=tools/go.mod staticcheck
 export HELM := $(CURDIR)/bin/helm/bin/helm
@@ -126,7 +129,7 @@ gen: deps ## regenerate the protobuf code, the wire format image, the gRPC handl
 	go test ./router/internal/rpcs ./cmd/multiraftd -run '^TestGenerated' -update
 	go test -p 1 ./node ./cmd/multiraftd ./cmd/mrctl ./router/kafka ./test/kafka/diff -run '^TestDocs' -update # two of them rewrite one page
 
-release-check: ## run every suite, or continue an interrupted run (8 hours; JOBS='upgrade chaos' repeats these)
+release-check: ## run every kind of suite, or continue an interrupted run (under 2 hours; JOBS='upgrade s3' repeats these)
 	@exec .ci/release-check $(JOBS)
 
 clean: ## delete bin/, dist/ and test binaries

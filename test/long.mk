@@ -11,19 +11,35 @@ SEQUENTIAL := ./proto/... ./test/sim/history \
 	$(addprefix ./test/,compat/programs e2e/protocol kafka/diff layers) ./internal/ports \
 	$(addprefix ./test/deploy/,manifests prometheus systemd) $(addprefix ./test/bench/internal/,fsync grpc harness)
 # test-mutations runs the long tests of test/sim/planted.
-CONCURRENT = $(SLOWEST) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL) ./test/sim/planted)")
+NOT_IN_REST := ./node/... ./router/... ./cmd/... ./test/sim/planted
 # For blocks larger than clear_shadow_mmap_threshold, the race detector maps new shadow pages
 # instead of clearing the old ones. With the default of 64 KiB, tests with large records spend a
 # third of their time on that mapping. Package node needs about 30 minutes of CPU time on the real clock.
 RACE := CGO_ENABLED=1 GORACE=clear_shadow_mmap_threshold=67108864 $(TEST) -race -p 2 -timeout 1h
 
+# The nightly tier runs each part in a job of its own. The part "rest" has the concurrent packages
+# that no other part has.
+LONG_PARTS := random sequential node router cmd rest
+LONG_RACE = TEST_LONG=1 TEST_SEED=$(SEED) TEST_REAL_TIME=1 $(RACE) -parallel 4 $(ARGS)
+.PHONY: $(addprefix test-long-,$(LONG_PARTS))
+
 test-long: SEED := $(shell date +%s)
-test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (two hours; SEED=N repeats a run)
-	@echo "seed $(SEED): repeat this run with make test-long SEED=$(SEED)"
+test-long: deps cc ## run all tests on the real clock with the race detector and a new seed, after fuzzing and 200 simulations (two hours; PART=node for a part; SEED=N repeats a run)
+	@echo "seed $(SEED): repeat this run with make test-long $(if $(PART),PART=$(PART) )SEED=$(SEED)"
+	@$(MAKE) --no-print-directory -j1 -k SEED=$(SEED) $(addprefix test-long-,$(or $(PART),$(LONG_PARTS)))
+
+test-long-random:
 	@test/tools/fuzz 2s fresh
 	@$(MAKE) --no-print-directory sim SEED= ARGS= SEEDS=200 FROM=$(SEED)
+
+test-long-sequential:
 	TEST_LONG=1 TEST_SEED=$(SEED) $(TEST) $(ARGS) $(SEQUENTIAL)
-	TEST_LONG=1 TEST_SEED=$(SEED) TEST_REAL_TIME=1 $(RACE) -parallel 4 $(ARGS) $(CONCURRENT)
+
+test-long-node test-long-router test-long-cmd: test-long-%:
+	$(LONG_RACE) ./$*/...
+
+test-long-rest:
+	$(LONG_RACE) $$(go list ./... | grep -vxF "$$(go list $(SEQUENTIAL) $(NOT_IN_REST))")
 
 # With the race detector, even an idle test cluster uses a sixth of a CPU. With more than four tests
 # at a time, a brief slowdown of a two-CPU machine makes tests time out.
@@ -35,7 +51,7 @@ test-real-time: ## run the cluster tests of package node on the real clock, with
 	TEST_REAL_TIME=1 $(TEST) -parallel 4 $(ARGS) ./node
 
 fuzz: deps ## run every fuzz target for TIME (default 30s)
-	@test/tools/fuzz $(TIME)
+	@SHARD=$(SHARD) SHARDS=$(SHARDS) test/tools/fuzz $(TIME)
 
 # Runs without the race detector, whose own overhead would dominate the measurements.
 # `make test-long` runs smaller floods with the race detector.

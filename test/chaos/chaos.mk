@@ -4,10 +4,11 @@
 
 .PHONY: power-cut chaos
 
-chaos: build ## run failure scenarios on real processes (50 minutes, with over 10% of the disk free; ARGS='-h', or ARGS='rolling groups')
+SHORT_CHAOS := -pairs 1 -rounds 3 -faults 20 snapshot recover disks rolling consumers clients transactions
+chaos: build ## run failure scenarios on real processes (50 minutes, with over 10% of the disk free; SHORT=1 for seven short ones; ARGS='-h', or ARGS='rolling groups')
 	@go build -o bin/ ./test/chaos ./test/chaos/flood
 	@go -C test/tools/powercut build -o ../../../bin/powercut .
-	@exec bin/chaos $(ARGS)
+	@exec bin/chaos -shard $(SHARD) -shards $(SHARDS) $(ARGS) $(if $(SHORT),$(SHORT_CHAOS))
 
 ROUNDS ?= 20
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
+	"github.com/multiraftd/multiraftd/test/testkit/shard"
 )
 
 // scenarioTimeMax limits the duration of one scenario, so that a hang becomes a failure. The limit
@@ -123,12 +124,18 @@ func main() {
 	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19,
 		"priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
 
+	var part shard.Shard
+	part.AddFlags(flag.CommandLine)
+
 	floods := flag.String("floods", strings.Join(floodKinds, ","), "kinds of flood, with commas between them")
 	flag.Usage = usage
 	flag.Parse()
 	o.floodKinds = strings.Split(*floods, ",")
 
 	chosen, err := selectScenarios(flag.Args())
+	if err == nil {
+		chosen, err = shard.Select(part, chosen)
+	}
 	if err == nil {
 		err = o.validate()
 	}

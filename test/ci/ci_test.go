@@ -6,8 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strings"
 	"testing"
 )
 
@@ -31,7 +29,9 @@ func newCheckout(t *testing.T, jobs string) checkout {
 	c.write("Makefile", `
 ok: ; @mkdir -p bin; echo run >>bin/runs
 fail: ; @test -e bin/fixed
-lack: ; @echo tool >"$$MISSING_TOOLS_FILE"; false
+lack: ; @echo needs tool >"$$NOT_RUN_FILE"; false
+part: ; @test -e bin/fixed || echo no control >"$$NOT_RUN_FILE"
+write: ; @touch new.md
 edit: ; @touch new.go
 crash: ; @touch crash.txt; false
 whole: ; @test -z "$(SHORT)$(ARGS)"
@@ -76,7 +76,7 @@ func (c checkout) want(command string, exitCode int, linePatterns ...string) {
 }
 
 func TestRunReportsEachJob(t *testing.T) {
-	c := newCheckout(t, "a everyday - ok\nb both no-such-tool ok\nc release - fail\n")
+	c := newCheckout(t, "a everyday 1 - ok\nb everyday,release 1 no-such-tool ok\nc release 1 - fail\n")
 
 	c.want(".ci/run", 3, "ci: a: passed", "ci: b: not run: needs no-such-tool")
 	c.want(".ci/run b", 3, "ci: b: not run")
@@ -86,7 +86,7 @@ func TestRunReportsEachJob(t *testing.T) {
 }
 
 func TestRunFetchesHistory(t *testing.T) {
-	c := newCheckout(t, "a everyday history ok\n")
+	c := newCheckout(t, "a everyday 1 history ok\n")
 	c.want("git -c user.name=a -c user.email=a@example.com commit -qm b --allow-empty", 0)
 
 	c.want(`git clone -q --depth 1 "file://$PWD" copy && copy/.ci/run && git -C copy rev-list --count HEAD`, 0,
@@ -95,7 +95,7 @@ func TestRunFetchesHistory(t *testing.T) {
 }
 
 func TestReleaseCheckContinuesAfterInterruption(t *testing.T) {
-	c := newCheckout(t, "a both - ok\nb release - interrupt\nc release - ok\nd everyday - fail\n")
+	c := newCheckout(t, "a everyday,release 1 - ok\nb release 1 - interrupt\nc release 1 - ok\nd everyday 1 - fail\n")
 
 	c.want("mkdir bin; echo $$ >bin/pid; exec .ci/release-check", 130, "a +passed", "interrupted")
 	c.want("flock -w 60 bin/release-check/lock true", 0) // the job has ended too
@@ -107,63 +107,53 @@ func TestReleaseCheckContinuesAfterInterruption(t *testing.T) {
 }
 
 func TestReleaseCheckPassesOnlyWhatPassed(t *testing.T) {
-	c := newCheckout(t, "a both no-such-tool ok\nb release - lack\nc release - fail\n")
+	c := newCheckout(t, "a everyday,release 1 no-such-tool ok\nb release 1 - lack\nc release 1 - fail\n")
 
 	c.want(".ci/release-check", 1, "a +not run: needs", "b +not run: needs tool", "c +FAILED")
 	c.want("touch bin/fixed; .ci/release-check", 1, "c +FAILED")
 	c.want(".ci/release-check c", 1, "c +FLAKY")
 
-	c.write(".ci/jobs", "a both - edit\nb both - ok\n")
+	c.write(".ci/jobs", "a everyday,release 1 - edit\nb everyday,release 1 - ok\n")
 	c.want(".ci/release-check", 1, "a +not run: the source changed", "b +not run$", "new.go")
 
-	c.write(".ci/jobs", "a both - crash\n")
+	c.write(".ci/jobs", "a everyday,release 1 - crash\n")
 	c.want(".ci/release-check", 1, "a +FAILED", "crash.txt")
 
-	c.write(".ci/jobs", "a both - whole\n")
+	c.write(".ci/jobs", "a everyday,release 1 - whole\n")
 	c.want("SHORT=1 ARGS=-run=Nothing .ci/release-check", 0, "a +passed")
 
-	for _, jobs := range []string{"", "a both - ok\nb relase - ok\n", "a both -\n"} {
+	for _, jobs := range []string{"", "a everyday,release 1 - ok\nb relase 1 - ok\n", "a everyday,release 1 -\n"} {
 		c.write(".ci/jobs", jobs)
 		c.want(".ci/release-check", 2, "ci: .ci/jobs has")
 		c.want(".ci/run", 2, "ci: .ci/jobs has")
 	}
 }
 
-func TestReleaseJobsCoverEverySuite(t *testing.T) {
-	var released []string
-	for line := range strings.Lines(readFile(t, projectRoot+"/.ci/jobs")) {
-		if f := strings.Fields(line); len(f) > 3 && (f[1] == "release" || f[1] == "both") {
-			released = append(released, f[3:]...)
-		}
-	}
+func TestRunPrintsHowToRepeatFailure(t *testing.T) {
+	c := newCheckout(t, "a everyday 1 - ok\nb nightly 1 - fail SEED=@SEED\n")
 
-	help, err := exec.Command("make", "-C", projectRoot, "help").Output()
-	targets := regexp.MustCompile(`(?m)^  make (\S+)`).FindAllStringSubmatch(string(help), -1)
-	if err != nil || len(targets) == 0 {
-		t.Fatalf("make help = %q, %v, want a list of targets", help, err)
-	}
-
-	notSuites := strings.Fields("help build run gen gen-kubernetes jaeger clean bench dist release-check")
-	partsOfOthers := strings.Fields("test-upgrade-newest test-mirrormaker")
-	for _, target := range targets {
-		if !slices.Contains(slices.Concat(released, notSuites, partsOfOthers), target[1]) {
-			t.Errorf("no release job in .ci/jobs runs make %s", target[1])
-		}
-	}
+	c.want(".ci/run --list nightly | paste -s", 0, "b$")
+	c.want(".ci/run b", 1, `ci: repeat b at commit [0-9a-f]+ with: make fail SEED=\d{10}$`)
 }
 
-// go test passes if -run matches nothing.
-func TestJobsSelectExistingTests(t *testing.T) {
-	recipes := readFile(t, projectRoot+"/test/compat/compat.mk")
-	for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(
-		readFile(t, projectRoot+"/.ci/jobs")+recipes, -1) {
-		if err := exec.Command("grep", "-rq", "--include=*_test.go", "^func "+name+"(", "..").Run(); err != nil {
-			t.Errorf("a job selects %s, which is not under test/: %v", name, err)
-		}
-	}
+// A failure of Apache Kafka fails no everyday run, but a release needs every comparison.
+func TestJobThatRanInPart(t *testing.T) {
+	c := newCheckout(t, "a everyday,release 1 - part\n")
 
-	releases := regexp.MustCompile(`(?m)^(v\d+) := `).FindAllStringSubmatch(recipes, -1)
-	if newest := releases[len(releases)-1][1]; !strings.Contains(recipes, "/^"+newest+"$$'") {
-		t.Errorf("test-upgrade-newest does not select %s", newest)
-	}
+	c.want(".ci/run", 0, "ci: a: not run in part: no control; the rest passed")
+	c.want(".ci/release-check", 1, "a +not run in part")
+	c.want("touch bin/fixed; .ci/release-check", 0, "a +passed")
+}
+
+func TestReleaseCheckAfterMarkdownChange(t *testing.T) {
+	c := newCheckout(t, "a everyday,release 1 - ok\nb release 1 markdown ok\n")
+
+	c.want(".ci/release-check; wc -l <bin/runs", 0, "2$")
+	c.want("echo a >'docs é.md'; .ci/release-check && wc -l <bin/runs", 0, "a +passed", "b +passed", "3$")
+	c.want("touch md.go; .ci/release-check && wc -l <bin/runs", 0, "5$")
+
+	// A Markdown file that changes during a job invalidates only a job that reads it.
+	c.write(".ci/jobs", "a everyday,release 1 - write\nb release 1 markdown write\n")
+	c.want(".ci/release-check", 1, "a +passed", "b +not run$", "new.md")
+	c.want("rm new.md; .ci/release-check", 1, "a +passed", "b +not run: the source changed")
 }

@@ -25,7 +25,7 @@ $(HELM):
 	fi
 
 # The scenarios mostly wait, so more of them run at a time than there are CPUs.
-test-kubernetes: build bin/kubernetes $(HELM) $(if $(SHORT),,bin/v9/multiraftd bin/v9/chart) ## test the Helm chart on a real Kubernetes control plane (root; 10 minutes; SHORT=1 for one scenario; ARGS='-run X -artifacts')
+test-kubernetes: build bin/kubernetes $(HELM) $(if $(SHORT),,bin/v10/multiraftd bin/v10/chart) ## test the Helm chart on a real Kubernetes control plane (root; 10 minutes; SHORT=1 for one scenario; ARGS='-run X -artifacts')
 	@[ "$$(id -u)" = 0 ] || { echo "test-kubernetes needs root, to run containers as other users" >&2; exit 1; }
 	@test/tools/need unshare=util-linux ip=iproute2
 	go -C test/tools/kubernetes test ./internal/...
@@ -43,11 +43,14 @@ dist: deps ## build archives for Linux, macOS and Windows, .deb, .rpm, a contain
 	@test/tools/need zip=zip
 	@tools/dist/all $(RELEASE)
 
-test-dist: dist bin/debian.tar bin/examples/checked ## install, upgrade and remove the packages on a bare Debian; check the archives, the image and go install (root)
-	@test/tools/need rpm=rpm systemd-analyze=systemd unshare=util-linux ip=iproute2 curl=curl unzip=unzip wine="wine wine64" ld=binutils
+SHORT_DIST_TESTS := TestDebianInstallUpgradeAndPurge|TestRPMInstallAndErase|TestImageServesThroughMappedPorts
+test-dist: export DIST_PLATFORMS = $(if $(SHORT),linux/amd64)
+test-dist: dist bin/debian.tar bin/examples/checked ## install, upgrade and remove the packages on a bare Debian; check the archives, the image and go install (root; SHORT=1 for the packages and the image of linux/amd64)
+	@test/tools/need rpm=rpm systemd-analyze=systemd unshare=util-linux ip=iproute2 curl=curl unzip=unzip $(if $(SHORT),,wine="wine wine64") ld=binutils
 	go test -c -o bin/packages.test ./test/deploy/packages
 	cd test/deploy/packages && TMPDIR=$$([ -w /dev/shm ] && echo /dev/shm || echo /tmp) TEST_DIST=$(CURDIR)/dist TEST_DIST_DEBIAN=$(CURDIR)/bin/debian.tar \
-		TEST_DIST_PYTHON=$(CURDIR)/bin/examples/bin/python exec ../../tools/alone $(CURDIR)/bin/packages.test -test.v -test.timeout 20m $(ARGS)
+		TEST_DIST_PYTHON=$(CURDIR)/bin/examples/bin/python exec ../../tools/alone $(CURDIR)/bin/packages.test -test.v -test.timeout 20m \
+		$(if $(SHORT),-test.run '^($(SHORT_DIST_TESTS))$$') $(ARGS)
 
 # A minimal Debian root file system, built once. test-dist puts its temporary files in /dev/shm if
 # it can, so that writes to this file system stay in memory.

@@ -107,6 +107,7 @@ func parseFlags(args []string, errOut io.Writer) (options, error) {
 	fs.BoolVar(&o.runMutationSelfTest, "selftest", false, "plant each bug of test/sim/planted in turn and look for it")
 	fs.StringVar(&o.sweep.MutationName, "bug", "",
 		"activate this planted bug; with -selftest, check only these (comma-separated)")
+	o.sweep.MutationShard.AddFlags(fs)
 	fs.StringVar(&o.sweep.SeedCacheFile, "seed-cache", "",
 		"with -selftest: remember in this file which seed finds each bug, and try that seed first")
 	fs.IntVar(&o.overloadScenarioPartitions, "crowd", 0,

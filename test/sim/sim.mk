@@ -13,9 +13,12 @@ sim: ## simulate clusters with faults (SEEDS=1000 FROM=1), or trace one seed (SE
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
 	@exec bin/mrsim $(if $(SEED),-seed $(SEED) $(if $(V),-v),-seeds $(SEEDS) -from $(FROM)) $(ARGS)
 
-sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (over an hour at first, then 20 minutes; SEEDS=2000)
+# The first seeds find these mutations of durability, ordering, idempotence and availability.
+SHORT_MUTATIONS := ack-before-fsync,entries-not-synced,gap-accepted,session-not-stored,quiet-unwatched
+sim-selftest: ## check that the simulator finds every mutation in test/sim/planted (over an hour at first, then 20 minutes; SEEDS=2000; SHORT=1 for five)
 	@mkdir -p bin && go build -o bin/mrsim ./test/sim
-	@exec bin/mrsim -selftest -seed-cache bin/mutation-seeds.json -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) $(ARGS)
+	@exec bin/mrsim -selftest -seed-cache bin/mutation-seeds.json -seeds $(if $(filter file,$(origin SEEDS)),2000,$(SEEDS)) \
+		-shard $(SHARD) -shards $(SHARDS) $(if $(SHORT),-bug $(SHORT_MUTATIONS)) $(ARGS)
 
 test-mutations: ## check that Go tests find the mutations in the subdirectories of test/sim/planted (5 minutes)
 	TEST_LONG=1 $(TEST) -timeout 30m -v ./test/sim/planted

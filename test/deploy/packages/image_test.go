@@ -65,8 +65,12 @@ func unpackImage(t *testing.T) unpackedImage {
 		platforms[d.Platform.Architecture] = d
 	}
 
-	if len(platforms) != 2 || platforms["amd64"].Digest == "" || platforms["arm64"].Digest == "" {
-		t.Fatalf("image platforms = %v, want amd64 and arm64", platforms)
+	want := []string{"amd64", "arm64"}
+	if os.Getenv("DIST_PLATFORMS") == "linux/amd64" {
+		want = want[:1]
+	}
+	if !slices.Equal(slices.Sorted(maps.Keys(platforms)), want) {
+		t.Fatalf("image platforms = %v, want %v", platforms, want)
 	}
 
 	manifest := readOCIIndexOrManifest(t, blob(platforms[runtime.GOARCH]))

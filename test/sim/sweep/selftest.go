@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/test/sim/planted"
+	"github.com/multiraftd/multiraftd/test/testkit/shard"
 )
 
 // CheckMutationsDetected checks that the simulator detects each mutation within o.SeedCount seeds,
@@ -34,6 +35,11 @@ func CheckMutationsDetected(o Options, out io.Writer) error {
 	}
 
 	bugs, err = selectMutations(bugs, o.MutationName)
+	if err != nil {
+		return err
+	}
+
+	bugs, err = shard.Select(o.MutationShard, bugs)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit/shard"
 )
 
 // Options selects the seeds of a sweep and the worker processes that run them.
@@ -25,6 +27,7 @@ type Options struct {
 	StoreOnly            bool          // run only the scenario of one store
 	LikelyScenarioOnly   bool          // run only the scenario that is likely to detect the mutation, if any
 	SeedCacheFile        string        // where the mutation test remembers its seeds; empty for nowhere
+	MutationShard        shard.Shard   // the part of the mutations that the mutation test checks
 	extraSeeds           []uint64      // seeds to run after the range
 }
 

@@ -1,0 +1,2 @@
+// Package shard divides a long suite among several CI jobs.
+package shard
