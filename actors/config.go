@@ -100,10 +100,12 @@ type ReplicaConfig struct {
 	Campaign bool
 	// Retention is the partition's retention policy, until a SetRetention message replaces it.
 	Retention partition.Retention
-	// See SetTieringPolicy, SetRemoteStorage and SetFillingDisks. The last two may be nil.
-	tieringPolicy tiering.Policy
-	remoteStorage *tiering.Storage
-	isDiskFilling func(raftcore.NodeID) bool
+	// Tiering is the partition's tiering policy, until a SetRetention message replaces it.
+	Tiering tiering.Policy
+	// RemoteStorage is the node's remote storage, or nil if it has none.
+	RemoteStorage *tiering.Storage
+	// IsDiskFilling reports whether Space.NeedsEarlyUpload is true for a peer's disk. It may be nil.
+	IsDiskFilling func(raftcore.NodeID) bool
 	// Compaction is the partition's compaction policy, until a SetRetention message replaces it.
 	// Compact passes a compaction job to the cleaner, the actor that compacts the node's
 	// partitions. If Compact is nil, nothing is compacted.

@@ -155,7 +155,7 @@ func (*SetRetention) wakeMode() wakeMode { return staysQuiesced }
 func (m *SetRetention) deliver(r *Replica) {
 	if r.partition != nil {
 		r.cfg.Retention = m.Retention
-		r.cfg.tieringPolicy = m.Tiering
+		r.cfg.Tiering = m.Tiering
 		r.partition.compaction.setPolicy(m.Compaction)
 	}
 }

@@ -28,20 +28,10 @@ var ErrNoRemoteStorage = errors.New("this node has no remote storage: start it w
 const openTransactionProblem = "the disk is nearly full, and the records after an open transaction cannot " +
 	"be uploaded: wait for its timeout, or find it with mrctl txn list and abort it"
 
-// SetRemoteStorage gives the replicas with configuration c their node's remote storage. Unlike a field,
-// it does not make package tiering part of the public API.
-func SetRemoteStorage(c *ReplicaConfig, s *tiering.Storage) { c.remoteStorage = s }
-
 // LacksRemoteStorage reports whether the replicas with configuration c have no usable remote storage.
-func LacksRemoteStorage(c *ReplicaConfig) bool {
-	return c.remoteStorage == nil || c.remoteStorage.IsUnreadable()
+func (c *ReplicaConfig) LacksRemoteStorage() bool {
+	return c.RemoteStorage == nil || c.RemoteStorage.IsUnreadable()
 }
-
-// SetTieringPolicy sets a partition's tiering policy, until a SetRetention message replaces it.
-func SetTieringPolicy(c *ReplicaConfig, p tiering.Policy) { c.tieringPolicy = p }
-
-// SetFillingDisks sets the function that reports whether NeedsEarlyUpload is true for a peer's disk.
-func SetFillingDisks(c *ReplicaConfig, has func(raftcore.NodeID) bool) { c.isDiskFilling = has }
 
 // TieringStatus describes the remote part of a partition. Only a leader sets the last two fields.
 type TieringStatus struct {
@@ -105,7 +95,7 @@ func (o *offloader) takeNextStep() {
 		return
 	}
 
-	policy := o.cfg.tieringPolicy
+	policy := o.cfg.Tiering
 	if !policy.Enabled {
 		o.uncommitted, o.backlogBytes, o.uploadProblem = nil, 0, ""
 	}
@@ -115,7 +105,7 @@ func (o *offloader) takeNextStep() {
 	if policy.Prefix == "" || !o.cfg.Gate.Version().Has(raftcore.FeatureTieredStorage) {
 		return
 	}
-	if o.cfg.remoteStorage == nil {
+	if o.cfg.RemoteStorage == nil {
 		if policy.Enabled || state.Remote.End > 0 {
 			o.uploadProblem = ErrNoRemoteStorage.Error()
 		}
@@ -152,7 +142,7 @@ func (o *offloader) advanceOldestObject() bool {
 		return false
 	}
 
-	storage, oldest := o.cfg.remoteStorage, o.uncommitted[0]
+	storage, oldest := o.cfg.RemoteStorage, o.uncommitted[0]
 	if o.clock.SteadyMillis()-oldest.uploadMillis < storage.VerifyAfterMillis ||
 		!o.settingsChecker.checkOrRequestConfirmation() {
 		return false
@@ -178,7 +168,7 @@ func (o *offloader) advanceOldestObject() bool {
 
 // NeedsEarlyUpload reports whether a disk is earlyUploadPercent full, or close to rejecting appends,
 // which happens earlier on a small disk.
-func NeedsEarlyUpload(s *Space) bool {
+func (s *Space) NeedsEarlyUpload() bool {
 	free, total := s.Bytes()
 	return s.Level() != DiskSpaceEnough ||
 		free < max(total/100*(100-earlyUploadPercent), diskspace.ThresholdsFor(total).Low*3/2) && total > 0
@@ -186,16 +176,16 @@ func NeedsEarlyUpload(s *Space) bool {
 
 func (o *offloader) startUpload() {
 	now := o.timeFromVoterClocks()
-	policy := o.cfg.tieringPolicy
-	policy.All = NeedsEarlyUpload(o.cfg.Space) ||
-		o.cfg.isDiskFilling != nil && slices.ContainsFunc(o.cfg.Board.Load().Voters, o.cfg.isDiskFilling)
+	policy := o.cfg.Tiering
+	policy.All = o.cfg.Space.NeedsEarlyUpload() ||
+		o.cfg.IsDiskFilling != nil && slices.ContainsFunc(o.cfg.Board.Load().Voters, o.cfg.IsDiskFilling)
 
 	after := raftcore.Offset(0)
 	if n := len(o.uncommitted); n > 0 {
 		after = o.uncommitted[n-1].offload.Object.To()
 	}
 
-	storage, replica := o.cfg.remoteStorage, o.tieringReplica(o.cfg.Space.ReclaimPriority())
+	storage, replica := o.cfg.RemoteStorage, o.tieringReplica(o.cfg.Space.ReclaimPriority())
 	var result tiering.Uploaded
 	o.startStep(&o.uploadProblem, func() (err error) {
 		result, err = storage.Upload(replica, policy, after, now.Millis)
@@ -224,7 +214,7 @@ func (o *offloader) advanceSweep(state *partition.Summary) bool {
 	}
 
 	// A mark from a wrong clock would otherwise postpone every sweep until that time.
-	storage := o.cfg.remoteStorage
+	storage := o.cfg.RemoteStorage
 	if mark.Millis == 0 || mark.Millis-now.Millis > storage.SweepAfterMillis {
 		next := partition.SweepMark{LogStart: state.LogStart, RemoteEnd: state.Remote.End}
 		if next == mark {
@@ -240,7 +230,7 @@ func (o *offloader) advanceSweep(state *partition.Summary) bool {
 		return false
 	}
 
-	replica, prefix := o.tieringReplica(diskbudget.Normal), o.cfg.tieringPolicy.Prefix
+	replica, prefix := o.tieringReplica(diskbudget.Normal), o.cfg.Tiering.Prefix
 	o.startStep(&o.sweepProblem, func() error { return storage.Sweep(replica, prefix, mark) }, func(err error) bool {
 		if err != nil {
 			o.sweepRetryTick = o.nowTicks + o.cfg.MinuteTicks
@@ -266,7 +256,7 @@ func (o *offloader) tieringReplica(p diskbudget.Priority) tiering.Replica {
 func (o *offloader) startStep(problem *string, step func() error, done func(error) (continues bool)) {
 	term := o.termAsLeader()
 	o.isStepRunning = true
-	o.runOnWorker(o.cfg.remoteStorage.Run, step, func(err error) {
+	o.runOnWorker(o.cfg.RemoteStorage.Run, step, func(err error) {
 		o.isStepRunning = false
 		if o.termAsLeader() != term {
 			return
@@ -294,7 +284,7 @@ func (o *offloader) recordStepResult(problem *string, err error) {
 	}
 
 	o.recordCorruption(err) // of the local records; errors of the bucket do not count
-	o.cfg.remoteStorage.Counters.FailedSteps.Add(1)
+	o.cfg.RemoteStorage.Counters.FailedSteps.Add(1)
 	if *problem == "" {
 		o.cfg.Logger.Warn("cannot upload, verify or delete remote records; the leader keeps trying",
 			"group", o.cfg.Group, "err", err)
@@ -335,7 +325,7 @@ func (o *offloader) status() TieringStatus {
 		BacklogBytes: o.backlogBytes, Problem: cmp.Or(o.uploadProblem, o.sweepProblem),
 	}
 
-	if s.Problem == "" && o.cfg.tieringPolicy.Enabled && state.LastStable < state.HighWatermark &&
+	if s.Problem == "" && o.cfg.Tiering.Enabled && state.LastStable < state.HighWatermark &&
 		o.termAsLeader() != 0 && o.cfg.Space.Level() != DiskSpaceEnough {
 		s.Problem = openTransactionProblem
 	}

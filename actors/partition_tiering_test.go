@@ -54,7 +54,7 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 	} {
 		h := &offloaderHost{nowMillis: now}
 		cfg := &ReplicaConfig{
-			Gate: new(Gate), tieringPolicy: tiering.Policy{Prefix: c.prefix},
+			Gate: new(Gate), Tiering: tiering.Policy{Prefix: c.prefix},
 			remoteStorage: &tiering.Storage{SweepAfterMillis: sweepAfter},
 		}
 		cfg.Gate.version.Store(uint32(raftcore.Version10))

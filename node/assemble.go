@@ -76,6 +76,15 @@ type Parts struct {
 // Assemble starts the actors for the given node on the data in p.KV, with the same default limits
 // as [Start]. Unlike Start, it opens no listeners and sends no clock ticks.
 func Assemble(self store.Node, p Parts) *dispatch.Core {
+	cfg := p.routerConfig(self)
+	if p.Adjust != nil {
+		p.Adjust(&cfg)
+	}
+	return dispatch.StartCore(cfg)
+}
+
+// routerConfig returns the configuration that real and simulated nodes share.
+func (p Parts) routerConfig(self store.Node) dispatch.Config {
 	props := []actor.PropsOption{actor.WithDispatcher(p.Dispatcher)}
 	var partitions, disk []actor.PropsOption
 	if p.Partitions != nil {
@@ -86,7 +95,7 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 	}
 
 	p.Controller.Cluster = self.Cluster
-	cfg := dispatch.Config{
+	return dispatch.Config{
 		Replica: actors.ReplicaConfig{
 			Node:            self.NodeID,
 			Start:           self.Start,
@@ -127,15 +136,25 @@ func Assemble(self store.Node, p Parts) *dispatch.Core {
 		KnownSince:     self.Known.Since,
 		InformedMax:    aclStalenessMax,
 	}
-
-	if p.Adjust != nil {
-		p.Adjust(&cfg)
-	}
-	return dispatch.StartCore(cfg)
 }
 
 // ElectionTicks is the number of clock ticks in one election timeout.
 const ElectionTicks = ticksPerElectionTimeout
+
+// routerConfig adds the settings of a real node to the shared configuration.
+func (n *Node) routerConfig() dispatch.Config {
+	c := n.actorDependencies().routerConfig(n.self)
+	c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
+	c.Replica.Coordinator.GatherMillis = n.cfg.initialRebalanceDelayMillis()
+	c.Replica.RemoteStorage = n.remoteStorage
+	c.MessageLosses = func() uint64 { return countMessageLosses(n.peerTransport.Counters()) }
+	c.TakeControlLoss = n.peerTransport.TakeControlLoss
+	c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
+	c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)
+	c.Cleaner.ChangedBytesPerSecond = &n.reloadedCompactionRate
+	c.Cleaner.KeyMapBytes = n.memoryBudget.compactionKeyMapBytes
+	return c
+}
 
 func (n *Node) actorDependencies() Parts {
 	run := n.cfg.Dispatcher
@@ -173,17 +192,6 @@ func (n *Node) actorDependencies() Parts {
 		Recent:         n.entryCache,
 		CommitBytesMax: n.memoryBudget.memtableBytes / writeBatchesPerMemtable,
 		RetentionTicks: n.cfg.retentionCheckTicks,
-		Adjust: func(c *dispatch.Config) {
-			c.Replica.Coordinator.SessionMillis = n.cfg.ConsumerSessionTimeout.Milliseconds()
-			c.Replica.Coordinator.GatherMillis = n.cfg.initialRebalanceDelayMillis()
-			actors.SetRemoteStorage(&c.Replica, n.remoteStorage)
-			c.MessageLosses = func() uint64 { return countMessageLosses(n.peerTransport.Counters()) }
-			c.TakeControlLoss = n.peerTransport.TakeControlLoss
-			c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
-			c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)
-			c.Cleaner.ChangedBytesPerSecond = &n.reloadedCompactionRate
-			c.Cleaner.KeyMapBytes = n.memoryBudget.compactionKeyMapBytes
-		},
 		ActorCounters:  &n.counters.actors,
 		CoreCounters:   &n.counters.raftCore,
 		RouterCounters: &n.counters.router,

@@ -3,7 +3,6 @@ package node
 import (
 	"testing"
 
-	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport"
 )
@@ -54,8 +53,7 @@ func TestCleanerLimitsComeFromConfig(t *testing.T) {
 			cfg.MemoryBytes = 512 << 20
 			cfg.CompactionBytesPerSecond = 5 << 20
 		})
-		var cfg dispatch.Config
-		n.actorDependencies().Adjust(&cfg)
+		cfg := n.routerConfig()
 		if cfg.Cleaner.KeyMapBytes != 32<<20 || cfg.Cleaner.BytesPerSecond != 5<<20 {
 			t.Errorf("the cleaner's limits are %+v, want a key map of 32 MiB and 5 MiB per second", cfg.Cleaner)
 		}

@@ -3,7 +3,6 @@ package node
 import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 )
 
@@ -18,7 +17,7 @@ var tieringGauges = []gaugeDefinition{
 	{"remote_storage_failing",
 		"1 if this node cannot use its bucket, or deletes nothing because of a conflict with a clone, otherwise 0.",
 		nil, nodeGauge(func(s *scrapeSnapshot) float64 {
-			hasConflict := s.routingTable != nil && metadata.RemoteStorageOf(s.routingTable.Meta).GetHasConflict()
+			hasConflict := s.routingTable != nil && s.routingTable.Meta.RemoteStorage().GetHasConflict()
 			return boolToFloat(hasConflict || s.remoteStatus.GetProblem()+s.remoteStatus.GetMaintenanceProblem() != "")
 		})},
 	{"remote_lost_objects", "Objects with retained records that this node has found missing or corrupt.",

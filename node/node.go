@@ -473,7 +473,7 @@ func (n *Node) startActors(ctx context.Context) (err error) {
 
 	n.backgroundLoopCtx, n.stopBackgroundLoops = context.WithCancel(context.Background())
 	n.remoteStorage = n.newRemoteStorage(n.backgroundLoopCtx)
-	n.core = Assemble(n.self, n.actorDependencies())
+	n.core = dispatch.StartCore(n.routerConfig())
 	n.security.initAccessControl()
 	n.startBroker()
 	n.schemaRegistry = registryapi.New(n.schemaRegistryConfig())

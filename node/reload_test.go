@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
@@ -75,8 +74,7 @@ func (f *reloadFixture) wantCerts(cfg Config) {
 
 func (f *reloadFixture) wantReloadedCompactionRate(want int64) {
 	f.t.Helper()
-	var cfg dispatch.Config
-	f.actorDependencies().Adjust(&cfg)
+	cfg := f.routerConfig()
 	if got := cfg.Cleaner.ChangedBytesPerSecond.Load(); got != want {
 		f.t.Errorf("the cleaner's changed rate = %d, want %d", got, want)
 	}

@@ -5,7 +5,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -17,7 +16,7 @@ func (n *Node) sealingOptions() *store.SealingOptions {
 	return &store.SealingOptions{
 		After: n.cfg.SealAfter,
 		// Until the actors run, the setting is unknown.
-		IsPaused: func() bool { return !n.actorsStarted.Load() || metadata.IsSealingPaused(n.core.Table().Meta) },
+		IsPaused: func() bool { return !n.actorsStarted.Load() || n.core.Table().Meta.IsSealingPaused() },
 		Skips: func(g raftcore.GroupID) bool {
 			// The metadata and the coordinators keep short logs, and nobody replays them.
 			meta := n.core.Table().Meta
@@ -38,7 +37,7 @@ func (n *Node) sealingStatus() *multiraftv1.SealingStatus {
 
 	s := kv.SealingStatus()
 	status := &multiraftv1.SealingStatus{
-		Paused:           metadata.IsSealingPaused(n.core.Table().Meta),
+		Paused:           n.core.Table().Meta.IsSealingPaused(),
 		Files:            uint64(s.Files),
 		SealedBytes:      uint64(s.LiveBytes),
 		BacklogBytes:     uint64(s.BacklogBytes),

@@ -18,7 +18,6 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -223,7 +222,7 @@ func TestDeletedTopicKeepsObjectsUntilPurged(t *testing.T) {
 			t.Fatalf("%d objects are left before the wait has ended, want both", n)
 		}
 
-		c.await("the topic is forgotten", func() bool { return len(metadata.PurgedTopics(c.meta())) == 0 })
+		c.await("the topic is forgotten", func() bool { return len(c.meta().PurgedTopics()) == 0 })
 		if left := c.objects(); len(left) > 0 {
 			t.Errorf("the objects %q are left", left)
 		}
@@ -262,7 +261,7 @@ func TestCloneDeletesNoObjects(t *testing.T) {
 		testkit.AdvanceClock(t, 3*testSweepAfter)
 		c.wantRecordsFrom(0)
 		for _, n := range []*Node{c.cluster.Nodes[1], clone.Nodes[1]} {
-			if !metadata.RemoteStorageOf(n.core.Table().Meta).GetHasConflict() {
+			if !n.core.Table().Meta.RemoteStorage().GetHasConflict() {
 				t.Errorf("the cluster at %s has not recorded the conflict", n.ClientAddr())
 			}
 		}

@@ -293,7 +293,7 @@ func (l *leaderPlanner) addHealthFinding(f actors.Finding) {
 func (l *leaderPlanner) addNodeAdvice(n raftcore.NodeID, rack string) string {
 	return remedy.Platform{
 		InKubernetes:     l.controller.cfg.InKubernetes,
-		RemoteStorage:    metadata.RemoteStorageOf(l.clusterMetadata).GetLocation(),
+		RemoteStorage:    l.clusterMetadata.RemoteStorage().GetLocation(),
 		NeedsCredentials: l.clusterMetadata.Access().Authorization(),
 		KafkaListeners:   metadata.RequiredKafkaListenerNames(l.clusterMetadata.Nodes()),
 	}.AddNode(l.otherLiveNodeAddr(n), rack)

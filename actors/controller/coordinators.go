@@ -43,7 +43,7 @@ func (p *planningRound) planCoordinatorCreation() {
 		}
 	}
 
-	away = metadata.NodesToAvoid(p.clusterMetadata, metadata.CoordinatorReplicationFactor(p.clusterMetadata), away,
+	away = p.clusterMetadata.NodesToAvoid(p.clusterMetadata.CoordinatorReplicationFactor(), away,
 		p.controller.nodesLowOnSpace())
 	p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_CreateCoordinators{
 		CreateCoordinators: &metav1.CreateCoordinators{

@@ -31,7 +31,7 @@ type rebalancePlanner struct {
 // enabled, and no node may have joined, restarted, gone down or come back recently.
 func (s *sharedPlannerState) automaticMovesAllowed() bool {
 	c := s.controller
-	return metadata.RebalancingEnabled(s.clusterMetadata) && c.ticksUntilRebalanceAllowed() == 0 &&
+	return s.clusterMetadata.RebalancingEnabled() && c.ticksUntilRebalanceAllowed() == 0 &&
 		len(c.brieflyUnreachableNodes()) == 0
 }
 

@@ -51,7 +51,7 @@ func (s *sharedPlannerState) recordSpaceShortage(g metadata.Group, from raftcore
 // recordZoneRepairShortage records a shortage if g depends on one rack, and only a lack of disk
 // space keeps rebalancing from repairing that.
 func (s *sharedPlannerState) recordZoneRepairShortage(g metadata.Group) {
-	if g.Pinned || len(s.racks.Racks()) < 2 || !metadata.RebalancingEnabled(s.clusterMetadata) {
+	if g.Pinned || len(s.racks.Racks()) < 2 || !s.clusterMetadata.RebalancingEnabled() {
 		return
 	}
 

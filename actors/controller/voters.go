@@ -114,7 +114,7 @@ func (v *metadataVoterPlanner) desiredVoters(current []raftcore.NodeID) []raftco
 //     would spread three voters over the racks, so they may grow to five.
 func (v *metadataVoterPlanner) votersMax(current []raftcore.NodeID) int {
 	_, exposed := v.racks.RackWithMostVoters(current)
-	staysAtThree := len(current) <= 3 && (!exposed || metadata.RebalancingEnabled(v.clusterMetadata))
+	staysAtThree := len(current) <= 3 && (!exposed || v.clusterMetadata.RebalancingEnabled())
 	if v.clusterMetadata.Version().Has(raftcore.FeatureRebalancing) && (staysAtThree || v.canMoveVoters(current)) {
 		return v.racks.MetadataVotersMax()
 	}

@@ -13,7 +13,7 @@ const AssignmentsField = "assignments"
 
 // ValidateAssignments checks the nodes that a client chose for the partitions that bring t to
 // partitionCount. For a new topic, t has only its replication factor set.
-func ValidateAssignments(s *State, t *metav1.Topic, partitionCount uint32, all []*metav1.ReplicaAssignment) error {
+func (s *State) ValidateAssignments(t *metav1.Topic, partitionCount uint32, all []*metav1.ReplicaAssignment) error {
 	existing := t.GetPartitions()
 	if added := int(partitionCount) - len(existing); len(all) != added {
 		return invalidFieldErrorf(AssignmentsField,
@@ -91,7 +91,7 @@ func (m *topicCommandHandler) validatePlacement(t *metav1.Topic, c newPartitions
 			"upgrade all nodes, then run mrctl cluster finalize", v)
 	}
 
-	return ValidateAssignments(m.state, t, c.GetPartitions(), c.GetAssignments())
+	return m.state.ValidateAssignments(t, c.GetPartitions(), c.GetAssignments())
 }
 
 // createPartitions appends the new partitions of a validated command to t, and returns them.

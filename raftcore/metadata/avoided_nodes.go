@@ -13,7 +13,7 @@ import (
 //
 // A node that is low on space stays in use if the replicas would otherwise be spread less evenly
 // over the racks. The proposer makes this choice, so every build applies the command alike.
-func NodesToAvoid(s *State, replicas int, unavailable []uint64, lowOnSpace []raftcore.NodeID) []uint64 {
+func (s *State) NodesToAvoid(replicas int, unavailable []uint64, lowOnSpace []raftcore.NodeID) []uint64 {
 	usable := slices.DeleteFunc(slices.Clone(s.Nodes()), func(n *metav1.Node) bool {
 		return n.GetState() == metav1.NodeState_NODE_STATE_DRAINING || slices.Contains(unavailable, n.GetNodeId())
 	})

@@ -27,7 +27,7 @@ func TestNodesToAvoidKeepsRackSpread(t *testing.T) {
 			s.nodes = append(s.nodes, &metav1.Node{NodeId: uint64(i + 1), Rack: string(rack)})
 		}
 
-		if got := NodesToAvoid(s, 3, tt.unavailable, tt.low); !slices.Equal(got, tt.want) {
+		if got := s.NodesToAvoid(3, tt.unavailable, tt.low); !slices.Equal(got, tt.want) {
 			t.Errorf("racks %s: NodesToAvoid(3, %v, %v) = %v, want %v", tt.racks, tt.unavailable, tt.low, got, tt.want)
 		}
 	}

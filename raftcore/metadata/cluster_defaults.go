@@ -8,7 +8,7 @@ import (
 
 // ClusterDefaults returns the cluster-wide defaults that are set, by name. As with topic settings,
 // the state machine stores them as text, and the proposer validates them.
-func ClusterDefaults(s *State) map[string]string { return s.clusterSettings.GetDefaults() }
+func (s *State) ClusterDefaults() map[string]string { return s.clusterSettings.GetDefaults() }
 
 // MergeClusterDefaults returns a copy of defaults with changes applied. A change without a value
 // deletes the default.

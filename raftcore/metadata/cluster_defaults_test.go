@@ -32,10 +32,10 @@ func TestClusterDefaultsAreStored(t *testing.T) {
 	}
 
 	w.reopenStateMachine()
-	if got, want := ClusterDefaults(w.machine.State()), map[string]string{"c": "3"}; !maps.Equal(got, want) {
+	if got, want := w.machine.State().ClusterDefaults(), map[string]string{"c": "3"}; !maps.Equal(got, want) {
 		t.Errorf("ClusterDefaults() = %v, want %v", got, want)
 	}
-	if got := ClusterDefaults(earlier); len(got) != 2 {
+	if got := earlier.ClusterDefaults(); len(got) != 2 {
 		t.Errorf("ClusterDefaults() of an earlier state = %v, want b and c", got)
 	}
 }

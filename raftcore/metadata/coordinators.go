@@ -39,7 +39,7 @@ func (s *State) CoordinatorOf(consumerGroup string) (partition uint32, ok bool) 
 // While a topic has more than three replicas, the coordinators get as many as the metadata Raft
 // group has voters. They skip four, and also five if the racks cannot hold five safely: those would
 // survive no more node failures, or fewer rack failures, than three.
-func CoordinatorReplicationFactor(s *State) int {
+func (s *State) CoordinatorReplicationFactor() int {
 	nodes := 0
 	for _, node := range s.nodes {
 		if node.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
@@ -107,7 +107,7 @@ func (m *topicCommandHandler) createCoordinatorTopic(
 
 	t := &metav1.Topic{
 		Name:     CoordinatorTopicName,
-		Replicas: uint32(min(CoordinatorReplicationFactor(m.state), m.nodeLoads.countNonDrainingNodes())),
+		Replicas: uint32(min(m.state.CoordinatorReplicationFactor(), m.nodeLoads.countNonDrainingNodes())),
 	}
 	m.placePartitions(t, c.GetGroups(), c.GetAway())
 	m.state = withCoordinatorTopic(m.state, t)

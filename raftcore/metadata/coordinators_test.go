@@ -126,7 +126,7 @@ func TestOpenRejectsRaftGroupInTwoTopics(t *testing.T) {
 func (w *fixture) checkCoordinatorReplicas(when string, want int) {
 	w.t.Helper()
 	for range 2 {
-		if got := CoordinatorReplicationFactor(w.machine.State()); got != want {
+		if got := w.machine.State().CoordinatorReplicationFactor(); got != want {
 			w.t.Fatalf("CoordinatorReplicationFactor() %s = %d, want %d", when, got, want)
 		}
 		w.reopenStateMachine()

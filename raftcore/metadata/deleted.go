@@ -298,14 +298,14 @@ func (m *topicCommandHandler) alterClusterSettings(
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 
-	defaults := ClusterDefaults(m.state)
+	defaults := m.state.ClusterDefaults()
 	if setsDefaults {
 		defaults = MergeClusterDefaults(defaults, c.GetDefaults())
 	}
 
 	unchanged := (c.KeepDeletedMs == nil || m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()) &&
-		(!setsSealing || IsSealingPaused(m.state) == c.GetSealingPaused()) &&
-		maps.Equal(defaults, ClusterDefaults(m.state))
+		(!setsSealing || m.state.IsSealingPaused() == c.GetSealingPaused()) &&
+		maps.Equal(defaults, m.state.ClusterDefaults())
 	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) {
 		s.KeepDeletedMs = cmp.Or(c.KeepDeletedMs, s.KeepDeletedMs)
 		s.Defaults = defaults
@@ -317,7 +317,7 @@ func (m *topicCommandHandler) alterClusterSettings(
 }
 
 // IsSealingPaused reports whether an operator has stopped the nodes from sealing old records.
-func IsSealingPaused(s *State) bool { return s.clusterSettings.GetSealingPaused() }
+func (s *State) IsSealingPaused() bool { return s.clusterSettings.GetSealingPaused() }
 
 // updateClusterSettings applies change to a copy of the cluster settings and stores the result.
 func (t *machineState) updateClusterSettings(b *store.Batch, change func(*metav1.ClusterSettings)) {

@@ -14,17 +14,17 @@ import (
 // RebalancingEnabled reports whether the controller may start automatic replica moves. Rebalancing
 // starts out on in a cluster that was created with FeatureRebalancing. In an upgraded cluster it is
 // off until an operator turns it on.
-func RebalancingEnabled(s *State) bool { return s.clusterSettings.GetRebalancing() }
+func (s *State) RebalancingEnabled() bool { return s.clusterSettings.GetRebalancing() }
 
 // RebalancingWasConfigured reports whether automatic replica rebalancing has ever been switched on
 // or off. It is false only if the setting was never made, as in an upgraded cluster whose operator
 // has not opted in.
-func RebalancingWasConfigured(s *State) bool {
+func (s *State) RebalancingWasConfigured() bool {
 	return s.clusterSettings != nil && s.clusterSettings.Rebalancing != nil
 }
 
 func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) raftcore.Outcome {
-	if RebalancingEnabled(m.state) == enabled {
+	if m.state.RebalancingEnabled() == enabled {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.Rebalancing = &enabled })

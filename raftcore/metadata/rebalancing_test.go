@@ -63,12 +63,12 @@ func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
 		w.mustApplyCommand(c.before)
 		w.mustApplyCommand(raiseVersionCmd(raftcore.Version8, 1))
 		w.reopenStateMachine()
-		if got := RebalancingEnabled(w.machine.State()); got != c.want {
+		if got := w.machine.State().RebalancingEnabled(); got != c.want {
 			t.Errorf("%s: RebalancingEnabled() = %v, want %v", c.name, got, c.want)
 		}
 
 		w.applyCommand(setRebalancingCmd(false))
-		if got := RebalancingWasConfigured(w.machine.State()); got != c.want {
+		if got := w.machine.State().RebalancingWasConfigured(); got != c.want {
 			t.Errorf("%s: after a pause, RebalancingWasConfigured is %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -77,7 +77,7 @@ func TestRebalancingIsOnOnlyInNewClusters(t *testing.T) {
 func TestClusterSettingsAreIndependent(t *testing.T) {
 	w := newFixtureWithRebalancing(t)
 	w.mustApplyCommand(setUndeletePeriodCmd(5))
-	if !RebalancingEnabled(w.machine.State()) {
+	if !w.machine.State().RebalancingEnabled() {
 		t.Error("RebalancingEnabled() = false after changing the undelete period, want true")
 	}
 

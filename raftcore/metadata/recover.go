@@ -188,7 +188,7 @@ func (m *placementCommandHandler) keepSurvivingReplica(
 func (s *State) Cuts(g raftcore.GroupID) []*metav1.Cut { return s.partition(g).GetCuts() }
 
 // PartitionRecoveries returns the numbers of the disaster recoveries in all partitions' Cuts, in ascending order.
-func PartitionRecoveries(s *State) (numbers []uint64) {
+func (s *State) PartitionRecoveries() (numbers []uint64) {
 	for _, t := range s.Topics() {
 		for _, p := range t.GetPartitions() {
 			for _, cut := range p.GetCuts() {
@@ -206,7 +206,7 @@ func (s *State) NextReplica(g raftcore.GroupID) raftcore.ReplicaID {
 	return raftcore.ReplicaID(nextReplicaID(s.partition(g)))
 }
 
-// NextReplicaOf is like State.NextReplica, but also accepts a partition of a deleted topic.
-func NextReplicaOf(g Group) raftcore.ReplicaID {
+// NextReplica is like State.NextReplica, but also accepts a partition of a deleted topic.
+func (g Group) NextReplica() raftcore.ReplicaID {
 	return raftcore.ReplicaID(nextReplicaID(g.Topic.GetPartitions()[g.Partition]))
 }

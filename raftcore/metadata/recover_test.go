@@ -53,7 +53,7 @@ func TestDisasterRecoveryKeepsOneReplica(t *testing.T) {
 		if cuts := s.Cuts(2); len(cuts) != 1 || cuts[0].GetSure() != 5 || cuts[0].GetProven() != 12 {
 			t.Errorf("Cuts(2) after recovery = %v, want one data loss record with Sure 5 and Proven 12", cuts)
 		}
-		if got, want := PartitionRecoveries(s), s.Cuts(2)[0].GetRecovery(); !slices.Equal(got, []uint64{want}) {
+		if got, want := s.PartitionRecoveries(), s.Cuts(2)[0].GetRecovery(); !slices.Equal(got, []uint64{want}) {
 			t.Errorf("PartitionRecoveries() = %v, want [%d]", got, want)
 		}
 		w.reopenStateMachine()

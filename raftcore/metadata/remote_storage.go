@@ -9,11 +9,11 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// RemoteStorageOf returns the state of the cluster's bucket, or nil if the cluster has never used one.
-func RemoteStorageOf(s *State) *metav1.RemoteStorage { return s.remoteStorage }
+// RemoteStorage returns the state of the cluster's bucket, or nil if the cluster has never used one.
+func (s *State) RemoteStorage() *metav1.RemoteStorage { return s.remoteStorage }
 
 // PurgedTopics returns the purged topics whose objects are yet to be deleted, sorted by ID.
-func PurgedTopics(s *State) []*metav1.PurgedTopic { return s.purgedTopics }
+func (s *State) PurgedTopics() []*metav1.PurgedTopic { return s.purgedTopics }
 
 // applyRemoteStorageCommand returns raftcore.Duplicate for a command that was based on an earlier state.
 func (t *machineState) applyRemoteStorageCommand(

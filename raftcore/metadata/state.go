@@ -126,7 +126,7 @@ func (s *State) raftGroupOfPartition(t *metav1.Topic, partition uint32) Group {
 	g.Topic = t
 	g.Partition = partition
 	if t == s.coordinatorTopic {
-		g.coordinatorReplicaCount = CoordinatorReplicationFactor(s)
+		g.coordinatorReplicaCount = s.CoordinatorReplicationFactor()
 	}
 	return g
 }

@@ -45,7 +45,7 @@ func (m *placementCommandHandler) startReplicaMove(
 
 	supportsRebalancing := entryVersion.Has(raftcore.FeatureRebalancing)
 	if supportsRebalancing && c.GetReason() != metav1.MoveReason_MOVE_REASON_UNSPECIFIED &&
-		(p.GetPinned() || !RebalancingEnabled(m.state)) {
+		(p.GetPinned() || !m.state.RebalancingEnabled()) {
 		return refusedOutcome(fmt.Errorf("%w: Raft group %d", ErrAutomaticMoveDisabled, c.GetGroupId()))
 	}
 	if expected := c.GetExpectedTargetId(); supportsRebalancing && expected != 0 && expected != p.GetTargetId() {

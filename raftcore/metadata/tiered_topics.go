@@ -19,7 +19,7 @@ func IsTiered(c *metav1.TopicConfig) bool {
 }
 
 // UsesRemoteStorage reports whether the bucket may have objects of a topic, even a deleted one.
-func UsesRemoteStorage(s *State) bool {
+func (s *State) UsesRemoteStorage() bool {
 	wasTiered := func(t *metav1.Topic) bool { return t.GetConfig().GetWasTiered() }
 	return len(s.purgedTopics) > 0 || slices.ContainsFunc(s.topics, wasTiered) ||
 		slices.ContainsFunc(s.deletedTopics, func(d *metav1.DeletedTopic) bool { return wasTiered(d.GetTopic()) })
@@ -47,7 +47,7 @@ func (t *machineState) applyTieringRules(before, next *metav1.Topic, entryVersio
 		return invalidFieldErrorf("settings", "%s cannot be true for a topic that is or was compacted",
 			SettingRemoteStorageEnable)
 	case IsTiered(next.GetConfig()) && !IsTiered(before.GetConfig()):
-		if err := CheckRemoteStorageOfNodes(t.state); err != nil {
+		if err := t.state.CheckRemoteStorageOfNodes(); err != nil {
 			return invalidFieldErrorf("settings", "%v", err)
 		}
 	}
@@ -56,7 +56,7 @@ func (t *machineState) applyTieringRules(before, next *metav1.Topic, entryVersio
 
 // CheckRemoteStorageOfNodes returns an error unless all nodes have the cluster's remote storage. Any of
 // them can become a partition's leader, which reads the objects.
-func CheckRemoteStorageOfNodes(s *State) error {
+func (s *State) CheckRemoteStorageOfNodes() error {
 	want := s.remoteStorage.GetLocation()
 	var missing, different []uint64
 	for _, n := range s.nodes {

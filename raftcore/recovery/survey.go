@@ -277,7 +277,7 @@ func summarizePartition(g metadata.ListedGroup) Partition {
 		TopicName:      g.Topic.GetName(),
 		PartitionIndex: g.Partition,
 		FirstOffset:    metadata.PartitionInitialOffset(g.Topic, g.Partition),
-		NextReplicaID:  metadata.NextReplicaOf(g.Group),
+		NextReplicaID:  g.Group.NextReplica(),
 		IsFollowing:    metadata.IsFollowing(g.Topic),
 		IsDeleted:      g.Kind == metadata.KindDeletedPartition,
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // Maintain takes the next step of the metadata leader: it claims the bucket, keeps the claim current,
@@ -14,8 +13,8 @@ import (
 // metadata has changed. Otherwise the next call is due within TokenLifetimeMillis.
 func (s *Storage) Maintain(nowMillis int64) (*metav1.Command, error) {
 	meta := s.Metadata()
-	claimed := metadata.RemoteStorageOf(meta)
-	if !metadata.UsesRemoteStorage(meta) && !claimed.GetIsClaiming() {
+	claimed := meta.RemoteStorage()
+	if !meta.UsesRemoteStorage() && !claimed.GetIsClaiming() {
 		return nil, nil
 	}
 
@@ -26,7 +25,7 @@ func (s *Storage) Maintain(nowMillis int64) (*metav1.Command, error) {
 		return c, err
 	}
 
-	for _, p := range metadata.PurgedTopics(meta) {
+	for _, p := range meta.PurgedTopics() {
 		if p.GetTimeMs() == 0 {
 			dated := &metav1.PurgedTopic{TopicId: p.GetTopicId(), TimeMs: nowMillis}
 			return &metav1.Command{Command: &metav1.Command_DatePurgedTopic{DatePurgedTopic: dated}}, nil

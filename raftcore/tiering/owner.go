@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // A clone of a cluster has the same ID, and so do the nodes that a disaster recovery has left behind.
@@ -35,7 +34,7 @@ var (
 
 // CheckLocation returns an error if the cluster has claimed another bucket than the node's.
 func (s *Storage) CheckLocation() error {
-	if claimed := metadata.RemoteStorageOf(s.Metadata()); claimed != nil && claimed.GetLocation() != s.Location {
+	if claimed := s.Metadata().RemoteStorage(); claimed != nil && claimed.GetLocation() != s.Location {
 		return fmt.Errorf("the cluster's remote storage is %s, but this node has %s: restart it with "+
 			"--remote-storage %[1]s", claimed.GetLocation(), s.Location)
 	}
@@ -48,7 +47,7 @@ func (s *Storage) CheckDelete() error {
 		return err
 	}
 
-	claimed := metadata.RemoteStorageOf(s.Metadata())
+	claimed := s.Metadata().RemoteStorage()
 	_, hasConflict, err := s.readOwnership(claimed)
 	if err == nil && (hasConflict || claimed.GetHasConflict()) {
 		return ErrConflict

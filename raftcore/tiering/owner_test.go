@@ -204,7 +204,7 @@ func TestCloneDeletesNothing(t *testing.T) {
 		}
 
 		b.clusters = b.clusters[:1]
-		original.apply(original.ClaimCommand(metadata.RemoteStorageOf(original.Metadata()), b.nowMillis))
+		original.apply(original.ClaimCommand(original.Metadata().RemoteStorage(), b.nowMillis))
 		original.purgeTopic()
 		b.runFor(2 * dayMillis)
 		if b.objects[recordsName] != nil {
@@ -220,6 +220,6 @@ func TestTokenFromFutureIsReplaced(t *testing.T) {
 
 	b.runFor(3 * hourMillis)
 	if got := string(b.objects[ownerObject]); got == before {
-		t.Errorf("the token is still %q with the claim %v, want a new one", got, metadata.RemoteStorageOf(c.Metadata()))
+		t.Errorf("the token is still %q with the claim %v, want a new one", got, c.Metadata().RemoteStorage())
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // A node can have a directory that the others do not share, or a copy of their bucket, and that can
@@ -157,7 +156,7 @@ func (s *Storage) checkClaimed() error {
 	if err := s.CheckLocation(); err != nil {
 		return err
 	}
-	if claimed := metadata.RemoteStorageOf(s.Metadata()); claimed == nil || claimed.GetIsClaiming() {
+	if claimed := s.Metadata().RemoteStorage(); claimed == nil || claimed.GetIsClaiming() {
 		return ErrNotClaimed
 	}
 

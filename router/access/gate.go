@@ -238,8 +238,8 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 	return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, DenyingACL: d.By}
 }
 
-// AdminsHash returns a hash of the set of admins. Unlike a method, it is not part of the public API.
-func AdminsHash(g *Gate) []byte {
+// AdminsHash returns a hash of the set of admins.
+func (g *Gate) AdminsHash() []byte {
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(slices.Sorted(slices.Values(g.cfg.Admins)))))
 	return hash[:]
 }

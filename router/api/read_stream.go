@@ -117,7 +117,7 @@ func (o *readSink) Send(resp *multiraftv1.ReadResponse, batchMemory *outgoing.Me
 	size := responseBytes(resp)
 	if size >= trackedResponseBytesMin {
 		// The response also keeps the unused part of its memory, unless marshaling has copied every batch.
-		size = max(size, min(int64(outgoing.BorrowedBytes(batchMemory)), reservedBytes))
+		size = max(size, min(int64(batchMemory.BorrowedBytes()), reservedBytes))
 	}
 	if o.largeBytes == 0 {
 		o.Give(reservedBytes - size)

@@ -47,8 +47,8 @@ type DeferredRead struct {
 }
 
 // DeferRead prepares a read with markers. It returns nil if the size cannot be predicted; see
-// partition.PredictRead. Unlike a method, it does not become part of the public API.
-func DeferRead(ctx context.Context, l *Led, from raftcore.Offset, bytesMax int) (*DeferredRead, error) {
+// partition.PredictRead.
+func (l *Led) DeferRead(ctx context.Context, from raftcore.Offset, bytesMax int) (*DeferredRead, error) {
 	topic, index, ok := l.reader.deps.Backend.Table().Meta.Partition(l.replica.Group)
 	if !ok || l.reader.pausedDeferrals.has(topic.GetTopicId()) || l.replica.Board.Load().Damage != "" {
 		return nil, nil

@@ -31,7 +31,7 @@ func (s *batchValidator) sizeLimits(rules *settings.AppendRules) sizeLimits {
 
 	// Other topics stay readable for clients that cannot decompress a large batch.
 	if rules.BatchBytesMax > s.cfg.RecordBytesMax {
-		l.decompressedBytesMax, l.limitingNode = request.LargeBatchBytesMax(s.cfg)
+		l.decompressedBytesMax, l.limitingNode = s.cfg.LargestBatchBytes()
 		l.BatchBytesMax = min(l.decompressedBytesMax, rules.BatchBytesMax)
 	}
 	if l.decompressedBytesMax == recordbatch.LargeBatchBytesMax {

@@ -5,10 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // fillingDisks tracks the peers whose disks need early uploads. Only the Router changes it, and the
@@ -32,7 +30,7 @@ func (f *fillingDisks) mark(n raftcore.NodeID, ticks int) {
 
 // refreshFillingDisks reports the local disk to the peers if it is filling up, and expires their reports.
 func (r *routerState) refreshFillingDisks() {
-	if metadata.RemoteStorageOf(r.meta) != nil && actors.NeedsEarlyUpload(r.cfg.Replica.Space) {
+	if r.meta.RemoteStorage() != nil && r.cfg.Replica.Space.NeedsEarlyUpload() {
 		r.sendToAllPeers(raftv1.Control_KIND_DISK_FILLING)
 	}
 

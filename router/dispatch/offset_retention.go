@@ -9,7 +9,7 @@ import (
 // offsetRetentionMillis returns how long a coordinator on this node keeps unused offsets. No offsets
 // expire while the node's metadata may be stale, because an operator may have raised the time.
 func offsetRetentionMillis(t *Table) int64 {
-	if !IsMetadataCurrent(t) {
+	if !t.IsMetadataCurrent() {
 		return math.MaxInt64
 	}
 	return settings.DefaultsOf(t.Meta).OffsetRetentionMinutes() * 60_000

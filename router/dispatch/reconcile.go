@@ -405,7 +405,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Gone = b.isPresumedDown
 	cfg.Leaving = b.isStopping
 	cfg.Silent = b.isUnresponsive
-	actors.SetFillingDisks(&cfg, b.fillingDisks.has)
+	cfg.IsDiskFilling = b.fillingDisks.has
 	cfg.Returned = b.recentlyRecovered
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) {
 		return b.cfg.OpenMachine(g, v, prefix)
@@ -428,7 +428,7 @@ func (b *replicaReconciler) spawnReplica(
 		policies := cleanupPoliciesOf(topic, int(index))
 		cfg.Retention = policies.Retention
 		cfg.Compaction = policies.Compaction
-		actors.SetTieringPolicy(&cfg, policies.Tiering)
+		cfg.Tiering = policies.Tiering
 	}
 
 	h := &Hosted{Group: g, Replica: id, Board: cfg.Board, tickCounter: cfg.Ticks}

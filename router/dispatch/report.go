@@ -10,7 +10,6 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // These constants set the frequency and size of the status reports that a node sends to the
@@ -128,7 +127,7 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 		}
 	}
 
-	rep.LacksRemoteStorage = metadata.RemoteStorageOf(r.meta) != nil && actors.LacksRemoteStorage(&r.cfg.Replica)
+	rep.LacksRemoteStorage = r.meta.RemoteStorage() != nil && r.cfg.Replica.LacksRemoteStorage()
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.DiskSpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()
 	if since := r.cfg.KnownSince; since > 0 {

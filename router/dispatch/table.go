@@ -128,7 +128,7 @@ func (t *Tables) Load() *Table { return t.routingTable.Load() }
 
 // IsMetadataCurrent reports whether the node follows a metadata leader, and has applied an entry of
 // that leader's term.
-func IsMetadataCurrent(t *Table) bool {
+func (t *Table) IsMetadataCurrent() bool {
 	h, ok := t.Hosted(raftcore.MetadataGroup)
 	if !ok {
 		return false

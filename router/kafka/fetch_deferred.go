@@ -52,7 +52,7 @@ func (f *activeFetch) deferRead(ctx context.Context, replica partitionReader, r 
 		return false, nil
 	}
 
-	d, err := broker.DeferRead(ctx, led, raftcore.Offset(r.partition.Offset), limit)
+	d, err := led.DeferRead(ctx, raftcore.Offset(r.partition.Offset), limit)
 	if d == nil || d.Bytes < deferredBytesMin {
 		return false, err
 	}

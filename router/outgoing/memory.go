@@ -74,9 +74,8 @@ func (m *Memory) Release() {
 	m.freeBufferSpace = nil
 }
 
-// BorrowedBytes returns the capacity of m's buffers, or 0 if m is nil. It is not a method, because the
-// methods of Memory are part of the stable API.
-func BorrowedBytes(m *Memory) (n int) {
+// BorrowedBytes returns the capacity of m's buffers, or 0 if m is nil.
+func (m *Memory) BorrowedBytes() (n int) {
 	if m == nil {
 		return 0
 	}
@@ -95,7 +94,7 @@ func (m *Memory) ReleaseIfMostlyUnused(values [][]byte) {
 		usedBytes += len(v)
 	}
 
-	if BorrowedBytes(m) <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
+	if m.BorrowedBytes() <= overallocationFactorMax*usedBytes+unusedBytesAllowance {
 		return
 	}
 

@@ -54,7 +54,7 @@ var clusterDefaultRules = map[string]struct {
 type ClusterDefaults map[string]string
 
 // DefaultsOf returns the defaults of a cluster. The caller must not modify them.
-func DefaultsOf(meta *metadata.State) ClusterDefaults { return metadata.ClusterDefaults(meta) }
+func DefaultsOf(meta *metadata.State) ClusterDefaults { return meta.ClusterDefaults() }
 
 func (d ClusterDefaults) integerOr(name string, builtIn int64) int64 {
 	if value, set := d[name]; set {

@@ -189,7 +189,7 @@ func (d *rebalanceDriver) awaitBalanced(idle time.Duration, measureDisks func() 
 			sim.failf("liveness", "not balanced %v after all faults healed, and %v after the last automatic move: %s",
 				reassignTimeout, sim.eventLoop.now-d.lastMoveAt, obstacle)
 		}
-		if meta := d.Metadata(); meta != nil && !metadata.RebalancingEnabled(meta) {
+		if meta := d.Metadata(); meta != nil && !meta.RebalancingEnabled() {
 			d.operator.SetRebalancing(true)
 		}
 	}
@@ -337,7 +337,7 @@ func (sc *rackScenario) createTopics() {
 		return
 	}
 
-	if !metadata.RebalancingEnabled(sc.driver.Metadata()) {
+	if !sc.driver.Metadata().RebalancingEnabled() {
 		sim.failf("rebalancing is off in a new cluster", "version %d", raftcore.LatestSupportedVersion)
 	}
 

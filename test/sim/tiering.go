@@ -112,7 +112,7 @@ func (d *tieringDriver) start() {
 	// Under faults, the first claim of the bucket takes most of the fault phase.
 	if d.rnd.IntN(8) > 0 && d.sim.upgrade.initialVersion.Has(raftcore.FeatureTieredStorage) {
 		d.sim.eventLoop.await(progressTimeout, func() bool {
-			claimed := metadata.RemoteStorageOf(d.committedMetadata())
+			claimed := d.committedMetadata().RemoteStorage()
 			return claimed != nil && !claimed.GetIsClaiming()
 		})
 	}

@@ -40,7 +40,7 @@ func (d *tieringDriver) startUser(
 		ObjectBytesMax: d.objectBytes, SectionBytes: d.sectionBytes,
 	}
 
-	actors.SetRemoteStorage(&c.Replica, u.storage)
+	c.Replica.RemoteStorage = u.storage
 	u.scheduleMaintenance()
 }
 
@@ -109,7 +109,7 @@ func (u *bucketUser) maintain() error {
 		return nil
 	}
 
-	if claimed := metadata.RemoteStorageOf(u.storage.Metadata()); claimed.GetHasConflict() && !u.driver.hasClone {
+	if claimed := u.storage.Metadata().RemoteStorage(); claimed.GetHasConflict() && !u.driver.hasClone {
 		u.driver.checker.CountEvent(tiered.ConflictResolved)
 		u.propose(u.storage.ClaimCommand(claimed, now.Millis))
 		return nil

@@ -32,7 +32,7 @@ func (s *TopicAdmin) DescribeClusterDefaults(
 		return resp, nil
 	}
 
-	defaults := metadata.ClusterDefaults(s.deps.Backend.Table().Meta)
+	defaults := s.deps.Backend.Table().Meta.ClusterDefaults()
 	return &multiraftv1.DescribeClusterDefaultsResponse{Defaults: maps.Clone(defaults)}, nil
 }
 
@@ -66,10 +66,10 @@ func (s *TopicAdmin) AlterClusterDefaults(
 	}
 
 	meta := awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
-		now := metadata.ClusterDefaults(meta)
+		now := meta.ClusterDefaults()
 		return maps.Equal(now, metadata.MergeClusterDefaults(now, changes))
 	})
-	defaults := metadata.MergeClusterDefaults(metadata.ClusterDefaults(meta), changes)
+	defaults := metadata.MergeClusterDefaults(meta.ClusterDefaults(), changes)
 	return &multiraftv1.AlterClusterDefaultsResponse{Defaults: defaults}, nil
 }
 

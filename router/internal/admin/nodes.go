@@ -179,8 +179,8 @@ func (s *NodeAdmin) handleJoinAsLeader(
 	}
 
 	// The node could become the leader of a tiered partition, whose remote records it could not read.
-	if meta := s.deps.Backend.Table().Meta; metadata.UsesRemoteStorage(meta) {
-		if want := metadata.RemoteStorageOf(meta).GetLocation(); want != "" && want != req.GetRemoteStorage() {
+	if meta := s.deps.Backend.Table().Meta; meta.UsesRemoteStorage() {
+		if want := meta.RemoteStorage().GetLocation(); want != "" && want != req.GetRemoteStorage() {
 			return nil, reason.InvalidField("remote_storage",
 				"the cluster has tiered topics, so start the node with --remote-storage %s", want)
 		}

@@ -51,7 +51,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 	}
 
 	meta := s.deps.Backend.Table().Meta
-	resp := &multiraftv1.DescribeRebalancingResponse{Enabled: metadata.RebalancingEnabled(meta)}
+	resp := &multiraftv1.DescribeRebalancingResponse{Enabled: meta.RebalancingEnabled()}
 	for _, t := range meta.Topics() {
 		for i, p := range t.GetPartitions() {
 			if !p.GetPinned() {
@@ -162,7 +162,7 @@ func (s *PlacementAdmin) SetRebalancing(
 			}
 
 			awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
-				return metadata.RebalancingEnabled(meta) == c.GetEnabled()
+				return meta.RebalancingEnabled() == c.GetEnabled()
 			})
 			return &multiraftv1.SetRebalancingResponse{}, nil
 		})

@@ -88,6 +88,6 @@ func (s *TopicAdmin) nodesToAvoid(replicas uint32) []uint64 {
 		return s.unavailableNodes()
 	}
 
-	return metadata.NodesToAvoid(s.deps.Backend.Table().Meta, int(replicas), s.unavailableNodes(),
+	return s.deps.Backend.Table().Meta.NodesToAvoid(int(replicas), s.unavailableNodes(),
 		planner.NodesLowOnSpace())
 }

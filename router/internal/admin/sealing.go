@@ -38,7 +38,7 @@ func (s *NodeAdmin) SetSealing(
 			}
 
 			awaitLocalMetadata(ctx, s.deps, func(meta *metadata.State) bool {
-				return metadata.IsSealingPaused(meta) == req.GetPaused()
+				return meta.IsSealingPaused() == req.GetPaused()
 			})
 			return new(multiraftv1.SetSealingResponse), nil
 		})

@@ -70,7 +70,7 @@ func topicValidationProperties(s *Deps, c *metav1.TopicConfig, replicas uint32) 
 		ClusterVersion:    version,
 		MessageMaxBytes:   settings.DefaultsOf(s.Backend.Table().Meta)[settings.MessageMaxBytes],
 
-		RemoteStorageError: metadata.CheckRemoteStorageOfNodes(s.Backend.Table().Meta),
+		RemoteStorageError: s.Backend.Table().Meta.CheckRemoteStorageOfNodes(),
 	}
 }
 

@@ -53,7 +53,7 @@ func (d *Direct) ValidateAssignments(t *metav1.Topic, partitionCount uint32, all
 		return err
 	}
 
-	err = metadata.ValidateAssignments(meta, t, partitionCount, toMetadataAssignments(all))
+	err = meta.ValidateAssignments(t, partitionCount, toMetadataAssignments(all))
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func (s *TopicAdmin) describeTopic(
 	}
 
 	retention := retentionToAPI(topic.GetConfig())
-	batchBytesMax, _ := request.LargeBatchBytesMax(s.deps.Config)
+	batchBytesMax, _ := s.deps.Config.LargestBatchBytes()
 	resp := &multiraftv1.DescribeResponse{
 		Name:            topic.GetName(),
 		TopicId:         topic.GetTopicId(),

@@ -28,7 +28,7 @@ func (c *ClusterView) faultToleranceNotes() []*multiraftv1.HealthReason {
 	consequence := fmt.Sprintf("topic %s has %d replicas and survives two node failures, but ",
 		topics[i].GetName(), metadata.HighestReplicaCount(topics[i]))
 
-	if replicas := metadata.CoordinatorReplicationFactor(c.meta); replicas < five {
+	if replicas := c.meta.CoordinatorReplicationFactor(); replicas < five {
 		notes.Add(fmt.Sprintf("the coordinators are limited to %d replicas", replicas),
 			consequence+"consumer groups and transactions may not", c.coordinatorLimitAdvice())
 	} else if group := &c.raftGroups[0]; group.leader != 0 && len(group.voters) < five {

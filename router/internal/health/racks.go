@@ -27,8 +27,8 @@ type rackFailureCheck struct {
 
 func newRackFailureCheck(c *ClusterView) rackFailureCheck {
 	return rackFailureCheck{
-		c, metadata.NewRackLayout(c.nodes), metadata.RebalancingEnabled(c.meta),
-		metadata.RebalancingWasConfigured(c.meta),
+		c, metadata.NewRackLayout(c.nodes), c.meta.RebalancingEnabled(),
+		c.meta.RebalancingWasConfigured(),
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // sealingBacklogBytesMax is well above the backlog of a node that keeps up.
@@ -19,7 +18,7 @@ const unsealedEffect = "No record is at risk, but unsealed records are slow to r
 // sealingNotes reports the nodes whose old records stay unsealed.
 func (c *ClusterView) sealingNotes() []*multiraftv1.HealthReason {
 	var notes FindingList
-	isPaused := metadata.IsSealingPaused(c.meta)
+	isPaused := c.meta.IsSealingPaused()
 	backlogBytes := uint64(0)
 
 	for _, n := range c.nodes {

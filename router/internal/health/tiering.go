@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 const fixBucketAdvice = "check the object store, and the nodes' --remote-storage and --s3-* settings; " +
@@ -18,16 +17,16 @@ const fixBucketAdvice = "check the object store, and the nodes' --remote-storage
 // tieringFindings reports why records do not reach the bucket, or cannot be read from it. A bucket that
 // no topic uses yet gives only notes.
 func (c *ClusterView) tieringFindings() (reasons, notes []*multiraftv1.HealthReason) {
-	if !metadata.UsesRemoteStorage(c.meta) {
+	if !c.meta.UsesRemoteStorage() {
 		return nil, c.bucketFindings()
 	}
 
 	var cluster FindingList
-	if err := metadata.CheckRemoteStorageOfNodes(c.meta); err != nil {
+	if err := c.meta.CheckRemoteStorageOfNodes(); err != nil {
 		cluster.Add("some nodes cannot read the remote records of tiered topics", err.Error(),
 			"restart those nodes one at a time")
 	}
-	if claimed := metadata.RemoteStorageOf(c.meta); claimed.GetHasConflict() {
+	if claimed := c.meta.RemoteStorage(); claimed.GetHasConflict() {
 		cluster.Add(fmt.Sprintf("another cluster with the same ID has used %s", claimed.GetLocation()),
 			"that happens with a clone of the cluster's disks, and can happen after a disaster recovery. "+
 				"No object is deleted, because each cluster may need the other's expired objects",

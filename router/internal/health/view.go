@@ -90,7 +90,7 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		nowMillis:           in.NowMillis,
 		platform: remedy.Platform{
 			InKubernetes:   in.InKubernetes,
-			RemoteStorage:  metadata.RemoteStorageOf(in.Meta).GetLocation(),
+			RemoteStorage:  in.Meta.RemoteStorage().GetLocation(),
 			KafkaListeners: metadata.RequiredKafkaListenerNames(in.Meta.Nodes()),
 		},
 	}

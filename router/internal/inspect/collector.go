@@ -6,7 +6,6 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
@@ -68,7 +67,7 @@ func (s *Collector) nodeStatus(
 	if s.RemoteStorageStatus != nil {
 		resp.RemoteStorage = s.RemoteStorageStatus()
 	}
-	resp.SuperUsersHash = access.AdminsHash(s.cfg.AccessGate)
+	resp.SuperUsersHash = s.cfg.AccessGate.AdminsHash()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
 	if meta := s.LocalReplicaStatus(t, raftcore.MetadataGroup); meta != nil {

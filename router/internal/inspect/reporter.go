@@ -147,7 +147,7 @@ func (s *StatusReporter) ClusterStatus(
 	resp := s.statusCollector.collectClusterView(ctx).Status()
 	resp.ClusterId = s.deps.Config.ClusterID
 	resp.Recovery = s.deps.Config.DisasterRecoveryNumber
-	resp.PartitionRecoveries = metadata.PartitionRecoveries(s.deps.Backend.Table().Meta)
+	resp.PartitionRecoveries = s.deps.Backend.Table().Meta.PartitionRecoveries()
 	return resp, nil
 }
 

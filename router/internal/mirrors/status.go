@@ -86,7 +86,7 @@ func (s *Service) Findings() (problems, notes []*multiraftv1.HealthReason) {
 func (s *Service) buildStatus() *multiraftv1.ListMirrorsResponse {
 	cfg := s.deps.Config
 	meta := s.deps.Backend.Table().Meta
-	largeBytes, _ := request.LargeBatchBytesMax(cfg)
+	largeBytes, _ := cfg.LargestBatchBytes()
 	resp := &multiraftv1.ListMirrorsResponse{
 		ClusterId:       cfg.ClusterID,
 		Recovery:        cfg.DisasterRecoveryNumber,

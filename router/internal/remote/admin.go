@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/parallel"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -92,8 +91,8 @@ func (a *Admin) ClaimRemoteStorage(
 // claim reports every uncertain outcome as a temporary error, because a second claim does no harm.
 func (a *Admin) claim(ctx context.Context, h *dispatch.Hosted, force bool) error {
 	storage := a.monitor.storage
-	claimed := metadata.RemoteStorageOf(storage.Metadata())
-	if claimed == nil && metadata.UsesRemoteStorage(storage.Metadata()) {
+	claimed := storage.Metadata().RemoteStorage()
+	if claimed == nil && storage.Metadata().UsesRemoteStorage() {
 		return reason.Errorf(reason.ReplicaFailed, "the cluster is still making its first claim; "+
 			"if that fails, mrctl cluster health has the cause")
 	}
@@ -127,7 +126,7 @@ func (a *Admin) claim(ctx context.Context, h *dispatch.Hosted, force bool) error
 	}
 
 	if !a.deps.CallTracker.PollUntil(ctx, func() bool {
-		now := metadata.RemoteStorageOf(storage.Metadata())
+		now := storage.Metadata().RemoteStorage()
 		return now.GetRevision() > claimed.GetRevision() && !now.GetIsClaiming()
 	}) {
 		return reason.Errorf(reason.ReplicaFailed, "the claim is recorded, but the bucket does not show it yet. "+

@@ -5,7 +5,6 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 )
@@ -14,7 +13,7 @@ import (
 func (m *Monitor) maintain(ctx context.Context, in inputs) error {
 	for ; in.isLeader; in = m.currentInputs() {
 		// Only a claim, which deletes nothing, does not need the time.
-		if claimed := metadata.RemoteStorageOf(m.storage.Metadata()); !in.hasAgreedTime && claimed != nil &&
+		if claimed := m.storage.Metadata().RemoteStorage(); !in.hasAgreedTime && claimed != nil &&
 			!claimed.GetIsClaiming() {
 			return nil
 		}

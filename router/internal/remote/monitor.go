@@ -10,7 +10,6 @@ import (
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -94,12 +93,12 @@ func (m *Monitor) currentInputs() inputs {
 	meta := m.storage.Metadata()
 	return inputs{
 		isLeader:      m.deps.Backend.Leader(raftcore.MetadataGroup).Node == m.storage.Node,
-		isUsed:        metadata.UsesRemoteStorage(meta),
+		isUsed:        meta.UsesRemoteStorage(),
 		isFailing:     m.storage.IsFailing(),
 		hasAgreedTime: m.deps.Backend.Time().Agreed,
-		claimRevision: metadata.RemoteStorageOf(meta).GetRevision(),
+		claimRevision: meta.RemoteStorage().GetRevision(),
 		failedFinds:   m.failedFinds.Load(),
-		purgedTopics:  len(metadata.PurgedTopics(meta)),
+		purgedTopics:  len(meta.PurgedTopics()),
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/access"
@@ -74,7 +73,7 @@ type Config struct {
 	RegistryNotes     func() []*multiraftv1.HealthReason
 	RegistryOwnsTopic func(topicID uint64) bool
 
-	// LargeBatchBytesMax is the size of the largest batch for which this node has memory. With 0, no
+	// LargestBatchBytes is the size of the largest batch for which this node has memory. With 0, no
 	// topic can raise the next two limits.
 	LargeBatchBytesMax                              int
 	RecordBytesMax, BatchBytesMax                   int
@@ -121,14 +120,14 @@ func (d *Deps) Alive(n raftcore.NodeID) bool {
 	return n == d.Backend.Node() || d.Backend.Liveness().Alive(n)
 }
 
-// LargeBatchBytesMax returns the size of the largest batch that any topic can accept, or 0 if no topic
+// LargestBatchBytes returns the size of the largest batch that any topic can accept, or 0 if no topic
 // can raise the nodes' limits. The node is the one whose memory sets that size.
-func LargeBatchBytesMax(cfg *Config) (bytes int, limitedBy raftcore.NodeID) {
+func (cfg *Config) LargestBatchBytes() (bytes int, limitedBy raftcore.NodeID) {
 	if !cfg.Backend.Version().Has(raftcore.FeatureLargeBatches) {
 		return 0, 0
 	}
 
-	n := metadata.NodeWithLeastMemory(cfg.Backend.Table().Meta)
+	n := cfg.Backend.Table().Meta.NodeWithLeastMemory()
 	if n != nil && int(n.GetBatchBytesMax()) < cfg.LargeBatchBytesMax {
 		return max(cfg.BatchBytesMax, int(n.GetBatchBytesMax())), raftcore.NodeID(n.GetNodeId())
 	}

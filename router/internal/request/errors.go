@@ -13,7 +13,7 @@ import (
 // be stale until this node has applied an entry from the metadata leader's current term. During
 // that time the error is NO_LEADER, which clients retry.
 func UnknownTopic(t *dispatch.Table, format string, args ...any) *reason.Error {
-	if dispatch.IsMetadataCurrent(t) {
+	if t.IsMetadataCurrent() {
 		return reason.Errorf(reason.UnknownTopic, format, args...)
 	}
 	return reason.Errorf(reason.NoLeader, "this node's topic metadata may be out of date: "+

@@ -167,7 +167,7 @@ func (c *Checker) checkMove(h *observedController, g raftcore.GroupID, current, 
 	fail := func(invariant, format string, args ...any) {
 		c.cluster.Failf(invariant, "group %d, from %v to %v: "+format, append([]any{g, current, next}, args...)...)
 	}
-	if !metadata.RebalancingEnabled(h.Metadata) {
+	if !h.Metadata.RebalancingEnabled() {
 		fail("an automatic move starts while rebalancing is off", "term %d", h.Term)
 	}
 	if stableTicks := h.Tick - h.nodesChangedAtTick; stableTicks < c.ticksStableBeforeMove {

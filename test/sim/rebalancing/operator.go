@@ -32,7 +32,7 @@ func (o Operator) Start() {
 	o.afterRandomDelay(2*time.Second, func(meta *metadata.State) {
 		switch {
 		case meta == nil || !meta.Version().Has(raftcore.FeatureRebalancing):
-		case !metadata.RebalancingEnabled(meta):
+		case !meta.RebalancingEnabled():
 			o.SetRebalancing(true)
 		case o.Rand.IntN(6) == 0:
 			o.SetRebalancing(false)

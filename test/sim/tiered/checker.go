@@ -87,7 +87,7 @@ func (c *Checker) CheckDelete(name string, id ObjectID) {
 // It tolerates an object that arrived after the last listing of a finished sweep. That takes a delay
 // of a day in production, but only of seconds here.
 func (c *Checker) DescribeGarbage(meta *metadata.State) string {
-	if purged := metadata.PurgedTopics(meta); len(purged) > 0 {
+	if purged := meta.PurgedTopics(); len(purged) > 0 {
 		return fmt.Sprintf("the objects of purged topics are not deleted: %v", purged)
 	}
 
