@@ -37,6 +37,16 @@ func (c *Client) DrainNode(ctx context.Context, node uint64, cancel bool) (*mult
 		})
 }
 
+// DemoteNode makes a node transfer its leaderships and keep its replicas, or ends the demotion if
+// cancel is true. It does not wait for the transfers. At most a minority of the nodes can be demoted.
+func (c *Client) DemoteNode(ctx context.Context, node uint64, cancel bool) error {
+	_, err := callAdmin(ctx, c, fmt.Sprintf("demote node %d", node),
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.DemoteNodeResponse, error) {
+			return a.DemoteNode(ctx, &multiraftv1.DemoteNodeRequest{NodeId: node, Cancel: cancel})
+		})
+	return err
+}
+
 // RemoveNode permanently removes a node from the cluster. Set force to remove a lost node that
 // still has replicas assigned to it.
 func (c *Client) RemoveNode(ctx context.Context, node uint64, force bool) error {

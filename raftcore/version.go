@@ -201,6 +201,10 @@ const (
 	// FeatureDeletedTopicRecovery lets a disaster recovery include deleted topics. An earlier build would
 	// ignore that part of the command.
 	FeatureDeletedTopicRecovery = Feature(Version10)
+
+	// FeatureDemotion stores which nodes should lead no Raft group. An earlier build would keep
+	// giving them leaderships.
+	FeatureDemotion = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

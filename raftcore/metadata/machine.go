@@ -221,6 +221,8 @@ func (m *StateMachine) applyCommandSinceVersion8(
 		return m.unpinPartitions(c.UnpinPartitions, b)
 	case *metav1.Command_AlterShareGroup, *metav1.Command_ResetShareGroup, *metav1.Command_DeleteShareGroup:
 		return m.applyShareCommand(c, entryVersion, b)
+	case *metav1.Command_SetDemotion:
+		return m.setDemotion(c.SetDemotion, entryVersion, b)
 	case *metav1.Command_SetRemoteStorage, *metav1.Command_DatePurgedTopic, *metav1.Command_ForgetPurgedTopic:
 		return m.applyRemoteStorageCommand(c, entryVersion, b)
 	default:

@@ -37,7 +37,7 @@ func (m *nodeCommandHandler) registerNode(c *metav1.RegisterNode, b *store.Batch
 		return refusedOutcome(err)
 	}
 
-	n.State = known.GetState()
+	n.State, n.Demotion = known.GetState(), known.GetDemotion()
 	if ok && proto.Equal(known, n) {
 		return raftcore.Outcome{Value: known}
 	}
@@ -150,6 +150,7 @@ func (m *nodeCommandHandler) joinNode(n *metav1.Node, b *store.Batch) raftcore.O
 	n.NodeId = uint64(m.state.idAllocators.Node)
 	n.StartNumber = 0
 	n.State = metav1.NodeState_NODE_STATE_UNSPECIFIED
+	n.Demotion = metav1.Demotion_DEMOTION_UNSPECIFIED
 	m.putNode(n, b)
 	return raftcore.Outcome{Value: n}
 }

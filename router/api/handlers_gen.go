@@ -211,6 +211,13 @@ func (s *Services) DrainNode(
 	return callBroker(ctx, req, s.broker.NodeAdmin.DrainNode)
 }
 
+// DemoteNode implements AdminService.DemoteNode.
+func (s *Services) DemoteNode(
+	ctx context.Context, req *multiraftv1.DemoteNodeRequest,
+) (*multiraftv1.DemoteNodeResponse, error) {
+	return callBroker(ctx, req, s.broker.NodeAdmin.DemoteNode)
+}
+
 // RemoveNode implements AdminService.RemoveNode.
 func (s *Services) RemoveNode(
 	ctx context.Context, req *multiraftv1.RemoveNodeRequest,

@@ -3039,7 +3039,9 @@ type NodeInfo struct {
 	// other nodes.
 	Draining bool `protobuf:"varint,8,opt,name=draining,proto3" json:"draining,omitempty"`
 	// Highest cluster version that the node's build supports.
-	Version       uint32 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
+	// True if the node hands its leaderships to other nodes, because it is slow or by DemoteNode.
+	Demoted       bool `protobuf:"varint,10,opt,name=demoted,proto3" json:"demoted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3135,6 +3137,13 @@ func (x *NodeInfo) GetVersion() uint32 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *NodeInfo) GetDemoted() bool {
+	if x != nil {
+		return x.Demoted
+	}
+	return false
 }
 
 // ClusterStatusResponse is the state of the cluster as seen by the responding node.
@@ -4642,8 +4651,10 @@ type NodeStatusResponse struct {
 	RemoteStorage *RemoteStorageStatus `protobuf:"bytes,68,opt,name=remote_storage,json=remoteStorage,proto3" json:"remote_storage,omitempty"`
 	// A hash that is equal on nodes with the same super users. Empty before release 0.5.0.
 	SuperUsersHash []byte `protobuf:"bytes,69,opt,name=super_users_hash,json=superUsersHash,proto3" json:"super_users_hash,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The links to the peers that are slow or relayed. Empty before release 0.6.0.
+	ImpairedLinks []*ImpairedLink `protobuf:"bytes,70,rep,name=impaired_links,json=impairedLinks,proto3" json:"impaired_links,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -4830,6 +4841,86 @@ func (x *NodeStatusResponse) GetSuperUsersHash() []byte {
 	return nil
 }
 
+func (x *NodeStatusResponse) GetImpairedLinks() []*ImpairedLink {
+	if x != nil {
+		return x.ImpairedLinks
+	}
+	return nil
+}
+
+// ImpairedLink describes a node's link to one peer.
+type ImpairedLink struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node ID of the peer.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The node that relays the traffic to the peer, or 0 if the connection is direct.
+	RelayNodeId uint64 `protobuf:"varint,2,opt,name=relay_node_id,json=relayNodeId,proto3" json:"relay_node_id,omitempty"`
+	// Round-trip time on the stream from the peer in milliseconds, or 0 if that is not slow.
+	SlowRoundTripMs uint32 `protobuf:"varint,3,opt,name=slow_round_trip_ms,json=slowRoundTripMs,proto3" json:"slow_round_trip_ms,omitempty"`
+	// Percentage of the recent packets to the peer that were retransmitted, or 0 if that is few.
+	LossPercent   uint32 `protobuf:"varint,4,opt,name=loss_percent,json=lossPercent,proto3" json:"loss_percent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImpairedLink) Reset() {
+	*x = ImpairedLink{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImpairedLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImpairedLink) ProtoMessage() {}
+
+func (x *ImpairedLink) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImpairedLink.ProtoReflect.Descriptor instead.
+func (*ImpairedLink) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *ImpairedLink) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *ImpairedLink) GetRelayNodeId() uint64 {
+	if x != nil {
+		return x.RelayNodeId
+	}
+	return 0
+}
+
+func (x *ImpairedLink) GetSlowRoundTripMs() uint32 {
+	if x != nil {
+		return x.SlowRoundTripMs
+	}
+	return 0
+}
+
+func (x *ImpairedLink) GetLossPercent() uint32 {
+	if x != nil {
+		return x.LossPercent
+	}
+	return 0
+}
+
 // NodeActivity holds the numbers from which the web console draws its charts. It is compact,
 // because every node requests it periodically. It identifies a partition by its Raft group ID.
 type NodeActivity struct {
@@ -4851,7 +4942,7 @@ type NodeActivity struct {
 
 func (x *NodeActivity) Reset() {
 	*x = NodeActivity{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4863,7 +4954,7 @@ func (x *NodeActivity) String() string {
 func (*NodeActivity) ProtoMessage() {}
 
 func (x *NodeActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4876,7 +4967,7 @@ func (x *NodeActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeActivity.ProtoReflect.Descriptor instead.
 func (*NodeActivity) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *NodeActivity) GetGroupIds() []uint64 {
@@ -4929,7 +5020,7 @@ type Backlog struct {
 
 func (x *Backlog) Reset() {
 	*x = Backlog{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5032,7 @@ func (x *Backlog) String() string {
 func (*Backlog) ProtoMessage() {}
 
 func (x *Backlog) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5045,7 @@ func (x *Backlog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backlog.ProtoReflect.Descriptor instead.
 func (*Backlog) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Backlog) GetName() string {
@@ -5001,7 +5092,7 @@ type SealingStatus struct {
 
 func (x *SealingStatus) Reset() {
 	*x = SealingStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5013,7 +5104,7 @@ func (x *SealingStatus) String() string {
 func (*SealingStatus) ProtoMessage() {}
 
 func (x *SealingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5026,7 +5117,7 @@ func (x *SealingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingStatus.ProtoReflect.Descriptor instead.
 func (*SealingStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SealingStatus) GetPaused() bool {
@@ -5089,7 +5180,7 @@ type SetSealingRequest struct {
 
 func (x *SetSealingRequest) Reset() {
 	*x = SetSealingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5101,7 +5192,7 @@ func (x *SetSealingRequest) String() string {
 func (*SetSealingRequest) ProtoMessage() {}
 
 func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5114,7 +5205,7 @@ func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingRequest.ProtoReflect.Descriptor instead.
 func (*SetSealingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetSealingRequest) GetPaused() bool {
@@ -5133,7 +5224,7 @@ type SetSealingResponse struct {
 
 func (x *SetSealingResponse) Reset() {
 	*x = SetSealingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5145,7 +5236,7 @@ func (x *SetSealingResponse) String() string {
 func (*SetSealingResponse) ProtoMessage() {}
 
 func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5158,7 +5249,7 @@ func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingResponse.ProtoReflect.Descriptor instead.
 func (*SetSealingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 // RegisterNodeRequest describes a node that has started.
@@ -5207,7 +5298,7 @@ type RegisterNodeRequest struct {
 
 func (x *RegisterNodeRequest) Reset() {
 	*x = RegisterNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5219,7 +5310,7 @@ func (x *RegisterNodeRequest) String() string {
 func (*RegisterNodeRequest) ProtoMessage() {}
 
 func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5232,7 +5323,7 @@ func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*RegisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RegisterNodeRequest) GetNodeId() uint64 {
@@ -5342,7 +5433,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5354,7 +5445,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5367,7 +5458,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 // JoinNodeRequest describes a node that is joining the cluster.
@@ -5391,7 +5482,7 @@ type JoinNodeRequest struct {
 
 func (x *JoinNodeRequest) Reset() {
 	*x = JoinNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5494,7 @@ func (x *JoinNodeRequest) String() string {
 func (*JoinNodeRequest) ProtoMessage() {}
 
 func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5507,7 @@ func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeRequest.ProtoReflect.Descriptor instead.
 func (*JoinNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *JoinNodeRequest) GetStoreId() string {
@@ -5478,7 +5569,7 @@ type JoinNodeResponse struct {
 
 func (x *JoinNodeResponse) Reset() {
 	*x = JoinNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5581,7 @@ func (x *JoinNodeResponse) String() string {
 func (*JoinNodeResponse) ProtoMessage() {}
 
 func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5594,7 @@ func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeResponse.ProtoReflect.Descriptor instead.
 func (*JoinNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *JoinNodeResponse) GetClusterId() string {
@@ -5547,7 +5638,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5559,7 +5650,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5572,7 +5663,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -5587,6 +5678,98 @@ func (x *DrainNodeRequest) GetCancel() bool {
 		return x.Cancel
 	}
 	return false
+}
+
+// DemoteNodeRequest names the node to demote.
+type DemoteNodeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node ID.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// If true, ends the demotion. The controller demotes the node again if it is still slow.
+	Cancel        bool `protobuf:"varint,2,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DemoteNodeRequest) Reset() {
+	*x = DemoteNodeRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DemoteNodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DemoteNodeRequest) ProtoMessage() {}
+
+func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
+func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *DemoteNodeRequest) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *DemoteNodeRequest) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+// DemoteNodeResponse has no fields.
+type DemoteNodeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DemoteNodeResponse) Reset() {
+	*x = DemoteNodeResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DemoteNodeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DemoteNodeResponse) ProtoMessage() {}
+
+func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
+func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 // DrainNodeResponse reports the progress of a drain.
@@ -5612,7 +5795,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5807,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5820,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DrainNodeResponse) GetReplicasLeft() uint32 {
@@ -5703,7 +5886,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5715,7 +5898,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5728,7 +5911,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -5754,7 +5937,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +5949,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +5962,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 // FinalizeUpgradeRequest has no fields.
@@ -5791,7 +5974,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5803,7 +5986,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5816,7 +5999,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 // FinalizeUpgradeResponse contains the active cluster version.
@@ -5830,7 +6013,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5842,7 +6025,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5855,7 +6038,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
@@ -5879,7 +6062,7 @@ type CanStopRequest struct {
 
 func (x *CanStopRequest) Reset() {
 	*x = CanStopRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5891,7 +6074,7 @@ func (x *CanStopRequest) String() string {
 func (*CanStopRequest) ProtoMessage() {}
 
 func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5904,7 +6087,7 @@ func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopRequest.ProtoReflect.Descriptor instead.
 func (*CanStopRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CanStopRequest) GetNodeId() uint64 {
@@ -5938,7 +6121,7 @@ type CanStopResponse struct {
 
 func (x *CanStopResponse) Reset() {
 	*x = CanStopResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5950,7 +6133,7 @@ func (x *CanStopResponse) String() string {
 func (*CanStopResponse) ProtoMessage() {}
 
 func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5963,7 +6146,7 @@ func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopResponse.ProtoReflect.Descriptor instead.
 func (*CanStopResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CanStopResponse) GetCanStop() bool {
@@ -6019,7 +6202,7 @@ type MovePartitionRequest struct {
 
 func (x *MovePartitionRequest) Reset() {
 	*x = MovePartitionRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6031,7 +6214,7 @@ func (x *MovePartitionRequest) String() string {
 func (*MovePartitionRequest) ProtoMessage() {}
 
 func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6044,7 +6227,7 @@ func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionRequest.ProtoReflect.Descriptor instead.
 func (*MovePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *MovePartitionRequest) GetTopic() string {
@@ -6116,7 +6299,7 @@ type MovePartitionResponse struct {
 
 func (x *MovePartitionResponse) Reset() {
 	*x = MovePartitionResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +6311,7 @@ func (x *MovePartitionResponse) String() string {
 func (*MovePartitionResponse) ProtoMessage() {}
 
 func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +6324,7 @@ func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionResponse.ProtoReflect.Descriptor instead.
 func (*MovePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *MovePartitionResponse) GetTargetId() uint64 {
@@ -6215,7 +6398,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6227,7 +6410,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6240,7 +6423,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TransferLeaderRequest) GetTopic() string {
@@ -6275,7 +6458,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6287,7 +6470,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6300,7 +6483,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TransferLeaderResponse) GetLeader() uint64 {
@@ -6319,7 +6502,7 @@ type DescribeRebalancingRequest struct {
 
 func (x *DescribeRebalancingRequest) Reset() {
 	*x = DescribeRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6331,7 +6514,7 @@ func (x *DescribeRebalancingRequest) String() string {
 func (*DescribeRebalancingRequest) ProtoMessage() {}
 
 func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6344,7 +6527,7 @@ func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 // AutomaticMove moves one replica of a partition or consumer group coordinator to another node.
@@ -6368,7 +6551,7 @@ type AutomaticMove struct {
 
 func (x *AutomaticMove) Reset() {
 	*x = AutomaticMove{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6380,7 +6563,7 @@ func (x *AutomaticMove) String() string {
 func (*AutomaticMove) ProtoMessage() {}
 
 func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6393,7 +6576,7 @@ func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMove.ProtoReflect.Descriptor instead.
 func (*AutomaticMove) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AutomaticMove) GetTopic() string {
@@ -6453,7 +6636,7 @@ type AutomaticMoves struct {
 
 func (x *AutomaticMoves) Reset() {
 	*x = AutomaticMoves{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6465,7 +6648,7 @@ func (x *AutomaticMoves) String() string {
 func (*AutomaticMoves) ProtoMessage() {}
 
 func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6478,7 +6661,7 @@ func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMoves.ProtoReflect.Descriptor instead.
 func (*AutomaticMoves) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *AutomaticMoves) GetMoves() []*AutomaticMove {
@@ -6515,7 +6698,7 @@ type PinnedPartition struct {
 
 func (x *PinnedPartition) Reset() {
 	*x = PinnedPartition{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6527,7 +6710,7 @@ func (x *PinnedPartition) String() string {
 func (*PinnedPartition) ProtoMessage() {}
 
 func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6540,7 +6723,7 @@ func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedPartition.ProtoReflect.Descriptor instead.
 func (*PinnedPartition) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PinnedPartition) GetTopic() string {
@@ -6587,7 +6770,7 @@ type DescribeRebalancingResponse struct {
 
 func (x *DescribeRebalancingResponse) Reset() {
 	*x = DescribeRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6599,7 +6782,7 @@ func (x *DescribeRebalancingResponse) String() string {
 func (*DescribeRebalancingResponse) ProtoMessage() {}
 
 func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6612,7 +6795,7 @@ func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DescribeRebalancingResponse) GetEnabled() bool {
@@ -6689,7 +6872,7 @@ type SetRebalancingRequest struct {
 
 func (x *SetRebalancingRequest) Reset() {
 	*x = SetRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6701,7 +6884,7 @@ func (x *SetRebalancingRequest) String() string {
 func (*SetRebalancingRequest) ProtoMessage() {}
 
 func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6714,7 +6897,7 @@ func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SetRebalancingRequest) GetEnabled() bool {
@@ -6733,7 +6916,7 @@ type SetRebalancingResponse struct {
 
 func (x *SetRebalancingResponse) Reset() {
 	*x = SetRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6745,7 +6928,7 @@ func (x *SetRebalancingResponse) String() string {
 func (*SetRebalancingResponse) ProtoMessage() {}
 
 func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6758,7 +6941,7 @@ func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 // UnpinPartitionsRequest selects the partitions to unpin.
@@ -6774,7 +6957,7 @@ type UnpinPartitionsRequest struct {
 
 func (x *UnpinPartitionsRequest) Reset() {
 	*x = UnpinPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6786,7 +6969,7 @@ func (x *UnpinPartitionsRequest) String() string {
 func (*UnpinPartitionsRequest) ProtoMessage() {}
 
 func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6799,7 +6982,7 @@ func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *UnpinPartitionsRequest) GetTopic() string {
@@ -6827,7 +7010,7 @@ type UnpinPartitionsResponse struct {
 
 func (x *UnpinPartitionsResponse) Reset() {
 	*x = UnpinPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6839,7 +7022,7 @@ func (x *UnpinPartitionsResponse) String() string {
 func (*UnpinPartitionsResponse) ProtoMessage() {}
 
 func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6852,7 +7035,7 @@ func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
@@ -6879,7 +7062,7 @@ type FindCorruptPackRequest struct {
 
 func (x *FindCorruptPackRequest) Reset() {
 	*x = FindCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6891,7 +7074,7 @@ func (x *FindCorruptPackRequest) String() string {
 func (*FindCorruptPackRequest) ProtoMessage() {}
 
 func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6904,7 +7087,7 @@ func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FindCorruptPackRequest) GetTopic() string {
@@ -6950,7 +7133,7 @@ type FindCorruptPackResponse struct {
 
 func (x *FindCorruptPackResponse) Reset() {
 	*x = FindCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6962,7 +7145,7 @@ func (x *FindCorruptPackResponse) String() string {
 func (*FindCorruptPackResponse) ProtoMessage() {}
 
 func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6975,7 +7158,7 @@ func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
@@ -7022,7 +7205,7 @@ type CorruptPack struct {
 
 func (x *CorruptPack) Reset() {
 	*x = CorruptPack{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7034,7 +7217,7 @@ func (x *CorruptPack) String() string {
 func (*CorruptPack) ProtoMessage() {}
 
 func (x *CorruptPack) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7047,7 +7230,7 @@ func (x *CorruptPack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
 func (*CorruptPack) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CorruptPack) GetFirstOffset() int64 {
@@ -7118,7 +7301,7 @@ type DropCorruptPackRequest struct {
 
 func (x *DropCorruptPackRequest) Reset() {
 	*x = DropCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7130,7 +7313,7 @@ func (x *DropCorruptPackRequest) String() string {
 func (*DropCorruptPackRequest) ProtoMessage() {}
 
 func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7143,7 +7326,7 @@ func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DropCorruptPackRequest) GetTopic() string {
@@ -7192,7 +7375,7 @@ type DropCorruptPackResponse struct {
 
 func (x *DropCorruptPackResponse) Reset() {
 	*x = DropCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7204,7 +7387,7 @@ func (x *DropCorruptPackResponse) String() string {
 func (*DropCorruptPackResponse) ProtoMessage() {}
 
 func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7217,7 +7400,7 @@ func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
@@ -7246,7 +7429,7 @@ type PartitionTiering struct {
 
 func (x *PartitionTiering) Reset() {
 	*x = PartitionTiering{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7258,7 +7441,7 @@ func (x *PartitionTiering) String() string {
 func (*PartitionTiering) ProtoMessage() {}
 
 func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7271,7 +7454,7 @@ func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTiering.ProtoReflect.Descriptor instead.
 func (*PartitionTiering) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PartitionTiering) GetRemoteEnd() int64 {
@@ -7329,7 +7512,7 @@ type RemoteStorageStatus struct {
 
 func (x *RemoteStorageStatus) Reset() {
 	*x = RemoteStorageStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7341,7 +7524,7 @@ func (x *RemoteStorageStatus) String() string {
 func (*RemoteStorageStatus) ProtoMessage() {}
 
 func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7354,7 +7537,7 @@ func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteStorageStatus.ProtoReflect.Descriptor instead.
 func (*RemoteStorageStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RemoteStorageStatus) GetLocation() string {
@@ -7411,7 +7594,7 @@ type RemoteObject struct {
 
 func (x *RemoteObject) Reset() {
 	*x = RemoteObject{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7423,7 +7606,7 @@ func (x *RemoteObject) String() string {
 func (*RemoteObject) ProtoMessage() {}
 
 func (x *RemoteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7436,7 +7619,7 @@ func (x *RemoteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteObject.ProtoReflect.Descriptor instead.
 func (*RemoteObject) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RemoteObject) GetName() string {
@@ -7489,7 +7672,7 @@ type VerifyRemoteObjectsRequest struct {
 
 func (x *VerifyRemoteObjectsRequest) Reset() {
 	*x = VerifyRemoteObjectsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7501,7 +7684,7 @@ func (x *VerifyRemoteObjectsRequest) String() string {
 func (*VerifyRemoteObjectsRequest) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7514,7 +7697,7 @@ func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *VerifyRemoteObjectsRequest) GetTopic() string {
@@ -7556,7 +7739,7 @@ type VerifyRemoteObjectsResponse struct {
 
 func (x *VerifyRemoteObjectsResponse) Reset() {
 	*x = VerifyRemoteObjectsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7568,7 +7751,7 @@ func (x *VerifyRemoteObjectsResponse) String() string {
 func (*VerifyRemoteObjectsResponse) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7581,7 +7764,7 @@ func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsResponse.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *VerifyRemoteObjectsResponse) GetNextOffset() int64 {
@@ -7623,7 +7806,7 @@ type ClaimRemoteStorageRequest struct {
 
 func (x *ClaimRemoteStorageRequest) Reset() {
 	*x = ClaimRemoteStorageRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7635,7 +7818,7 @@ func (x *ClaimRemoteStorageRequest) String() string {
 func (*ClaimRemoteStorageRequest) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7648,7 +7831,7 @@ func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ClaimRemoteStorageRequest) GetForce() bool {
@@ -7669,7 +7852,7 @@ type ClaimRemoteStorageResponse struct {
 
 func (x *ClaimRemoteStorageResponse) Reset() {
 	*x = ClaimRemoteStorageResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7681,7 +7864,7 @@ func (x *ClaimRemoteStorageResponse) String() string {
 func (*ClaimRemoteStorageResponse) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7694,7 +7877,7 @@ func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageResponse.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ClaimRemoteStorageResponse) GetLocation() string {
@@ -7715,7 +7898,7 @@ type FindRemoteObjectRequest struct {
 
 func (x *FindRemoteObjectRequest) Reset() {
 	*x = FindRemoteObjectRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7727,7 +7910,7 @@ func (x *FindRemoteObjectRequest) String() string {
 func (*FindRemoteObjectRequest) ProtoMessage() {}
 
 func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7740,7 +7923,7 @@ func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectRequest.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FindRemoteObjectRequest) GetName() string {
@@ -7767,7 +7950,7 @@ type FindRemoteObjectResponse struct {
 
 func (x *FindRemoteObjectResponse) Reset() {
 	*x = FindRemoteObjectResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7779,7 +7962,7 @@ func (x *FindRemoteObjectResponse) String() string {
 func (*FindRemoteObjectResponse) ProtoMessage() {}
 
 func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7792,7 +7975,7 @@ func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectResponse.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *FindRemoteObjectResponse) GetNodeId() uint64 {
@@ -8038,7 +8221,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"H\n" +
 	"\x12ListTopicsResponse\x122\n" +
 	"\x06topics\x18\x01 \x03(\v2\x1a.multiraft.v1.TopicSummaryR\x06topics\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xf7\x01\n" +
+	"\x14ClusterStatusRequest\"\x91\x02\n" +
 	"\bNodeInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
@@ -8049,7 +8232,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aleaders\x18\x06 \x01(\rR\aleaders\x12\x1a\n" +
 	"\breplicas\x18\a \x01(\rR\breplicas\x12\x1a\n" +
 	"\bdraining\x18\b \x01(\bR\bdraining\x12\x18\n" +
-	"\aversion\x18\t \x01(\rR\aversion\"\xb9\x03\n" +
+	"\aversion\x18\t \x01(\rR\aversion\x12\x18\n" +
+	"\ademoted\x18\n" +
+	" \x01(\bR\ademoted\"\xb9\x03\n" +
 	"\x15ClusterStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
@@ -8183,7 +8368,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06detail\x18P \x01(\bR\x06detail\x12\x1a\n" +
-	"\bactivity\x18Q \x01(\bR\bactivity\"\xdf\a\n" +
+	"\bactivity\x18Q \x01(\bR\bactivity\"\xa2\b\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +
@@ -8210,7 +8395,13 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\asealing\x18B \x01(\v2\x1b.multiraft.v1.SealingStatusR\asealing\x126\n" +
 	"\bactivity\x18C \x01(\v2\x1a.multiraft.v1.NodeActivityR\bactivity\x12H\n" +
 	"\x0eremote_storage\x18D \x01(\v2!.multiraft.v1.RemoteStorageStatusR\rremoteStorage\x12(\n" +
-	"\x10super_users_hash\x18E \x01(\fR\x0esuperUsersHash\"\xe2\x01\n" +
+	"\x10super_users_hash\x18E \x01(\fR\x0esuperUsersHash\x12A\n" +
+	"\x0eimpaired_links\x18F \x03(\v2\x1a.multiraft.v1.ImpairedLinkR\rimpairedLinks\"\x9b\x01\n" +
+	"\fImpairedLink\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
+	"\rrelay_node_id\x18\x02 \x01(\x04R\vrelayNodeId\x12+\n" +
+	"\x12slow_round_trip_ms\x18\x03 \x01(\rR\x0fslowRoundTripMs\x12!\n" +
+	"\floss_percent\x18\x04 \x01(\rR\vlossPercent\"\xe2\x01\n" +
 	"\fNodeActivity\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x1d\n" +
 	"\n" +
@@ -8270,7 +8461,11 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\brecovery\x18\x14 \x01(\x04R\brecovery\"C\n" +
 	"\x10DrainNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x16\n" +
-	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"\xe1\x01\n" +
+	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"D\n" +
+	"\x11DemoteNodeRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x16\n" +
+	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"\x14\n" +
+	"\x12DemoteNodeResponse\"\xe1\x01\n" +
 	"\x11DrainNodeResponse\x12#\n" +
 	"\rreplicas_left\x18\x01 \x01(\rR\freplicasLeft\x12!\n" +
 	"\fleaders_left\x18\x02 \x01(\rR\vleadersLeft\x12\x14\n" +
@@ -8446,7 +8641,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"!AUTOMATIC_MOVE_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_RACK\x10\x01\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
-	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\x8a\x1a\n" +
+	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\xdb\x1a\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -8471,6 +8666,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\fRegisterNode\x12!.multiraft.v1.RegisterNodeRequest\x1a\".multiraft.v1.RegisterNodeResponse\x12I\n" +
 	"\bJoinNode\x12\x1d.multiraft.v1.JoinNodeRequest\x1a\x1e.multiraft.v1.JoinNodeResponse\x12L\n" +
 	"\tDrainNode\x12\x1e.multiraft.v1.DrainNodeRequest\x1a\x1f.multiraft.v1.DrainNodeResponse\x12O\n" +
+	"\n" +
+	"DemoteNode\x12\x1f.multiraft.v1.DemoteNodeRequest\x1a .multiraft.v1.DemoteNodeResponse\x12O\n" +
 	"\n" +
 	"RemoveNode\x12\x1f.multiraft.v1.RemoveNodeRequest\x1a .multiraft.v1.RemoveNodeResponse\x12^\n" +
 	"\x0fFinalizeUpgrade\x12$.multiraft.v1.FinalizeUpgradeRequest\x1a%.multiraft.v1.FinalizeUpgradeResponse\x12F\n" +
@@ -8503,7 +8700,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 108)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                        // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                        // 1: multiraft.v1.MemberState
@@ -8567,53 +8764,56 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*LostRange)(nil),                       // 59: multiraft.v1.LostRange
 	(*NodeStatusRequest)(nil),               // 60: multiraft.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),              // 61: multiraft.v1.NodeStatusResponse
-	(*NodeActivity)(nil),                    // 62: multiraft.v1.NodeActivity
-	(*Backlog)(nil),                         // 63: multiraft.v1.Backlog
-	(*SealingStatus)(nil),                   // 64: multiraft.v1.SealingStatus
-	(*SetSealingRequest)(nil),               // 65: multiraft.v1.SetSealingRequest
-	(*SetSealingResponse)(nil),              // 66: multiraft.v1.SetSealingResponse
-	(*RegisterNodeRequest)(nil),             // 67: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),            // 68: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),                 // 69: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),                // 70: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),                // 71: multiraft.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),               // 72: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),               // 73: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),              // 74: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),          // 75: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),         // 76: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),                  // 77: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),                 // 78: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),            // 79: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),           // 80: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),           // 81: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),          // 82: multiraft.v1.TransferLeaderResponse
-	(*DescribeRebalancingRequest)(nil),      // 83: multiraft.v1.DescribeRebalancingRequest
-	(*AutomaticMove)(nil),                   // 84: multiraft.v1.AutomaticMove
-	(*AutomaticMoves)(nil),                  // 85: multiraft.v1.AutomaticMoves
-	(*PinnedPartition)(nil),                 // 86: multiraft.v1.PinnedPartition
-	(*DescribeRebalancingResponse)(nil),     // 87: multiraft.v1.DescribeRebalancingResponse
-	(*SetRebalancingRequest)(nil),           // 88: multiraft.v1.SetRebalancingRequest
-	(*SetRebalancingResponse)(nil),          // 89: multiraft.v1.SetRebalancingResponse
-	(*UnpinPartitionsRequest)(nil),          // 90: multiraft.v1.UnpinPartitionsRequest
-	(*UnpinPartitionsResponse)(nil),         // 91: multiraft.v1.UnpinPartitionsResponse
-	(*FindCorruptPackRequest)(nil),          // 92: multiraft.v1.FindCorruptPackRequest
-	(*FindCorruptPackResponse)(nil),         // 93: multiraft.v1.FindCorruptPackResponse
-	(*CorruptPack)(nil),                     // 94: multiraft.v1.CorruptPack
-	(*DropCorruptPackRequest)(nil),          // 95: multiraft.v1.DropCorruptPackRequest
-	(*DropCorruptPackResponse)(nil),         // 96: multiraft.v1.DropCorruptPackResponse
-	(*PartitionTiering)(nil),                // 97: multiraft.v1.PartitionTiering
-	(*RemoteStorageStatus)(nil),             // 98: multiraft.v1.RemoteStorageStatus
-	(*RemoteObject)(nil),                    // 99: multiraft.v1.RemoteObject
-	(*VerifyRemoteObjectsRequest)(nil),      // 100: multiraft.v1.VerifyRemoteObjectsRequest
-	(*VerifyRemoteObjectsResponse)(nil),     // 101: multiraft.v1.VerifyRemoteObjectsResponse
-	(*ClaimRemoteStorageRequest)(nil),       // 102: multiraft.v1.ClaimRemoteStorageRequest
-	(*ClaimRemoteStorageResponse)(nil),      // 103: multiraft.v1.ClaimRemoteStorageResponse
-	(*FindRemoteObjectRequest)(nil),         // 104: multiraft.v1.FindRemoteObjectRequest
-	(*FindRemoteObjectResponse)(nil),        // 105: multiraft.v1.FindRemoteObjectResponse
-	nil,                                     // 106: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 107: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 108: multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	(*ImpairedLink)(nil),                    // 62: multiraft.v1.ImpairedLink
+	(*NodeActivity)(nil),                    // 63: multiraft.v1.NodeActivity
+	(*Backlog)(nil),                         // 64: multiraft.v1.Backlog
+	(*SealingStatus)(nil),                   // 65: multiraft.v1.SealingStatus
+	(*SetSealingRequest)(nil),               // 66: multiraft.v1.SetSealingRequest
+	(*SetSealingResponse)(nil),              // 67: multiraft.v1.SetSealingResponse
+	(*RegisterNodeRequest)(nil),             // 68: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),            // 69: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),                 // 70: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),                // 71: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),                // 72: multiraft.v1.DrainNodeRequest
+	(*DemoteNodeRequest)(nil),               // 73: multiraft.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),              // 74: multiraft.v1.DemoteNodeResponse
+	(*DrainNodeResponse)(nil),               // 75: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),               // 76: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),              // 77: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),          // 78: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),         // 79: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),                  // 80: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),                 // 81: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),            // 82: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),           // 83: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),           // 84: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),          // 85: multiraft.v1.TransferLeaderResponse
+	(*DescribeRebalancingRequest)(nil),      // 86: multiraft.v1.DescribeRebalancingRequest
+	(*AutomaticMove)(nil),                   // 87: multiraft.v1.AutomaticMove
+	(*AutomaticMoves)(nil),                  // 88: multiraft.v1.AutomaticMoves
+	(*PinnedPartition)(nil),                 // 89: multiraft.v1.PinnedPartition
+	(*DescribeRebalancingResponse)(nil),     // 90: multiraft.v1.DescribeRebalancingResponse
+	(*SetRebalancingRequest)(nil),           // 91: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),          // 92: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),          // 93: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),         // 94: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),          // 95: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),         // 96: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                     // 97: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),          // 98: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),         // 99: multiraft.v1.DropCorruptPackResponse
+	(*PartitionTiering)(nil),                // 100: multiraft.v1.PartitionTiering
+	(*RemoteStorageStatus)(nil),             // 101: multiraft.v1.RemoteStorageStatus
+	(*RemoteObject)(nil),                    // 102: multiraft.v1.RemoteObject
+	(*VerifyRemoteObjectsRequest)(nil),      // 103: multiraft.v1.VerifyRemoteObjectsRequest
+	(*VerifyRemoteObjectsResponse)(nil),     // 104: multiraft.v1.VerifyRemoteObjectsResponse
+	(*ClaimRemoteStorageRequest)(nil),       // 105: multiraft.v1.ClaimRemoteStorageRequest
+	(*ClaimRemoteStorageResponse)(nil),      // 106: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),         // 107: multiraft.v1.FindRemoteObjectRequest
+	(*FindRemoteObjectResponse)(nil),        // 108: multiraft.v1.FindRemoteObjectResponse
+	nil,                                     // 109: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 110: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 111: multiraft.v1.TopicSummary.RetentionDefaultsEntry
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	8,   // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -8630,14 +8830,14 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	15,  // 11: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
 	14,  // 12: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
 	26,  // 13: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	106, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	109, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
 	15,  // 15: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
-	107, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	110, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
 	34,  // 17: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	34,  // 18: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	16,  // 19: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
 	15,  // 20: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	108, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	111, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
 	43,  // 22: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
 	46,  // 23: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
 	49,  // 24: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
@@ -8647,7 +8847,7 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	55,  // 28: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
 	54,  // 29: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
 	53,  // 30: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
-	97,  // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
+	100, // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
 	56,  // 32: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
 	57,  // 33: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
 	1,   // 34: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
@@ -8658,105 +8858,108 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	2,   // 39: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
 	49,  // 40: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
 	49,  // 41: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
-	64,  // 42: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
-	62,  // 43: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
-	98,  // 44: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
-	63,  // 45: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
-	63,  // 46: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
-	46,  // 47: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	53,  // 48: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
-	49,  // 49: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	49,  // 50: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	49,  // 51: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	53,  // 52: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
-	3,   // 53: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	84,  // 54: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	85,  // 55: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	85,  // 56: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	85,  // 57: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	86,  // 58: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	94,  // 59: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	94,  // 60: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	99,  // 61: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	99,  // 62: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	99,  // 63: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	10,  // 64: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	17,  // 65: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	19,  // 66: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	21,  // 67: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	23,  // 68: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	25,  // 69: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	28,  // 70: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	30,  // 71: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	32,  // 72: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	35,  // 73: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	37,  // 74: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	39,  // 75: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	42,  // 76: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	45,  // 77: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	48,  // 78: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	51,  // 79: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	60,  // 80: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	67,  // 81: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	69,  // 82: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	71,  // 83: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	73,  // 84: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	75,  // 85: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	77,  // 86: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	79,  // 87: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	81,  // 88: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	83,  // 89: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	88,  // 90: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	65,  // 91: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	90,  // 92: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	100, // 93: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	104, // 94: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	102, // 95: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	92,  // 96: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	95,  // 97: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,   // 98: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	6,   // 99: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	41,  // 100: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	18,  // 101: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	20,  // 102: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	22,  // 103: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	24,  // 104: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	27,  // 105: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	29,  // 106: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	31,  // 107: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	33,  // 108: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	36,  // 109: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	38,  // 110: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	40,  // 111: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	44,  // 112: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	47,  // 113: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	50,  // 114: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	58,  // 115: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	61,  // 116: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	68,  // 117: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	70,  // 118: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	72,  // 119: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	74,  // 120: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	76,  // 121: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	78,  // 122: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	80,  // 123: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	82,  // 124: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	87,  // 125: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	89,  // 126: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	66,  // 127: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	91,  // 128: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	101, // 129: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	105, // 130: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	103, // 131: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	93,  // 132: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	96,  // 133: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	5,   // 134: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	9,   // 135: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	100, // [100:136] is the sub-list for method output_type
-	64,  // [64:100] is the sub-list for method input_type
-	64,  // [64:64] is the sub-list for extension type_name
-	64,  // [64:64] is the sub-list for extension extendee
-	0,   // [0:64] is the sub-list for field type_name
+	65,  // 42: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
+	63,  // 43: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
+	101, // 44: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
+	62,  // 45: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
+	64,  // 46: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
+	64,  // 47: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
+	46,  // 48: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	53,  // 49: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
+	49,  // 50: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	49,  // 51: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	49,  // 52: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	53,  // 53: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
+	3,   // 54: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	87,  // 55: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	88,  // 56: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	88,  // 57: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	88,  // 58: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	89,  // 59: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	97,  // 60: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	97,  // 61: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	102, // 62: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	102, // 63: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	102, // 64: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	10,  // 65: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	17,  // 66: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	19,  // 67: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	21,  // 68: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	23,  // 69: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	25,  // 70: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	28,  // 71: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	30,  // 72: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	32,  // 73: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	35,  // 74: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	37,  // 75: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	39,  // 76: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	42,  // 77: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	45,  // 78: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	48,  // 79: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	51,  // 80: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	60,  // 81: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	68,  // 82: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	70,  // 83: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	72,  // 84: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	73,  // 85: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	76,  // 86: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	78,  // 87: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	80,  // 88: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	82,  // 89: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	84,  // 90: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	86,  // 91: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	91,  // 92: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	66,  // 93: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	93,  // 94: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	103, // 95: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	107, // 96: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	105, // 97: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	95,  // 98: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	98,  // 99: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,   // 100: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	6,   // 101: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	41,  // 102: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	18,  // 103: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	20,  // 104: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	22,  // 105: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	24,  // 106: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	27,  // 107: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	29,  // 108: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	31,  // 109: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	33,  // 110: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	36,  // 111: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	38,  // 112: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	40,  // 113: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	44,  // 114: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	47,  // 115: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	50,  // 116: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	58,  // 117: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	61,  // 118: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	69,  // 119: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	71,  // 120: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	75,  // 121: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	74,  // 122: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	77,  // 123: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	79,  // 124: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	81,  // 125: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	83,  // 126: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	85,  // 127: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	90,  // 128: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	92,  // 129: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	67,  // 130: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	94,  // 131: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	104, // 132: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	108, // 133: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	106, // 134: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	96,  // 135: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	99,  // 136: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	5,   // 137: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	9,   // 138: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	102, // [102:139] is the sub-list for method output_type
+	65,  // [65:102] is the sub-list for method input_type
+	65,  // [65:65] is the sub-list for extension type_name
+	65,  // [65:65] is the sub-list for extension extendee
+	0,   // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -8786,14 +8989,14 @@ func file_multiraft_v1_admin_proto_init() {
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[86].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[89].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   105,
+			NumMessages:   108,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,6 +41,7 @@ const (
 	AdminService_RegisterNode_FullMethodName            = "/multiraft.v1.AdminService/RegisterNode"
 	AdminService_JoinNode_FullMethodName                = "/multiraft.v1.AdminService/JoinNode"
 	AdminService_DrainNode_FullMethodName               = "/multiraft.v1.AdminService/DrainNode"
+	AdminService_DemoteNode_FullMethodName              = "/multiraft.v1.AdminService/DemoteNode"
 	AdminService_RemoveNode_FullMethodName              = "/multiraft.v1.AdminService/RemoveNode"
 	AdminService_FinalizeUpgrade_FullMethodName         = "/multiraft.v1.AdminService/FinalizeUpgrade"
 	AdminService_CanStop_FullMethodName                 = "/multiraft.v1.AdminService/CanStop"
@@ -163,6 +164,9 @@ type AdminServiceClient interface {
 	// The call returns immediately with the number of leaders and replicas that are left. Repeat the
 	// call to check the progress.
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
+	// DemoteNode starts or cancels a demotion. A demoted node keeps its replicas, but transfers its
+	// leaderships to other nodes. The call does not wait for the transfers. Since cluster version 11.
+	DemoteNode(ctx context.Context, in *DemoteNodeRequest, opts ...grpc.CallOption) (*DemoteNodeResponse, error)
 	// RemoveNode permanently removes a node from the cluster. Unless force is set, the call fails
 	// with FAILED_PRECONDITION (NODE_IN_USE) while the node hosts replicas or votes in the metadata
 	// Raft group.
@@ -425,6 +429,16 @@ func (c *adminServiceClient) DrainNode(ctx context.Context, in *DrainNodeRequest
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DrainNodeResponse)
 	err := c.cc.Invoke(ctx, AdminService_DrainNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) DemoteNode(ctx context.Context, in *DemoteNodeRequest, opts ...grpc.CallOption) (*DemoteNodeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DemoteNodeResponse)
+	err := c.cc.Invoke(ctx, AdminService_DemoteNode_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -695,6 +709,9 @@ type AdminServiceServer interface {
 	// The call returns immediately with the number of leaders and replicas that are left. Repeat the
 	// call to check the progress.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	// DemoteNode starts or cancels a demotion. A demoted node keeps its replicas, but transfers its
+	// leaderships to other nodes. The call does not wait for the transfers. Since cluster version 11.
+	DemoteNode(context.Context, *DemoteNodeRequest) (*DemoteNodeResponse, error)
 	// RemoveNode permanently removes a node from the cluster. Unless force is set, the call fails
 	// with FAILED_PRECONDITION (NODE_IN_USE) while the node hosts replicas or votes in the metadata
 	// Raft group.
@@ -822,6 +839,9 @@ func (UnimplementedAdminServiceServer) JoinNode(context.Context, *JoinNodeReques
 }
 func (UnimplementedAdminServiceServer) DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
+}
+func (UnimplementedAdminServiceServer) DemoteNode(context.Context, *DemoteNodeRequest) (*DemoteNodeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DemoteNode not implemented")
 }
 func (UnimplementedAdminServiceServer) RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveNode not implemented")
@@ -1252,6 +1272,24 @@ func _AdminService_DrainNode_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_DemoteNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DemoteNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DemoteNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DemoteNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DemoteNode(ctx, req.(*DemoteNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_RemoveNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemoveNodeRequest)
 	if err := dec(in); err != nil {
@@ -1626,6 +1664,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DrainNode",
 			Handler:    _AdminService_DrainNode_Handler,
+		},
+		{
+			MethodName: "DemoteNode",
+			Handler:    _AdminService_DemoteNode_Handler,
 		},
 		{
 			MethodName: "RemoveNode",

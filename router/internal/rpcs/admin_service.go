@@ -208,6 +208,18 @@ var adminService = newService("AdminService", []*RPC{
 		Audit:     auditWith(drainNodeActions, "node", audit.DrainNode, audit.CancelDrain),
 	},
 	{
+		Name:      "DemoteNode",
+		Purpose:   "Moves the leaderships off a node, or ends its demotion.",
+		HandledBy: "NodeAdmin",
+		Requires:  []Permission{onCluster(acl.Alter)},
+		Reasons: leaderReasons(reason.InvalidArgument, reason.UnknownNode, reason.NodeRemoved,
+			reason.UpgradeIncomplete),
+		Audit: auditAs("demote-node", "node",
+			func(_ *metadata.State, r *multiraftv1.DemoteNodeRequest) audit.Action {
+				return actionOn(audit.NodeTarget(r.GetNodeId())).WithFlag("cancel", r.GetCancel())
+			}),
+	},
+	{
 		Name:      "RemoveNode",
 		Purpose:   "Removes a node from the cluster.",
 		HandledBy: "NodeAdmin",

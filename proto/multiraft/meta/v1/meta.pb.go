@@ -24,6 +24,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Demotion is the reason why a node hands its leaderships to other nodes.
+type Demotion int32
+
+const (
+	// The node is not demoted.
+	Demotion_DEMOTION_UNSPECIFIED Demotion = 0
+	// An operator has demoted the node.
+	Demotion_DEMOTION_MANUAL Demotion = 1
+	// The controller has found the node slow.
+	Demotion_DEMOTION_SLOW Demotion = 2
+)
+
+// Enum value maps for Demotion.
+var (
+	Demotion_name = map[int32]string{
+		0: "DEMOTION_UNSPECIFIED",
+		1: "DEMOTION_MANUAL",
+		2: "DEMOTION_SLOW",
+	}
+	Demotion_value = map[string]int32{
+		"DEMOTION_UNSPECIFIED": 0,
+		"DEMOTION_MANUAL":      1,
+		"DEMOTION_SLOW":        2,
+	}
+)
+
+func (x Demotion) Enum() *Demotion {
+	p := new(Demotion)
+	*p = x
+	return p
+}
+
+func (x Demotion) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Demotion) Descriptor() protoreflect.EnumDescriptor {
+	return file_multiraft_meta_v1_meta_proto_enumTypes[0].Descriptor()
+}
+
+func (Demotion) Type() protoreflect.EnumType {
+	return &file_multiraft_meta_v1_meta_proto_enumTypes[0]
+}
+
+func (x Demotion) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Demotion.Descriptor instead.
+func (Demotion) EnumDescriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{0}
+}
+
 // NodeState controls whether a node receives replicas.
 type NodeState int32
 
@@ -57,11 +110,11 @@ func (x NodeState) String() string {
 }
 
 func (NodeState) Descriptor() protoreflect.EnumDescriptor {
-	return file_multiraft_meta_v1_meta_proto_enumTypes[0].Descriptor()
+	return file_multiraft_meta_v1_meta_proto_enumTypes[1].Descriptor()
 }
 
 func (NodeState) Type() protoreflect.EnumType {
-	return &file_multiraft_meta_v1_meta_proto_enumTypes[0]
+	return &file_multiraft_meta_v1_meta_proto_enumTypes[1]
 }
 
 func (x NodeState) Number() protoreflect.EnumNumber {
@@ -70,7 +123,7 @@ func (x NodeState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeState.Descriptor instead.
 func (NodeState) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{0}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{1}
 }
 
 // MoveReason is the reason for an automatic replica move.
@@ -114,11 +167,11 @@ func (x MoveReason) String() string {
 }
 
 func (MoveReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_multiraft_meta_v1_meta_proto_enumTypes[1].Descriptor()
+	return file_multiraft_meta_v1_meta_proto_enumTypes[2].Descriptor()
 }
 
 func (MoveReason) Type() protoreflect.EnumType {
-	return &file_multiraft_meta_v1_meta_proto_enumTypes[1]
+	return &file_multiraft_meta_v1_meta_proto_enumTypes[2]
 }
 
 func (x MoveReason) Number() protoreflect.EnumNumber {
@@ -127,7 +180,7 @@ func (x MoveReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MoveReason.Descriptor instead.
 func (MoveReason) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{2}
 }
 
 // Command is the payload of one item in an entry of the metadata Raft log.
@@ -171,6 +224,7 @@ type Command struct {
 	//	*Command_SetRemoteStorage
 	//	*Command_DatePurgedTopic
 	//	*Command_ForgetPurgedTopic
+	//	*Command_SetDemotion
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -519,6 +573,15 @@ func (x *Command) GetForgetPurgedTopic() uint64 {
 	return 0
 }
 
+func (x *Command) GetSetDemotion() *SetDemotion {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetDemotion); ok {
+			return x.SetDemotion
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -693,6 +756,11 @@ type Command_ForgetPurgedTopic struct {
 	ForgetPurgedTopic uint64 `protobuf:"varint,43,opt,name=forget_purged_topic,json=forgetPurgedTopic,proto3,oneof"`
 }
 
+type Command_SetDemotion struct {
+	// Demotes a node, or ends its demotion. Since version 11.
+	SetDemotion *SetDemotion `protobuf:"bytes,44,opt,name=set_demotion,json=setDemotion,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_CreateTopic) isCommand_Command() {}
@@ -760,6 +828,8 @@ func (*Command_SetRemoteStorage) isCommand_Command() {}
 func (*Command_DatePurgedTopic) isCommand_Command() {}
 
 func (*Command_ForgetPurgedTopic) isCommand_Command() {}
+
+func (*Command_SetDemotion) isCommand_Command() {}
 
 // RemoteStorage records which bucket the cluster uses, and whether it may delete objects there.
 // Stored in the state machine since version 10.
@@ -4728,8 +4798,10 @@ type Node struct {
 	// For each element of kafka_addrs, whether the listener's own settings require a login or a
 	// client certificate. Since version 10.
 	KafkaListenerRequiresAuth []bool `protobuf:"varint,14,rep,packed,name=kafka_listener_requires_auth,json=kafkaListenerRequiresAuth,proto3" json:"kafka_listener_requires_auth,omitempty"`
-	unknownFields             protoimpl.UnknownFields
-	sizeCache                 protoimpl.SizeCache
+	// Why the node should lead no Raft group. Since version 11.
+	Demotion      Demotion `protobuf:"varint,15,opt,name=demotion,proto3,enum=multiraft.meta.v1.Demotion" json:"demotion,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -4860,6 +4932,77 @@ func (x *Node) GetKafkaListenerRequiresAuth() []bool {
 	return nil
 }
 
+func (x *Node) GetDemotion() Demotion {
+	if x != nil {
+		return x.Demotion
+	}
+	return Demotion_DEMOTION_UNSPECIFIED
+}
+
+// SetDemotion changes Node.demotion. It is refused if more than a minority would be demoted.
+type SetDemotion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node ID.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The new value.
+	Demotion Demotion `protobuf:"varint,2,opt,name=demotion,proto3,enum=multiraft.meta.v1.Demotion" json:"demotion,omitempty"`
+	// True for a command of the controller, which leaves a manual demotion unchanged.
+	Automatic     bool `protobuf:"varint,3,opt,name=automatic,proto3" json:"automatic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetDemotion) Reset() {
+	*x = SetDemotion{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetDemotion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetDemotion) ProtoMessage() {}
+
+func (x *SetDemotion) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetDemotion.ProtoReflect.Descriptor instead.
+func (*SetDemotion) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *SetDemotion) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *SetDemotion) GetDemotion() Demotion {
+	if x != nil {
+		return x.Demotion
+	}
+	return Demotion_DEMOTION_UNSPECIFIED
+}
+
+func (x *SetDemotion) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
+}
+
 // RemovedNode is the tombstone of a removed node, which keeps the node from rejoining. Stored in
 // the state machine.
 type RemovedNode struct {
@@ -4877,7 +5020,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4889,7 +5032,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4902,7 +5045,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RemovedNode) GetNodeId() uint64 {
@@ -4942,7 +5085,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4954,7 +5097,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4967,7 +5110,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Removal) GetNodeId() uint64 {
@@ -5004,7 +5147,7 @@ type MetadataVoters struct {
 
 func (x *MetadataVoters) Reset() {
 	*x = MetadataVoters{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5016,7 +5159,7 @@ func (x *MetadataVoters) String() string {
 func (*MetadataVoters) ProtoMessage() {}
 
 func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5029,7 +5172,7 @@ func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataVoters.ProtoReflect.Descriptor instead.
 func (*MetadataVoters) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MetadataVoters) GetNodeIds() []uint64 {
@@ -5059,7 +5202,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5071,7 +5214,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5084,7 +5227,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -5119,7 +5262,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5274,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5287,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Target) GetTargetId() uint64 {
@@ -5186,7 +5329,7 @@ type SetRebalancing struct {
 
 func (x *SetRebalancing) Reset() {
 	*x = SetRebalancing{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5198,7 +5341,7 @@ func (x *SetRebalancing) String() string {
 func (*SetRebalancing) ProtoMessage() {}
 
 func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5211,7 +5354,7 @@ func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
 func (*SetRebalancing) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetRebalancing) GetEnabled() bool {
@@ -5234,7 +5377,7 @@ type UnpinPartitions struct {
 
 func (x *UnpinPartitions) Reset() {
 	*x = UnpinPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5246,7 +5389,7 @@ func (x *UnpinPartitions) String() string {
 func (*UnpinPartitions) ProtoMessage() {}
 
 func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5259,7 +5402,7 @@ func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
 func (*UnpinPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *UnpinPartitions) GetTopicId() uint64 {
@@ -5313,7 +5456,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5325,7 +5468,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5338,7 +5481,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -5445,7 +5588,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +5600,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +5613,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -5571,7 +5714,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5583,7 +5726,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5596,7 +5739,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -5649,7 +5792,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5661,7 +5804,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5674,7 +5817,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -5704,7 +5847,7 @@ type PromoteMirrors_Entry struct {
 
 func (x *PromoteMirrors_Entry) Reset() {
 	*x = PromoteMirrors_Entry{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[68]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +5859,7 @@ func (x *PromoteMirrors_Entry) String() string {
 func (*PromoteMirrors_Entry) ProtoMessage() {}
 
 func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[68]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5750,7 +5893,7 @@ var File_multiraft_meta_v1_meta_proto protoreflect.FileDescriptor
 
 const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xec\x13\n" +
+	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xb1\x14\n" +
 	"\aCommand\x12F\n" +
 	"\rregister_node\x18\x01 \x01(\v2\x1f.multiraft.meta.v1.RegisterNodeH\x00R\fregisterNode\x12C\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.CreateTopicH\x00R\vcreateTopic\x12U\n" +
@@ -5789,7 +5932,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x12delete_share_group\x18( \x01(\v2#.multiraft.meta.v1.DeleteShareGroupH\x00R\x10deleteShareGroup\x12P\n" +
 	"\x12set_remote_storage\x18) \x01(\v2 .multiraft.meta.v1.RemoteStorageH\x00R\x10setRemoteStorage\x12L\n" +
 	"\x11date_purged_topic\x18* \x01(\v2\x1e.multiraft.meta.v1.PurgedTopicH\x00R\x0fdatePurgedTopic\x120\n" +
-	"\x13forget_purged_topic\x18+ \x01(\x04H\x00R\x11forgetPurgedTopicB\t\n" +
+	"\x13forget_purged_topic\x18+ \x01(\x04H\x00R\x11forgetPurgedTopic\x12C\n" +
+	"\fset_demotion\x18, \x01(\v2\x1e.multiraft.meta.v1.SetDemotionH\x00R\vsetDemotionB\t\n" +
 	"\acommand\"\xf9\x01\n" +
 	"\rRemoteStorage\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
@@ -6121,7 +6265,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\"D\n" +
 	"\x11AllocateProducers\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x19\n" +
-	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xf5\x03\n" +
+	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xae\x04\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +
@@ -6139,7 +6283,12 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x0fbatch_bytes_max\x18\v \x01(\rR\rbatchBytesMax\x12%\n" +
 	"\x0eremote_storage\x18\f \x01(\tR\rremoteStorage\x120\n" +
 	"\x14kafka_listener_names\x18\r \x03(\tR\x12kafkaListenerNames\x12?\n" +
-	"\x1ckafka_listener_requires_auth\x18\x0e \x03(\bR\x19kafkaListenerRequiresAuth\"W\n" +
+	"\x1ckafka_listener_requires_auth\x18\x0e \x03(\bR\x19kafkaListenerRequiresAuth\x127\n" +
+	"\bdemotion\x18\x0f \x01(\x0e2\x1b.multiraft.meta.v1.DemotionR\bdemotion\"}\n" +
+	"\vSetDemotion\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
+	"\bdemotion\x18\x02 \x01(\x0e2\x1b.multiraft.meta.v1.DemotionR\bdemotion\x12\x1c\n" +
+	"\tautomatic\x18\x03 \x01(\bR\tautomatic\"W\n" +
 	"\vRemovedNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12\x14\n" +
@@ -6206,7 +6355,11 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
 	"Membership\x126\n" +
 	"\breplicas\x18\x01 \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\breplicas\x12\x1b\n" +
-	"\ttarget_id\x18\x02 \x01(\x04R\btargetId*@\n" +
+	"\ttarget_id\x18\x02 \x01(\x04R\btargetId*L\n" +
+	"\bDemotion\x12\x18\n" +
+	"\x14DEMOTION_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fDEMOTION_MANUAL\x10\x01\x12\x11\n" +
+	"\rDEMOTION_SLOW\x10\x02*@\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_STATE_DRAINING\x10\x01*t\n" +
@@ -6229,175 +6382,180 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 	return file_multiraft_meta_v1_meta_proto_rawDescData
 }
 
-var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
-	(NodeState)(0),               // 0: multiraft.meta.v1.NodeState
-	(MoveReason)(0),              // 1: multiraft.meta.v1.MoveReason
-	(*Command)(nil),              // 2: multiraft.meta.v1.Command
-	(*RemoteStorage)(nil),        // 3: multiraft.meta.v1.RemoteStorage
-	(*PurgedTopic)(nil),          // 4: multiraft.meta.v1.PurgedTopic
-	(*ShareGroup)(nil),           // 5: multiraft.meta.v1.ShareGroup
-	(*ShareSubscription)(nil),    // 6: multiraft.meta.v1.ShareSubscription
-	(*ShareStartOffset)(nil),     // 7: multiraft.meta.v1.ShareStartOffset
-	(*AlterShareGroup)(nil),      // 8: multiraft.meta.v1.AlterShareGroup
-	(*DeadLetterApproval)(nil),   // 9: multiraft.meta.v1.DeadLetterApproval
-	(*ResetShareGroup)(nil),      // 10: multiraft.meta.v1.ResetShareGroup
-	(*DeleteShareGroup)(nil),     // 11: multiraft.meta.v1.DeleteShareGroup
-	(*Mirror)(nil),               // 12: multiraft.meta.v1.Mirror
-	(*MirrorSelection)(nil),      // 13: multiraft.meta.v1.MirrorSelection
-	(*NameFilter)(nil),           // 14: multiraft.meta.v1.NameFilter
-	(*MirrorFault)(nil),          // 15: multiraft.meta.v1.MirrorFault
-	(*StartMirror)(nil),          // 16: multiraft.meta.v1.StartMirror
-	(*PromoteMirrors)(nil),       // 17: multiraft.meta.v1.PromoteMirrors
-	(*RecordMirrorFault)(nil),    // 18: multiraft.meta.v1.RecordMirrorFault
-	(*AutoCreateBlock)(nil),      // 19: multiraft.meta.v1.AutoCreateBlock
-	(*BlockAutoCreate)(nil),      // 20: multiraft.meta.v1.BlockAutoCreate
-	(*UnblockAutoCreate)(nil),    // 21: multiraft.meta.v1.UnblockAutoCreate
-	(*AlterCluster)(nil),         // 22: multiraft.meta.v1.AlterCluster
-	(*ClusterSettings)(nil),      // 23: multiraft.meta.v1.ClusterSettings
-	(*DeletedTopic)(nil),         // 24: multiraft.meta.v1.DeletedTopic
-	(*UndeleteTopic)(nil),        // 25: multiraft.meta.v1.UndeleteTopic
-	(*DropDeleted)(nil),          // 26: multiraft.meta.v1.DropDeleted
-	(*DateDeletion)(nil),         // 27: multiraft.meta.v1.DateDeletion
-	(*Recover)(nil),              // 28: multiraft.meta.v1.Recover
-	(*Recovered)(nil),            // 29: multiraft.meta.v1.Recovered
-	(*Cut)(nil),                  // 30: multiraft.meta.v1.Cut
-	(*ChangeAccess)(nil),         // 31: multiraft.meta.v1.ChangeAccess
-	(*Access)(nil),               // 32: multiraft.meta.v1.Access
-	(*User)(nil),                 // 33: multiraft.meta.v1.User
-	(*Credential)(nil),           // 34: multiraft.meta.v1.Credential
-	(*Quota)(nil),                // 35: multiraft.meta.v1.Quota
-	(*Rule)(nil),                 // 36: multiraft.meta.v1.Rule
-	(*ReplaceReplica)(nil),       // 37: multiraft.meta.v1.ReplaceReplica
-	(*CreateCoordinators)(nil),   // 38: multiraft.meta.v1.CreateCoordinators
-	(*AddPartitions)(nil),        // 39: multiraft.meta.v1.AddPartitions
-	(*RaiseVersion)(nil),         // 40: multiraft.meta.v1.RaiseVersion
-	(*ClusterVersion)(nil),       // 41: multiraft.meta.v1.ClusterVersion
-	(*RegisterNode)(nil),         // 42: multiraft.meta.v1.RegisterNode
-	(*CreateTopic)(nil),          // 43: multiraft.meta.v1.CreateTopic
-	(*ReplicaAssignment)(nil),    // 44: multiraft.meta.v1.ReplicaAssignment
-	(*TopicConfig)(nil),          // 45: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),         // 46: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),           // 47: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),          // 48: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),             // 49: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),         // 50: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),           // 51: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),            // 52: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),         // 53: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),          // 54: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),    // 55: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),                 // 56: multiraft.meta.v1.Node
-	(*RemovedNode)(nil),          // 57: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),              // 58: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),       // 59: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),              // 60: multiraft.meta.v1.Replica
-	(*Target)(nil),               // 61: multiraft.meta.v1.Target
-	(*SetRebalancing)(nil),       // 62: multiraft.meta.v1.SetRebalancing
-	(*UnpinPartitions)(nil),      // 63: multiraft.meta.v1.UnpinPartitions
-	(*Partition)(nil),            // 64: multiraft.meta.v1.Partition
-	(*Topic)(nil),                // 65: multiraft.meta.v1.Topic
-	(*Allocators)(nil),           // 66: multiraft.meta.v1.Allocators
-	(*Membership)(nil),           // 67: multiraft.meta.v1.Membership
-	nil,                          // 68: multiraft.meta.v1.ShareGroup.SettingsEntry
-	nil,                          // 69: multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	(*PromoteMirrors_Entry)(nil), // 70: multiraft.meta.v1.PromoteMirrors.Entry
-	nil,                          // 71: multiraft.meta.v1.ClusterSettings.DefaultsEntry
-	nil,                          // 72: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	(Demotion)(0),                // 0: multiraft.meta.v1.Demotion
+	(NodeState)(0),               // 1: multiraft.meta.v1.NodeState
+	(MoveReason)(0),              // 2: multiraft.meta.v1.MoveReason
+	(*Command)(nil),              // 3: multiraft.meta.v1.Command
+	(*RemoteStorage)(nil),        // 4: multiraft.meta.v1.RemoteStorage
+	(*PurgedTopic)(nil),          // 5: multiraft.meta.v1.PurgedTopic
+	(*ShareGroup)(nil),           // 6: multiraft.meta.v1.ShareGroup
+	(*ShareSubscription)(nil),    // 7: multiraft.meta.v1.ShareSubscription
+	(*ShareStartOffset)(nil),     // 8: multiraft.meta.v1.ShareStartOffset
+	(*AlterShareGroup)(nil),      // 9: multiraft.meta.v1.AlterShareGroup
+	(*DeadLetterApproval)(nil),   // 10: multiraft.meta.v1.DeadLetterApproval
+	(*ResetShareGroup)(nil),      // 11: multiraft.meta.v1.ResetShareGroup
+	(*DeleteShareGroup)(nil),     // 12: multiraft.meta.v1.DeleteShareGroup
+	(*Mirror)(nil),               // 13: multiraft.meta.v1.Mirror
+	(*MirrorSelection)(nil),      // 14: multiraft.meta.v1.MirrorSelection
+	(*NameFilter)(nil),           // 15: multiraft.meta.v1.NameFilter
+	(*MirrorFault)(nil),          // 16: multiraft.meta.v1.MirrorFault
+	(*StartMirror)(nil),          // 17: multiraft.meta.v1.StartMirror
+	(*PromoteMirrors)(nil),       // 18: multiraft.meta.v1.PromoteMirrors
+	(*RecordMirrorFault)(nil),    // 19: multiraft.meta.v1.RecordMirrorFault
+	(*AutoCreateBlock)(nil),      // 20: multiraft.meta.v1.AutoCreateBlock
+	(*BlockAutoCreate)(nil),      // 21: multiraft.meta.v1.BlockAutoCreate
+	(*UnblockAutoCreate)(nil),    // 22: multiraft.meta.v1.UnblockAutoCreate
+	(*AlterCluster)(nil),         // 23: multiraft.meta.v1.AlterCluster
+	(*ClusterSettings)(nil),      // 24: multiraft.meta.v1.ClusterSettings
+	(*DeletedTopic)(nil),         // 25: multiraft.meta.v1.DeletedTopic
+	(*UndeleteTopic)(nil),        // 26: multiraft.meta.v1.UndeleteTopic
+	(*DropDeleted)(nil),          // 27: multiraft.meta.v1.DropDeleted
+	(*DateDeletion)(nil),         // 28: multiraft.meta.v1.DateDeletion
+	(*Recover)(nil),              // 29: multiraft.meta.v1.Recover
+	(*Recovered)(nil),            // 30: multiraft.meta.v1.Recovered
+	(*Cut)(nil),                  // 31: multiraft.meta.v1.Cut
+	(*ChangeAccess)(nil),         // 32: multiraft.meta.v1.ChangeAccess
+	(*Access)(nil),               // 33: multiraft.meta.v1.Access
+	(*User)(nil),                 // 34: multiraft.meta.v1.User
+	(*Credential)(nil),           // 35: multiraft.meta.v1.Credential
+	(*Quota)(nil),                // 36: multiraft.meta.v1.Quota
+	(*Rule)(nil),                 // 37: multiraft.meta.v1.Rule
+	(*ReplaceReplica)(nil),       // 38: multiraft.meta.v1.ReplaceReplica
+	(*CreateCoordinators)(nil),   // 39: multiraft.meta.v1.CreateCoordinators
+	(*AddPartitions)(nil),        // 40: multiraft.meta.v1.AddPartitions
+	(*RaiseVersion)(nil),         // 41: multiraft.meta.v1.RaiseVersion
+	(*ClusterVersion)(nil),       // 42: multiraft.meta.v1.ClusterVersion
+	(*RegisterNode)(nil),         // 43: multiraft.meta.v1.RegisterNode
+	(*CreateTopic)(nil),          // 44: multiraft.meta.v1.CreateTopic
+	(*ReplicaAssignment)(nil),    // 45: multiraft.meta.v1.ReplicaAssignment
+	(*TopicConfig)(nil),          // 46: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),         // 47: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),           // 48: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),          // 49: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),             // 50: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),         // 51: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),           // 52: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),            // 53: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),         // 54: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),          // 55: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),    // 56: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),                 // 57: multiraft.meta.v1.Node
+	(*SetDemotion)(nil),          // 58: multiraft.meta.v1.SetDemotion
+	(*RemovedNode)(nil),          // 59: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),              // 60: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),       // 61: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),              // 62: multiraft.meta.v1.Replica
+	(*Target)(nil),               // 63: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),       // 64: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),      // 65: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),            // 66: multiraft.meta.v1.Partition
+	(*Topic)(nil),                // 67: multiraft.meta.v1.Topic
+	(*Allocators)(nil),           // 68: multiraft.meta.v1.Allocators
+	(*Membership)(nil),           // 69: multiraft.meta.v1.Membership
+	nil,                          // 70: multiraft.meta.v1.ShareGroup.SettingsEntry
+	nil,                          // 71: multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	(*PromoteMirrors_Entry)(nil), // 72: multiraft.meta.v1.PromoteMirrors.Entry
+	nil,                          // 73: multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	nil,                          // 74: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
-	42, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
-	43, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	55, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	49, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	50, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	51, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	52, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	53, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	54, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	47, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	48, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
-	40, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
-	38, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
-	39, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
-	37, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
-	31, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
-	25, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
-	26, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
-	27, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
-	22, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
-	28, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
-	20, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
-	21, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	62, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
-	63, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
-	16, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
-	17, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
-	18, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
-	8,  // 28: multiraft.meta.v1.Command.alter_share_group:type_name -> multiraft.meta.v1.AlterShareGroup
-	10, // 29: multiraft.meta.v1.Command.reset_share_group:type_name -> multiraft.meta.v1.ResetShareGroup
-	11, // 30: multiraft.meta.v1.Command.delete_share_group:type_name -> multiraft.meta.v1.DeleteShareGroup
-	3,  // 31: multiraft.meta.v1.Command.set_remote_storage:type_name -> multiraft.meta.v1.RemoteStorage
-	4,  // 32: multiraft.meta.v1.Command.date_purged_topic:type_name -> multiraft.meta.v1.PurgedTopic
-	68, // 33: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
-	6,  // 34: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
-	7,  // 35: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	69, // 36: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	6,  // 37: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
-	9,  // 38: multiraft.meta.v1.AlterShareGroup.approval:type_name -> multiraft.meta.v1.DeadLetterApproval
-	7,  // 39: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	6,  // 40: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
-	15, // 41: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
-	13, // 42: multiraft.meta.v1.Mirror.selection:type_name -> multiraft.meta.v1.MirrorSelection
-	14, // 43: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
-	14, // 44: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
-	12, // 45: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
-	70, // 46: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
-	15, // 47: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
-	19, // 48: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	46, // 49: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
-	71, // 50: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
-	65, // 51: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
-	29, // 52: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
-	29, // 53: multiraft.meta.v1.Recover.deleted_groups:type_name -> multiraft.meta.v1.Recovered
-	60, // 54: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
-	30, // 55: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
-	33, // 56: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	36, // 57: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	36, // 58: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
-	35, // 59: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	35, // 60: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	34, // 61: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	35, // 62: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	44, // 63: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	56, // 64: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	45, // 65: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	44, // 66: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	12, // 67: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	46, // 68: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	72, // 69: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
-	46, // 70: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	56, // 71: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	0,  // 72: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	1,  // 73: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	0,  // 74: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	60, // 75: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	1,  // 76: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	60, // 77: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	61, // 78: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	60, // 79: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	60, // 80: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	30, // 81: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	64, // 82: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	45, // 83: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	12, // 84: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	60, // 85: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	86, // [86:86] is the sub-list for method output_type
-	86, // [86:86] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	43, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
+	44, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
+	56, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	50, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	51, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	52, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	53, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	54, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	55, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	48, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	49, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	41, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
+	39, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
+	40, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
+	38, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
+	32, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
+	26, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
+	27, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
+	28, // 18: multiraft.meta.v1.Command.date_deletion:type_name -> multiraft.meta.v1.DateDeletion
+	23, // 19: multiraft.meta.v1.Command.alter_cluster:type_name -> multiraft.meta.v1.AlterCluster
+	29, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
+	21, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
+	22, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
+	64, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	65, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	17, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
+	18, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
+	19, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
+	9,  // 28: multiraft.meta.v1.Command.alter_share_group:type_name -> multiraft.meta.v1.AlterShareGroup
+	11, // 29: multiraft.meta.v1.Command.reset_share_group:type_name -> multiraft.meta.v1.ResetShareGroup
+	12, // 30: multiraft.meta.v1.Command.delete_share_group:type_name -> multiraft.meta.v1.DeleteShareGroup
+	4,  // 31: multiraft.meta.v1.Command.set_remote_storage:type_name -> multiraft.meta.v1.RemoteStorage
+	5,  // 32: multiraft.meta.v1.Command.date_purged_topic:type_name -> multiraft.meta.v1.PurgedTopic
+	58, // 33: multiraft.meta.v1.Command.set_demotion:type_name -> multiraft.meta.v1.SetDemotion
+	70, // 34: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
+	7,  // 35: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
+	8,  // 36: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
+	71, // 37: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	7,  // 38: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
+	10, // 39: multiraft.meta.v1.AlterShareGroup.approval:type_name -> multiraft.meta.v1.DeadLetterApproval
+	8,  // 40: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
+	7,  // 41: multiraft.meta.v1.ResetShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
+	16, // 42: multiraft.meta.v1.Mirror.faults:type_name -> multiraft.meta.v1.MirrorFault
+	14, // 43: multiraft.meta.v1.Mirror.selection:type_name -> multiraft.meta.v1.MirrorSelection
+	15, // 44: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
+	15, // 45: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
+	13, // 46: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
+	72, // 47: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	16, // 48: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
+	20, // 49: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
+	47, // 50: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
+	73, // 51: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	67, // 52: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	30, // 53: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
+	30, // 54: multiraft.meta.v1.Recover.deleted_groups:type_name -> multiraft.meta.v1.Recovered
+	62, // 55: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	31, // 56: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
+	34, // 57: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
+	37, // 58: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	37, // 59: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	36, // 60: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
+	36, // 61: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	35, // 62: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	36, // 63: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	45, // 64: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	57, // 65: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	46, // 66: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	45, // 67: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	13, // 68: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	47, // 69: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	74, // 70: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	47, // 71: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	57, // 72: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	1,  // 73: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	2,  // 74: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	1,  // 75: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	0,  // 76: multiraft.meta.v1.Node.demotion:type_name -> multiraft.meta.v1.Demotion
+	0,  // 77: multiraft.meta.v1.SetDemotion.demotion:type_name -> multiraft.meta.v1.Demotion
+	62, // 78: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	2,  // 79: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	62, // 80: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	63, // 81: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	62, // 82: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	62, // 83: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	31, // 84: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	66, // 85: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	46, // 86: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	13, // 87: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	62, // 88: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	89, // [89:89] is the sub-list for method output_type
+	89, // [89:89] is the sub-list for method input_type
+	89, // [89:89] is the sub-list for extension type_name
+	89, // [89:89] is the sub-list for extension extendee
+	0,  // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -6440,6 +6598,7 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_SetRemoteStorage)(nil),
 		(*Command_DatePurgedTopic)(nil),
 		(*Command_ForgetPurgedTopic)(nil),
+		(*Command_SetDemotion)(nil),
 	}
 	file_multiraft_meta_v1_meta_proto_msgTypes[20].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[21].OneofWrappers = []any{}
@@ -6448,14 +6607,14 @@ func file_multiraft_meta_v1_meta_proto_init() {
 	file_multiraft_meta_v1_meta_proto_msgTypes[29].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[44].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[45].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[61].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   71,
+			NumEnums:      3,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

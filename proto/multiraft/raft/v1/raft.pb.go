@@ -354,7 +354,7 @@ func (x Control_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Control_Kind.Descriptor instead.
 func (Control_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24, 0}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{27, 0}
 }
 
 // Header identifies the sender and recipient of a message. Without TLS, the header is
@@ -1435,9 +1435,12 @@ type Handshake struct {
 	EarlierBootIds [][]byte `protobuf:"bytes,4,rep,name=earlier_boot_ids,json=earlierBootIds,proto3" json:"earlier_boot_ids,omitempty"`
 	// Highest cluster version that the sender's build supports, or 0 for builds that predate cluster
 	// versions. The recipient rejects the handshake if it has stored data of a later version.
-	Version       uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Version uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	// Interval at which the sender pings on the streams that it serves. Older builds send 0, and
+	// neither send nor receive pings.
+	PingIntervalMs uint32 `protobuf:"varint,6,opt,name=ping_interval_ms,json=pingIntervalMs,proto3" json:"ping_interval_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Handshake) Reset() {
@@ -1505,6 +1508,132 @@ func (x *Handshake) GetVersion() uint32 {
 	return 0
 }
 
+func (x *Handshake) GetPingIntervalMs() uint32 {
+	if x != nil {
+		return x.PingIntervalMs
+	}
+	return 0
+}
+
+// RelayRequest is a message from the node that needs a relay.
+type RelayRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sender. Set only in the first message.
+	Header *Header `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// The node to connect to. Set only in the first message.
+	ToNode uint64 `protobuf:"varint,2,opt,name=to_node,json=toNode,proto3" json:"to_node,omitempty"`
+	// True to connect to that node's client address instead of its peer address.
+	ToClientAddr bool `protobuf:"varint,3,opt,name=to_client_addr,json=toClientAddr,proto3" json:"to_client_addr,omitempty"`
+	// Bytes for that node. Empty in the first message.
+	Data          []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayRequest) Reset() {
+	*x = RelayRequest{}
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayRequest) ProtoMessage() {}
+
+func (x *RelayRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayRequest.ProtoReflect.Descriptor instead.
+func (*RelayRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RelayRequest) GetHeader() *Header {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *RelayRequest) GetToNode() uint64 {
+	if x != nil {
+		return x.ToNode
+	}
+	return 0
+}
+
+func (x *RelayRequest) GetToClientAddr() bool {
+	if x != nil {
+		return x.ToClientAddr
+	}
+	return false
+}
+
+func (x *RelayRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// RelayResponse is a message from the relaying node. The first one reports that it has connected.
+type RelayResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Bytes from the target node. Empty in the first message.
+	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RelayResponse) Reset() {
+	*x = RelayResponse{}
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RelayResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RelayResponse) ProtoMessage() {}
+
+func (x *RelayResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RelayResponse.ProtoReflect.Descriptor instead.
+func (*RelayResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RelayResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // ExchangeRequest is a message from the node that opened the stream to the serving node.
 type ExchangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1521,7 +1650,7 @@ type ExchangeRequest struct {
 
 func (x *ExchangeRequest) Reset() {
 	*x = ExchangeRequest{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1662,7 @@ func (x *ExchangeRequest) String() string {
 func (*ExchangeRequest) ProtoMessage() {}
 
 func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[11]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1675,7 @@ func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExchangeRequest) GetMessage() isExchangeRequest_Message {
@@ -1608,7 +1737,7 @@ type ExchangeResponse struct {
 
 func (x *ExchangeResponse) Reset() {
 	*x = ExchangeResponse{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1749,7 @@ func (x *ExchangeResponse) String() string {
 func (*ExchangeResponse) ProtoMessage() {}
 
 func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[12]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1762,7 @@ func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeResponse.ProtoReflect.Descriptor instead.
 func (*ExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExchangeResponse) GetMessage() isExchangeResponse_Message {
@@ -1671,7 +1800,7 @@ type ExchangeResponse_Handshake struct {
 }
 
 type ExchangeResponse_Frame struct {
-	// Set in all later messages. The recipient reads only the controls.
+	// Set in all later messages. The recipient reads only the controls and the ping.
 	Frame *Frame `protobuf:"bytes,2,opt,name=frame,proto3,oneof"`
 }
 
@@ -1697,14 +1826,21 @@ type Frame struct {
 	// Status of the sending node. Sent only to the metadata leader.
 	Report *NodeReport `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`
 	// A part of a large entry. Since cluster version 10.
-	EntryPart     *EntryPart `protobuf:"bytes,7,opt,name=entry_part,json=entryPart,proto3" json:"entry_part,omitempty"`
+	EntryPart *EntryPart `protobuf:"bytes,7,opt,name=entry_part,json=entryPart,proto3" json:"entry_part,omitempty"`
+	// A ping from the serving node: a reading of its monotonic clock in microseconds.
+	PingMicros uint64 `protobuf:"varint,8,opt,name=ping_micros,json=pingMicros,proto3" json:"ping_micros,omitempty"`
+	// The response to the latest ping: its reading plus the time that it has waited for this frame.
+	PongMicros uint64 `protobuf:"varint,9,opt,name=pong_micros,json=pongMicros,proto3" json:"pong_micros,omitempty"`
+	// Set by the recipient if the frame came from the serving node of a stream. Raft messages never
+	// travel in that direction, so the frame does not show that its sender can replicate.
+	Reverse       bool `protobuf:"varint,10,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Frame) Reset() {
 	*x = Frame{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +1852,7 @@ func (x *Frame) String() string {
 func (*Frame) ProtoMessage() {}
 
 func (x *Frame) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[13]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1729,7 +1865,7 @@ func (x *Frame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Frame.ProtoReflect.Descriptor instead.
 func (*Frame) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Frame) GetHeader() *Header {
@@ -1781,6 +1917,27 @@ func (x *Frame) GetEntryPart() *EntryPart {
 	return nil
 }
 
+func (x *Frame) GetPingMicros() uint64 {
+	if x != nil {
+		return x.PingMicros
+	}
+	return 0
+}
+
+func (x *Frame) GetPongMicros() uint64 {
+	if x != nil {
+		return x.PongMicros
+	}
+	return 0
+}
+
+func (x *Frame) GetReverse() bool {
+	if x != nil {
+		return x.Reverse
+	}
+	return false
+}
+
 // EntryPart carries a part of an entry that would delay other messages if it were sent whole. The
 // parts of one entry are sent in order, and before those of the next.
 type EntryPart struct {
@@ -1799,7 +1956,7 @@ type EntryPart struct {
 
 func (x *EntryPart) Reset() {
 	*x = EntryPart{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1968,7 @@ func (x *EntryPart) String() string {
 func (*EntryPart) ProtoMessage() {}
 
 func (x *EntryPart) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[14]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1981,7 @@ func (x *EntryPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryPart.ProtoReflect.Descriptor instead.
 func (*EntryPart) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EntryPart) GetEntryBytes() uint64 {
@@ -1893,13 +2050,15 @@ type NodeReport struct {
 	// True if the cluster has a bucket, but the node has none, or its latest check of the bucket has
 	// failed. Since cluster version 10.
 	LacksRemoteStorage bool `protobuf:"varint,13,opt,name=lacks_remote_storage,json=lacksRemoteStorage,proto3" json:"lacks_remote_storage,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The peers whose links have a noticeable delay or packet loss. Older builds report none.
+	Delays        []*PeerDelay `protobuf:"bytes,14,rep,name=delays,proto3" json:"delays,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2070,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[15]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2083,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NodeReport) GetLed() []*LedGroup {
@@ -2018,6 +2177,77 @@ func (x *NodeReport) GetLacksRemoteStorage() bool {
 	return false
 }
 
+func (x *NodeReport) GetDelays() []*PeerDelay {
+	if x != nil {
+		return x.Delays
+	}
+	return nil
+}
+
+// PeerDelay is the round-trip time on the stream from one peer, including the data queued in it.
+type PeerDelay struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Node ID of the peer.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Round-trip time in milliseconds.
+	RoundTripMs uint32 `protobuf:"varint,2,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
+	// True if many of the node's recent packets to the peer were retransmitted.
+	Lossy         bool `protobuf:"varint,3,opt,name=lossy,proto3" json:"lossy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerDelay) Reset() {
+	*x = PeerDelay{}
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerDelay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerDelay) ProtoMessage() {}
+
+func (x *PeerDelay) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerDelay.ProtoReflect.Descriptor instead.
+func (*PeerDelay) Descriptor() ([]byte, []int) {
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *PeerDelay) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *PeerDelay) GetRoundTripMs() uint32 {
+	if x != nil {
+		return x.RoundTripMs
+	}
+	return 0
+}
+
+func (x *PeerDelay) GetLossy() bool {
+	if x != nil {
+		return x.Lossy
+	}
+	return false
+}
+
 // CorruptReplica is a replica that has corrupt data and may still vote.
 type CorruptReplica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2035,7 +2265,7 @@ type CorruptReplica struct {
 
 func (x *CorruptReplica) Reset() {
 	*x = CorruptReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2047,7 +2277,7 @@ func (x *CorruptReplica) String() string {
 func (*CorruptReplica) ProtoMessage() {}
 
 func (x *CorruptReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[16]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2060,7 +2290,7 @@ func (x *CorruptReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptReplica.ProtoReflect.Descriptor instead.
 func (*CorruptReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CorruptReplica) GetGroupId() uint64 {
@@ -2104,7 +2334,7 @@ type DeletedReplica struct {
 
 func (x *DeletedReplica) Reset() {
 	*x = DeletedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2346,7 @@ func (x *DeletedReplica) String() string {
 func (*DeletedReplica) ProtoMessage() {}
 
 func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[17]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2359,7 @@ func (x *DeletedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedReplica.ProtoReflect.Descriptor instead.
 func (*DeletedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeletedReplica) GetGroupId() uint64 {
@@ -2179,7 +2409,7 @@ type LedGroup struct {
 
 func (x *LedGroup) Reset() {
 	*x = LedGroup{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2421,7 @@ func (x *LedGroup) String() string {
 func (*LedGroup) ProtoMessage() {}
 
 func (x *LedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[18]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2434,7 @@ func (x *LedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedGroup.ProtoReflect.Descriptor instead.
 func (*LedGroup) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LedGroup) GetGroupId() uint64 {
@@ -2301,7 +2531,7 @@ type ReplicaCopy struct {
 
 func (x *ReplicaCopy) Reset() {
 	*x = ReplicaCopy{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2543,7 @@ func (x *ReplicaCopy) String() string {
 func (*ReplicaCopy) ProtoMessage() {}
 
 func (x *ReplicaCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[19]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2556,7 @@ func (x *ReplicaCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCopy.ProtoReflect.Descriptor instead.
 func (*ReplicaCopy) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReplicaCopy) GetReplicaId() uint64 {
@@ -2375,7 +2605,7 @@ type FailedReplica struct {
 
 func (x *FailedReplica) Reset() {
 	*x = FailedReplica{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2617,7 @@ func (x *FailedReplica) String() string {
 func (*FailedReplica) ProtoMessage() {}
 
 func (x *FailedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[20]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2630,7 @@ func (x *FailedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedReplica.ProtoReflect.Descriptor instead.
 func (*FailedReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FailedReplica) GetGroupId() uint64 {
@@ -2455,7 +2685,7 @@ type GroupHeartbeat struct {
 
 func (x *GroupHeartbeat) Reset() {
 	*x = GroupHeartbeat{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +2697,7 @@ func (x *GroupHeartbeat) String() string {
 func (*GroupHeartbeat) ProtoMessage() {}
 
 func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[21]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +2710,7 @@ func (x *GroupHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHeartbeat.ProtoReflect.Descriptor instead.
 func (*GroupHeartbeat) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GroupHeartbeat) GetGroupId() uint64 {
@@ -2573,7 +2803,7 @@ type Envelope struct {
 
 func (x *Envelope) Reset() {
 	*x = Envelope{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2815,7 @@ func (x *Envelope) String() string {
 func (*Envelope) ProtoMessage() {}
 
 func (x *Envelope) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[22]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2828,7 @@ func (x *Envelope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Envelope.ProtoReflect.Descriptor instead.
 func (*Envelope) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Envelope) GetGroupId() uint64 {
@@ -2714,7 +2944,7 @@ type SnapshotMetadata struct {
 
 func (x *SnapshotMetadata) Reset() {
 	*x = SnapshotMetadata{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2956,7 @@ func (x *SnapshotMetadata) String() string {
 func (*SnapshotMetadata) ProtoMessage() {}
 
 func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[23]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2969,7 @@ func (x *SnapshotMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotMetadata.ProtoReflect.Descriptor instead.
 func (*SnapshotMetadata) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SnapshotMetadata) GetIndex() uint64 {
@@ -2789,13 +3019,16 @@ type Control struct {
 	// Nodes whose voting replicas are not in sync with the leader, for KIND_LEADS. Older builds
 	// neither set nor read it.
 	OutOfSyncNodes []uint64 `protobuf:"varint,70,rep,packed,name=out_of_sync_nodes,json=outOfSyncNodes,proto3" json:"out_of_sync_nodes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if the sender cannot confirm its ACLs, and so refuses clients or soon will. Set in
+	// KIND_ALIVE and KIND_STOPPING. Older builds neither set nor read it.
+	AclsUnconfirmed bool `protobuf:"varint,71,opt,name=acls_unconfirmed,json=aclsUnconfirmed,proto3" json:"acls_unconfirmed,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Control) Reset() {
 	*x = Control{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +3040,7 @@ func (x *Control) String() string {
 func (*Control) ProtoMessage() {}
 
 func (x *Control) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[24]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +3053,7 @@ func (x *Control) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Control.ProtoReflect.Descriptor instead.
 func (*Control) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Control) GetKind() Control_Kind {
@@ -2893,6 +3126,13 @@ func (x *Control) GetOutOfSyncNodes() []uint64 {
 	return nil
 }
 
+func (x *Control) GetAclsUnconfirmed() bool {
+	if x != nil {
+		return x.AclsUnconfirmed
+	}
+	return false
+}
+
 // TraceContext links one entry of one envelope to a sampled trace.
 type TraceContext struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2908,7 +3148,7 @@ type TraceContext struct {
 
 func (x *TraceContext) Reset() {
 	*x = TraceContext{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2920,7 +3160,7 @@ func (x *TraceContext) String() string {
 func (*TraceContext) ProtoMessage() {}
 
 func (x *TraceContext) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[25]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2933,7 +3173,7 @@ func (x *TraceContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceContext.ProtoReflect.Descriptor instead.
 func (*TraceContext) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TraceContext) GetGroupId() uint64 {
@@ -2966,7 +3206,7 @@ type ProbeRequest struct {
 
 func (x *ProbeRequest) Reset() {
 	*x = ProbeRequest{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3218,7 @@ func (x *ProbeRequest) String() string {
 func (*ProbeRequest) ProtoMessage() {}
 
 func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[26]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3231,7 @@ func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
 func (*ProbeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{29}
 }
 
 // ProbeResponse contains local state from the node's store (its data directory). No field requires
@@ -3022,7 +3262,7 @@ type ProbeResponse struct {
 
 func (x *ProbeResponse) Reset() {
 	*x = ProbeResponse{}
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[27]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3034,7 +3274,7 @@ func (x *ProbeResponse) String() string {
 func (*ProbeResponse) ProtoMessage() {}
 
 func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[27]
+	mi := &file_multiraft_raft_v1_raft_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3047,7 +3287,7 @@ func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
 func (*ProbeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_raft_v1_raft_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ProbeResponse) GetState() StoreState {
@@ -3201,13 +3441,21 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12%\n" +
 	"\x0esnapshot_bytes\x18\x02 \x01(\x04R\rsnapshotBytes\x12#\n" +
 	"\rmissing_bytes\x18\x03 \x01(\x04R\fmissingBytes\x12 \n" +
-	"\vreplaceable\x18\x04 \x01(\bR\vreplaceable\"\xb6\x01\n" +
+	"\vreplaceable\x18\x04 \x01(\bR\vreplaceable\"\xe0\x01\n" +
 	"\tHandshake\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12\x17\n" +
 	"\ato_node\x18\x03 \x01(\x04R\x06toNode\x12(\n" +
 	"\x10earlier_boot_ids\x18\x04 \x03(\fR\x0eearlierBootIds\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\rR\aversion\"\x8c\x01\n" +
+	"\aversion\x18\x05 \x01(\rR\aversion\x12(\n" +
+	"\x10ping_interval_ms\x18\x06 \x01(\rR\x0epingIntervalMs\"\x94\x01\n" +
+	"\fRelayRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12\x17\n" +
+	"\ato_node\x18\x02 \x01(\x04R\x06toNode\x12$\n" +
+	"\x0eto_client_addr\x18\x03 \x01(\bR\ftoClientAddr\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"#\n" +
+	"\rRelayResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x8c\x01\n" +
 	"\x0fExchangeRequest\x12<\n" +
 	"\thandshake\x18\x01 \x01(\v2\x1c.multiraft.raft.v1.HandshakeH\x00R\thandshake\x120\n" +
 	"\x05frame\x18\x02 \x01(\v2\x18.multiraft.raft.v1.FrameH\x00R\x05frameB\t\n" +
@@ -3215,7 +3463,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x10ExchangeResponse\x12<\n" +
 	"\thandshake\x18\x01 \x01(\v2\x1c.multiraft.raft.v1.HandshakeH\x00R\thandshake\x120\n" +
 	"\x05frame\x18\x02 \x01(\v2\x18.multiraft.raft.v1.FrameH\x00R\x05frameB\t\n" +
-	"\amessage\"\x9d\x03\n" +
+	"\amessage\"\xf9\x03\n" +
 	"\x05Frame\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12A\n" +
 	"\n" +
@@ -3226,13 +3474,19 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x06traces\x18\x05 \x03(\v2\x1f.multiraft.raft.v1.TraceContextR\x06traces\x125\n" +
 	"\x06report\x18\x06 \x01(\v2\x1d.multiraft.raft.v1.NodeReportR\x06report\x12;\n" +
 	"\n" +
-	"entry_part\x18\a \x01(\v2\x1c.multiraft.raft.v1.EntryPartR\tentryPart\"\x91\x01\n" +
+	"entry_part\x18\a \x01(\v2\x1c.multiraft.raft.v1.EntryPartR\tentryPart\x12\x1f\n" +
+	"\vping_micros\x18\b \x01(\x04R\n" +
+	"pingMicros\x12\x1f\n" +
+	"\vpong_micros\x18\t \x01(\x04R\n" +
+	"pongMicros\x12\x18\n" +
+	"\areverse\x18\n" +
+	" \x01(\bR\areverse\"\x91\x01\n" +
 	"\tEntryPart\x12\x1f\n" +
 	"\ventry_bytes\x18\x01 \x01(\x04R\n" +
 	"entryBytes\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x127\n" +
-	"\benvelope\x18\x04 \x01(\v2\x1b.multiraft.raft.v1.EnvelopeR\benvelope\"\xb2\x04\n" +
+	"\benvelope\x18\x04 \x01(\v2\x1b.multiraft.raft.v1.EnvelopeR\benvelope\"\xe8\x04\n" +
 	"\n" +
 	"NodeReport\x12-\n" +
 	"\x03led\x18\x01 \x03(\v2\x1b.multiraft.raft.v1.LedGroupR\x03led\x128\n" +
@@ -3249,7 +3503,12 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	" \x01(\rR\vfailedCount\x12;\n" +
 	"\acorrupt\x18\v \x03(\v2!.multiraft.raft.v1.CorruptReplicaR\acorrupt\x12#\n" +
 	"\rcorrupt_count\x18\f \x01(\rR\fcorruptCount\x120\n" +
-	"\x14lacks_remote_storage\x18\r \x01(\bR\x12lacksRemoteStorage\"\x80\x01\n" +
+	"\x14lacks_remote_storage\x18\r \x01(\bR\x12lacksRemoteStorage\x124\n" +
+	"\x06delays\x18\x0e \x03(\v2\x1c.multiraft.raft.v1.PeerDelayR\x06delays\"^\n" +
+	"\tPeerDelay\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
+	"\rround_trip_ms\x18\x02 \x01(\rR\vroundTripMs\x12\x14\n" +
+	"\x05lossy\x18\x03 \x01(\bR\x05lossy\"\x80\x01\n" +
 	"\x0eCorruptReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
@@ -3318,7 +3577,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
 	"\n" +
-	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xa6\x05\n" +
+	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xd1\x05\n" +
 	"\aControl\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.multiraft.raft.v1.Control.KindR\x04kind\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
@@ -3330,7 +3589,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\bquestion\x18< \x01(\x04R\bquestion\x12\x18\n" +
 	"\aanswers\x18= \x01(\bR\aanswers\x127\n" +
 	"\x15compaction_room_bytes\x18> \x01(\x04H\x00R\x13compactionRoomBytes\x88\x01\x01\x12)\n" +
-	"\x11out_of_sync_nodes\x18F \x03(\x04R\x0eoutOfSyncNodes\"\xb2\x02\n" +
+	"\x11out_of_sync_nodes\x18F \x03(\x04R\x0eoutOfSyncNodes\x12)\n" +
+	"\x10acls_unconfirmed\x18G \x01(\bR\x0faclsUnconfirmed\"\xb2\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KIND_GROUP_UNKNOWN\x10\x01\x12\x17\n" +
@@ -3391,12 +3651,13 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x17STORE_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11STORE_STATE_EMPTY\x10\x01\x12\x18\n" +
 	"\x14STORE_STATE_FOUNDING\x10\x02\x12\x16\n" +
-	"\x12STORE_STATE_FORMED\x10\x032\xe0\x03\n" +
+	"\x12STORE_STATE_FORMED\x10\x032\xb0\x04\n" +
 	"\vRaftService\x12b\n" +
 	"\rAppendEntries\x12'.multiraft.raft.v1.AppendEntriesRequest\x1a(.multiraft.raft.v1.AppendEntriesResponse\x12\\\n" +
 	"\vRequestVote\x12%.multiraft.raft.v1.RequestVoteRequest\x1a&.multiraft.raft.v1.RequestVoteResponse\x12j\n" +
 	"\x0fInstallSnapshot\x12).multiraft.raft.v1.InstallSnapshotRequest\x1a*.multiraft.raft.v1.InstallSnapshotResponse(\x01\x12W\n" +
-	"\bExchange\x12\".multiraft.raft.v1.ExchangeRequest\x1a#.multiraft.raft.v1.ExchangeResponse(\x010\x01\x12J\n" +
+	"\bExchange\x12\".multiraft.raft.v1.ExchangeRequest\x1a#.multiraft.raft.v1.ExchangeResponse(\x010\x01\x12N\n" +
+	"\x05Relay\x12\x1f.multiraft.raft.v1.RelayRequest\x1a .multiraft.raft.v1.RelayResponse(\x010\x01\x12J\n" +
 	"\x05Probe\x12\x1f.multiraft.raft.v1.ProbeRequest\x1a .multiraft.raft.v1.ProbeResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/raft/v1;raftv1b\x06proto3"
 
 var (
@@ -3412,7 +3673,7 @@ func file_multiraft_raft_v1_raft_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_raft_v1_raft_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_multiraft_raft_v1_raft_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(EntryType)(0),                  // 0: multiraft.raft.v1.EntryType
 	(MessageType)(0),                // 1: multiraft.raft.v1.MessageType
@@ -3429,23 +3690,26 @@ var file_multiraft_raft_v1_raft_proto_goTypes = []any{
 	(*InstallSnapshotResponse)(nil), // 12: multiraft.raft.v1.InstallSnapshotResponse
 	(*SnapshotRefusal)(nil),         // 13: multiraft.raft.v1.SnapshotRefusal
 	(*Handshake)(nil),               // 14: multiraft.raft.v1.Handshake
-	(*ExchangeRequest)(nil),         // 15: multiraft.raft.v1.ExchangeRequest
-	(*ExchangeResponse)(nil),        // 16: multiraft.raft.v1.ExchangeResponse
-	(*Frame)(nil),                   // 17: multiraft.raft.v1.Frame
-	(*EntryPart)(nil),               // 18: multiraft.raft.v1.EntryPart
-	(*NodeReport)(nil),              // 19: multiraft.raft.v1.NodeReport
-	(*CorruptReplica)(nil),          // 20: multiraft.raft.v1.CorruptReplica
-	(*DeletedReplica)(nil),          // 21: multiraft.raft.v1.DeletedReplica
-	(*LedGroup)(nil),                // 22: multiraft.raft.v1.LedGroup
-	(*ReplicaCopy)(nil),             // 23: multiraft.raft.v1.ReplicaCopy
-	(*FailedReplica)(nil),           // 24: multiraft.raft.v1.FailedReplica
-	(*GroupHeartbeat)(nil),          // 25: multiraft.raft.v1.GroupHeartbeat
-	(*Envelope)(nil),                // 26: multiraft.raft.v1.Envelope
-	(*SnapshotMetadata)(nil),        // 27: multiraft.raft.v1.SnapshotMetadata
-	(*Control)(nil),                 // 28: multiraft.raft.v1.Control
-	(*TraceContext)(nil),            // 29: multiraft.raft.v1.TraceContext
-	(*ProbeRequest)(nil),            // 30: multiraft.raft.v1.ProbeRequest
-	(*ProbeResponse)(nil),           // 31: multiraft.raft.v1.ProbeResponse
+	(*RelayRequest)(nil),            // 15: multiraft.raft.v1.RelayRequest
+	(*RelayResponse)(nil),           // 16: multiraft.raft.v1.RelayResponse
+	(*ExchangeRequest)(nil),         // 17: multiraft.raft.v1.ExchangeRequest
+	(*ExchangeResponse)(nil),        // 18: multiraft.raft.v1.ExchangeResponse
+	(*Frame)(nil),                   // 19: multiraft.raft.v1.Frame
+	(*EntryPart)(nil),               // 20: multiraft.raft.v1.EntryPart
+	(*NodeReport)(nil),              // 21: multiraft.raft.v1.NodeReport
+	(*PeerDelay)(nil),               // 22: multiraft.raft.v1.PeerDelay
+	(*CorruptReplica)(nil),          // 23: multiraft.raft.v1.CorruptReplica
+	(*DeletedReplica)(nil),          // 24: multiraft.raft.v1.DeletedReplica
+	(*LedGroup)(nil),                // 25: multiraft.raft.v1.LedGroup
+	(*ReplicaCopy)(nil),             // 26: multiraft.raft.v1.ReplicaCopy
+	(*FailedReplica)(nil),           // 27: multiraft.raft.v1.FailedReplica
+	(*GroupHeartbeat)(nil),          // 28: multiraft.raft.v1.GroupHeartbeat
+	(*Envelope)(nil),                // 29: multiraft.raft.v1.Envelope
+	(*SnapshotMetadata)(nil),        // 30: multiraft.raft.v1.SnapshotMetadata
+	(*Control)(nil),                 // 31: multiraft.raft.v1.Control
+	(*TraceContext)(nil),            // 32: multiraft.raft.v1.TraceContext
+	(*ProbeRequest)(nil),            // 33: multiraft.raft.v1.ProbeRequest
+	(*ProbeResponse)(nil),           // 34: multiraft.raft.v1.ProbeResponse
 }
 var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	0,  // 0: multiraft.raft.v1.LogEntry.type:type_name -> multiraft.raft.v1.EntryType
@@ -3459,46 +3723,50 @@ var file_multiraft_raft_v1_raft_proto_depIdxs = []int32{
 	4,  // 8: multiraft.raft.v1.InstallSnapshotResponse.header:type_name -> multiraft.raft.v1.Header
 	13, // 9: multiraft.raft.v1.InstallSnapshotResponse.refusal:type_name -> multiraft.raft.v1.SnapshotRefusal
 	4,  // 10: multiraft.raft.v1.Handshake.header:type_name -> multiraft.raft.v1.Header
-	14, // 11: multiraft.raft.v1.ExchangeRequest.handshake:type_name -> multiraft.raft.v1.Handshake
-	17, // 12: multiraft.raft.v1.ExchangeRequest.frame:type_name -> multiraft.raft.v1.Frame
-	14, // 13: multiraft.raft.v1.ExchangeResponse.handshake:type_name -> multiraft.raft.v1.Handshake
-	17, // 14: multiraft.raft.v1.ExchangeResponse.frame:type_name -> multiraft.raft.v1.Frame
-	4,  // 15: multiraft.raft.v1.Frame.header:type_name -> multiraft.raft.v1.Header
-	25, // 16: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
-	26, // 17: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
-	28, // 18: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
-	29, // 19: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
-	19, // 20: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
-	18, // 21: multiraft.raft.v1.Frame.entry_part:type_name -> multiraft.raft.v1.EntryPart
-	26, // 22: multiraft.raft.v1.EntryPart.envelope:type_name -> multiraft.raft.v1.Envelope
-	22, // 23: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
-	24, // 24: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
-	21, // 25: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
-	20, // 26: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
-	10, // 27: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
-	13, // 28: multiraft.raft.v1.LedGroup.snapshot_refusals:type_name -> multiraft.raft.v1.SnapshotRefusal
-	23, // 29: multiraft.raft.v1.LedGroup.copies:type_name -> multiraft.raft.v1.ReplicaCopy
-	1,  // 30: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
-	5,  // 31: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
-	27, // 32: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
-	10, // 33: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
-	3,  // 34: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
-	2,  // 35: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
-	6,  // 36: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
-	8,  // 37: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
-	11, // 38: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
-	15, // 39: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
-	30, // 40: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
-	7,  // 41: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
-	9,  // 42: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
-	12, // 43: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
-	16, // 44: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
-	31, // 45: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
-	41, // [41:46] is the sub-list for method output_type
-	36, // [36:41] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	4,  // 11: multiraft.raft.v1.RelayRequest.header:type_name -> multiraft.raft.v1.Header
+	14, // 12: multiraft.raft.v1.ExchangeRequest.handshake:type_name -> multiraft.raft.v1.Handshake
+	19, // 13: multiraft.raft.v1.ExchangeRequest.frame:type_name -> multiraft.raft.v1.Frame
+	14, // 14: multiraft.raft.v1.ExchangeResponse.handshake:type_name -> multiraft.raft.v1.Handshake
+	19, // 15: multiraft.raft.v1.ExchangeResponse.frame:type_name -> multiraft.raft.v1.Frame
+	4,  // 16: multiraft.raft.v1.Frame.header:type_name -> multiraft.raft.v1.Header
+	28, // 17: multiraft.raft.v1.Frame.heartbeats:type_name -> multiraft.raft.v1.GroupHeartbeat
+	29, // 18: multiraft.raft.v1.Frame.envelopes:type_name -> multiraft.raft.v1.Envelope
+	31, // 19: multiraft.raft.v1.Frame.controls:type_name -> multiraft.raft.v1.Control
+	32, // 20: multiraft.raft.v1.Frame.traces:type_name -> multiraft.raft.v1.TraceContext
+	21, // 21: multiraft.raft.v1.Frame.report:type_name -> multiraft.raft.v1.NodeReport
+	20, // 22: multiraft.raft.v1.Frame.entry_part:type_name -> multiraft.raft.v1.EntryPart
+	29, // 23: multiraft.raft.v1.EntryPart.envelope:type_name -> multiraft.raft.v1.Envelope
+	25, // 24: multiraft.raft.v1.NodeReport.led:type_name -> multiraft.raft.v1.LedGroup
+	27, // 25: multiraft.raft.v1.NodeReport.failed:type_name -> multiraft.raft.v1.FailedReplica
+	24, // 26: multiraft.raft.v1.NodeReport.deleted:type_name -> multiraft.raft.v1.DeletedReplica
+	23, // 27: multiraft.raft.v1.NodeReport.corrupt:type_name -> multiraft.raft.v1.CorruptReplica
+	22, // 28: multiraft.raft.v1.NodeReport.delays:type_name -> multiraft.raft.v1.PeerDelay
+	10, // 29: multiraft.raft.v1.LedGroup.conf_state:type_name -> multiraft.raft.v1.ConfState
+	13, // 30: multiraft.raft.v1.LedGroup.snapshot_refusals:type_name -> multiraft.raft.v1.SnapshotRefusal
+	26, // 31: multiraft.raft.v1.LedGroup.copies:type_name -> multiraft.raft.v1.ReplicaCopy
+	1,  // 32: multiraft.raft.v1.Envelope.type:type_name -> multiraft.raft.v1.MessageType
+	5,  // 33: multiraft.raft.v1.Envelope.entries:type_name -> multiraft.raft.v1.LogEntry
+	30, // 34: multiraft.raft.v1.Envelope.snapshot:type_name -> multiraft.raft.v1.SnapshotMetadata
+	10, // 35: multiraft.raft.v1.SnapshotMetadata.conf_state:type_name -> multiraft.raft.v1.ConfState
+	3,  // 36: multiraft.raft.v1.Control.kind:type_name -> multiraft.raft.v1.Control.Kind
+	2,  // 37: multiraft.raft.v1.ProbeResponse.state:type_name -> multiraft.raft.v1.StoreState
+	6,  // 38: multiraft.raft.v1.RaftService.AppendEntries:input_type -> multiraft.raft.v1.AppendEntriesRequest
+	8,  // 39: multiraft.raft.v1.RaftService.RequestVote:input_type -> multiraft.raft.v1.RequestVoteRequest
+	11, // 40: multiraft.raft.v1.RaftService.InstallSnapshot:input_type -> multiraft.raft.v1.InstallSnapshotRequest
+	17, // 41: multiraft.raft.v1.RaftService.Exchange:input_type -> multiraft.raft.v1.ExchangeRequest
+	15, // 42: multiraft.raft.v1.RaftService.Relay:input_type -> multiraft.raft.v1.RelayRequest
+	33, // 43: multiraft.raft.v1.RaftService.Probe:input_type -> multiraft.raft.v1.ProbeRequest
+	7,  // 44: multiraft.raft.v1.RaftService.AppendEntries:output_type -> multiraft.raft.v1.AppendEntriesResponse
+	9,  // 45: multiraft.raft.v1.RaftService.RequestVote:output_type -> multiraft.raft.v1.RequestVoteResponse
+	12, // 46: multiraft.raft.v1.RaftService.InstallSnapshot:output_type -> multiraft.raft.v1.InstallSnapshotResponse
+	18, // 47: multiraft.raft.v1.RaftService.Exchange:output_type -> multiraft.raft.v1.ExchangeResponse
+	16, // 48: multiraft.raft.v1.RaftService.Relay:output_type -> multiraft.raft.v1.RelayResponse
+	34, // 49: multiraft.raft.v1.RaftService.Probe:output_type -> multiraft.raft.v1.ProbeResponse
+	44, // [44:50] is the sub-list for method output_type
+	38, // [38:44] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_raft_v1_raft_proto_init() }
@@ -3506,22 +3774,22 @@ func file_multiraft_raft_v1_raft_proto_init() {
 	if File_multiraft_raft_v1_raft_proto != nil {
 		return
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[11].OneofWrappers = []any{
+	file_multiraft_raft_v1_raft_proto_msgTypes[13].OneofWrappers = []any{
 		(*ExchangeRequest_Handshake)(nil),
 		(*ExchangeRequest_Frame)(nil),
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[12].OneofWrappers = []any{
+	file_multiraft_raft_v1_raft_proto_msgTypes[14].OneofWrappers = []any{
 		(*ExchangeResponse_Handshake)(nil),
 		(*ExchangeResponse_Frame)(nil),
 	}
-	file_multiraft_raft_v1_raft_proto_msgTypes[24].OneofWrappers = []any{}
+	file_multiraft_raft_v1_raft_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_raft_v1_raft_proto_rawDesc), len(file_multiraft_raft_v1_raft_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   28,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,7 @@ const (
 	RaftService_RequestVote_FullMethodName     = "/multiraft.raft.v1.RaftService/RequestVote"
 	RaftService_InstallSnapshot_FullMethodName = "/multiraft.raft.v1.RaftService/InstallSnapshot"
 	RaftService_Exchange_FullMethodName        = "/multiraft.raft.v1.RaftService/Exchange"
+	RaftService_Relay_FullMethodName           = "/multiraft.raft.v1.RaftService/Relay"
 	RaftService_Probe_FullMethodName           = "/multiraft.raft.v1.RaftService/Probe"
 )
 
@@ -62,6 +63,11 @@ type RaftServiceClient interface {
 	// Exchange carries frames from the calling node to the serving node, after a handshake in each
 	// direction. After its handshake, the serving node sends only frames with control messages.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExchangeRequest, ExchangeResponse], error)
+	// Relay carries the bytes of a connection to a node that the caller cannot reach directly. TLS and
+	// the handshake run inside that connection, so the serving node can neither read nor forge its
+	// messages. The call fails with UNAVAILABLE unless the serving node has a direct stream to the
+	// target. Since release 0.6.0.
+	Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error)
 	// Probe returns the state of the node's store (its data directory). The request has no header,
 	// because nodes call Probe before a cluster exists.
 	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error)
@@ -121,6 +127,19 @@ func (c *raftServiceClient) Exchange(ctx context.Context, opts ...grpc.CallOptio
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type RaftService_ExchangeClient = grpc.BidiStreamingClient[ExchangeRequest, ExchangeResponse]
 
+func (c *raftServiceClient) Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &RaftService_ServiceDesc.Streams[2], RaftService_Relay_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RelayRequest, RelayResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type RaftService_RelayClient = grpc.BidiStreamingClient[RelayRequest, RelayResponse]
+
 func (c *raftServiceClient) Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (*ProbeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProbeResponse)
@@ -160,6 +179,11 @@ type RaftServiceServer interface {
 	// Exchange carries frames from the calling node to the serving node, after a handshake in each
 	// direction. After its handshake, the serving node sends only frames with control messages.
 	Exchange(grpc.BidiStreamingServer[ExchangeRequest, ExchangeResponse]) error
+	// Relay carries the bytes of a connection to a node that the caller cannot reach directly. TLS and
+	// the handshake run inside that connection, so the serving node can neither read nor forge its
+	// messages. The call fails with UNAVAILABLE unless the serving node has a direct stream to the
+	// target. Since release 0.6.0.
+	Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error
 	// Probe returns the state of the node's store (its data directory). The request has no header,
 	// because nodes call Probe before a cluster exists.
 	Probe(context.Context, *ProbeRequest) (*ProbeResponse, error)
@@ -184,6 +208,9 @@ func (UnimplementedRaftServiceServer) InstallSnapshot(grpc.ClientStreamingServer
 }
 func (UnimplementedRaftServiceServer) Exchange(grpc.BidiStreamingServer[ExchangeRequest, ExchangeResponse]) error {
 	return status.Error(codes.Unimplemented, "method Exchange not implemented")
+}
+func (UnimplementedRaftServiceServer) Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error {
+	return status.Error(codes.Unimplemented, "method Relay not implemented")
 }
 func (UnimplementedRaftServiceServer) Probe(context.Context, *ProbeRequest) (*ProbeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Probe not implemented")
@@ -259,6 +286,13 @@ func _RaftService_Exchange_Handler(srv interface{}, stream grpc.ServerStream) er
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type RaftService_ExchangeServer = grpc.BidiStreamingServer[ExchangeRequest, ExchangeResponse]
 
+func _RaftService_Relay_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(RaftServiceServer).Relay(&grpc.GenericServerStream[RelayRequest, RelayResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type RaftService_RelayServer = grpc.BidiStreamingServer[RelayRequest, RelayResponse]
+
 func _RaftService_Probe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ProbeRequest)
 	if err := dec(in); err != nil {
@@ -306,6 +340,12 @@ var RaftService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exchange",
 			Handler:       _RaftService_Exchange_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Relay",
+			Handler:       _RaftService_Relay_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},
