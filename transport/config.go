@@ -72,9 +72,11 @@ type RPCHandler interface {
 //   - BootHistory holds the number of times that the node's process has started, and the random ID
 //     (boot ID) of the latest start only.
 //   - DataDirID identifies the node's data directory. It is empty if unknown.
+//   - ClientAddr is the address at which the node serves gRPC clients.
 type RegisteredNode struct {
 	BootHistory lineage.Start
 	DataDirID   string
+	ClientAddr  string
 }
 
 // NodeLookupFunc looks up a node in the cluster metadata. It must not block.
@@ -136,6 +138,9 @@ type Config struct {
 	SnapshotStallTimeout time.Duration
 	// HandshakeTimeout limits the duration of a handshake on both sides; the default is 5 s.
 	HandshakeTimeout time.Duration
+	// PingInterval is the time between pings on a stream; the default is 1.25 s. A stream is replaced
+	// after two intervals without a ping.
+	PingInterval time.Duration
 }
 
 // FrameBytesMax returns the size of the largest frame (batch of Raft messages) that a transport
@@ -177,6 +182,10 @@ func (c *Config) Validate() error {
 	if c.HandshakeTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("field HandshakeTimeout is %v, but must be positive", c.HandshakeTimeout))
 	}
+	if c.PingInterval < time.Millisecond {
+		errs = append(errs, fmt.Errorf("field PingInterval is %v, but must be at least 1ms", c.PingInterval))
+	}
+
 	if len(errs) == 0 {
 		return nil
 	}

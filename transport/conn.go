@@ -2,8 +2,12 @@ package transport
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"sync/atomic"
+	"time"
+
+	"github.com/multiraftd/multiraftd/transport/dial"
 )
 
 // byteCountingConn counts the bytes read from and written to a connection.
@@ -49,6 +53,42 @@ func newByteCountingDialer(
 		}
 		return &byteCountingConn{conn, c}, nil
 	}
+}
+
+// userTimeoutListener sets TCP_USER_TIMEOUT on each accepted connection.
+type userTimeoutListener struct {
+	net.Listener
+	timeout time.Duration
+	logger  *slog.Logger
+}
+
+func (l userTimeoutListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+
+	// An error from Accept would stop the server.
+	if err := dial.SetUserTimeout(conn, l.timeout); err != nil {
+		l.logger.Warn("cannot configure a peer connection", "err", err)
+	}
+	return conn, nil
+}
+
+// closeWhenDone returns conn, and closes it when ctx ends.
+func closeWhenDone(ctx context.Context, conn net.Conn) net.Conn {
+	// The connection's user gets an error from its next read or write.
+	return &watchedConn{conn, context.AfterFunc(ctx, func() { _ = conn.Close() })}
+}
+
+type watchedConn struct {
+	net.Conn
+	stopWatching func() bool
+}
+
+func (c *watchedConn) Close() error {
+	c.stopWatching()
+	return c.Conn.Close()
 }
 
 // oneTimeSignal is a one-time event that many goroutines can wait for. Unlike a channel, it may be

@@ -4,5 +4,5 @@ package transport
 // for that node. It returns true while the node is disconnected, and once more after it reconnects.
 func (t *Transport) TakeControlLoss(node uint64) bool {
 	p := (*t.peers.Load())[node]
-	return p == nil || !p.connected.Load() || p.mayHaveLostControls.Swap(false)
+	return p == nil || !p.isConnected() || p.mayHaveLostControls.Swap(false)
 }

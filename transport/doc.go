@@ -15,9 +15,9 @@
 //
 // Each node opens one Exchange stream (a bidirectional gRPC call) to each peer and sends its frames
 // as the requests. The peer responds with its handshake. After that, the peer sends only control
-// messages on this stream, and only while its own stream to the node is disconnected. Two nodes
-// therefore have two streams, each with one writer of frames, and need not agree on which of them
-// dials.
+// messages on this stream, and only while its own stream to the node is disconnected, and pings. Two
+// nodes therefore have two streams, each with one writer of frames, and need not agree on which of
+// them dials.
 //
 //	Send -> queue (Outbox) -> peer.run: connect, handshake, send frames; back off on failure
 //	Exchange -> inboundStream.handleExchange: handshake -> inboundStream.readFrames -> Receiver.Frame
@@ -27,6 +27,12 @@
 // writes go into the next frame. An envelope costs one lock acquisition, no goroutine and no timer.
 // Only SendDelayed delays a message, by at most commitIndexUpdateDelay. It is used for commit index
 // updates, because the Raft group's next append carries the commit index anyway.
+//
+// # Routes
+//
+// A stream whose pings stop is replaced (ping.go). If the peer cannot be dialed, another peer relays
+// the connection's bytes, and the direct link is tried until it works again (route.go, relay.go).
+// Snapshots and forwarded calls follow the route of the stream (side_route.go).
 //
 // # Encoding
 //
@@ -52,6 +58,8 @@
 //	Listen               Transport.serveGRPC, and gRPC's own      Close
 //	SetPeers, Start      peer.run, one per peer               SetPeers removes the peer, or Close
 //	outbound Exchange    peer.readResponses                   the stream ends
+//	outbound Exchange    watchForSilence, awaitDirectLink     the stream ends
+//	Relay, either side   copyFromStream, copyToStream         the relayed connection ends
 //	inbound Exchange     handshake reader, then frame reader  the stream ends
 //	SendSnapshot         outgoingSnapshot.run                 the transfer ends, or Close
 //	inbound snapshot     receiveChunks                        shortly after the call returns

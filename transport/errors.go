@@ -33,6 +33,8 @@ var (
 	ErrFrameSenderMismatch = errors.New(
 		"the sender named in a peer's message differs from the sender in the connection's handshake")
 	ErrPeerClosedStream = errors.New("peer closed the stream")
+	ErrPeerSilent       = errors.New("the peer's pings have stopped arriving")
+	errLinkRestored     = errors.New("the direct link works again")
 )
 
 // Errors that end a snapshot transfer.

@@ -69,9 +69,10 @@ func frameWithCommonFields() *raftv1.Frame {
 	f.Report = nil
 	f.Traces = nil
 	f.EntryPart = nil
+	f.PingMicros, f.PongMicros, f.Reverse = 0, 0, false
 	for i := range f.Envelopes {
 		f.Envelopes[i].Snapshot = nil
-		f.Controls[i].OutOfSyncNodes = nil
+		f.Controls[i].OutOfSyncNodes, f.Controls[i].AclsUnconfirmed = nil, false
 	}
 
 	f.Envelopes[1].Entries[1].Data = bytes.Repeat([]byte("large"), referencedEntryBytesMin/4)

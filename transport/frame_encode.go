@@ -57,11 +57,12 @@ func hasRareField(f *raftv1.Frame) bool {
 		}
 	}
 	for _, c := range f.GetControls() {
-		if len(c.GetOutOfSyncNodes()) > 0 {
+		if len(c.GetOutOfSyncNodes()) > 0 || c.GetAclsUnconfirmed() {
 			return true
 		}
 	}
-	return f.GetReport() != nil || len(f.GetTraces()) > 0 || f.GetEntryPart() != nil
+	return f.GetReport() != nil || len(f.GetTraces()) > 0 || f.GetEntryPart() != nil ||
+		f.GetPingMicros() != 0 || f.GetPongMicros() != 0 || f.GetReverse()
 }
 
 func countReferencedEntries(f *raftv1.Frame) (entries, bytes int) {

@@ -82,7 +82,7 @@ var refusedHandshakes = []struct {
 }
 
 func lookupOnlyNode3(node uint64) (RegisteredNode, bool) {
-	return RegisteredNode{testIdentity(3, 8, "b").BootHistory, "store-3"}, node == 3
+	return RegisteredNode{BootHistory: testIdentity(3, 8, "b").BootHistory, DataDirID: "store-3"}, node == 3
 }
 
 // withEarlierBootIDs adds to h the boot IDs (random IDs) of the node's previous process starts.
@@ -131,7 +131,7 @@ func TestHandshakeValidation(t *testing.T) {
 
 func TestHandshakePrefersRegisteredBootID(t *testing.T) {
 	real := withEarlierBootIDs(handshakeFrom(testIdentity(2, 8, "e"), nil), "d", "c", "b")
-	known := RegisteredNode{testIdentity(2, 5, "b").BootHistory, "store-2"}
+	known := RegisteredNode{BootHistory: testIdentity(2, 5, "b").BootHistory, DataDirID: "store-2"}
 	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) { return known, true },
 		onlyNode2HasAddress)
 
@@ -148,7 +148,7 @@ func TestHandshakePrefersRegisteredBootID(t *testing.T) {
 		t.Fatalf("checkUnaryCallHeader(start number 6 after 7) = %v, want ErrOutdatedDataDir", err)
 	}
 
-	known = RegisteredNode{testIdentity(2, 8, "e").BootHistory, "store-2"}
+	known = RegisteredNode{BootHistory: testIdentity(2, 8, "e").BootHistory, DataDirID: "store-2"}
 	if err := errors.Join(s.checkUnaryCallHeader(identityHeader(2, 8, "e")), s.admitHandshake(real)); err != nil {
 		t.Errorf("unary call or handshake with the registered boot ID failed: %v", err)
 	}
@@ -165,7 +165,7 @@ func identityHeader(node, start uint64, boot string) *raftv1.Header {
 func TestHandshakePrefersRegisteredDataDir(t *testing.T) {
 	registered := false
 	s := newPeerIdentityTracker(testIdentity(1, 1, "a"), func(uint64) (RegisteredNode, bool) {
-		return RegisteredNode{lineage.Start{Number: 1}, "store-2"}, registered
+		return RegisteredNode{BootHistory: lineage.Start{Number: 1}, DataDirID: "store-2"}, registered
 	}, onlyNode2HasAddress)
 	impostor := handshakeFrom(testIdentity(2, 99, "x"), func(h *raftv1.Handshake) { h.StoreId = "elsewhere" })
 	if err := s.admitHandshake(impostor); err != nil {

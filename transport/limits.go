@@ -80,6 +80,7 @@ const (
 // Timeouts and intervals.
 const (
 	handshakeTimeout = 5 * time.Second
+	pingInterval     = 1250 * time.Millisecond
 	// snapshotStallTimeout is how long a snapshot stream may go without a chunk.
 	snapshotStallTimeout = 30 * time.Second
 	// A snapshot transfer counts as idle when it has gone without a chunk for snapshotStallTimeout
@@ -100,8 +101,6 @@ const (
 	// equal, jitter would make the server count some pings as too frequent.
 	clientPingInterval = 15 * time.Second
 	// clientPingTimeout is how long the gRPC client waits for the response to a keepalive ping.
-	// gRPC also uses it as TCP_USER_TIMEOUT, which closes a connection whose data stays
-	// unacknowledged.
 	clientPingTimeout     = 5 * time.Second
 	serverPingIntervalMin = 10 * time.Second
 	serverPingInterval    = 30 * time.Second

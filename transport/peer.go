@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +22,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/portable"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
-	"github.com/multiraftd/multiraftd/transport/dial"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -39,8 +40,11 @@ type peer struct {
 	// skipBackoffSignal ends the reconnect backoff early. It is signaled when the peer connects to
 	// this node, which shows that the peer is up.
 	skipBackoffSignal chan struct{}
-	connected         atomic.Bool
-	everConnected     atomic.Bool // true after the first successful handshake
+	// route carries the open stream. It is nil until the handshake has succeeded.
+	route         atomic.Pointer[route]
+	sideRoute     sideRoute
+	roundTrips    roundTripMeter
+	everConnected atomic.Bool // true after the first successful handshake
 	// mayHaveLostControls is set by each new connection and each dropped control message.
 	mayHaveLostControls atomic.Bool
 	// dialedHost is the host at which this node last reached the peer, and inboundHost is the host
@@ -49,7 +53,8 @@ type peer struct {
 	// lastConnectWarning is the last connection error logged as a warning. The same error is not
 	// logged as a warning again, so an outage produces one warning instead of one per second.
 	lastConnectWarning string
-	clusterVersion     uint32 // cluster version in the peer's latest handshake
+	clusterVersion     uint32        // cluster version in the peer's latest handshake
+	pingInterval       time.Duration // from the peer's latest handshake; 0 if it sends no pings
 	// presumedAlive is set when the peer has connected. It is cleared when the peer's process is
 	// reported as exited (Receiver.Gone).
 	presumedAlive bool
@@ -80,13 +85,17 @@ func (t *Transport) startPeer(s *localNodeState, node uint64, addr string) *peer
 func (p *peer) run(ctx context.Context) {
 	for failures := 0; ; failures++ {
 		wasConnected, err := p.runExchangeStream(ctx)
-		p.connected.Store(false)
 		p.t.counters.countDroppedOnDisconnect(p.queue.markDisconnected())
 		if ctx.Err() != nil {
 			return
 		}
 
 		p.recordConnectionFailure(wasConnected, err)
+		if errors.Is(err, ErrPeerSilent) || errors.Is(err, errLinkRestored) {
+			failures, p.presumedAlive = 0, true
+			continue
+		}
+
 		if wasConnected {
 			failures = 0
 			p.presumedAlive = true
@@ -104,41 +113,53 @@ func (p *peer) run(ctx context.Context) {
 // whether the handshake succeeded.
 func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err error) {
 	p.queue.markDialing()
-	conn, err := dial.NewNodeConn(p.addr, p.t.dialOptions(p.nodeID)...)
+	r, err := p.findRoute(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = conn.Close() }() // Close fails only if conn is already closed
+	defer r.close()
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-
-	stream, err := p.handshake(ctx, cancel, conn)
+	stream, err := p.handshake(ctx, cancel, r.conn)
 	if err != nil {
 		return false, err
 	}
 
-	p.markConnected()
-	if at, ok := grpcpeer.FromContext(stream.Context()); ok {
+	p.markConnected(r)
+	defer p.route.Store(nil)
+	if at, ok := grpcpeer.FromContext(stream.Context()); ok && r.relay == 0 {
 		host := guard.HostOf(at.Addr)
 		p.dialedHost.Store(&host)
 	}
 
-	readerDone := make(chan struct{})
-	go func() {
-		defer close(readerDone)
-		cancel(p.readResponses(stream))
-	}()
-
-	// sendFrames returns io.EOF if the peer ended the stream. In that case, the goroutine above
-	// gets the actual error from readResponses.
-	if err := p.sendFrames(ctx, stream); !errors.Is(err, io.EOF) {
-		cancel(err)
+	var pings pingResponder
+	var helpers sync.WaitGroup
+	received := make(chan struct{}, 1)
+	helpers.Go(func() { cancel(p.readResponses(stream, r, &pings, received)) })
+	if p.pingInterval > 0 {
+		helpers.Go(func() { cancel(watchForSilence(ctx, received, silentAfterPings*p.pingInterval)) })
+	}
+	if r.relay != 0 {
+		helpers.Go(func() { cancel(p.awaitDirectLink(ctx)) })
 	}
 
-	<-readerDone
-	return true, context.Cause(ctx)
+	// sendFrames returns io.EOF if the peer ended the stream. In that case, readResponses gets the
+	// actual error.
+	if err := p.sendFrames(ctx, stream, &pings); !errors.Is(err, io.EOF) {
+		cancel(err)
+	}
+	helpers.Wait()
+
+	err = context.Cause(ctx)
+	if errors.Is(err, ErrPeerSilent) {
+		r.abort()
+		p.sideRoute.update(r.relay, true)
+	}
+	return true, err
 }
+
+func (p *peer) isConnected() bool { return p.route.Load() != nil }
 
 func (p *peer) handshake(
 	ctx context.Context, cancel context.CancelCauseFunc, conn *grpc.ClientConn,
@@ -152,7 +173,7 @@ func (p *peer) handshake(
 	}
 
 	hello := &raftv1.ExchangeRequest{
-		Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.localNode.identity.handshake(p.nodeID)},
+		Message: &raftv1.ExchangeRequest_Handshake{Handshake: p.t.handshake(p.nodeID)},
 	}
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, cancelCauseOrErr(ctx, err)
@@ -195,23 +216,35 @@ func (p *peer) admitHandshake(h *raftv1.Handshake) error {
 		return err
 	}
 	p.clusterVersion = h.GetVersion()
+	p.pingInterval = time.Duration(h.GetPingIntervalMs()) * time.Millisecond
+	if p.pingInterval > 0 {
+		p.pingInterval = max(p.pingInterval, p.t.cfg.PingInterval)
+	}
+
 	if from := h.GetHeader().GetFromNode(); from != p.nodeID {
 		return fmt.Errorf("%w: found node %d at %s, expected node %d", ErrWrongNode, from, p.addr, p.nodeID)
 	}
 	return nil
 }
 
-func (p *peer) markConnected() {
+func (p *peer) markConnected(r *route) {
 	p.queue.markConnected()
 	p.mayHaveLostControls.Store(true)
-	p.connected.Store(true)
+	p.sideRoute.update(r.relay, false)
+	p.route.Store(r)
 	p.everConnected.Store(true)
 	p.t.counters.ConnectionsOpened.Add(1)
 	p.lastConnectWarning = ""
+
+	if r.relay != 0 {
+		p.t.cfg.Logger.Warn("peer connected through another node, because the direct link is down",
+			"peer", p.nodeID, "addr", p.addr, "relay", r.relay)
+		return
+	}
 	p.t.cfg.Logger.Info("peer connected", "peer", p.nodeID, "addr", p.addr)
 }
 
-func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
+func (p *peer) sendFrames(ctx context.Context, stream exchangeClient, pings *pingResponder) error {
 	sender, err := newFrameSender(stream, p.localNode.header)
 	if err != nil {
 		return err
@@ -225,6 +258,7 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 		}
 
 		if f != nil {
+			pings.addPong(f)
 			if err := sender.send(f); err != nil {
 				return err
 			}
@@ -248,7 +282,8 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient) error {
 }
 
 // readResponses passes the control messages from the server to the Receiver until the stream ends.
-func (p *peer) readResponses(stream exchangeClient) error {
+// It signals received for every message.
+func (p *peer) readResponses(stream exchangeClient, r *route, pings *pingResponder, received chan<- struct{}) error {
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -263,13 +298,22 @@ func (p *peer) readResponses(stream exchangeClient) error {
 			p.t.counters.countPeerRejection(ErrFrameSenderMismatch)
 			return ErrFrameSenderMismatch
 		}
-		if len(f.GetControls()) == 0 {
-			continue
+
+		select {
+		case received <- struct{}{}:
+		default: // a signal is already pending
 		}
 
-		f = &raftv1.Frame{Header: f.GetHeader(), Controls: f.GetControls()}
+		if f.GetPingMicros() != 0 {
+			pings.receive(f.GetPingMicros())
+			r.packetLoss.sample()
+		}
+
+		f = &raftv1.Frame{Header: f.GetHeader(), Controls: f.GetControls(), Reverse: true}
 		p.t.counters.countReceivedFrame(f)
-		p.localNode.receiver.Frame(p.nodeID, f)
+		if len(f.GetControls()) > 0 {
+			p.localNode.receiver.Frame(p.nodeID, f)
+		}
 	}
 }
 
@@ -284,6 +328,9 @@ func (p *peer) reportLostAppends(lost []uint64) {
 // recordConnectionFailure counts and logs a lost connection or a failed attempt to connect. A
 // repeated connection error is logged at debug level.
 func (p *peer) recordConnectionFailure(wasConnected bool, err error) {
+	if errors.Is(err, errLinkRestored) {
+		return
+	}
 	if wasConnected {
 		p.t.counters.ConnectionsLost.Add(1)
 		p.t.cfg.Logger.Warn("peer connection lost", "peer", p.nodeID, "addr", p.addr, "err", err)
@@ -385,7 +432,7 @@ func (p *peer) skipBackoff() {
 
 // dialOptions returns the gRPC options for a connection to node. With TLS, they require a server
 // certificate that is valid for that node ID.
-func (t *Transport) dialOptions(node uint64) []grpc.DialOption {
+func (t *Transport) dialOptions(node uint64, dial func(context.Context, string) (net.Conn, error)) []grpc.DialOption {
 	isNode := func(cert *x509.Certificate) error {
 		err := checkNodeCert(cert, node)
 		t.counters.countPeerRejection(err)
@@ -394,7 +441,7 @@ func (t *Transport) dialOptions(node uint64) []grpc.DialOption {
 
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(t.cfg.TLS.Dial(isNode, nil)),
-		grpc.WithContextDialer(newByteCountingDialer(t.cfg.Dial, &t.counters)),
+		grpc.WithContextDialer(newByteCountingDialer(dial, &t.counters)),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(t.cfg.FrameBytesMax()),
 			grpc.MaxCallSendMsgSize(t.cfg.FrameBytesMax())),
 		grpc.WithStaticStreamWindowSize(streamWindowBytes),

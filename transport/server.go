@@ -184,7 +184,7 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 	defer x.unregisterStream()
 
 	hello := &raftv1.ExchangeResponse{
-		Message: &raftv1.ExchangeResponse_Handshake{Handshake: x.localNode.identity.handshake(x.peerNodeID)},
+		Message: &raftv1.ExchangeResponse_Handshake{Handshake: x.t.handshake(x.peerNodeID)},
 	}
 	if err := stream.Send(hello); err != nil {
 		return err
@@ -192,37 +192,40 @@ func (x *inboundStream) handleExchange(stream exchangeServer) error {
 
 	reading = true
 	x.t.goroutines.Go(func() { x.readFrames(stream) })
-	return x.sendControlMessages(stream)
+	return x.sendResponses(stream, h.GetPingIntervalMs() > 0)
 }
 
-// awaitHandshake reads the stream's first message, with a timeout. gRPC's Recv can be interrupted
-// only by returning from the RPC handler, so awaitHandshake calls Recv in a separate goroutine.
-// That goroutine exits at the latest when the handler has returned.
 func (x *inboundStream) awaitHandshake(stream exchangeServer) (*raftv1.Handshake, error) {
+	m, err := receiveFirst(x.t, stream.Recv)
+	if err == nil && m.GetHandshake() == nil {
+		return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake",
+			ErrMalformedPeerMessage)
+	}
+	return m.GetHandshake(), err
+}
+
+// receiveFirst reads a stream's first message, with a timeout. gRPC's Recv can be interrupted only
+// by returning from the RPC handler, so receiveFirst calls it in a separate goroutine. That
+// goroutine exits at the latest when the handler has returned.
+func receiveFirst[M any](t *Transport, receive func() (*M, error)) (*M, error) {
 	type result struct {
-		m   *raftv1.ExchangeRequest
+		m   *M
 		err error
 	}
-
 	first := make(chan result, 1)
-	x.t.goroutines.Go(func() {
-		m, err := stream.Recv()
+	t.goroutines.Go(func() {
+		m, err := receive()
 		first <- result{m, err}
 	})
 
-	timeout := time.NewTimer(x.t.cfg.HandshakeTimeout)
+	timeout := time.NewTimer(t.cfg.HandshakeTimeout)
 	defer timeout.Stop()
-
 	select {
 	case r := <-first:
-		if r.err == nil && r.m.GetHandshake() == nil {
-			return nil, fmt.Errorf("%w: the first message on a stream between nodes must be a handshake",
-				ErrMalformedPeerMessage)
-		}
-		return r.m.GetHandshake(), r.err
+		return r.m, r.err
 	case <-timeout.C:
 		return nil, ErrHandshakeTimeout
-	case <-x.t.ctx.Done():
+	case <-t.ctx.Done():
 		return nil, ErrClosed
 	}
 }
@@ -306,6 +309,10 @@ func (x *inboundStream) readFrames(stream exchangeServer) {
 			return
 		}
 
+		if f.GetPongMicros() != 0 {
+			x.t.recordPong(x.peerNodeID, f.GetPongMicros())
+		}
+
 		x.t.counters.countReceivedFrame(f)
 		x.localNode.receiver.Frame(x.peerNodeID, f)
 	}
@@ -322,25 +329,29 @@ func (x *inboundStream) checkFrame(f *raftv1.Frame) error {
 	return nil
 }
 
-func (x *inboundStream) sendControlMessages(stream exchangeServer) error {
+// sendResponses sends control messages and pings until the stream ends.
+func (x *inboundStream) sendResponses(stream exchangeServer, sendsPings bool) error {
+	var pingDue <-chan time.Time
+	if sendsPings {
+		ticker := time.NewTicker(x.t.cfg.PingInterval)
+		defer ticker.Stop()
+		pingDue = ticker.C
+	}
+
 	for {
 		if _, f := x.controlSendQueue.takePendingWork(); f != nil {
-			if err := x.t.checkPeerClusterVersion(x.peerNodeID, x.clusterVersion); err != nil {
+			if err := x.sendFrame(stream, f); err != nil {
 				return err
 			}
-
-			f.Header = x.localNode.header
-			err := stream.Send(&raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Frame{Frame: f}})
-			if err != nil {
-				return err
-			}
-
-			x.t.counters.countSentFrame(f)
 			continue
 		}
 
 		select {
 		case <-x.controlSendQueue.wakeSender:
+		case <-pingDue:
+			if err := x.sendFrame(stream, &raftv1.Frame{PingMicros: x.t.clockMicros()}); err != nil {
+				return err
+			}
 		case err := <-x.readErr:
 			if errors.Is(err, io.EOF) {
 				return nil
@@ -352,4 +363,17 @@ func (x *inboundStream) sendControlMessages(stream exchangeServer) error {
 			return ErrClosed
 		}
 	}
+}
+
+func (x *inboundStream) sendFrame(stream exchangeServer, f *raftv1.Frame) error {
+	if err := x.t.checkPeerClusterVersion(x.peerNodeID, x.clusterVersion); err != nil {
+		return err
+	}
+
+	f.Header = x.localNode.header
+	if err := stream.Send(&raftv1.ExchangeResponse{Message: &raftv1.ExchangeResponse_Frame{Frame: f}}); err != nil {
+		return err
+	}
+	x.t.counters.countSentFrame(f)
+	return nil
 }

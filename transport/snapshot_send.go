@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -116,7 +117,10 @@ func (o *outgoingSnapshot) send() (*raftv1.InstallSnapshotResponse, error) {
 		return nil, err
 	}
 
-	conn, err := dial.NewNodeConn(o.addr, o.t.dialOptions(o.toNodeID)...)
+	conn, err := dial.NewNodeConn(o.addr, o.t.dialOptions(o.toNodeID,
+		func(ctx context.Context, addr string) (net.Conn, error) {
+			return o.t.dialLikeStream(ctx, relayTarget{node: o.toNodeID}, addr)
+		})...)
 	if err != nil {
 		return nil, err
 	}

@@ -28,6 +28,7 @@ import (
 // are safe for concurrent use.
 type Transport struct {
 	cfg               Config
+	startedAt         time.Time
 	partialEntryBytes atomic.Int64 // size of the large entries that are being received
 	counters          Counters
 	server            *grpc.Server
@@ -77,6 +78,7 @@ func Listen(cfg Config) (*Transport, error) {
 
 	t := &Transport{
 		cfg:               cfg,
+		startedAt:         time.Now(),
 		inboundStreams:    make(map[uint64]*inboundStream),
 		incomingSnapshots: make(map[snapshotKey]*incomingSnapshot),
 	}
@@ -86,7 +88,8 @@ func Listen(cfg Config) (*Transport, error) {
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers.Store(&map[uint64]*peer{})
 
-	guarded := guard.Listen(cfg.Listener, t.listenerLimitsConfig())
+	guarded := guard.Listen(userTimeoutListener{cfg.Listener, userTimeoutPings * cfg.PingInterval, cfg.Logger},
+		t.listenerLimitsConfig())
 	t.server = newServer(t, guarded)
 	t.goroutines.Go(func() { t.serveGRPC(guarded) })
 	return t, nil
@@ -176,7 +179,7 @@ func (t *Transport) SendDelayed(to uint64, e *raftv1.Envelope) {
 // it uses the stream that the peer opened to this node.
 func (t *Transport) SendControl(to uint64, c *raftv1.Control) {
 	p := (*t.peers.Load())[to]
-	if p == nil || !p.connected.Load() {
+	if p == nil || !p.isConnected() {
 		t.mu.Lock()
 		x := t.inboundStreams[to]
 		t.mu.Unlock()
@@ -216,14 +219,14 @@ func (t *Transport) hasAddress(node uint64) bool { return (*t.peers.Load())[node
 // Connected reports whether the outbound stream to node is open and its handshake has succeeded.
 func (t *Transport) Connected(node uint64) bool {
 	p := (*t.peers.Load())[node]
-	return p != nil && p.connected.Load()
+	return p != nil && p.isConnected()
 }
 
 // EachPeer calls f for every peer, in no particular order, with the state of its outbound stream
 // and the number of bytes queued for it.
 func (t *Transport) EachPeer(f func(node uint64, connected bool, queuedBytes int)) {
 	for node, p := range *t.peers.Load() {
-		f(node, p.connected.Load(), p.queue.queuedBytes())
+		f(node, p.isConnected(), p.queue.queuedBytes())
 	}
 }
 
@@ -347,9 +350,17 @@ func withDefaults(cfg Config) Config {
 	cfg.PartialMessageBytesMax = cmp.Or(cfg.PartialMessageBytesMax, partialMessageBytesMax)
 	cfg.ConcurrentSnapshotsMax = cmp.Or(cfg.ConcurrentSnapshotsMax, concurrentSnapshotsMax)
 	cfg.SnapshotBytesPerSecond = cmp.Or(cfg.SnapshotBytesPerSecond, snapshotBytesPerSecond)
+	cfg.PingInterval = cmp.Or(cfg.PingInterval, pingInterval)
 	cfg.SnapshotStallTimeout = cmp.Or(cfg.SnapshotStallTimeout, snapshotStallTimeout)
 	if cfg.HandshakeTimeout == 0 {
 		cfg.HandshakeTimeout = handshakeTimeout
 	}
 	return cfg
+}
+
+// handshake returns this node's handshake for a peer.
+func (t *Transport) handshake(to uint64) *raftv1.Handshake {
+	h := t.localNode.Load().identity.handshake(to)
+	h.PingIntervalMs = uint32(t.cfg.PingInterval.Milliseconds())
+	return h
 }

@@ -1,0 +1,55 @@
+package dial
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// SetUserTimeout makes the kernel close a TCP connection whose data stays unacknowledged for the
+// timeout. gRPC does that only if it gets a *net.TCPConn, not for a wrapped one. Other kinds of
+// connection are left unchanged.
+func SetUserTimeout(conn net.Conn, timeout time.Duration) error {
+	err := withSocket(conn, func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
+	})
+
+	// Some sandboxes lack the option. The pings then detect a silent connection.
+	if err != nil && !errors.Is(err, unix.ENOPROTOOPT) {
+		return fmt.Errorf("set TCP_USER_TIMEOUT on the connection to %s: %w", conn.RemoteAddr(), err)
+	}
+	return nil
+}
+
+// CountSegments returns how many data segments a TCP connection has sent, and how many of those were
+// retransmissions. Both are 0 for other kinds of connection. The counts wrap around.
+func CountSegments(conn net.Conn) (sent, retransmitted uint32, err error) {
+	err = withSocket(conn, func(fd int) error {
+		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err == nil {
+			sent, retransmitted = info.Data_segs_out, info.Total_retrans
+		}
+		return err
+	})
+	return sent, retransmitted, err
+}
+
+// withSocket calls f only if conn is a TCP connection.
+func withSocket(conn net.Conn, f func(fd int) error) error {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return nil
+	}
+
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return err
+	}
+
+	var socketErr error
+	err = raw.Control(func(fd uintptr) { socketErr = f(int(fd)) })
+	return errors.Join(err, socketErr)
+}
