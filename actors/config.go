@@ -90,8 +90,8 @@ type ReplicaConfig struct {
 	// never transferred to such a node, because the partition would be unavailable until the
 	// transfer timed out. It may be nil.
 	Silent func(raftcore.NodeID) bool
-	// Returned reports whether a node has only recently become reachable again. Such a node is the
-	// last choice for a leadership transfer. Returned may be nil.
+	// Returned reports whether a node has only recently become reachable again, or is demoted. Such a
+	// node is the last choice for a leadership transfer. Returned may be nil.
 	Returned func(raftcore.NodeID) bool
 	// OnApplied, if set, runs on the replica's goroutine at startup and after entries are applied.
 	OnApplied func(Machine)

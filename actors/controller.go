@@ -60,6 +60,9 @@ type ControllerConfig struct {
 	Board         *FindingBoard // where the controller publishes the problems it cannot fix
 	Counters      *Counters
 	Logger        *slog.Logger
+	// SlowRoundTripMillis is the round-trip time from which a link counts as slow. If it is 0, the
+	// controller demotes no node.
+	SlowRoundTripMillis uint32
 }
 
 // Finding is a problem that the Controller cannot fix. Node is the node whose replicas are

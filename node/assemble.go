@@ -148,6 +148,8 @@ func (n *Node) routerConfig() dispatch.Config {
 	c.Replica.Coordinator.GatherMillis = n.cfg.initialRebalanceDelayMillis()
 	c.Replica.RemoteStorage = n.remoteStorage
 	c.MessageLosses = func() uint64 { return countMessageLosses(n.peerTransport.Counters()) }
+	c.PeerDelays = n.peerDelays
+	c.Controller.SlowRoundTripMillis = uint32(n.cfg.slowRoundTrip().Milliseconds())
 	c.TakeControlLoss = n.peerTransport.TakeControlLoss
 	c.Partitions.ExpiryMillis = n.cfg.ProducerExpiry.Milliseconds()
 	c.Cleaner.BytesPerSecond = int64(n.cfg.CompactionBytesPerSecond)

@@ -355,6 +355,11 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 		[]string{"peer"}, collectPeersConnected},
 	{"transport_queue_bytes", "Size of the messages that this node has queued for sending to the peer node.",
 		[]string{"peer"}, collectPeerQueueBytes},
+	{"transport_peer_relayed", "1 if another node relays this node's stream to the peer, otherwise 0.",
+		[]string{"peer"}, collectPeersRelayed},
+	{"transport_round_trip_seconds", "Round-trip time on the stream from the peer, including the time that data " +
+		"waits in the connection. It is the shortest of the last three pings, or 0 if unknown.",
+		[]string{"peer"}, collectPeerRoundTrips},
 
 	{"compaction_partitions_due", "Partitions led by this node whose log compaction pass is waiting or running.",
 		nil, nodeGauge(func(s *scrapeSnapshot) float64 {
@@ -478,18 +483,6 @@ func inFlightAppends(n *nodeMetrics) int64 {
 func inFlightAppendBytes(n *nodeMetrics) int64 {
 	_, bytes := n.broker.Admission.InFlight()
 	return bytes
-}
-
-func collectPeersConnected(s *scrapeSnapshot, f emitSeriesFunc) {
-	s.nodeMetrics.peerTransport.EachPeer(func(node uint64, connected bool, _ int) {
-		f(boolToFloat(connected), strconv.FormatUint(node, 10))
-	})
-}
-
-func collectPeerQueueBytes(s *scrapeSnapshot, f emitSeriesFunc) {
-	s.nodeMetrics.peerTransport.EachPeer(func(node uint64, _ bool, bytes int) {
-		f(float64(bytes), strconv.FormatUint(node, 10))
-	})
 }
 
 // collectStoreBytes emits the store's disk usage. An in-memory store has none.

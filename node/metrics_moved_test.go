@@ -42,6 +42,9 @@ var metricsTestedElsewhere = map[string]string{
 	"remote_uploaded_bytes_total":    "metrics_storage_test.go TestRemoteStorageMetrics",
 	"remote_uploaded_objects_total":  "metrics_storage_test.go TestRemoteStorageMetrics",
 
+	"transport_peer_relayed":       "../test/network/metrics_test.go TestPeerMetrics",
+	"transport_round_trip_seconds": "../test/network/metrics_test.go TestPeerMetrics",
+
 	"store_sealed_bytes":          "metrics_storage_test.go TestSealingGauges",
 	"store_sealed_files":          "metrics_storage_test.go TestSealingGauges",
 	"store_sealing_backlog_bytes": "metrics_storage_test.go TestSealingGauges",

@@ -349,6 +349,7 @@ func (n *Node) startPeerTransport(context.Context) (err error) {
 		LargeEntries:           largeEntryLimitsFor(n.cfg.MemoryBytes),
 		PartialMessageBytesMax: n.memoryBudget.receiveBufferBytesMax,
 		Dial:                   n.cfg.Dial,
+		PingInterval:           n.cfg.pingInterval(),
 	})
 	if err != nil {
 		return err

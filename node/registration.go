@@ -373,6 +373,7 @@ func (r *registration) lookupRegisteredPeer(id uint64) (store transport.Register
 	return transport.RegisteredNode{
 		BootHistory: lineage.Start{Number: rec.GetStartNumber(), ID: rec.GetBootId()},
 		DataDirID:   rec.GetStoreId(),
+		ClientAddr:  rec.GetClientAddr(),
 	}, ok
 }
 

@@ -133,7 +133,7 @@ func (n *Node) startBroker() {
 		Login:     n.cfg.basicAuthHeader(),
 		TLS:       n.certs.client,
 		Proven:    n.certProvesNodeID,
-		Dial:      n.cfg.Dial,
+		Dial:      n.dialPeerClientAddr,
 	})
 
 	n.broker = broker.New(broker.Config{
@@ -147,6 +147,7 @@ func (n *Node) startBroker() {
 		RemoteCacheBytes:          n.cfg.memoryShare(remoteCacheDivisor),
 		Logger:                    n.cfg.Logger,
 		SealingStatus:             n.sealingStatus,
+		ImpairedLinks:             n.impairedLinks,
 		ReplicasFailed:            n.done,
 		Tracer:                    n.tracer,
 		TraceFromRecordHeaders:    n.tracer.Samples(),

@@ -43,8 +43,8 @@ type raftGroupNodeKey struct {
 //   - It moves a Raft group's leader at most once a minute.
 //   - It counts transfers requested in the last minute as done, so that stale reports cannot make
 //     it move too many leaders.
-//   - It gives no leaders to nodes that are draining, stopping, down, recently recovered or out of
-//     disk space, or whose disk has stalled in the last minute.
+//   - It gives no leaders to nodes that are draining, demoted, stopping, down, recently recovered
+//     or out of disk space, or whose disk has stalled in the last minute.
 //   - It moves leaders off nodes without a Kafka address, unless no node has one.
 //   - It keeps the leader of a pinned partition on the first replica, whatever the leader counts.
 func (l *leaderPlanner) balanceLeaders() {
@@ -254,7 +254,8 @@ func (l *leaderPlanner) acceptsLeaders(n raftcore.NodeID) bool {
 	rep := c.recentNodeReport(n)
 	return rep != nil && c.isAlive(n) && !l.isDraining(n) && !rep.GetDiskFull() &&
 		c.nowTicks >= c.nodeReports[n].stallExpiryTick && !slices.Contains(c.latestClusterTick.StoppingNodes, n) &&
-		!slices.Contains(c.latestClusterTick.PossiblyDownNodes, n)
+		!slices.Contains(c.latestClusterTick.PossiblyDownNodes, n) &&
+		!slices.Contains(c.latestClusterTick.DemotedNodes, n)
 }
 
 // collectHealthFindings adds warnings to the cluster health report for replicas that cannot be

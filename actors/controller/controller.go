@@ -82,6 +82,7 @@ type controller struct {
 	lastEmergencyPurgeTick int
 	rebalancing            rebalanceState
 	space                  spaceLedger
+	slownessByNode         map[raftcore.NodeID]*slowness
 }
 
 type replicaKey struct {
@@ -222,6 +223,7 @@ func (c *controller) resetForTerm(term uint64) {
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
 	c.rebalancing = rebalanceState{}
 	c.space = newSpaceLedger()
+	c.slownessByNode = map[raftcore.NodeID]*slowness{}
 	c.publishNodesLowOnSpace(nil)
 	c.publishHealthFindings(nil)
 	c.publishRebalanceStatus(nil)

@@ -119,13 +119,14 @@ func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testC
 		case *actor.Started:
 			r.controllerPID = ctx.Spawn(Props(
 				actors.ControllerConfig{
-					ReplaceAfterTicks: replaceAfterTicks,
-					MinuteTicks:       100,
-					Node:              1,
-					ElectionTicks:     testElectionTicks,
-					Board:             &r.healthFindings,
-					Counters:          &actors.Counters{},
-					Logger:            silent,
+					ReplaceAfterTicks:   replaceAfterTicks,
+					MinuteTicks:         100,
+					SlowRoundTripMillis: 500,
+					Node:                1,
+					ElectionTicks:       testElectionTicks,
+					Board:               &r.healthFindings,
+					Counters:            &actors.Counters{},
+					Logger:              silent,
 				}, opts...))
 		case *actor.Stopped:
 			stopped = true

@@ -20,6 +20,9 @@ type ClusterTick struct {
 	DeadAfterTicks        int
 	// StoppingNodes lists the nodes that are about to stop and are transferring their leaderships.
 	StoppingNodes []raftcore.NodeID
+	// DemotedNodes lists the nodes that are demoted or cannot confirm their ACLs. They transfer their
+	// leaderships themselves.
+	DemotedNodes []raftcore.NodeID
 	// PossiblyDownNodes lists the nodes that may be down or have only just recovered. A node is
 	// listed even if it was unreachable for much less than DeadAfterTicks.
 	PossiblyDownNodes []raftcore.NodeID

@@ -95,6 +95,7 @@ func (p *planningRound) runPlanners() {
 	p.controller.pruneDeletedGroups()
 	p.controller.refreshSpaceLedger()
 	p.planClusterVersionUpgrade()
+	p.planDemotions()
 	p.planMetadataVoters()
 	p.planCoordinatorCreation()
 	p.clusterMetadata.Groups(func(g metadata.Group) bool {

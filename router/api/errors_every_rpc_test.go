@@ -45,6 +45,7 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		r.addDefaultsCases()
 		r.addTieringCases()
 		r.addDeleteRecordsCases()
+		r.addDemotionCases()
 		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
 
 		seen := map[string][]string{}

@@ -222,6 +222,7 @@ func (r *rpcErrorFixture) unpinPartitionCall(topic string, partition uint32) fun
 func (r *rpcErrorFixture) addRebalancingCasesBeforeUpgrade() {
 	r.addCase("AdminService.SetRebalancing", reason.UpgradeIncomplete, r.setRebalancing)
 	r.addCase("AdminService.SetSealing", reason.UpgradeIncomplete, r.setSealing)
+	r.addCase(demoteNodeRPC, reason.UpgradeIncomplete, r.cancelDemotion(1))
 	r.addCase("AdminService.DeleteRecords", reason.UpgradeIncomplete, r.deleteRecords(r.topicID, 0, 0))
 	r.addCase(claimRemoteRPC, reason.UpgradeIncomplete, r.claimRemoteStorage)
 	r.addCase(verifyRemoteRPC, reason.UpgradeIncomplete, r.verifyRemoteCall("t", 0, 0))

@@ -60,6 +60,8 @@ type Config struct {
 	// TakeControlLoss reports whether a control message to one node may have been lost since the last
 	// call for that node. If it is nil, a change of MessageLosses counts as a loss for every node.
 	TakeControlLoss func(node uint64) bool
+	// PeerDelays returns the round-trip times for the node's status report. It may be nil.
+	PeerDelays func() []*raftv1.PeerDelay
 	// InformedMax is how long the local metadata counts as current after the metadata leader last
 	// confirmed it. If it is 0, the node does not request periodic confirmation.
 	InformedMax time.Duration

@@ -46,6 +46,7 @@ func (r *statusReporter) clusterView(live *Liveness) *controller.ClusterTick {
 		TicksSinceLastMessage: live.ticksSinceLastMessage,
 		DeadAfterTicks:        live.deadAfterTicks,
 		StoppingNodes:         live.stoppingNodes,
+		DemotedNodes:          live.demotedNodes,
 		PossiblyDownNodes:     slices.Concat(live.unresponsiveNodes, live.recentlyRecoveredNodes),
 		StoredClusterVersion:  r.cfg.Replica.Gate.Version(),
 	}

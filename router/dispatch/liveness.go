@@ -12,8 +12,9 @@ import (
 )
 
 // At each tick, every node sends a node heartbeat (KIND_ALIVE) to every other node. Any other
-// message also shows that its sender is alive. Health checks, the Controller, node draining and
-// quiesced Raft groups use this to detect failures. Active Raft groups use Raft's own heartbeats.
+// message on the sender's own stream also shows that it is alive. Health checks, the Controller, node
+// draining and quiesced Raft groups use this to detect failures. Active Raft groups use Raft's own
+// heartbeats.
 
 // A node that is about to stop sends KIND_STOPPING as its heartbeat. Leadership is never
 // transferred to a node that is stopping or may be down. Such a transfer could block appends for a
@@ -40,6 +41,7 @@ type Liveness struct {
 	// recentlyRecoveredNodes lists those that came back less than an election timeout ago.
 	unresponsiveNodes, recentlyRecoveredNodes []raftcore.NodeID // both in ascending order
 	unseenNodes                               []raftcore.NodeID // nodes that have sent no message yet
+	demotedNodes                              []raftcore.NodeID // nodes that should not lead; may include this node
 	clockOffsets                              wallClockOffsets
 	compactionRoomByNode                      map[raftcore.NodeID]uint64
 }
@@ -126,6 +128,7 @@ type livenessTracker struct {
 	// for its applied metadata index.
 	peerTooOldForMetadataQuery map[raftcore.NodeID]bool
 	compactionRoomByNode       map[raftcore.NodeID]uint64
+	nodesWithUnconfirmedACLs   map[raftcore.NodeID]bool // may include this node
 
 	peerClocks             map[raftcore.NodeID]peerClockReading
 	localClockOffsetMillis int64 // local wall clock minus monotonic clock at the last tick, in milliseconds
@@ -143,6 +146,7 @@ func newLivenessTracker(r *routerState, p *replicaThrottler) livenessTracker {
 		recoveredAtTick:            map[raftcore.NodeID]int{},
 		peerTooOldForMetadataQuery: map[raftcore.NodeID]bool{},
 		compactionRoomByNode:       map[raftcore.NodeID]uint64{},
+		nodesWithUnconfirmedACLs:   map[raftcore.NodeID]bool{},
 		peerClocks:                 map[raftcore.NodeID]peerClockReading{},
 	}
 }
@@ -195,6 +199,7 @@ func (h *livenessTracker) recentlyRecoveredNodes(ticks int) []raftcore.NodeID {
 
 func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 	r.liveness.currentTick++
+	r.liveness.setACLsUnconfirmed(r.cfg.Replica.Node, r.metadataChecker.hasUnconfirmedACLs())
 	live := r.publishLiveness(ctx)
 	ctx.Send(r.clockActor, m)
 	if r.logCleaner != nil {
@@ -215,6 +220,7 @@ func (r *Router) tick(ctx actor.Context, m *actors.ClockTick) {
 		messagesMayBeLost := r.checkForMessageLoss()
 		r.statusReporter.sendReport(ctx, messagesMayBeLost)
 		r.leaderAnnouncer.announceLeaderships(messagesMayBeLost)
+		r.transferLeadershipsIfDemoted(ctx, live)
 	}
 
 	r.statusReporter.tickController(ctx, live)
@@ -258,6 +264,7 @@ func (r *Router) publishLiveness(ctx actor.Context) *Liveness {
 	live.stoppingNodes, live.clockOffsets = r.liveness.stoppingNodes(), r.liveness.currentClockOffsets()
 	live.unresponsiveNodes, live.recentlyRecoveredNodes =
 		r.liveness.unresponsiveNodes(), r.liveness.recentlyRecoveredNodes(r.electionTimeoutTicks())
+	live.demotedNodes = r.liveness.demotedNodes()
 	live.compactionRoomByNode = maps.Clone(r.liveness.compactionRoomByNode)
 	r.cfg.Tables.liveness.Store(live)
 	return live
@@ -291,17 +298,19 @@ func (h *livenessTracker) sendHeartbeat(n raftcore.NodeID) {
 	}
 
 	heartbeat := &raftv1.Control{Kind: kind, TimeMs: h.cfg.Replica.Clock.NowMillis(), Answers: true}
+	heartbeat.AclsUnconfirmed = h.nodesWithUnconfirmedACLs[h.cfg.Replica.Node]
 	if room, ok := h.cfg.Replica.Space.CompactionRoom(); ok {
 		heartbeat.CompactionRoomBytes = &room
 	}
 	h.cfg.Sender.SendControl(n, heartbeat)
 }
 
-// handleHeartbeat records node n's clock reading and room for compaction, and whether n's build
-// supports metadata queries.
+// handleHeartbeat records node n's clock reading, its room for compaction, the state of its ACLs,
+// and whether its build supports metadata queries.
 func (h *livenessTracker) handleHeartbeat(n raftcore.NodeID, c *raftv1.Control) {
 	h.peerTooOldForMetadataQuery[n] = !c.GetAnswers()
 	h.recordPeerClock(n, c.GetTimeMs())
+	h.setACLsUnconfirmed(n, c.GetAclsUnconfirmed())
 
 	if c.CompactionRoomBytes == nil {
 		delete(h.compactionRoomByNode, n)

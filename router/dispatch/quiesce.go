@@ -54,10 +54,6 @@ func (r *routerState) isUnresponsive(n raftcore.NodeID) bool {
 	return r.cfg.Tables.Liveness().isUnresponsive(n)
 }
 
-func (r *routerState) recentlyRecovered(n raftcore.NodeID) bool {
-	return r.cfg.Tables.Liveness().recentlyRecovered(n)
-}
-
 // wakeReplica wakes the quiesced replica of Raft group g at a peer's request. It ignores peers that
 // are not cluster members.
 func (r *routerState) wakeReplica(ctx actor.Context, from raftcore.NodeID, g raftcore.GroupID) {

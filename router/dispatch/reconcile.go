@@ -406,7 +406,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Leaving = b.isStopping
 	cfg.Silent = b.isUnresponsive
 	cfg.IsDiskFilling = b.fillingDisks.has
-	cfg.Returned = b.recentlyRecovered
+	cfg.Returned = b.isLastChoiceForLeader
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) {
 		return b.cfg.OpenMachine(g, v, prefix)
 	}

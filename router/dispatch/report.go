@@ -127,6 +127,10 @@ func (r *statusReporter) buildNodeReport() *raftv1.NodeReport {
 		}
 	}
 
+	if r.cfg.PeerDelays != nil {
+		rep.Delays = r.cfg.PeerDelays()
+	}
+
 	rep.LacksRemoteStorage = r.meta.RemoteStorage() != nil && r.cfg.Replica.LacksRemoteStorage()
 	rep.DiskFull = r.cfg.Replica.Space.Level() != actors.DiskSpaceEnough
 	rep.DiskFreeBytes, rep.DiskBytes = r.cfg.Replica.Space.Bytes()

@@ -42,6 +42,7 @@ type Hosted struct {
 	replacementReplicaID     raftcore.ReplicaID  // the replica to start once this one has stopped; 0 if none
 	peersWithFailedReplica   []raftcore.NodeID   // nodes that have reported a failed replica of this Raft group
 	lastLeaderAnnouncement   sentLeaderAnnouncement
+	nextDemotionTransferTick int
 	lastLeaderReport         sentLeaderReport
 }
 

@@ -268,6 +268,7 @@ func grpcNodeCases(addr string) []auditCase {
 			"done register-node node:4 " + addrs,
 		},
 		{&v1.DrainNodeRequest{NodeId: 1, Cancel: true}, "unchanged cancel-drain node:1"},
+		{&v1.DemoteNodeRequest{NodeId: 1, Cancel: true}, "unchanged demote-node node:1 cancel=true"},
 		{&v1.DrainNodeRequest{NodeId: 4}, "done drain-node node:4"},
 		{&v1.DrainNodeRequest{NodeId: 4, Cancel: true}, "done cancel-drain node:4"},
 		{&v1.RemoveNodeRequest{NodeId: 4, Force: true}, "done remove-node node:4 force=true"},

@@ -150,37 +150,6 @@ func (c *ClusterView) nodeInContactWith(n raftcore.NodeID) raftcore.NodeID {
 	return 0
 }
 
-// nodeConnectivityProblems returns a health problem for each pair of running nodes that cannot
-// reach each other in at least one direction.
-func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
-	type link struct{ a, b raftcore.NodeID }
-	notReceiving := map[link][]raftcore.NodeID{}
-	var cut []link
-	for _, n := range slices.Sorted(maps.Keys(c.statusByNode)) {
-		for _, m := range toNodeIDs(c.statusByNode[n].GetMisses()) {
-			if c.statusByNode[m] == nil || lacksSpaceForMetadata(c.statusByNode[m]) {
-				continue
-			}
-			l := link{min(n, m), max(n, m)}
-			if notReceiving[l] == nil {
-				cut = append(cut, l)
-			}
-			notReceiving[l] = append(notReceiving[l], n)
-		}
-	}
-
-	var links FindingList
-	for _, l := range cut {
-		links.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
-			fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", notReceiving[l]),
-			fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node. "+
-				"A Raft group stays available as long as a majority of its replicas can reach each other",
-				c.peerAddr(l.a), c.peerAddr(l.b)))
-	}
-
-	return links.findingsWithOverflowSummary()
-}
-
 // lacksSpaceForMetadata reports whether a new node has a full disk and no cluster metadata. Such a
 // node does not know its peers, so it sends them no heartbeats. diskProblems reports the cause.
 func lacksSpaceForMetadata(status *multiraftv1.NodeStatusResponse) bool {

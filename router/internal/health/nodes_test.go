@@ -8,6 +8,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 func TestHealthAdvisesRecoveryIfMajorityIsDown(t *testing.T) {
@@ -16,7 +17,8 @@ func TestHealthAdvisesRecoveryIfMajorityIsDown(t *testing.T) {
 	// from node 1. Its value is the index of the first problem that suggests disaster recovery, or
 	// -1 if none should.
 	for runningNodes, want := range map[int]int{2: 0, 3: 2, 4: -1} {
-		c := ClusterView{localNode: 1, statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
+		c := ClusterView{localNode: 1, meta: metadata.EmptyState(),
+			statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{},
 			raftGroups: []raftGroupState{
 				{id: raftcore.MetadataGroup, leader: 1, assignedNodes: all, voters: all},
 				{id: 7, assignedNodes: all[2:]},

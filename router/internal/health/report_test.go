@@ -14,6 +14,7 @@ import (
 func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 	members := []raftcore.NodeID{1, 2, 3}
 	c := ClusterView{
+		meta: metadata.EmptyState(),
 		raftGroups: []raftGroupState{{
 			id:                         raftcore.MetadataGroup,
 			displayName:                "the metadata Raft group",

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -66,6 +67,7 @@ func (c *ClusterView) nodeInfo(n *metav1.Node, replicaCounts map[raftcore.NodeID
 		Alive:      alive,
 		Replicas:   uint32(len(resp.GetReplicas())),
 		Draining:   n.GetState() == metav1.NodeState_NODE_STATE_DRAINING,
+		Demoted:    slices.Contains(c.meta.DemotedNodes(), raftcore.NodeID(n.GetNodeId())),
 		Version:    max(n.GetRules(), uint32(raftcore.Version2)),
 	}
 

@@ -87,7 +87,7 @@ func (s shutdownCheck) reasonsNotToStop() []*multiraftv1.HealthReason {
 				advice)
 		}
 	}
-	return needs.findingsWithOverflowSummary()
+	return append(s.lastRelayProblems(), needs.findingsWithOverflowSummary()...)
 }
 
 // mayVote reports whether node n is, may be, or is about to become a voter of the Raft group.

@@ -64,6 +64,9 @@ func (s *Collector) nodeStatus(
 	if s.cfg.SealingStatus != nil {
 		resp.Sealing = s.cfg.SealingStatus()
 	}
+	if s.cfg.ImpairedLinks != nil {
+		resp.ImpairedLinks = s.cfg.ImpairedLinks()
+	}
 	if s.RemoteStorageStatus != nil {
 		resp.RemoteStorage = s.RemoteStorageStatus()
 	}

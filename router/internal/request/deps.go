@@ -54,7 +54,8 @@ type Config struct {
 	TraceFromRecordHeaders bool          // search record headers for trace contexts
 
 	// The next fields are included in this node's status responses.
-	SealingStatus                           func() *multiraftv1.SealingStatus // may be nil
+	SealingStatus                           func() *multiraftv1.SealingStatus  // may be nil
+	ImpairedLinks                           func() []*multiraftv1.ImpairedLink // may be nil
 	ClusterID                               string
 	DisasterRecoveryNumber, NodeStartNumber uint64
 	// InKubernetes selects the advice in health findings.

@@ -56,6 +56,7 @@ type nodeStatus struct {
 	ReplicaCount               uint32 `json:"replicas"`
 	Draining                   bool   `json:"draining"`
 	MaxSupportedClusterVersion uint32 `json:"version"`
+	Demoted                    bool   `json:"demoted"`
 }
 
 func newClusterStatus(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
@@ -74,7 +75,7 @@ func newClusterStatus(st *multiraftv1.ClusterStatusResponse) *clusterStatus {
 	for _, n := range st.GetNodes() {
 		s.Nodes = append(s.Nodes, nodeStatus{
 			n.GetNodeId(), n.GetClientAddr(), n.GetPeerAddr(), n.GetRack(), n.GetAlive(), n.GetLeaders(),
-			n.GetReplicas(), n.GetDraining(), n.GetVersion(),
+			n.GetReplicas(), n.GetDraining(), n.GetVersion(), n.GetDemoted(),
 		})
 	}
 
@@ -106,14 +107,14 @@ func (s *clusterStatus) writeText(w io.Writer) {
 }
 
 func writeNodeTable(w io.Writer, nodes []nodeStatus) {
-	fmt.Fprintln(w, "ID\tCLIENT-ADDR\tPEER-ADDR\tRACK\tALIVE\tLEADERS\tREPLICAS\tDRAINING\tVERSION")
+	fmt.Fprintln(w, "ID\tCLIENT-ADDR\tPEER-ADDR\tRACK\tALIVE\tLEADERS\tREPLICAS\tDRAINING\tVERSION\tDEMOTED")
 	for _, n := range nodes {
 		rack := n.Rack
 		if rack == "" {
 			rack = "-"
 		}
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%t\t%d\t%d\t%t\t%d\n", n.ID, n.ClientAddr, n.PeerAddr, rack, n.Alive,
-			n.LeaderCount, n.ReplicaCount, n.Draining, n.MaxSupportedClusterVersion)
+		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%t\t%d\t%d\t%t\t%d\t%t\n", n.ID, n.ClientAddr, n.PeerAddr, rack, n.Alive,
+			n.LeaderCount, n.ReplicaCount, n.Draining, n.MaxSupportedClusterVersion, n.Demoted)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 func NewNodeCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
-		Short: "List, drain and remove nodes (brokers)",
+		Short: "List, demote, drain and remove nodes (brokers)",
 		Example: cli.FormatExamples(
 			"mrctl node list",
 			"mrctl node drain 3",
@@ -28,7 +28,8 @@ func NewNodeCommand(o *cli.Options) *cobra.Command {
 		RunE: cli.RequireSubcommand,
 	}
 
-	cmd.AddCommand(newNodeListCommand(o), newNodeDrainCommand(o), newNodeRemoveCommand(o), newNodeCanStopCommand(o))
+	cmd.AddCommand(newNodeListCommand(o), newNodeDemoteCommand(o), newNodeDrainCommand(o), newNodeRemoveCommand(o),
+		newNodeCanStopCommand(o))
 	return cmd
 }
 

@@ -1,0 +1,166 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// linkState is what two running nodes report about the link between them. a is less than b.
+type linkState struct {
+	a, b         raftcore.NodeID
+	notReceiving []raftcore.NodeID
+	relays       []raftcore.NodeID
+	slowMillis   uint32 // the longer slow round-trip time, or 0
+	lossPercent  uint32 // the higher packet loss, or 0 if it is low
+}
+
+func (l *linkState) isSlow() bool { return l.slowMillis > 0 || l.lossPercent > 0 }
+
+func (l *linkState) describeSlowness() string {
+	var symptoms []string
+	if l.slowMillis > 0 {
+		symptoms = append(symptoms, fmt.Sprintf("has a round trip of %d ms", l.slowMillis))
+	}
+	if l.lossPercent > 0 {
+		symptoms = append(symptoms, fmt.Sprintf("loses %d%% of its packets", l.lossPercent))
+	}
+	return strings.Join(symptoms, " and ")
+}
+
+func (l *linkState) hasEnd(n raftcore.NodeID) bool { return l.a == n || l.b == n }
+
+// impairedLinks returns the links between responding nodes that are down, relayed or slow.
+func (c *ClusterView) impairedLinks() []*linkState {
+	links := map[[2]raftcore.NodeID]*linkState{}
+	between := func(n, m raftcore.NodeID) *linkState {
+		key := [2]raftcore.NodeID{min(n, m), max(n, m)}
+		if links[key] == nil {
+			links[key] = &linkState{a: key[0], b: key[1]}
+		}
+		return links[key]
+	}
+
+	for _, n := range slices.Sorted(maps.Keys(c.statusByNode)) {
+		for _, m := range c.respondingNodes(toNodeIDs(c.statusByNode[n].GetMisses())) {
+			if !lacksSpaceForMetadata(c.statusByNode[m]) {
+				l := between(n, m)
+				l.notReceiving = append(l.notReceiving, n)
+			}
+		}
+
+		for _, reported := range c.statusByNode[n].GetImpairedLinks() {
+			m, relay := raftcore.NodeID(reported.GetNodeId()), raftcore.NodeID(reported.GetRelayNodeId())
+			if c.statusByNode[m] == nil {
+				continue
+			}
+
+			l := between(n, m)
+			l.slowMillis = max(l.slowMillis, reported.GetSlowRoundTripMs())
+			l.lossPercent = max(l.lossPercent, reported.GetLossPercent())
+			if relay != 0 && !slices.Contains(l.relays, relay) {
+				l.relays = append(l.relays, relay)
+			}
+		}
+	}
+
+	return slices.SortedFunc(maps.Values(links), func(x, y *linkState) int {
+		return cmp.Or(cmp.Compare(x.a, y.a), cmp.Compare(x.b, y.b))
+	})
+}
+
+// nodeConnectivityProblems returns a health problem for each slow node, and for each other link
+// that is slow or is down in at least one direction.
+func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
+	var problems FindingList
+	links := c.impairedLinks()
+
+	slowNodes := c.slowNodes(links)
+	for _, n := range slowNodes {
+		var symptoms []string
+		for _, l := range links {
+			if l.hasEnd(n) && l.isSlow() {
+				symptoms = append(symptoms, fmt.Sprintf("its link to node %d %s", l.a+l.b-n, l.describeSlowness()))
+			}
+		}
+
+		problems.Add(fmt.Sprintf("node %d is slow", n),
+			strings.Join(symptoms, ", ")+". The node is demoted, so other nodes take over its leaderships",
+			fmt.Sprintf("check the bandwidth and packet loss at %s, and the load of that machine", c.peerAddr(n)))
+	}
+
+	for _, l := range links {
+		what := fmt.Sprintf("the network link between nodes %d and %d is ", l.a, l.b)
+		try := fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node",
+			c.peerAddr(l.a), c.peerAddr(l.b))
+
+		switch {
+		case l.isSlow() && slices.ContainsFunc(slowNodes, l.hasEnd):
+		case len(l.relays) > 0:
+			problems.Add(what+"down",
+				fmt.Sprintf("both nodes are running, and nodes %v relay the traffic between them", l.relays), try)
+		case l.isSlow():
+			problems.Add(what+"slow", "the link "+l.describeSlowness(),
+				try+". If both machines are overloaded, reduce the load")
+		default:
+			problems.Add(what+"down",
+				fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", l.notReceiving),
+				try+". A Raft group stays available as long as a majority of its replicas can reach each other")
+		}
+	}
+
+	return problems.findingsWithOverflowSummary()
+}
+
+// slowNodes returns the demoted nodes that have a slow link.
+func (c *ClusterView) slowNodes(links []*linkState) []raftcore.NodeID {
+	return slices.DeleteFunc(c.meta.DemotedNodes(), func(n raftcore.NodeID) bool {
+		return !slices.ContainsFunc(links, func(l *linkState) bool { return l.hasEnd(n) && l.isSlow() })
+	})
+}
+
+// demotionNotes returns a note for each demoted node that is not reported as slow.
+func (c *ClusterView) demotionNotes() []*multiraftv1.HealthReason {
+	var notes FindingList
+	slowNodes := c.slowNodes(c.impairedLinks())
+
+	for _, n := range c.meta.DemotedNodes() {
+		if slices.Contains(slowNodes, n) {
+			continue
+		}
+
+		why := "an operator has moved its leaderships to other nodes"
+		if record, _ := c.meta.Node(n); record.GetDemotion() == metav1.Demotion_DEMOTION_SLOW {
+			why = "the node was slow, and leads again once it has been fast for 5 to 60 minutes"
+		}
+		notes.Add(fmt.Sprintf("node %d is demoted", n), why,
+			fmt.Sprintf("to let it lead now: mrctl node demote %d --cancel", n))
+	}
+	return notes.findingsWithOverflowSummary()
+}
+
+// lastRelayProblems returns a problem for each link that would lose its relay, if no node is left
+// to take over.
+func (s shutdownCheck) lastRelayProblems() []*multiraftv1.HealthReason {
+	remaining := slices.DeleteFunc(slices.Collect(maps.Keys(s.view.statusByNode)), s.stopsNode)
+
+	var problems FindingList
+	for _, l := range s.view.impairedLinks() {
+		hasOtherRelay := slices.ContainsFunc(remaining, func(n raftcore.NodeID) bool { return !l.hasEnd(n) })
+		if slices.ContainsFunc(l.relays, s.stopsNode) && !slices.ContainsFunc(s.nodesToStop, l.hasEnd) &&
+			!hasOtherRelay {
+			problems.Add(
+				fmt.Sprintf("nodes %d and %d cannot reach each other without %s %s", l.a, l.b, s.targetKind,
+					s.targetName),
+				"their direct link is down, and no other node could relay their traffic",
+				"repair the link first: mrctl cluster health")
+		}
+	}
+	return problems.findingsWithOverflowSummary()
+}
