@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -83,17 +86,48 @@ func (c *Client) ClusterStatus(ctx context.Context) (*multiraftv1.ClusterStatusR
 
 // ClusterHealth reports whether the cluster is healthy. For each problem, the response gives the
 // cause and a suggested fix.
+//
+// If the node that responds cannot reach a majority of the nodes, ClusterHealth asks the other known
+// addresses. It returns the first node's report only if no node of a majority responds. The first
+// problem in that report is "node N cannot reach a majority of the nodes".
 func (c *Client) ClusterHealth(ctx context.Context) (*multiraftv1.ClusterHealthResponse, error) {
 	var resp *multiraftv1.ClusterHealthResponse
-	err := c.rpcClient.callWithRetries(ctx, unaryRequest{
+	var asked *grpc.ClientConn
+	request := unaryRequest{
 		operationName:  "get cluster health",
 		attemptTimeout: rpcAttemptTimeout,
 		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			asked = conn
 			resp, err = multiraftv1.NewAdminServiceClient(conn).ClusterHealth(ctx, &multiraftv1.ClusterHealthRequest{})
 			return err
 		},
+	}
+	if err := c.rpcClient.callWithRetries(ctx, request); err != nil || !isMinorityReport(resp) {
+		return resp, err
+	}
+
+	minorityReport, minorityConn := resp, asked
+	for _, addr := range c.rpcClient.addressBook.addrsToTry(0, time.Now()) {
+		if conn, err := c.rpcClient.getOrCreateConn(addr); err != nil || conn == minorityConn || ctx.Err() != nil {
+			continue
+		}
+
+		// An error is not returned, because the minority's report already lists the node as down.
+		if err := c.rpcClient.attemptOnNode(ctx, addr, request); err == nil && !isMinorityReport(resp) {
+			return resp, nil
+		}
+	}
+	return minorityReport, nil
+}
+
+// minorityFinding matches the finding of a node that is cut off. Nodes of earlier releases report it
+// too, which a field in the response would not cover.
+var minorityFinding = regexp.MustCompile(`^node \d+ cannot reach a majority of the nodes$`)
+
+func isMinorityReport(resp *multiraftv1.ClusterHealthResponse) bool {
+	return slices.ContainsFunc(resp.GetReasons(), func(r *multiraftv1.HealthReason) bool {
+		return minorityFinding.MatchString(r.GetWhat())
 	})
-	return resp, err
 }
 
 // FinalizeUpgrade raises the cluster version to the highest version that all nodes support, and

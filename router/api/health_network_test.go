@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -117,5 +118,28 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 				!strings.Contains(fmt.Sprint(what), "majority of the nodes") &&
 				strings.Contains(try, "mrctl node remove 1 --force")
 		})
+
+		isolated, other, down := c.nodes[1].addr, c.nodes[2].addr, testkit.ReserveAddr(t)
+		const minority, majority = "node 1 cannot reach a majority of the nodes", "node 1 is not alive"
+		c.wantFirstProblem(majority, isolated, other)
+		c.wantFirstProblem(majority, other, isolated)
+		c.wantFirstProblem(majority, other, isolated, down)
+		c.wantFirstProblem(minority, isolated)
+		c.wantFirstProblem(minority, down, isolated)
 	})
+}
+
+// wantFirstProblem checks the health report that a Go client with the given addresses returns.
+func (c *testCluster) wantFirstProblem(want string, addrs ...string) {
+	c.t.Helper()
+	dialer := grpc.WithContextDialer(testkit.NetworkOf(c.t).Dial)
+	cl, err := client.Open(client.Config{Addrs: addrs, DialOptions: []grpc.DialOption{dialer}})
+	must(c.t, err)
+	defer func() { must(c.t, cl.Close()) }()
+
+	h, err := cl.ClusterHealth(testkit.Context(c.t))
+	must(c.t, err)
+	if problems := h.GetProblems(); len(problems) == 0 || problems[0].GetWhat() != want {
+		c.t.Errorf("ClusterHealth() through %v has the problems %v, want %q first", addrs, problems, want)
+	}
 }
