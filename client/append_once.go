@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -104,7 +105,7 @@ func (a *unaryAppender) appendToKnownTopic(
 	err = a.client.rpcClient.callWithRetries(ctx, unaryRequest{
 		operationName:         "append",
 		preferredNodeID:       desc.GetPartitions()[partition].GetLeader(),
-		attemptTimeout:        appendTimeout,
+		attemptTimeout:        uploadTimeout(proto.Size(item)) + appendTimeout,
 		atMostOnce:            u.expectedOffset == nil,
 		unknownOutcomeMessage: unknownAppendMessage,
 		call: func(ctx context.Context, conn *grpc.ClientConn) error {

@@ -41,7 +41,7 @@ const (
 
 	rpcAttemptTimeout  = 5 * time.Second  // limits one attempt of a unary RPC
 	createTopicTimeout = 10 * time.Second // limits one attempt to create a topic or partitions
-	appendTimeout      = 10 * time.Second // limits the wait for an append response
+	appendTimeout      = 10 * time.Second // limits the wait for an append response, after the upload
 	connectTimeout     = 2 * time.Second  // limits one connection attempt
 	reconnectDelayMax  = time.Second      // longest delay between connection attempts
 	keepaliveInterval  = 10 * time.Second // shortest ping interval that nodes accept
@@ -115,11 +115,18 @@ func (c *Config) Validate() error {
 	return errors.Join(errs...)
 }
 
+// The defaults of ProducerConfig.BatchBytes. A batch that has to wait anyway may be larger, because a
+// partition accepts only InFlight batches per round trip.
+const (
+	batchBytesDefault        = 256 << 10
+	backlogBatchBytesDefault = 1_000_000
+)
+
 // ProducerConfig configures a [Producer]. The zero value selects the defaults.
 type ProducerConfig struct {
 	// BatchBytes is the maximum batch size. A larger record is sent in a batch of its own. Larger
 	// batches need fewer Raft entries and fsyncs, but add latency on slow disks. The default is 256
-	// KiB.
+	// KiB, or 1 MB while the partition has InFlight batches pending, as on a long round trip.
 	BatchBytes int
 	// Linger is how long a batch waits for more records before it is sent, like Kafka's linger.ms.
 	// A full buffer ends the wait early. The default is 2 ms, and a negative value disables the
@@ -185,7 +192,6 @@ func (c *ProducerConfig) Validate() error {
 }
 
 func (c ProducerConfig) withDefaults() ProducerConfig {
-	setDefault(&c.BatchBytes, 256<<10)
 	setDefault(&c.BufferBytes, 32<<20)
 	setDefault(&c.InFlight, dedupWindowSize)
 	setDefault(&c.Linger, 2*time.Millisecond)

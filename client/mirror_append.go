@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -40,10 +41,11 @@ func (m Mirrors) appendWith(
 	}
 
 	for len(items) > 0 {
+		requestBytes := proto.Size(&multiraftv1.AppendRequest{Items: itemsForOneRequest(items)})
 		err := m.rpc.callWithRetries(ctx, unaryRequest{
 			operationName:   "append",
 			preferredNodeID: preferredNodeID,
-			attemptTimeout:  appendTimeout,
+			attemptTimeout:  uploadTimeout(requestBytes) + appendTimeout,
 			call: func(ctx context.Context, conn *grpc.ClientConn) error {
 				stored, err := attempt(ctx, conn, itemsForOneRequest(items))
 				items = items[stored:]

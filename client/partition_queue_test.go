@@ -18,6 +18,8 @@ func (p *fakeSender) send(*multiraftv1.AppendItem) {}
 func (p *fakeSender) address() string              { return p.addr }
 func (p *fakeSender) stop()                        {}
 
+func (p *fakeSender) mayBeUploading(uint64, time.Time) bool { return false }
+
 const testInFlightLimit = 5
 
 var testStartTime = time.UnixMilli(1_700_000_000_000)

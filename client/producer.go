@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -171,9 +172,6 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 		p.recordBytesMax = math.MaxInt32 // no limit reported; the node checks record sizes
 	}
 
-	// Cap the batch size at the node's record size limit. The node's batch size limit is higher
-	// than its record size limit, so no batch is rejected as too large.
-	p.cfg.BatchBytes = min(p.cfg.BatchBytes, p.recordBytesMax)
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.applyMetadata(desc, id)
 	return p
@@ -408,17 +406,30 @@ func (p *Producer) choosePartitionQueue(partition int, key []byte, bytes int) *p
 	if key != nil {
 		return p.partitionQueues[KeyPartition(key, len(p.partitionQueues))]
 	}
-	if b := p.partitionQueues[p.stickyPartition].openBatch; b == nil || b.reservedBufferBytes+bytes > p.cfg.BatchBytes {
+	if !p.fitsOpenBatch(p.partitionQueues[p.stickyPartition], bytes) {
 		p.stickyPartition = (p.stickyPartition + 1) % len(p.partitionQueues)
 	}
 	return p.partitionQueues[p.stickyPartition]
+}
+
+// fitsOpenBatch reports whether q has an open batch with room for a record of the given size.
+func (p *Producer) fitsOpenBatch(q *partitionQueue, bytes int) bool {
+	limit := batchBytesDefault
+	if len(q.closedBatches) >= p.cfg.InFlight {
+		limit = backlogBatchBytesDefault
+	}
+
+	// The node's batch size limit is higher than its record size limit, so no batch is rejected as
+	// too large.
+	limit = min(cmp.Or(p.cfg.BatchBytes, limit), p.recordBytesMax)
+	return q.openBatch != nil && q.openBatch.reservedBufferBytes+bytes <= limit
 }
 
 // addRecord adds r to the open batch of q, which is the batch that still accepts records. It starts
 // a new batch if necessary. The header of a new batch also takes space in the Producer's buffer, so
 // the buffer may slightly exceed its limit.
 func (p *Producer) addRecord(q *partitionQueue, r Record, bytes int, now time.Time) Ticket {
-	if q.openBatch != nil && q.openBatch.reservedBufferBytes+bytes > p.cfg.BatchBytes {
+	if q.openBatch != nil && !p.fitsOpenBatch(q, bytes) {
 		q.closeOpenBatch(now)
 		p.sendAndScheduleQueue(q, now)
 	}

@@ -325,6 +325,13 @@ func (p *Producer) enforceTimeouts(q *partitionQueue, now time.Time) {
 		return
 	}
 
+	// The wait for a response starts when the upload has ended.
+	for _, sent := range q.closedBatches[:min(len(q.closedBatches), p.cfg.InFlight)] {
+		if sent.inFlightSender != nil && sent.inFlightSender.mayBeUploading(sent.requestID, now) {
+			sent.lastSentAt = now
+		}
+	}
+
 	if b.inFlightSender != nil && now.Sub(b.lastSentAt) > appendTimeout {
 		b.inFlightSender.stop() // this triggers handleSenderFailure, which retries the batches
 		if addr := b.inFlightSender.address(); p.sendersByAddr[addr] == b.inFlightSender {

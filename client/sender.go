@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
@@ -20,6 +21,8 @@ type appendSender interface {
 	send(*multiraftv1.AppendItem)
 	// address returns the node's client address.
 	address() string
+	// mayBeUploading reports whether a slow network can explain that the request has no result yet.
+	mayBeUploading(requestID uint64, now time.Time) bool
 	// stop shuts down the sender and cancels its RPCs.
 	stop()
 }
@@ -49,6 +52,7 @@ type streamSender struct {
 
 	mu           sync.Mutex
 	pendingItems []*multiraftv1.AppendItem
+	uploads      uploadQueue
 	wake         chan struct{} // signals that pendingItems is not empty; capacity 1
 }
 
@@ -63,6 +67,12 @@ func newStreamSender(
 
 func (s *streamSender) address() string { return s.addr }
 func (s *streamSender) stop()           { s.cancel() }
+
+func (s *streamSender) mayBeUploading(requestID uint64, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.uploads.mayBeUploading(requestID, now)
+}
 
 func (s *streamSender) send(item *multiraftv1.AppendItem) {
 	s.mu.Lock()
@@ -113,6 +123,10 @@ func (s *streamSender) takePendingItems() []*multiraftv1.AppendItem {
 	}
 
 	items := s.pendingItems[:n:n]
+	if n > 0 {
+		s.uploads.add(uploadingMessage{items[0].GetRequestId(), bytes}, time.Now())
+	}
+
 	s.pendingItems = s.pendingItems[n:]
 	if len(s.pendingItems) == 0 {
 		s.pendingItems = nil // let the garbage collector free the sent items
@@ -140,7 +154,18 @@ func (s *streamSender) receiveResults(
 			results = append(results, o)
 		}
 
+		s.confirmUploads(results)
 		s.handler.handleAppendResults(s, results)
+	}
+}
+
+func (s *streamSender) confirmUploads(results []appendResult) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	now := time.Now()
+	for _, r := range results {
+		s.uploads.confirm(r.requestID, now)
 	}
 }
 
@@ -187,11 +212,14 @@ func newUnarySender(
 func (c *unarySender) address() string { return c.addr }
 func (c *unarySender) stop()           { c.cancel() }
 
+// mayBeUploading returns true, because each RPC has its own timeout.
+func (c *unarySender) mayBeUploading(uint64, time.Time) bool { return true }
+
 // send starts a goroutine that makes the append RPC. There is at most one such goroutine per
 // partition, because a unary Producer has one batch in flight per partition.
 func (c *unarySender) send(item *multiraftv1.AppendItem) {
 	c.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(c.ctx, appendTimeout)
+		ctx, cancel := context.WithTimeout(c.ctx, uploadTimeout(proto.Size(item))+appendTimeout)
 		defer cancel()
 		receipt, e := callAppendOnceRPC(ctx, c.client, item)
 		c.handler.handleAppendResults(c, []appendResult{{requestID: item.GetRequestId(), receipt: receipt, err: e}})

@@ -12,7 +12,9 @@ import (
 const (
 	httpHeaderTimeout = 5 * time.Second  // time limit for receiving the request header
 	httpIdleTimeout   = 30 * time.Second // maximum idle time between two requests
-	httpWriteTimeout  = 20 * time.Second // time limit for one write to the client
+	httpWriteTimeout  = 20 * time.Second // how long a write to the client may stay blocked
+	// httpWriteBytesPerSecondMin is the rate at which a client can receive a response of any size.
+	httpWriteBytesPerSecondMin = 32 << 10
 
 	// The connection limit is a fraction of the open file limit, within these bounds. Applications
 	// often start together, and each connects to the schema registry.
@@ -86,10 +88,20 @@ func (h *httpConnLimiter) onStateChange(c net.Conn, s http.ConnState) {
 // response, because one such as a CPU profile may take longer.
 type perWriteDeadlineWriter struct{ http.ResponseWriter }
 
-func (p perWriteDeadlineWriter) Write(b []byte) (int, error) {
-	// The error is ignored: if the deadline cannot be set, the write below fails too.
-	_ = http.NewResponseController(p.ResponseWriter).SetWriteDeadline(time.Now().Add(httpWriteTimeout))
-	return p.ResponseWriter.Write(b)
+// Write sends b in parts, and each part adds a second to the time limit.
+func (p perWriteDeadlineWriter) Write(b []byte) (written int, err error) {
+	conn := http.NewResponseController(p.ResponseWriter)
+	for deadline := time.Now().Add(httpWriteTimeout); ; {
+		// The error is ignored: if the deadline cannot be set, the write below fails too.
+		_ = conn.SetWriteDeadline(deadline)
+		n, err := p.ResponseWriter.Write(b[written:min(len(b), written+httpWriteBytesPerSecondMin)])
+		written += n
+		if err != nil || written == len(b) {
+			return written, err
+		}
+
+		deadline = time.Now().Add(min(time.Until(deadline)+time.Second, httpWriteTimeout))
+	}
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.

@@ -1,11 +1,16 @@
 package node
 
 import (
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"testing"
+	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 func TestHTTPEvictsIdleConnections(t *testing.T) {
@@ -46,4 +51,34 @@ func TestHTTPEvictsIdleConnections(t *testing.T) {
 	if held != limit {
 		t.Errorf("%d HTTP connections stayed open, want the limit of %d", held, limit)
 	}
+}
+
+// pipeResponse is a response that is written to one end of a net.Pipe.
+type pipeResponse struct {
+	http.ResponseWriter
+	net.Conn
+}
+
+func (p pipeResponse) Write(b []byte) (int, error) { return p.Conn.Write(b) }
+
+func TestHTTPWriteTimeoutFollowsProgress(t *testing.T) {
+	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
+		for bytesPerSecond, want := range map[int64]error{40 << 10: nil, 4 << 10: os.ErrDeadlineExceeded} {
+			server, client := net.Pipe()
+			go func() {
+				for range time.Tick(time.Second) {
+					if _, err := io.CopyN(io.Discard, client, bytesPerSecond); err != nil {
+						return // the response has ended
+					}
+				}
+			}()
+
+			_, err := perWriteDeadlineWriter{pipeResponse{Conn: server}}.Write(make([]byte, 4<<20))
+			if !errors.Is(err, want) {
+				t.Errorf("Write(4 MiB) at %d bytes per second = %v, want %v", bytesPerSecond, err, want)
+			}
+			testkit.Must(t, server.Close())
+			testkit.AdvanceClock(t, 2*time.Second)
+		}
+	})
 }

@@ -1,13 +1,17 @@
 package node
 
 import (
+	"bytes"
 	"errors"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
 
@@ -166,4 +170,31 @@ func checkRegistryQueries(t *testing.T, n *Node) {
 			t.Errorf("queries as %s = %v, want code %d from all three", user, errors.Join(errs...), want)
 		}
 	}
+}
+
+// The upload takes longer than the initial time limit for the body, and than that for the request.
+func TestRegistryAcceptsSlowUpload(t *testing.T) {
+	withRegistry(t, 1, func(t *testing.T, f *registryFixture) {
+		body, upload := io.Pipe()
+		go func() {
+			var err error
+			for i := 0; i < 27 && err == nil; i++ {
+				testkit.AdvanceClock(t, time.Second)
+				_, err = upload.Write(bytes.Repeat([]byte(" "), 40<<10))
+			}
+			if err == nil {
+				_, err = io.WriteString(upload, `{"schema":"\"int\""}`)
+			}
+			upload.CloseWithError(err)
+		}()
+
+		c := f.through(1)
+		c.http.Timeout = time.Minute
+		resp, err := c.http.Post(c.urls[0]+"/subjects/s/versions", "application/json", body)
+		must(t, err)
+		must(t, resp.Body.Close())
+		if resp.StatusCode != http.StatusOK {
+			t.Errorf("POST of a schema at 40 KiB/s = %s, want 200", resp.Status)
+		}
+	})
 }

@@ -78,34 +78,12 @@ func gunzip(ctx context.Context, compressed []byte, bytesMax int64) (body []byte
 	return body, nil
 }
 
-// The time limit for receiving a request body is uploadTimeout, plus one second for every
-// uploadBytesPerSecondMin bytes received. Without a limit, a stalled upload would hold one of the
-// concurrentAppendsMax slots forever.
-const (
-	uploadTimeout           = 30 * time.Second
-	uploadBytesPerSecondMin = 32 << 10
-)
+// uploadTimeout is the time limit for receiving a request body, which grows as the body arrives.
+// Without a limit, a stalled upload would hold one of the concurrentAppendsMax slots forever.
+const uploadTimeout = 30 * time.Second
 
-// readBody reads a request body of at most bodyBytesMax bytes.
+// readBody reads a request body of at most bodyBytesMax bytes. The result is never nil, which would
+// store an empty body as a null value.
 func readBody(w http.ResponseWriter, r *http.Request, timeout time.Duration) ([]byte, error) {
-	conn := http.NewResponseController(w)
-	from := http.MaxBytesReader(w, r.Body, bodyBytesMax)
-
-	// Start with a non-nil slice, because a nil slice would store an empty body as a null value.
-	body := bytes.NewBuffer([]byte{})
-	for deadline := time.Now().Add(timeout); ; deadline = deadline.Add(time.Second) {
-		if err := conn.SetReadDeadline(deadline); err != nil && !errors.Is(err, http.ErrNotSupported) {
-			return nil, err
-		}
-
-		if _, err := io.CopyN(body, from, uploadBytesPerSecondMin); err == io.EOF {
-			// The body is complete, so clear the read deadline. If it expired later, net/http would
-			// cancel the request's context while the append is running. Clearing fails only on a
-			// closed connection.
-			_ = conn.SetReadDeadline(time.Time{})
-			return body.Bytes(), nil
-		} else if err != nil {
-			return nil, err
-		}
-	}
+	return bodybudget.ReadAll(w, r.Body, bodyBytesMax, timeout)
 }

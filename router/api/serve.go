@@ -55,7 +55,7 @@ type ServerConfig struct {
 	// BatchBytesMax raises the limit on the size of a request, and PartialBytesMax, if a batch of this
 	// size would not fit.
 	BatchBytesMax int
-	// PartialBytesMax limits the total size of partially received requests across all connections;
+	// PartialBytesMax limits the total size of incomplete and unread requests across all connections;
 	// 0 means 128 MiB. It must be at least 32 MiB, twice the largest request.
 	//
 	// The same value separately limits the total size of decompressed requests. One host may use

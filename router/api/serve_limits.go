@@ -25,7 +25,7 @@ const (
 	// an oversized batch reaches the handler and gets a specific error instead of a generic gRPC
 	// one.
 	requestBytesMax        = 16 << 20
-	partialRequestBytesMax = 128 << 20 // limit on the total size of partially received requests
+	partialRequestBytesMax = 128 << 20 // limit on the total size of incomplete and unread requests
 	headerBytesMax         = 8 << 10
 	// decompressedBytesMax limits the total size of the decompressed requests in flight. One host
 	// may use half of it.
@@ -53,10 +53,11 @@ const (
 	// guaranteedStreamsPerConn is the number of concurrent calls that each connection may still
 	// make when the node has reached streamsPerNodeMax.
 	guaranteedStreamsPerConn = 8
-	// streamWindowBytes is the HTTP/2 flow control window of each stream. The window grows to fit a
-	// larger request.
-	streamWindowBytes     = 64 << 10
-	connWindowBytes       = 4 << 20
+	// streamWindowBytes is the HTTP/2 flow control window of each stream, which is the most that a
+	// producer can send per round trip. It grows to fit a larger request. Unread data in the window
+	// counts toward partialRequestBytesMax.
+	streamWindowBytes     = 8 << 20
+	connWindowBytes       = 16 << 20
 	handshakeTimeout      = 5 * time.Second
 	pingIntervalMin       = 5 * time.Second // the minimum time between a client's pings
 	idlePingInterval      = 30 * time.Second
@@ -101,7 +102,8 @@ func (c ServerConfig) connectionLimitConfig(counters *guard.Counters) guard.Conf
 			AllowsCall:           allowedAboveConnLimit,
 			RejectErr:            tooManyConnectionsError(limit),
 		},
-		TooManyCallsErr: rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"),
+		CountsUnreadData: true,
+		TooManyCallsErr:  rpcErrorf(reason.Overloaded, "too many calls are in progress on this node"),
 		NoMemoryErr: rpcErrorf(reason.Overloaded,
 			"this node is handling too many compressed requests and has reached its memory limit for decompression"),
 		Counters: counters,

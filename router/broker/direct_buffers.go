@@ -52,6 +52,9 @@ func (s Share) TakeSpare(n, keepFree int) bool {
 // HasWaiters reports whether any connection is waiting for space in the buffer.
 func (s Share) HasWaiters() bool { return s.share.HasWaiters() }
 
+// BlocksWaiter reports whether a waiting connection could use the space that s has reserved.
+func (s Share) BlocksWaiter() bool { return s.share.BlocksWaiter() }
+
 // Give releases n bytes of buffer space that Take reserved.
 func (s Share) Give(n int) { s.share.Give(int64(n)) }
 

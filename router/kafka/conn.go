@@ -49,10 +49,6 @@ const (
 	pendingRequestsMax         = 64               // requests per connection that are queued for a response
 	idleTimeout                = 10 * time.Minute // maximum time between two requests; Kafka's default
 	responderIdleTimeout       = time.Second      // idle time after which the response goroutine exits
-	// Receiving a request may take at most requestReadBaseTimeout, plus one second for every
-	// requestBytesPerSecondMin bytes of the request.
-	requestReadBaseTimeout   = 10 * time.Second
-	requestBytesPerSecondMin = 1 << 20
 )
 
 // conn is one client connection. One goroutine reads the requests, and a second one, the responder,
@@ -62,6 +58,7 @@ type conn struct {
 	net.Conn
 	id                            uint64 // sequence number of the connection on this node, from 1
 	reader                        *bufio.Reader
+	upload                        upload // reads the body of the current request
 	remoteAddr                    string
 	listener                      *listener
 	requestBuffer, responseBuffer broker.Share
@@ -314,12 +311,7 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 		return r, err
 	}
 
-	_, err = c.readWithTimeout(r.body, requestReadTimeout(size))
-	return r, err
-}
-
-func requestReadTimeout(size int) time.Duration {
-	return requestReadBaseTimeout + time.Duration(size/requestBytesPerSecondMin)*time.Second
+	return r, c.readBody(r.body)
 }
 
 // allocateBody reserves at least reserveBytes in the node's request buffer, and returns a buffer

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -16,17 +15,11 @@ import (
 const (
 	// largeProduceBytesMax is well above Kafka's own default limit of 100 MiB.
 	largeProduceBytesMax = 256 << 20
-	// largeProduceLagMax is how far a client may fall behind requestBytesPerSecondMin while it holds
-	// memory that other producers are waiting for.
+	// largeProduceLagMax replaces uploadLagMax, because the memory for large batches is scarce.
 	largeProduceLagMax = 5 * time.Second
-	// largeProduceCheckInterval is how often a paused upload looks for such producers.
-	largeProduceCheckInterval = time.Second
 )
 
-var (
-	errShuttingDown  = errors.New("the node is shutting down")
-	errUploadTooSlow = errors.New("the client sends less than 1 MiB/s, and other producers are waiting for its memory")
-)
+var errShuttingDown = errors.New("the node is shutting down")
 
 // batchPosition locates a batch in the arrays of a Produce request.
 type batchPosition struct{ topic, partition int }
@@ -36,16 +29,14 @@ type batchPosition struct{ topic, partition int }
 // or several small ones. A batch above its topic's limit is discarded.
 type largeProduce struct {
 	*conn
-	ctx      context.Context
-	stream   produceStream
-	header   produceHeader
-	deadline time.Time // does not count the time in which the request waits for memory
+	ctx    context.Context
+	stream produceStream
+	header produceHeader
 
 	// These fields describe the current piece.
 	topics                    []kmsg.ProduceRequestTopic
 	unusedBuffer              []byte
 	reservedBytes, largeBytes int
-	yieldAt                   time.Time // when the memory goes to waiting producers; moves with each read
 
 	// Only the goroutine that writes responses uses these fields.
 	response kmsg.ProduceResponse
@@ -57,8 +48,9 @@ func (c *conn) serveLargeProduce(ctx context.Context, r rawRequest) error {
 		return unsupportedVersionError(&r)
 	}
 
-	l := &largeProduce{conn: c, ctx: ctx, deadline: time.Now().Add(requestReadTimeout(r.unreadBytes))}
-	l.stream = produceStream{source: (*largeProduceReader)(l), bytesLeft: r.unreadBytes, version: r.version}
+	c.upload = upload{conn: c, lagMax: largeProduceLagMax}
+	l := &largeProduce{conn: c, ctx: ctx}
+	l.stream = produceStream{source: &c.upload, bytesLeft: r.unreadBytes, version: r.version}
 	if l.header = l.stream.readHeader(); l.stream.err == nil {
 		c.clientID = l.header.clientID
 		c.listener.server.Counters.countRequest(r.key)
@@ -72,45 +64,6 @@ func (c *conn) serveLargeProduce(ctx context.Context, r rawRequest) error {
 		return fmt.Errorf("cannot read a Produce request of %d bytes: %w", r.unreadBytes, err)
 	}
 	return nil
-}
-
-// largeProduceReader reads from the connection within both time limits.
-type largeProduceReader largeProduce
-
-// Read implements io.Reader.
-func (l *largeProduceReader) Read(b []byte) (int, error) {
-	if l.reader.Buffered() > 0 {
-		return l.readWithCredit(b)
-	}
-
-	for {
-		if time.Now().After(l.yieldAt) && l.blocksOthers() {
-			return 0, errUploadTooSlow
-		}
-
-		checkAt := time.Now().Add(min(largeProduceCheckInterval, time.Until(l.deadline)))
-		if err := l.SetReadDeadline(checkAt); err != nil {
-			return 0, err
-		}
-
-		n, err := l.readWithCredit(b)
-		isTimeToCheck := errors.Is(err, os.ErrDeadlineExceeded) && !time.Now().Before(checkAt)
-		if n > 0 || !isTimeToCheck || !checkAt.Before(l.deadline) {
-			return n, err
-		}
-	}
-}
-
-// readWithCredit postpones yieldAt by the time that the bytes would take at the minimum rate.
-func (l *largeProduceReader) readWithCredit(b []byte) (int, error) {
-	n, err := l.reader.Read(b)
-	credit := time.Until(l.yieldAt) + time.Duration(n)*time.Second/requestBytesPerSecondMin
-	l.yieldAt = time.Now().Add(min(credit, largeProduceLagMax))
-	return n, err
-}
-
-func (l *largeProduceReader) blocksOthers() bool {
-	return l.largeBytes > 0 && l.large.requestBuffer.HasWaiters() || l.reservedBytes > 0 && l.requestBuffer.HasWaiters()
 }
 
 func (l *largeProduce) readBatch(topic produceTopicKey, partition int32, bytes int) {
@@ -157,9 +110,8 @@ func (l *largeProduce) allocate(bytes int) []byte {
 	if bytes > len(l.unusedBuffer) {
 		l.startPiece(false)
 		if l.stream.err == nil {
-			began := time.Now()
 			l.stream.err = l.reserveBuffer(bytes)
-			l.deadline, l.yieldAt = l.deadline.Add(time.Since(began)), time.Now().Add(largeProduceLagMax)
+			l.upload.hold(l.reservedBytes > 0, l.largeBytes > 0)
 		}
 	}
 	if l.stream.err != nil {
@@ -200,7 +152,7 @@ func (l *largeProduce) startPiece(isLast bool) {
 		piece.Acks = 1
 	}
 
-	began, ctx := time.Now(), l.authSession.callerCtx
+	ctx := l.authSession.callerCtx
 	buildResponse := l.listener.recordHandler.produce(ctx, l.conn, &piece)
 	l.submit(pendingRequest{
 		correlationID: l.header.correlationID, version: piece.Version, flexibleHeader: piece.IsFlexible(),
@@ -215,7 +167,7 @@ func (l *largeProduce) startPiece(isLast bool) {
 	})
 
 	l.topics, l.unusedBuffer, l.reservedBytes, l.largeBytes = nil, nil, 0, 0
-	l.deadline = l.deadline.Add(time.Since(began))
+	l.upload.hold(false, false)
 }
 
 func (l *largeProduce) mergeResponse(piece *kmsg.ProduceResponse) {

@@ -122,23 +122,31 @@ func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 
 	for {
 		c, err := guarded.Accept()
-		if s.ctx.Err() != nil {
+		if err != nil && s.ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		s.startTrackedGoroutine(func() { s.serveConn(c, l) })
+
+		if !s.startTrackedGoroutine(func() { s.serveConn(c, l) }) {
+			_ = c.Close() // nothing was sent, so a close error does not matter
+			return nil
+		}
 	}
 }
 
-// startTrackedGoroutine runs f in a goroutine that Close waits for. It does nothing after Close.
-func (s *Server) startTrackedGoroutine(f func()) {
+// startTrackedGoroutine runs f in a goroutine that Close waits for. After Close, it does nothing
+// and returns false.
+func (s *Server) startTrackedGoroutine(f func()) (started bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ctx.Err() == nil {
-		s.goroutines.Go(f)
+	if s.ctx.Err() != nil {
+		return false
 	}
+
+	s.goroutines.Go(f)
+	return true
 }
 
 // Close closes all connections and waits for their goroutines. To let requests in flight finish,

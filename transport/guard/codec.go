@@ -46,6 +46,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 		a = &messageReceiveState{destinationMessage: v}
 	}
 
+	a.recordRead(grpcPrefixBytes + data.Len())
 	v = a.destinationMessage
 	if u, ok := v.(*DeferredDecode); ok {
 		u.BeforeDecode()

@@ -40,7 +40,8 @@ type conn struct {
 	inboundParser, outboundParser frameParser
 	inboundStreams                map[uint32]*inboundStream // open streams by ID
 	highestStreamID               uint32
-	// Bytes of incomplete messages on all streams.
+	pause                         readPause
+	// Bytes of incomplete messages and counted unread data on all streams.
 	partialMessageBytes int64
 	headerBlockBytes    int // bytes of the header block being read
 	// These count the canceled calls and protocol violations that the frame parsers have found but
@@ -64,6 +65,7 @@ type inboundStream struct {
 	// none. Older messages have lower numbers.
 	partialMessageSeq uint64
 	halfClosed        bool // the client has half-closed the stream, and the call continues
+	unread            unreadData
 }
 
 func newConn(c net.Conn, l *Listener, host string) *conn {
@@ -83,6 +85,7 @@ func newConn(c net.Conn, l *Listener, host string) *conn {
 
 // Read implements net.Conn. Data that exceeds a limit closes the connection and never reaches gRPC.
 func (c *conn) Read(b []byte) (int, error) {
+	c.awaitHandlers()
 	n, err := c.Conn.Read(b)
 	switch {
 	case c.listener.nonHTTP2:
@@ -277,16 +280,19 @@ func (c *conn) untrackAllStreams() {
 	c.listener.openStreamCount.Add(-int64(len(c.inboundStreams)))
 	c.addPartialMessageBytes(-c.partialMessageBytes)
 	clear(c.inboundStreams)
+	c.pause.reset()
 }
 
 // oldestPartialMessageSeq returns the sequence number of the connection's oldest incomplete
-// message, or 0 if it has none.
+// message or counted unread data, or 0 if it has none.
 func (c *conn) oldestPartialMessageSeq() (seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, u := range c.inboundStreams {
-		if u.partialMessageSeq > 0 && (seq == 0 || u.partialMessageSeq < seq) {
-			seq = u.partialMessageSeq
+		for _, since := range [...]uint64{u.partialMessageSeq, u.unread.countedSeq} {
+			if since > 0 && (seq == 0 || since < seq) {
+				seq = since
+			}
 		}
 	}
 	return seq
@@ -306,6 +312,8 @@ func (c *conn) addPartialMessageBytes(n int64) {
 func (c *conn) untrackStream(stream uint32) {
 	if u := c.inboundStreams[stream]; u != nil {
 		c.addPartialMessageBytes(-u.partialMessageBytes)
+		u.unread.bytes = 0
+		c.recountUnread(u)
 		delete(c.inboundStreams, stream)
 		c.listener.openStreamCount.Add(-1)
 	}
@@ -351,11 +359,14 @@ func (r *inboundFrameSink) onData(stream uint32, piece []byte) {
 	if u.partialMessageBytes == 0 {
 		u.partialMessageSeq = 0
 	}
+
+	u.unread.bytes += int64(len(piece))
+	c.recountUnread(u)
 }
 
 // onStreamEnd handles a stream that the client has reset or half-closed. A reset ends the call, but
 // a half-close does not. In both cases the client can no longer complete a partially received
-// message, so its bytes stop counting toward Limits.PartialMessageBytesMax.
+// message, so it stops counting as one. After a half-close, its bytes remain unread data.
 func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 	c := (*conn)(r)
 	if reset {
@@ -369,7 +380,8 @@ func (r *inboundFrameSink) onStreamEnd(stream uint32, reset bool) {
 
 	if u := c.inboundStreams[stream]; u != nil {
 		c.addPartialMessageBytes(-u.partialMessageBytes)
-		*u = inboundStream{halfClosed: true}
+		*u = inboundStream{halfClosed: true, unread: u.unread}
+		c.recountUnread(u)
 	}
 }
 

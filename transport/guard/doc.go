@@ -8,7 +8,8 @@
 //   - Partially received messages. gRPC immediately grants a message its whole announced size, so a
 //     client could pin one maximum-size message per stream by never finishing them. When all
 //     connections together exceed Limits.PartialMessageBytesMax, the connection with the oldest
-//     incomplete message is closed.
+//     incomplete message is closed. Config.CountsUnreadData extends this to the complete messages
+//     that wait in a large flow control window.
 //   - Concurrent calls. HTTP/2 limits them only per connection. Above Limits.StreamsMax in total, a
 //     connection that has GuaranteedStreamsPerConn calls gets no more. A connection with fewer
 //     still does, so a flood cannot lock out other clients. A call counts as soon as its HEADERS

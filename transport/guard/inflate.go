@@ -46,8 +46,9 @@ func isGzip(b []byte) bool { return len(b) > 1 && b[0] == 0x1f && b[1] == 0x8b }
 // sent it and can apply that host's limits.
 type messageReceiveState struct {
 	destinationMessage         any
-	conn                       *conn // nil if the connection is unknown
-	reservedDecompressionBytes int   // bytes reserved for the decompressed message
+	conn                       *conn  // nil if the connection is unknown
+	streamID                   uint32 // 0 unless the Listener counts unread data
+	reservedDecompressionBytes int    // bytes reserved for the decompressed message
 	// limitErr is set if the current message exceeded a limit and was not decoded. It is stored
 	// here because gRPC would turn an error returned by the codec into INTERNAL.
 	limitErr error
@@ -58,6 +59,7 @@ type messageReceiveState struct {
 // message.
 func (a *messageReceiveState) prepareReceive(m any) *messageReceiveState {
 	a.releaseMemory()
+	a.recordRead(0)
 	a.destinationMessage = m
 	return a
 }

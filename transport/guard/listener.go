@@ -24,7 +24,12 @@ type Config struct {
 	// Listener then limits only connections and blocked writes, and the server must limit what it
 	// reads.
 	NonHTTP2 bool
-	Overflow OverflowConfig
+	// CountsUnreadData makes complete messages that a handler has not read count toward
+	// Limits.PartialMessageBytesMax, beyond UnreadBytesAlwaysAllowed per stream. A server needs it if
+	// untrusted clients get a larger flow control window. Its services must be registered through
+	// WrapServiceRegistrar, or else their messages count until the call ends.
+	CountsUnreadData bool
+	Overflow         OverflowConfig
 	// TooManyCallsErr is the error returned for calls above Limits.StreamsMax.
 	TooManyCallsErr error
 	// NoMemoryErr is the error returned when decompressing a message would exceed
@@ -46,6 +51,7 @@ type Listener struct {
 	log                 *slog.Logger
 	usesTLS             bool // set by Listener.Credentials
 	nonHTTP2            bool // copy of Config.NonHTTP2: the traffic is not parsed as HTTP/2
+	countsUnreadData    bool
 	allowPlaintext      bool // clients without TLS are accepted too
 	openStreamCount     atomic.Int64
 	partialMessageBytes atomic.Int64
@@ -129,16 +135,17 @@ func Listen(l net.Listener, cfg Config) *Listener {
 	}
 
 	return &Listener{
-		Listener:        l,
-		limits:          cfg.Limits,
-		overflow:        cfg.Overflow,
-		errTooManyCalls: cfg.TooManyCallsErr,
-		errNoMemory:     cfg.NoMemoryErr,
-		nonHTTP2:        cfg.NonHTTP2,
-		counters:        cfg.Counters,
-		log:             cfg.Logger,
-		conns:           map[*conn]struct{}{},
-		hosts:           map[string]*hostState{},
+		Listener:         l,
+		limits:           cfg.Limits,
+		overflow:         cfg.Overflow,
+		errTooManyCalls:  cfg.TooManyCallsErr,
+		errNoMemory:      cfg.NoMemoryErr,
+		nonHTTP2:         cfg.NonHTTP2,
+		countsUnreadData: cfg.CountsUnreadData,
+		counters:         cfg.Counters,
+		log:              cfg.Logger,
+		conns:            map[*conn]struct{}{},
+		hosts:            map[string]*hostState{},
 	}
 }
 

@@ -24,7 +24,7 @@ func (r guardedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 		wrapped.Methods[i].Handler = func(
 			srv any, ctx context.Context, dec func(any) error, in grpc.UnaryServerInterceptor,
 		) (any, error) {
-			a := &messageReceiveState{conn: connOf(ctx)}
+			a := new(newReceiveState(ctx))
 			defer a.releaseMemory()
 			return m.Handler(srv, ctx, func(into any) error { return a.finishReceive(dec(a.prepareReceive(into))) }, in)
 		}
@@ -32,7 +32,7 @@ func (r guardedRegistrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 
 	for i, s := range d.Streams {
 		wrapped.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
-			u := &guardedStream{stream, messageReceiveState{conn: connOf(stream.Context())}}
+			u := &guardedStream{stream, newReceiveState(stream.Context())}
 			defer u.receiveState.releaseMemory()
 			return s.Handler(srv, u)
 		}

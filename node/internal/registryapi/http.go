@@ -26,7 +26,7 @@ const (
 	schemaBodyBytesMax = 4 << 20
 	// settingsBodyBytesMax is small, because decoded JSON can take a hundred times its size.
 	settingsBodyBytesMax = 16 << 10
-	uploadTimeout        = 10 * time.Second
+	uploadTimeout        = 10 * time.Second // grows as the body arrives
 )
 
 // request is one call of the REST API.
@@ -38,6 +38,8 @@ type request struct {
 	query    url.Values
 	header   http.Header
 	method   string
+	// restartTimeout cancels ctx and replaces it.
+	restartTimeout func()
 
 	// The parameters from the path. They are zero if the path does not have them.
 	subject, guid string
@@ -60,12 +62,15 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		timeout = readTimeout
 	}
 
-	ctx, cancel := s.beginRequest(r.Context(), timeout)
-	defer cancel()
-
-	req := &request{
-		Service: s, ctx: ctx, response: w, body: r.Body, query: r.URL.Query(), header: r.Header, method: r.Method,
+	req := &request{Service: s, response: w, body: r.Body, query: r.URL.Query(), header: r.Header, method: r.Method}
+	cancel := func() {}
+	req.restartTimeout = func() {
+		cancel()
+		req.ctx, cancel = s.beginRequest(r.Context(), timeout)
 	}
+	req.restartTimeout()
+	defer func() { cancel() }()
+
 	response, err := req.route(r.Method, strings.TrimPrefix(r.URL.EscapedPath(), PathPrefix))
 	if registry.CodeOf(err) == registry.Unavailable && s.lifetime.Err() != nil && r.Method != http.MethodDelete {
 		// The node is stopping. franz-go tries its next URL only if the connection closes. It must
@@ -170,26 +175,10 @@ func (r *request) decodeBody(into any, bytesMax int64) error {
 	return err
 }
 
+// readBody reads the body, and then restarts the request's timeout, which a slow upload could use up.
 func (r *request) readBody(bytesMax int64) ([]byte, error) {
-	if err := r.setReadDeadline(time.Now().Add(uploadTimeout)); err != nil {
-		return nil, err
-	}
-
-	body, err := io.ReadAll(http.MaxBytesReader(r.response, r.body, bytesMax))
-	if err != nil {
-		return nil, err
-	}
-
-	// Clear the deadline, because net/http cancels the request when it expires.
-	return body, r.setReadDeadline(time.Time{})
-}
-
-func (r *request) setReadDeadline(deadline time.Time) error {
-	err := http.NewResponseController(r.response).SetReadDeadline(deadline)
-	if errors.Is(err, http.ErrNotSupported) {
-		return nil
-	}
-	return err
+	defer r.restartTimeout()
+	return bodybudget.ReadAll(r.response, r.body, bytesMax, uploadTimeout)
 }
 
 // flag returns a boolean query parameter. The Python client sends "True".

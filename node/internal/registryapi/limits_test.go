@@ -69,6 +69,7 @@ func TestSmallNodeLimitsParsing(t *testing.T) {
 func TestReferencesAreLimitedWhileDecoding(t *testing.T) {
 	text := `{"references":[` + strings.Repeat("{},", 1_000_000) + "{}]}"
 	r := &request{response: httptest.NewRecorder(), body: io.NopCloser(strings.NewReader(text))}
+	r.restartTimeout = func() {}
 
 	var body registry.Request
 	err := r.decodeBody(&body, schemaBodyBytesMax)

@@ -149,6 +149,18 @@ func (o *BufferLimiter) grantSpaceToNextWaiter() bool {
 	return false
 }
 
+// BlocksWaiter reports whether a waiting call could use the space that s has reserved. A call that
+// has reached the limit of its own host cannot use the space of another host.
+func (s *BufferReservation) BlocksWaiter() bool {
+	o := s.limiter
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	return slices.ContainsFunc(o.waitingHosts, func(host string) bool {
+		return host == s.clientHost || o.usedBytes+o.waitersByHost[host].first().requestedBytes > o.bytesMax
+	})
+}
+
 // evictStalledClients disconnects clients that have stopped reading, to free buffer space for
 // waiting calls.
 func (o *BufferLimiter) evictStalledClients() {

@@ -297,3 +297,25 @@ func (o *BufferLimiter) currentUsage() (bytes int64, sending int) {
 	defer o.mu.Unlock()
 	return o.usedBytes, len(o.sendingReservations)
 }
+
+func TestReservationBlocksOnlyWaitersThatNeedIt(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		o := NewBufferLimiter(100)
+		slow, busy := newClientReservation(t.Context(), o, "slow"), newClientReservation(t.Context(), o, "busy")
+		testkit.Must(t, slow.Take(t.Context(), 10))
+		testkit.Must(t, busy.Take(t.Context(), 50))
+
+		for _, c := range []struct {
+			host      string
+			bytes     int64
+			isBlocked bool
+		}{{"busy", 1, false}, {"slow", 41, true}, {"other", 41, true}} {
+			w := &bufferWaiter{reservation: newClientReservation(t.Context(), o, c.host), requestedBytes: c.bytes}
+			o.enqueue(w)
+			if got := slow.BlocksWaiter(); got != c.isBlocked {
+				t.Errorf("BlocksWaiter() = %t while host %q waits for %d bytes, want %t", got, c.host, c.bytes, !got)
+			}
+			o.cancelWaiter(w)
+		}
+	})
+}

@@ -142,7 +142,8 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&a.inputFormat, "input", "", "`format` of stdin: \"bytes\" stores each line unchanged and turns off "+
 		"encoding warnings; \"text\" converts to UTF-8 and strips the byte-order mark and trailing carriage returns")
 	f.Float64Var(&a.recordsPerSecond, "rate", 0, "produce at most this many records per second; 0 means no limit")
-	cliutil.SizeVar(f, &a.batchBytes, "batch-bytes", 0, "send a batch when it reaches this size (default 256KiB)")
+	cliutil.SizeVar(f, &a.batchBytes, "batch-bytes", 0,
+		"send a batch when it reaches this size (default 256KiB, or 1MB under a backlog)")
 	f.StringVar(&a.compressionName, "compress", "none", "compression `codec`: gzip, snappy, lz4, zstd or none")
 	f.BoolVar(&a.printAcks, "receipt", false, "print a receipt for each acknowledged batch: "+
 		"its partition, first offset, record count, Raft term and index, and how many replicas fsynced it")
