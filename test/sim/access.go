@@ -44,11 +44,15 @@ func newACLChecker(sim *simulation, seed uint64) *aclChecker {
 		return nil
 	}
 
+	return newACLCheckerWith(sim, rnd, 2*electionTimeout+time.Duration(rnd.Int64N(int64(3*electionTimeout))))
+}
+
+func newACLCheckerWith(sim *simulation, rnd *rand.Rand, stalenessMax time.Duration) *aclChecker {
 	return &aclChecker{
 		sim:                   sim,
 		rnd:                   rnd,
 		aclModel:              newACLModel(),
-		aclStalenessMax:       2*electionTimeout + time.Duration(rnd.Int64N(int64(3*electionTimeout))),
+		aclStalenessMax:       stalenessMax,
 		requireAuth:           rnd.IntN(2) == 0,
 		highestRevisionByNode: map[uint64]uint64{},
 	}
@@ -64,13 +68,24 @@ func (a *aclChecker) enableAuthAndStartClients(topics []*trackedTopic) {
 		return
 	}
 
-	topic := topics[0]
+	a.enableAuth(topics[0], func() []*metav1.Rule { return []*metav1.Rule{a.randomACL(), a.randomACL()} })
+	if a.sim.violation != nil {
+		return
+	}
+
+	for i, name := range userNames {
+		a.startClient(i, name, topics[0])
+	}
+}
+
+// enableAuth waits until every node enforces the first ACLs, which are for the given topic.
+func (a *aclChecker) enableAuth(topic *trackedTopic, firstACLs func() []*metav1.Rule) {
 	a.topics = []string{topic.createCommand.GetName()}
 	first := &metav1.ChangeAccess{
 		Revision:      new(uint64),
 		Authorization: proto.Bool(true),
 		Users:         []*metav1.User{newUser("ada", 1), newUser("bob", 1)},
-		Rules:         []*metav1.Rule{a.randomACL(), a.randomACL()},
+		Rules:         firstACLs(),
 	}
 
 	for !a.latest().authEnabled && a.sim.eventLoop.now < bootstrapTimeout && a.sim.violation == nil {
@@ -82,11 +97,6 @@ func (a *aclChecker) enableAuthAndStartClients(topics []*trackedTopic) {
 		return a.latest().authEnabled && a.describeNodeWithStaleACLs() == ""
 	}) {
 		a.sim.failf("liveness", "rules are not asked everywhere: %s", a.describeNodeWithStaleACLs())
-		return
-	}
-
-	for i, name := range userNames {
-		a.startClient(i, name, topic)
 	}
 }
 

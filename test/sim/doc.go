@@ -78,6 +78,7 @@
 //	                     behind, and never reports an offset as out of range
 //	replacement.go       a replaced node is emptied, and removed only afterward
 //	latency.go           neither an acknowledgement nor a reader waits for a tick
+//	cut_link.go          with ACLs and one cut link, every partition acknowledges writes within 10 s
 //	scripted_faults.go   an isolated coordinator sends no assignment; also builds rare states for
 //	                     the other checks
 //	liveness.go          pending requests finish, and replicas converge byte for byte

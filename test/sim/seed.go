@@ -36,6 +36,7 @@ var extraScenarios = []extraScenario{
 		return sweep.Result{Seed: seed, Violation: runStoreScenario(seed).Violation}
 	}, hasOwnHash: true, mutationPrefix: "sealed-"},
 	{isSelected: seedRunsScriptedFaultScenario, run: runScriptedFaultScenario},
+	{isSelected: seedRunsCutLinkScenario, run: runCutLinkScenario, mutationPrefix: "link-"},
 }
 
 // runSeed runs the standard scenario and the seed's extra scenarios, up to the first violation.

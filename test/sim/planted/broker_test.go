@@ -61,6 +61,12 @@ var guaranteeTests = map[string][2]string{
 	"seven-replicas-rejected":      {"./router/kafka", "TestProduceToleratesOnlyMinorityDown"},
 	"unknown-change-is-definite":   {"./router/kafka/internal/admin", "TestUnknownChangeHasTimeoutCode"},
 	"unknown-deletion-is-definite": {"./router/kafka", "TestAdminUnknownOutcomeTimesOut"},
+	"link-not-relayed":             {"./test/network", "TestOneFaultyLink"},
+	"silent-stream-kept":           {"./test/network", "TestOneFaultyLink"},
+	"forwarding-not-relayed":       {"./test/network", "TestOneFaultyLink"},
+	"reverse-frames-are-liveness":  {"./test/network", "TestNodeThatCannotDialLosesLeaderships"},
+	"slow-node-not-demoted":        {"./test/network", "TestSlowNodeIsDemoted"},
+	"slow-cluster-demotes":         {"./test/network", "TestDelaysThatDemoteNoNode"},
 	"unnamed-client-must-repeat":   {"./router/kafka", "TestTxnRepeatNeedsSoftwareName"},
 }
 
