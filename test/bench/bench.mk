@@ -7,6 +7,7 @@
 NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions mirror sealing startup,$(CASE))
 bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) $(if $(filter mirror,$(CASE)),bin/kafka/mirror4.3) $(if $(filter queues,$(CASE)),bin/queues/ShareProbe.class) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
 	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
+	$(if $(filter distant,$(CASE)),@$(NEED_NETNS) kcat=kcat)
 	@go build -o bin/bench ./test/bench
 	@exec bin/bench $(CASE) $(if $(SHORT),-short) $(ARGS)
 

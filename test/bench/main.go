@@ -13,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/test/bench/internal/compaction"
 	"github.com/multiraftd/multiraftd/test/bench/internal/cost"
+	"github.com/multiraftd/multiraftd/test/bench/internal/distant"
 	"github.com/multiraftd/multiraftd/test/bench/internal/fsync"
 	"github.com/multiraftd/multiraftd/test/bench/internal/grpc"
 	"github.com/multiraftd/multiraftd/test/bench/internal/idle"
@@ -50,6 +51,7 @@ var cases = []struct {
 	{"registry", registry.Run, "latency, load time and memory of the schema registry (-short for 500 schemas)"},
 	{"sealing", sealing.Run, "sealed files on a cloud volume, with Kafka's replay (root; 11 minutes)"},
 	{"large-batches", largebatch.Run, "twenty producers of 16 MB batches, on nodes with 512 MiB (1 minute)"},
+	{"distant", distant.Run, "mrctl produce at a round trip of 80 ms, compared with kcat (root; 1 minute)"},
 	{"tiering", tiering.Run, "remote reads, a move and a paused object store (14 minutes; -short for 2)"},
 	{"startup", startup.Run, "the time to the first consumed record, compared with Kafka and kfake (3 minutes)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},

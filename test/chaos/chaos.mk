@@ -4,11 +4,18 @@
 
 .PHONY: power-cut chaos
 
+NEED_NETNS := test/tools/need nsenter=util-linux ip=iproute2 nft=nftables
+
 SHORT_CHAOS := -pairs 1 -rounds 3 -faults 20 snapshot recover disks rolling consumers clients transactions
-chaos: build ## run failure scenarios on real processes (50 minutes, with over 10% of the disk free; SHORT=1 for seven short ones; ARGS='-h', or ARGS='rolling groups')
+chaos: build $(if $(SHORT),,bin/links/Probe.class bin/links/probe.py) ## run failure scenarios on real processes (70 minutes, with over 10% of the disk free; SHORT=1 for seven short ones; ARGS='-h', or ARGS='rolling groups')
+	@$(NEED_NETNS)
 	@go build -o bin/ ./test/chaos ./test/chaos/flood
 	@go -C test/tools/powercut build -o ../../../bin/powercut .
 	@exec bin/chaos -shard $(SHARD) -shards $(SHARDS) $(ARGS) $(if $(SHORT),$(SHORT_CHAOS))
+
+bin/links/Probe.class: test/tools/kafka/links/Probe.java bin/kafka/server
+	@test/tools/need javac=default-jdk-headless
+	javac -Xlint:all -Werror -proc:none -cp 'bin/kafka/server/*' -d $(@D) $<
 
 ROUNDS ?= 20
 

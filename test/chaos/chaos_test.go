@@ -75,6 +75,7 @@ func TestOptionsRejectInvalidValues(t *testing.T) {
 		floodDuration:            1,
 		coldDuration:             1,
 		spaceDuration:            1,
+		steadyDuration:           1,
 		floodKinds:               floodKinds,
 	}
 

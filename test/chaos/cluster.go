@@ -140,6 +140,7 @@ type clusterStatus struct {
 	Nodes          []struct {
 		ID       int
 		Alive    bool
+		Demoted  bool
 		Leaders  int
 		Replicas int
 	}

@@ -62,12 +62,26 @@
 //     time to create and to quiesce them, their memory and idle CPU use, the restart time, and the
 //     failover time while they are quiesced.
 //
-// The load is `mrbench append --verify`, which reads everything back at the end and measures
+// These scenarios run each node in its own network namespace, with TLS and ACLs. They require root.
+//
+//   - links: Each link of three nodes is cut, cut one way, rejects connections and forgets them. New
+//     Java, librdkafka and franz-go clients start at every node. Within 10 s, they must write to every
+//     partition, commit a transaction, consume and commit in a group, and accept a queue's jobs. A
+//     schema must be registered too. The check is repeated after 10 s, or 35 s for a cut.
+//   - two-links: The same, with five nodes and two cut links.
+//   - lossy: One node is isolated, cannot dial, or has a flapping link, an MTU black hole or packet loss.
+//     No partition's writes may stall for more than 10 s.
+//   - slow-node: One node is limited to 10 Mbit/s under a load of 1.2 MB/s. After 20 s, no write may
+//     take half a second, and health must name the node.
+//   - steady: Two clusters run under load (-steady-time), one with a zone 80 ms away. No node may be
+//     demoted.
+//
+// The other scenarios' load is `mrbench append --verify`, which reads everything back at the end and measures
 // stalls: periods in which records were in flight but none was acknowledged, for one partition or
 // for all. Where a few records are enough, mrctl appends and reads them.
 //
 // The command uses only the binaries' command lines and imports no product code. Its Kafka clients
-// are franz-go. It sets no thresholds on timings, except in zones, space and cold, because all
+// are franz-go. It sets no thresholds on timings, except where stated above, because all
 // processes share the CPUs and the disk of one machine. Results go to stdout and progress to
 // stderr. Data and logs are kept after a failure or with -keep.
 package main

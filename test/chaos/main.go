@@ -62,6 +62,13 @@ var scenarios = []scenario{
 	{"queues", "share consumers work while nodes and workers are killed and the power is cut", runQueueScenario},
 	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node",
 		runManyRaftGroupsScenario},
+	{linksScenarioName, "each link of 3 nodes is cut, one-way, rejecting and forgetful; new clients start at every node",
+		runLinksScenario},
+	{"two-links", "two links of 5 nodes are cut, with the same clients", runTwoLinksScenario},
+	{"lossy", "the longest write stall with packet loss, a flapping link and other faults of one node's links",
+		runLossyScenario},
+	{"slow-node", "a node at 10 Mbit/s loses its leaderships", runSlowNodeScenario},
+	{steadyScenarioName, "load on a healthy cluster, and on one with a distant zone, demotes no node", runSteadyScenario},
 }
 
 // scenarioEnv holds the options and the working directory of one scenario run.
@@ -85,6 +92,7 @@ type options struct {
 	floodDuration            time.Duration // how long each kind of flood lasts
 	spaceDuration            time.Duration // how long the space scenario starts new rounds
 	coldDuration             time.Duration // minimum duration of the phases of the cold scenario
+	steadyDuration           time.Duration // how long the load of the steady scenario lasts
 	floodNiceLevel           int           // nice value of the flood process
 	floodKinds               []string
 }
@@ -121,6 +129,7 @@ func main() {
 	flag.DurationVar(&o.floodDuration, "flooding", 5*time.Second, "how long each kind of flood lasts")
 	flag.DurationVar(&o.spaceDuration, "space-time", 10*time.Minute, "how long the space scenario starts new rounds")
 	flag.DurationVar(&o.coldDuration, "cold-time", 10*time.Minute, "how long the phases of the cold scenario last")
+	flag.DurationVar(&o.steadyDuration, "steady-time", time.Minute, "how long the load of the steady scenario lasts")
 	flag.IntVar(&o.floodNiceLevel, "flood-nice", 19,
 		"priority of floods: at 19 they get the processors that others leave, at 0 they take them from others")
 
@@ -158,7 +167,7 @@ func main() {
 func (o *options) validate() error {
 	if o.partitions < 1 || o.rollingRestartsPerSignal < 1 || o.nodeKillRounds < 1 || o.faultCount < 1 ||
 		o.raftGroupCount < 1 || o.growPartitions < 1 || o.idleMeasurementDuration <= 0 || o.floodDuration <= 0 ||
-		o.spaceDuration <= 0 || o.coldDuration <= 0 {
+		o.spaceDuration <= 0 || o.coldDuration <= 0 || o.steadyDuration <= 0 {
 		return errors.New("numbers and times must be above 0")
 	}
 
@@ -232,6 +241,10 @@ func runScenario(ctx context.Context, o options, s scenario, dir string) error {
 	switch s.name {
 	case spaceScenarioName:
 		timeout += o.spaceDuration
+	case linksScenarioName:
+		timeout *= 2
+	case steadyScenarioName:
+		timeout += o.steadyDuration
 	case coldScenarioName:
 		timeout += o.coldDuration + coldExtraTimeMax
 	}

@@ -112,7 +112,9 @@ bin/queues/ShareProbe.class: $(wildcard test/tools/kafka/queues/*.java) bin/kafk
 	@test/tools/need javac=default-jdk-headless
 	javac -Xlint:all -Werror -proc:none -cp 'bin/kafka/server/*' -d $(@D) $(filter %.java,$^)
 
-bin/queues/share_worker.py: test/tools/kafka/queues/share_worker.py bin/survival/python/checked
+bin/links/probe.py: test/tools/kafka/links/probe.py
+bin/queues/share_worker.py: test/tools/kafka/queues/share_worker.py
+bin/links/probe.py bin/queues/share_worker.py: | bin/survival/python/checked
 	cd bin/survival/python && bin/ruff check $(CURDIR)/$< && bin/ruff format --check $(CURDIR)/$< && bin/mypy $(CURDIR)/$<
 	@mkdir -p $(@D)
 	cp $< $@

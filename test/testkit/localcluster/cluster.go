@@ -43,6 +43,22 @@ type Config struct {
 	// BasePort is the first port of the cluster's loopback port range, which has
 	// 3*(Nodes+JoiningNodes)+1 ports. 0 selects a free range.
 	BasePort int
+	// Hosts places the processes on separate hosts. If it is nil, all run on the loopback interface.
+	Hosts Hosts
+}
+
+// Hosts runs processes on numbered hosts. Each node has the host with its ID, and clients have host 0.
+type Hosts interface {
+	IP(host int) string
+	Command(ctx context.Context, host int, name string, args ...string) *exec.Cmd
+}
+
+type loopback struct{}
+
+func (loopback) IP(int) string { return "127.0.0.1" }
+
+func (loopback) Command(ctx context.Context, _ int, name string, args ...string) *exec.Cmd {
+	return exec.CommandContext(ctx, name, args...)
 }
 
 // Cluster is a set of node processes whose IDs start at 1. It is not safe for concurrent use.
@@ -65,6 +81,9 @@ func New(c Config) (*Cluster, error) {
 	}
 	if c.Nodes == 0 {
 		c.Nodes = 3
+	}
+	if c.Hosts == nil {
+		c.Hosts = loopback{}
 	}
 
 	base := c.BasePort
@@ -121,7 +140,8 @@ func (c *Cluster) start(id int, modeFlags ...string) error {
 		args = append(args, "--advertise-peer", addr)
 	}
 
-	cmd := exec.Command(cmp.Or(c.binaryByNode[id], c.binaryPath("multiraftd")), args...)
+	cmd := c.config.Hosts.Command(context.Background(), id, cmp.Or(c.binaryByNode[id], c.binaryPath("multiraftd")),
+		args...)
 	cmd.Env = append(cmd.Environ(), c.config.Env...)
 	p, err := StartProcess(cmd, c.logFile(id))
 	if err != nil {
@@ -290,7 +310,7 @@ func (c *Cluster) MrctlCommand(ctx context.Context, args ...string) *exec.Cmd {
 
 // Command returns a command for a binary in Config.Bin. The process is killed when ctx is done.
 func (c *Cluster) Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, c.binaryPath(binary), args...)
+	return c.config.Hosts.Command(ctx, 0, c.binaryPath(binary), args...)
 }
 
 // ClientAddrsFlagValue returns the comma-separated client addresses of all nodes, for --addr.
@@ -303,14 +323,17 @@ func (c *Cluster) ClientAddrsFlagValue() string {
 }
 
 // ClientAddr returns the address at which node id serves clients.
-func (c *Cluster) ClientAddr(id int) string { return loopbackAddr(c.basePort + id) }
+func (c *Cluster) ClientAddr(id int) string { return c.Addr(id, c.basePort+id) }
 
 // PeerAddr returns the address at which node id serves its peers. A test may listen on that address
 // itself, to impersonate the node.
-func (c *Cluster) PeerAddr(id int) string { return loopbackAddr(c.basePort + c.nodeCount() + id) }
+func (c *Cluster) PeerAddr(id int) string { return c.Addr(id, c.basePort+c.nodeCount()+id) }
 
 // HTTPAddr returns the address at which node id serves /metrics.
-func (c *Cluster) HTTPAddr(id int) string { return loopbackAddr(c.basePort + 2*c.nodeCount() + id) }
+func (c *Cluster) HTTPAddr(id int) string { return c.Addr(id, c.basePort+2*c.nodeCount()+id) }
+
+// Addr returns the address of a port on the host of node id.
+func (c *Cluster) Addr(id, port int) string { return fmt.Sprintf("%s:%d", c.config.Hosts.IP(id), port) }
 
 // DataDir returns the data directory of node id.
 func (c *Cluster) DataDir(id int) string {
