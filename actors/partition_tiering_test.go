@@ -55,7 +55,7 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 		h := &offloaderHost{nowMillis: now}
 		cfg := &ReplicaConfig{
 			Gate: new(Gate), Tiering: tiering.Policy{Prefix: c.prefix},
-			remoteStorage: &tiering.Storage{SweepAfterMillis: sweepAfter},
+			RemoteStorage: &tiering.Storage{SweepAfterMillis: sweepAfter},
 		}
 		cfg.Gate.version.Store(uint32(raftcore.Version10))
 

@@ -43,9 +43,13 @@ jobs:
         with:
           fetch-depth: 0 # the earlier releases are built from the history
       - run: .ci/run "$JOB"
-      # The input that fails a fuzz target exists only on this machine.
+      # The logs, and the input that fails a fuzz target, exist only on this machine.
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.job }}
-          path: "**/testdata/fuzz"
+          path: |
+            **/testdata/fuzz
+            bin/kafka/diff-results
+            bin/survival/run/**/*.log
+            /tmp/multiraftd-chaos-*/**/*.log

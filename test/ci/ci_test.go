@@ -136,10 +136,11 @@ func TestRunPrintsHowToRepeatFailure(t *testing.T) {
 	c.want(".ci/run b", 1, `ci: repeat b at commit [0-9a-f]+ with: make fail SEED=\d{10}$`)
 }
 
-// A failure of Apache Kafka fails no everyday run, but a release needs every comparison.
+// A failure of Apache Kafka fails no everyday run, but the other tiers need every comparison.
 func TestJobThatRanInPart(t *testing.T) {
-	c := newCheckout(t, "a everyday,release 1 - part\n")
+	c := newCheckout(t, "a everyday,release 1 - part\nb nightly 1 - part\n")
 
+	c.want(".ci/run b", 3, "ci: b: not run in part")
 	c.want(".ci/run", 0, "ci: a: not run in part: no control; the rest passed")
 	c.want(".ci/release-check", 1, "a +not run in part")
 	c.want("touch bin/fixed; .ci/release-check", 0, "a +passed")

@@ -96,8 +96,10 @@ func newVerifiableClientsCheck(protocol string, args ...string) func(ctx context
 	return func(ctx context.Context, r *fixture) error {
 		const records = 5000
 		topic := "verifiable-" + protocol
-		out, err := r.runJavaTool(ctx, "", "VerifiableProducer", "--topic", topic,
-			"--max-messages", fmt.Sprint(records))
+
+		// The tool turns retries off, so any leader change would fail its sends, as on Kafka.
+		out, err := r.runJavaTool(ctx, "retries=2147483647\n", "VerifiableProducer", "--topic", topic,
+			"--command-config", "/dev/stdin", "--max-messages", fmt.Sprint(records))
 		if err != nil {
 			return err
 		}

@@ -101,7 +101,7 @@ test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 a
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/kafka/mirrormaker $(ARGS)
 
 MIRROR_APPS := $(addprefix bin/apps/,connect streams streams-counts)
-test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrate from Apache Kafka with mrctl mirror, with kills, real clients and source failures (5 minutes; ARGS='-run Health -artifacts')
+test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrate from Apache Kafka with mrctl mirror, with kills, real clients and source failures (15 minutes; ARGS='-run Health -artifacts')
 	@test/tools/need kcat=kcat
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -parallel 2 -timeout 30m -v ./test/kafka/mirror $(ARGS)
 

@@ -29,7 +29,7 @@ type report struct {
 }
 
 // compareRecordings compares Kafka's and multiraftd's responses for each test script in the plan.
-// Unless Kafka kept a script from running, it makes two more checks:
+// If Kafka has reached the state for every script, it makes two more checks:
 //   - If the plan has no filter, every request version that multiraftd offers must have been
 //     compared.
 //   - If the plan includes all default scripts, the differences in accepted.yaml must have
@@ -57,7 +57,7 @@ func compareRecordings(p testPlan, kafka, multiraftd *recording, accepted accept
 		r.comparisons = append(r.comparisons, c)
 	}
 
-	if len(r.comparisons) == 0 {
+	if len(r.comparisons) == len(r.scriptsNotRun()) && (len(r.comparisons) == 0 || p.filter == nil) {
 		r.problems = append(r.problems, "no script was compared")
 	}
 	if len(r.scriptsNotRun()) > 0 {

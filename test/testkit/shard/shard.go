@@ -11,7 +11,7 @@ type Shard struct{ Number, Count int }
 
 // AddFlags defines -shard and -shards.
 func (s *Shard) AddFlags(flags *flag.FlagSet) {
-	flags.IntVar(&s.Number, "shard", 1, "run only this one of -shards parts of the suite")
+	flags.IntVar(&s.Number, "shard", 1, "number of the shard to run, from 1 of the suite")
 	flags.IntVar(&s.Count, "shards", 1, "number of parts of the suite")
 }
 
