@@ -78,12 +78,13 @@ func (l userTimeoutListener) Accept() (net.Conn, error) {
 // closeWhenDone returns conn, and closes it when ctx ends.
 func closeWhenDone(ctx context.Context, conn net.Conn) net.Conn {
 	// The connection's user gets an error from its next read or write.
-	return &watchedConn{conn, context.AfterFunc(ctx, func() { _ = conn.Close() })}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	return &watchedConn{conn, func() { stop() }}
 }
 
 type watchedConn struct {
 	net.Conn
-	stopWatching func() bool
+	stopWatching func()
 }
 
 func (c *watchedConn) Close() error {
@@ -103,5 +104,13 @@ func newOneTimeSignal() *oneTimeSignal { return &oneTimeSignal{done: make(chan s
 func (g *oneTimeSignal) close() {
 	if g.closed.CompareAndSwap(false, true) {
 		close(g.done)
+	}
+}
+
+// signalWithoutBlocking does nothing if a signal is already pending.
+func signalWithoutBlocking(signal chan<- struct{}) {
+	select {
+	case signal <- struct{}{}:
+	default:
 	}
 }

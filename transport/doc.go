@@ -32,7 +32,8 @@
 //
 // A stream whose pings stop is replaced (ping.go). If the peer cannot be dialed, another peer relays
 // the connection's bytes, and the direct link is tried until it works again (route.go, relay.go).
-// Snapshots and forwarded calls follow the route of the stream (side_route.go).
+// A stream that lags moves to a relay too (stream_lag.go). Snapshots and forwarded calls follow the
+// route of the stream, and use a relay if they cannot (side_route.go).
 //
 // # Encoding
 //
@@ -58,7 +59,7 @@
 //	Listen               Transport.serveGRPC, and gRPC's own      Close
 //	SetPeers, Start      peer.run, one per peer               SetPeers removes the peer, or Close
 //	outbound Exchange    peer.readResponses                   the stream ends
-//	outbound Exchange    watchForSilence, awaitDirectLink     the stream ends
+//	outbound Exchange    watchers of silence and the route    the stream ends
 //	Relay, either side   copyFromStream, copyToStream         the relayed connection ends
 //	inbound Exchange     handshake reader, then frame reader  the stream ends
 //	SendSnapshot         outgoingSnapshot.run                 the transfer ends, or Close

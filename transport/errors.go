@@ -34,6 +34,7 @@ var (
 		"the sender named in a peer's message differs from the sender in the connection's handshake")
 	ErrPeerClosedStream = errors.New("peer closed the stream")
 	ErrPeerSilent       = errors.New("the peer's pings have stopped arriving")
+	errStreamLagging    = errors.New("the direct link does not carry the frames in time")
 	errLinkRestored     = errors.New("the direct link works again")
 )
 

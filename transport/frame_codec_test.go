@@ -69,7 +69,7 @@ func frameWithCommonFields() *raftv1.Frame {
 	f.Report = nil
 	f.Traces = nil
 	f.EntryPart = nil
-	f.PingMicros, f.PongMicros, f.Reverse = 0, 0, false
+	f.PingMicros, f.PongMicros, f.Reverse, f.FramesReceived = 0, 0, false, 0
 	for i := range f.Envelopes {
 		f.Envelopes[i].Snapshot = nil
 		f.Controls[i].OutOfSyncNodes, f.Controls[i].AclsUnconfirmed = nil, false

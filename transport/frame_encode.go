@@ -62,7 +62,7 @@ func hasRareField(f *raftv1.Frame) bool {
 		}
 	}
 	return f.GetReport() != nil || len(f.GetTraces()) > 0 || f.GetEntryPart() != nil ||
-		f.GetPingMicros() != 0 || f.GetPongMicros() != 0 || f.GetReverse()
+		f.GetPingMicros() != 0 || f.GetPongMicros() != 0 || f.GetReverse() || f.GetFramesReceived() != 0
 }
 
 func countReferencedEntries(f *raftv1.Frame) (entries, bytes int) {

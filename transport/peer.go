@@ -53,7 +53,8 @@ type peer struct {
 	// lastConnectWarning is the last connection error logged as a warning. The same error is not
 	// logged as a warning again, so an outage produces one warning instead of one per second.
 	lastConnectWarning string
-	clusterVersion     uint32        // cluster version in the peer's latest handshake
+	clusterVersion     uint32 // cluster version in the peer's latest handshake
+	relayHold          relayHold
 	pingInterval       time.Duration // from the peer's latest handshake; 0 if it sends no pings
 	// presumedAlive is set when the peer has connected. It is cleared when the peer's process is
 	// reported as exited (Receiver.Gone).
@@ -91,7 +92,7 @@ func (p *peer) run(ctx context.Context) {
 		}
 
 		p.recordConnectionFailure(wasConnected, err)
-		if errors.Is(err, ErrPeerSilent) || errors.Is(err, errLinkRestored) {
+		if errors.Is(err, ErrPeerSilent) || errors.Is(err, errStreamLagging) || errors.Is(err, errLinkRestored) {
 			failures, p.presumedAlive = 0, true
 			continue
 		}
@@ -133,6 +134,7 @@ func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err er
 		p.dialedHost.Store(&host)
 	}
 
+	began := time.Now()
 	var pings pingResponder
 	var helpers sync.WaitGroup
 	received := make(chan struct{}, 1)
@@ -140,19 +142,22 @@ func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err er
 	if p.pingInterval > 0 {
 		helpers.Go(func() { cancel(watchForSilence(ctx, received, silentAfterPings*p.pingInterval)) })
 	}
-	if r.relay != 0 {
-		helpers.Go(func() { cancel(p.awaitDirectLink(ctx)) })
+	if r.relay == 0 {
+		helpers.Go(func() { cancel(p.awaitFasterRelay(ctx, r)) })
+	} else {
+		helpers.Go(func() { cancel(p.awaitDirectLink(ctx, p.relayHold.remaining())) })
 	}
 
 	// sendFrames returns io.EOF if the peer ended the stream. In that case, readResponses gets the
 	// actual error.
-	if err := p.sendFrames(ctx, stream, &pings); !errors.Is(err, io.EOF) {
+	if err := p.sendFrames(ctx, stream, r, &pings); !errors.Is(err, io.EOF) {
 		cancel(err)
 	}
 	helpers.Wait()
 
 	err = context.Cause(ctx)
-	if errors.Is(err, ErrPeerSilent) {
+	p.relayHold.handleStreamEnd(r, err, time.Since(began), p.t.cfg.PingInterval)
+	if errors.Is(err, ErrPeerSilent) || errors.Is(err, errStreamLagging) {
 		r.abort()
 		p.sideRoute.update(r.relay, true)
 	}
@@ -237,14 +242,14 @@ func (p *peer) markConnected(r *route) {
 	p.lastConnectWarning = ""
 
 	if r.relay != 0 {
-		p.t.cfg.Logger.Warn("peer connected through another node, because the direct link is down",
+		p.t.cfg.Logger.Warn("peer connected through another node, because the direct link is down or too slow",
 			"peer", p.nodeID, "addr", p.addr, "relay", r.relay)
 		return
 	}
 	p.t.cfg.Logger.Info("peer connected", "peer", p.nodeID, "addr", p.addr)
 }
 
-func (p *peer) sendFrames(ctx context.Context, stream exchangeClient, pings *pingResponder) error {
+func (p *peer) sendFrames(ctx context.Context, stream exchangeClient, r *route, pings *pingResponder) error {
 	sender, err := newFrameSender(stream, p.localNode.header)
 	if err != nil {
 		return err
@@ -259,6 +264,7 @@ func (p *peer) sendFrames(ctx context.Context, stream exchangeClient, pings *pin
 
 		if f != nil {
 			pings.addPong(f)
+			r.lag.framesSent.Add(1)
 			if err := sender.send(f); err != nil {
 				return err
 			}
@@ -299,14 +305,11 @@ func (p *peer) readResponses(stream exchangeClient, r *route, pings *pingRespond
 			return ErrFrameSenderMismatch
 		}
 
-		select {
-		case received <- struct{}{}:
-		default: // a signal is already pending
-		}
-
+		signalWithoutBlocking(received)
 		if f.GetPingMicros() != 0 {
 			pings.receive(f.GetPingMicros())
 			r.packetLoss.sample()
+			r.lag.handlePing(f.GetFramesReceived())
 		}
 
 		f = &raftv1.Frame{Header: f.GetHeader(), Controls: f.GetControls(), Reverse: true}

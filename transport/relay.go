@@ -17,7 +17,7 @@ import (
 // relayChunkBytes limits the data in one message of a Relay stream.
 const relayChunkBytes = 64 << 10
 
-// relayTarget names an address without giving it. The relay looks it up, so a caller cannot make it
+// relayTarget identifies a peer's address by node ID. The relay looks it up, so a caller cannot make it
 // connect to anything but a peer.
 type relayTarget struct {
 	node         uint64
@@ -49,6 +49,12 @@ func (t *Transport) dialDirect(ctx context.Context, addr string) (net.Conn, erro
 	return conn, nil
 }
 
+func (t *Transport) dialDirectBriefly(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.cfg.PingInterval)
+	defer cancel()
+	return t.dialDirect(ctx, addr)
+}
+
 // dialRelayed opens a Relay stream on the connection that carries this node's stream to the relay.
 func (t *Transport) dialRelayed(ctx context.Context, relay uint64, target relayTarget) (net.Conn, error) {
 	var via *route
@@ -71,24 +77,34 @@ func (t *Transport) dialRelayed(ctx context.Context, relay uint64, target relayT
 		return nil, err
 	}
 
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closed {
-		cancel()
-		return nil, ErrClosed
-	}
-
 	near, far := net.Pipe()
 	context.AfterFunc(streamCtx, func() { _ = far.Close() }) // closing a pipe cannot fail
-	t.goroutines.Go(func() {
+	err = t.startGoroutines(func() {
 		defer cancel()
 		copyFromStream(far, stream.Recv)
-	})
-	t.goroutines.Go(func() {
+	}, func() {
 		defer cancel()
 		copyToStream(far, func(data []byte) error { return stream.Send(&raftv1.RelayRequest{Data: data}) })
 	})
+	if err != nil {
+		cancel()
+		return nil, err
+	}
 	return near, nil
+}
+
+// startGoroutines starts goroutines that Close waits for, or returns ErrClosed.
+func (t *Transport) startGoroutines(functions ...func()) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return ErrClosed
+	}
+
+	for _, f := range functions {
+		t.goroutines.Go(f)
+	}
+	return nil
 }
 
 func openRelayStream(
@@ -174,10 +190,7 @@ func (t *Transport) dialRelayTarget(ctx context.Context, target relayTarget) (ne
 		return nil, status.Errorf(codes.Unavailable, "the client address of node %d is not known yet", target.node)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, t.cfg.PingInterval)
-	defer cancel()
-
-	conn, err := t.dialDirect(ctx, addr)
+	conn, err := t.dialDirectBriefly(ctx, addr)
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "cannot connect to node %d: %v", target.node, err)
 	}

@@ -41,7 +41,7 @@ func newTriangle(t *testing.T) *triangle {
 	for _, n := range g.nodes {
 		n.SetPeers(addrs)
 	}
-	time.Sleep(time.Second)
+	testkit.AdvanceClock(t, time.Second)
 	return g
 }
 
@@ -54,7 +54,7 @@ func (g *triangle) checkRoute(t *testing.T, relay uint64) {
 	t.Helper()
 	before := len(g.nodes[2].envelopes())
 	g.nodes[1].Send(2, &raftv1.Envelope{GroupId: 1, Type: raftv1.MessageType_MESSAGE_TYPE_VOTE})
-	time.Sleep(time.Millisecond)
+	testkit.AdvanceClock(t, time.Millisecond)
 
 	received, link := len(g.nodes[2].envelopes())-before, g.nodes[1].Links()[0]
 	if received != 1 || link.Relay != relay {
@@ -64,13 +64,13 @@ func (g *triangle) checkRoute(t *testing.T, relay uint64) {
 
 func TestSilentStreamIsReplaced(t *testing.T) {
 	withTriangle(t, func(t *testing.T, g *triangle) {
-		time.Sleep(time.Minute)
+		testkit.AdvanceClock(t, time.Minute)
 		if opened := g.nodes[1].Counters().ConnectionsOpened.Load(); opened != 2 {
 			t.Fatalf("node 1 has opened %d streams without a fault, want 2", opened)
 		}
 
 		g.firewall.Set(1, 2, firewall.Forget)
-		time.Sleep(silentAfterPings * pingInterval)
+		testkit.AdvanceClock(t, silentAfterPings*pingInterval)
 		g.checkRoute(t, 0)
 	})
 }
@@ -78,14 +78,14 @@ func TestSilentStreamIsReplaced(t *testing.T) {
 func TestCutLinkIsRelayedUntilRepaired(t *testing.T) {
 	withTriangle(t, func(t *testing.T, g *triangle) {
 		g.firewall.Set(1, 2, firewall.Drop)
-		time.Sleep(4 * time.Second)
+		testkit.AdvanceClock(t, 4*time.Second)
 		g.checkRoute(t, 3)
 
 		g.firewall.Set(1, 2, firewall.None)
-		time.Sleep(2 * time.Second)
+		testkit.AdvanceClock(t, 2*time.Second)
 		g.checkRoute(t, 3)
 
-		time.Sleep(8 * time.Second)
+		testkit.AdvanceClock(t, 8*time.Second)
 		g.checkRoute(t, 0)
 	})
 }
@@ -149,14 +149,14 @@ func TestRoundTripIsMeasured(t *testing.T) {
 
 		// The time that a pong waits for a frame must not count.
 		for range 20 {
-			time.Sleep(700 * time.Millisecond)
+			testkit.AdvanceClock(t, 700*time.Millisecond)
 			g.nodes[1].SendControl(2, &raftv1.Control{Kind: raftv1.Control_KIND_ALIVE})
 		}
 		if got := g.nodes[2].Links()[0].RoundTrip; got != 80*time.Millisecond {
 			t.Errorf("RoundTrip = %v, want 80ms", got)
 		}
 
-		time.Sleep(time.Minute)
+		testkit.AdvanceClock(t, time.Minute)
 		if got := g.nodes[2].Links()[0].RoundTrip; got != 0 {
 			t.Errorf("RoundTrip without recent pongs = %v, want 0", got)
 		}

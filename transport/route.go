@@ -30,6 +30,7 @@ type route struct {
 	// abort closes the network connection. Closing only conn can take seconds on a silent link.
 	abort      context.CancelFunc
 	packetLoss *packetLossMeter
+	lag        lagMeter
 }
 
 func (p *peer) newRoute(relay uint64) (*route, error) {
@@ -48,7 +49,9 @@ func (p *peer) newRoute(relay uint64) (*route, error) {
 		abort()
 		return nil, err
 	}
-	return &route{conn, relay, abort, packetLoss}, nil
+	return &route{
+		conn: conn, relay: relay, abort: abort, packetLoss: packetLoss, lag: lagMeter{lagged: make(chan struct{}, 1)},
+	}, nil
 }
 
 func (r *route) close() {
@@ -71,9 +74,15 @@ func (r *route) connect(ctx context.Context, timeout time.Duration) bool {
 	}
 }
 
-// findRoute prefers a direct connection. If no relay works either, it returns the direct route,
-// whose first call then reports the cause.
+// findRoute prefers a direct connection, except during a relayHold. If neither works, it returns the
+// direct route, whose first call then reports the cause.
 func (p *peer) findRoute(ctx context.Context) (*route, error) {
+	if p.relayHold.remaining() > 0 {
+		if relayed := p.findRelayedRoute(ctx); relayed != nil {
+			return relayed, nil
+		}
+	}
+
 	wait := p.t.cfg.PingInterval / directWaitDivisor
 	direct, err := p.newRoute(0)
 	if err != nil || direct.connect(ctx, wait) {
@@ -99,10 +108,18 @@ func (p *peer) findRoute(ctx context.Context) (*route, error) {
 	return relayed, nil
 }
 
-// findRelayedRoute tries a few directly connected peers, from a random one on. It returns nil if
-// none of them reaches p.
+// findRelayedRoute returns nil if no relay reaches p.
 func (p *peer) findRelayedRoute(ctx context.Context) *route {
-	var relays []uint64
+	for _, relay := range p.pickRelays() {
+		if r := p.tryRoute(ctx, relay); r != nil {
+			return r
+		}
+	}
+	return nil
+}
+
+// pickRelays returns a few directly connected peers, starting at a random one.
+func (p *peer) pickRelays() (relays []uint64) {
 	for node, other := range *p.t.peers.Load() {
 		if other != p && other.directRoute() != nil {
 			relays = append(relays, node)
@@ -114,12 +131,7 @@ func (p *peer) findRelayedRoute(ctx context.Context) *route {
 
 	slices.Sort(relays)
 	first := int(p.t.cfg.Rand(uint64(len(relays))))
-	for i := range min(len(relays), relaysPerAttemptMax) {
-		if r := p.tryRoute(ctx, relays[(first+i)%len(relays)]); r != nil {
-			return r
-		}
-	}
-	return nil
+	return slices.Concat(relays[first:], relays[:first])[:min(len(relays), relaysPerAttemptMax)]
 }
 
 // tryRoute returns an established route, or nil.
@@ -136,26 +148,38 @@ func (p *peer) tryRoute(ctx context.Context, relay uint64) *route {
 	return r
 }
 
-// directRoute returns the route of the open stream to p if that is direct, and otherwise nil.
+// directRoute returns the route of the open stream to p if that is direct and does not lag, and
+// otherwise nil.
 func (p *peer) directRoute() *route {
-	if r := p.route.Load(); r != nil && r.relay == 0 {
+	if r := p.route.Load(); r != nil && r.relay == 0 && !r.lag.isLagging() {
 		return r
 	}
 	return nil
 }
 
-// awaitDirectLink returns errLinkRestored once direct connections work again, or nil when ctx ends.
-func (p *peer) awaitDirectLink(ctx context.Context) error {
+// awaitDirectLink returns errLinkRestored once the hold has passed and direct connections work, or nil
+// when ctx ends.
+func (p *peer) awaitDirectLink(ctx context.Context, hold time.Duration) error {
+	sleep.For(ctx, hold)
+	return p.t.awaitDirectConnections(ctx, func() bool {
+		r := p.tryRoute(ctx, 0)
+		if r != nil {
+			r.close()
+		}
+		return r != nil
+	})
+}
+
+// awaitDirectConnections returns errLinkRestored once connects succeeds reliably, or nil when ctx ends.
+func (t *Transport) awaitDirectConnections(ctx context.Context, connects func() bool) error {
 	for successes := 0; successes < directChecksMin; {
-		sleep.For(ctx, p.t.cfg.PingInterval)
+		sleep.For(ctx, t.cfg.PingInterval)
 		if ctx.Err() != nil {
 			return nil
 		}
 
-		if r := p.tryRoute(ctx, 0); r != nil {
-			r.close()
-			successes++
-		} else {
+		successes++
+		if !connects() {
 			successes = 0
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -142,6 +143,7 @@ type inboundStream struct {
 	header           *raftv1.Header
 	clusterVersion   uint32 // latest cluster version that the peer supports
 	controlSendQueue *sendQueue
+	framesReceived   atomic.Uint64
 	// closeRequested is closed to end this stream. That happens when the same peer opens a newer
 	// stream, or when the cluster starts to require a version that the peer does not support.
 	closeRequested   *oneTimeSignal
@@ -309,6 +311,7 @@ func (x *inboundStream) readFrames(stream exchangeServer) {
 			return
 		}
 
+		x.framesReceived.Add(1)
 		if f.GetPongMicros() != 0 {
 			x.t.recordPong(x.peerNodeID, f.GetPongMicros())
 		}
@@ -349,7 +352,8 @@ func (x *inboundStream) sendResponses(stream exchangeServer, sendsPings bool) er
 		select {
 		case <-x.controlSendQueue.wakeSender:
 		case <-pingDue:
-			if err := x.sendFrame(stream, &raftv1.Frame{PingMicros: x.t.clockMicros()}); err != nil {
+			ping := &raftv1.Frame{PingMicros: x.t.clockMicros(), FramesReceived: x.framesReceived.Load()}
+			if err := x.sendFrame(stream, ping); err != nil {
 				return err
 			}
 		case err := <-x.readErr:

@@ -53,3 +53,15 @@ func withSocket(conn net.Conn, f func(fd int) error) error {
 	err = raw.Control(func(fd uintptr) { socketErr = f(int(fd)) })
 	return errors.Join(err, socketErr)
 }
+
+// LimitUnsentBytes limits the data that waits in the kernel, so that a ping does not wait behind a
+// long upload. Other kinds of connection than TCP are left unchanged.
+func LimitUnsentBytes(conn net.Conn, bytes int) error {
+	err := withSocket(conn, func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, bytes)
+	})
+	if err != nil && !errors.Is(err, unix.ENOPROTOOPT) {
+		return fmt.Errorf("set TCP_NOTSENT_LOWAT on the connection to %s: %w", conn.RemoteAddr(), err)
+	}
+	return nil
+}

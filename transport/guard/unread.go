@@ -12,8 +12,8 @@ import (
 // gRPC has one flow control window for all streams of a server. A distant client needs a large
 // window, but any stream could then fill it while its handler does not read. With
 // Config.CountsUnreadData, such data counts toward Limits.PartialMessageBytesMax. Above half of that
-// limit, a connection stops reading while one of its handlers is behind. A busy server thus slows its
-// clients down, and closes a connection only if a handler stays behind.
+// limit, a connection stops reading while one of its handlers lags. A busy server thus slows its
+// clients down, and closes a connection only if a handler keeps lagging.
 const (
 	// UnreadBytesAlwaysAllowed is the unread data per stream that counts toward no limit.
 	UnreadBytesAlwaysAllowed = 64 << 10
@@ -28,14 +28,14 @@ type unreadData struct {
 	countedBytes int64  // counted toward the limit in addition to the incomplete message
 	countedSeq   uint64 // like partialMessageSeq, for countedBytes; renewed when the handler reads
 	handlerBusy  bool   // the handler has read a message, and has not asked for the next one
-	isBehind     bool   // the handler is busy, and bytes exceeds UnreadBytesAlwaysAllowed
+	isLagging    bool   // the handler is busy, and bytes exceeds UnreadBytesAlwaysAllowed
 }
 
 // readPause is the state of a connection for pausing its reads.
 type readPause struct {
-	streamsBehind int
-	ended         chan struct{} // closed when streamsBehind drops to 0; nil if no read is paused
-	hasExpired    bool          // a pause has lasted readPauseMax since streamsBehind was last 0
+	laggingStreams int
+	ended          chan struct{} // closed when laggingStreams drops to 0; nil if no read is paused
+	hasExpired     bool          // a pause has lasted readPauseMax since laggingStreams was last 0
 }
 
 // recountUnread updates the totals after u has changed. c.mu must be held.
@@ -54,14 +54,14 @@ func (c *conn) recountUnread(u *inboundStream) {
 		d.countedSeq = c.listener.lastMessageSeq.Add(1)
 	}
 
-	wasBehind := d.isBehind
-	d.isBehind = d.handlerBusy && d.bytes > UnreadBytesAlwaysAllowed
+	wasLagging := d.isLagging
+	d.isLagging = d.handlerBusy && d.bytes > UnreadBytesAlwaysAllowed
 	switch {
-	case d.isBehind == wasBehind:
-	case d.isBehind:
-		c.pause.streamsBehind++
-	case c.pause.streamsBehind > 1:
-		c.pause.streamsBehind--
+	case d.isLagging == wasLagging:
+	case d.isLagging:
+		c.pause.laggingStreams++
+	case c.pause.laggingStreams > 1:
+		c.pause.laggingStreams--
 	default:
 		c.pause.reset()
 	}
@@ -74,7 +74,7 @@ func (p *readPause) reset() {
 	*p = readPause{}
 }
 
-// awaitHandlers waits until no handler of the connection is behind, if memory is short.
+// awaitHandlers waits until no handler of the connection lags, if memory is short.
 func (c *conn) awaitHandlers() {
 	l := c.listener
 	if !l.countsUnreadData || l.partialMessageBytes.Load() <= l.limits.PartialMessageBytesMax/2 {
@@ -83,7 +83,7 @@ func (c *conn) awaitHandlers() {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pause.streamsBehind == 0 || c.pause.hasExpired {
+	if c.pause.laggingStreams == 0 || c.pause.hasExpired {
 		return
 	}
 

@@ -1833,9 +1833,11 @@ type Frame struct {
 	PongMicros uint64 `protobuf:"varint,9,opt,name=pong_micros,json=pongMicros,proto3" json:"pong_micros,omitempty"`
 	// Set by the recipient if the frame came from the serving node of a stream. Raft messages never
 	// travel in that direction, so the frame does not show that its sender can replicate.
-	Reverse       bool `protobuf:"varint,10,opt,name=reverse,proto3" json:"reverse,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reverse bool `protobuf:"varint,10,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	// The number of frames that the serving node has received on this stream. Set with a ping.
+	FramesReceived uint64 `protobuf:"varint,11,opt,name=frames_received,json=framesReceived,proto3" json:"frames_received,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Frame) Reset() {
@@ -1936,6 +1938,13 @@ func (x *Frame) GetReverse() bool {
 		return x.Reverse
 	}
 	return false
+}
+
+func (x *Frame) GetFramesReceived() uint64 {
+	if x != nil {
+		return x.FramesReceived
+	}
+	return 0
 }
 
 // EntryPart carries a part of an entry that would delay other messages if it were sent whole. The
@@ -2050,7 +2059,7 @@ type NodeReport struct {
 	// True if the cluster has a bucket, but the node has none, or its latest check of the bucket has
 	// failed. Since cluster version 10.
 	LacksRemoteStorage bool `protobuf:"varint,13,opt,name=lacks_remote_storage,json=lacksRemoteStorage,proto3" json:"lacks_remote_storage,omitempty"`
-	// The peers whose links have a noticeable delay or packet loss. Older builds report none.
+	// The peers whose links are busy, or have a noticeable delay or packet loss. Older builds report none.
 	Delays        []*PeerDelay `protobuf:"bytes,14,rep,name=delays,proto3" json:"delays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2184,17 +2193,19 @@ func (x *NodeReport) GetDelays() []*PeerDelay {
 	return nil
 }
 
-// PeerDelay is the round-trip time on the stream from one peer, including the data queued in it.
+// PeerDelay has the measurements of the link to one peer.
 type PeerDelay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node ID of the peer.
 	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Round-trip time in milliseconds.
+	// Round-trip time in milliseconds on the stream from the peer, including the data queued in it.
 	RoundTripMs uint32 `protobuf:"varint,2,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
-	// True if many of the node's recent packets to the peer were retransmitted.
-	Lossy         bool `protobuf:"varint,3,opt,name=lossy,proto3" json:"lossy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// TCP segments that the node has sent to the peer between the last two pings; 0 if unknown.
+	SegmentsSent uint32 `protobuf:"varint,3,opt,name=segments_sent,json=segmentsSent,proto3" json:"segments_sent,omitempty"`
+	// How many of those were retransmissions.
+	SegmentsRetransmitted uint32 `protobuf:"varint,4,opt,name=segments_retransmitted,json=segmentsRetransmitted,proto3" json:"segments_retransmitted,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *PeerDelay) Reset() {
@@ -2241,11 +2252,18 @@ func (x *PeerDelay) GetRoundTripMs() uint32 {
 	return 0
 }
 
-func (x *PeerDelay) GetLossy() bool {
+func (x *PeerDelay) GetSegmentsSent() uint32 {
 	if x != nil {
-		return x.Lossy
+		return x.SegmentsSent
 	}
-	return false
+	return 0
+}
+
+func (x *PeerDelay) GetSegmentsRetransmitted() uint32 {
+	if x != nil {
+		return x.SegmentsRetransmitted
+	}
+	return 0
 }
 
 // CorruptReplica is a replica that has corrupt data and may still vote.
@@ -3463,7 +3481,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x10ExchangeResponse\x12<\n" +
 	"\thandshake\x18\x01 \x01(\v2\x1c.multiraft.raft.v1.HandshakeH\x00R\thandshake\x120\n" +
 	"\x05frame\x18\x02 \x01(\v2\x18.multiraft.raft.v1.FrameH\x00R\x05frameB\t\n" +
-	"\amessage\"\xf9\x03\n" +
+	"\amessage\"\xa2\x04\n" +
 	"\x05Frame\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.multiraft.raft.v1.HeaderR\x06header\x12A\n" +
 	"\n" +
@@ -3480,7 +3498,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\vpong_micros\x18\t \x01(\x04R\n" +
 	"pongMicros\x12\x18\n" +
 	"\areverse\x18\n" +
-	" \x01(\bR\areverse\"\x91\x01\n" +
+	" \x01(\bR\areverse\x12'\n" +
+	"\x0fframes_received\x18\v \x01(\x04R\x0eframesReceived\"\x91\x01\n" +
 	"\tEntryPart\x12\x1f\n" +
 	"\ventry_bytes\x18\x01 \x01(\x04R\n" +
 	"entryBytes\x12\x16\n" +
@@ -3504,11 +3523,12 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\acorrupt\x18\v \x03(\v2!.multiraft.raft.v1.CorruptReplicaR\acorrupt\x12#\n" +
 	"\rcorrupt_count\x18\f \x01(\rR\fcorruptCount\x120\n" +
 	"\x14lacks_remote_storage\x18\r \x01(\bR\x12lacksRemoteStorage\x124\n" +
-	"\x06delays\x18\x0e \x03(\v2\x1c.multiraft.raft.v1.PeerDelayR\x06delays\"^\n" +
+	"\x06delays\x18\x0e \x03(\v2\x1c.multiraft.raft.v1.PeerDelayR\x06delays\"\xa4\x01\n" +
 	"\tPeerDelay\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
-	"\rround_trip_ms\x18\x02 \x01(\rR\vroundTripMs\x12\x14\n" +
-	"\x05lossy\x18\x03 \x01(\bR\x05lossy\"\x80\x01\n" +
+	"\rround_trip_ms\x18\x02 \x01(\rR\vroundTripMs\x12#\n" +
+	"\rsegments_sent\x18\x03 \x01(\rR\fsegmentsSent\x125\n" +
+	"\x16segments_retransmitted\x18\x04 \x01(\rR\x15segmentsRetransmitted\"\x80\x01\n" +
 	"\x0eCorruptReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +

@@ -1,0 +1,92 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+)
+
+// A link can accept connections and pings, and still not carry the data: it is too slow, or drops
+// large packets. The stream then moves to a relay. No probe would show when such a link works again,
+// so the direct link is retried after a growing delay.
+
+const (
+	// laggingAfterPings is the number of whole ping intervals after which a frame must have arrived.
+	laggingAfterPings = 2
+
+	// These delays are in ping intervals. The defaults are 30 s and 8 minutes.
+	relayHoldPingsMin = 24
+	relayHoldPingsMax = 384
+)
+
+// lagMeter compares the frames sent on a stream with those that the peer reports as received.
+type lagMeter struct {
+	framesSent atomic.Uint64 // including the one that is being sent
+	// sentAtPing holds framesSent at the previous pings, the latest first.
+	sentAtPing [laggingAfterPings]uint64
+	// latePings is the number of whole ping intervals for which a frame has not arrived.
+	latePings atomic.Int32
+	lagged    chan struct{} // signaled at each ping that finds the stream lagging; capacity 1
+}
+
+func (m *lagMeter) handlePing(framesReceived uint64) {
+	late := 0
+	for late < laggingAfterPings && framesReceived < m.sentAtPing[late] {
+		late++
+	}
+	m.latePings.Store(int32(late))
+
+	copy(m.sentAtPing[1:], m.sentAtPing[:])
+	m.sentAtPing[0] = m.framesSent.Load()
+	if m.isLagging() {
+		signalWithoutBlocking(m.lagged)
+	}
+}
+
+func (m *lagMeter) isLagging() bool { return m.latePings.Load() == laggingAfterPings }
+
+// awaitFasterRelay returns errStreamLagging once the direct route r lags and a relay is available, or nil
+// when ctx ends. If the peer itself is slow, the streams of the other nodes lag too, and none relays.
+func (p *peer) awaitFasterRelay(ctx context.Context, r *route) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.lag.lagged:
+		}
+
+		if relayed := p.findRelayedRoute(ctx); relayed != nil {
+			relayed.close()
+			return errStreamLagging
+		}
+	}
+}
+
+// relayHold is the time for which a peer's stream avoids the direct link.
+type relayHold struct {
+	until     time.Time
+	pings     int  // length of the latest hold; 0 if there was none recently
+	wasSilent bool // the previous stream was direct, and fell silent
+}
+
+func (h *relayHold) remaining() time.Duration { return time.Until(h.until) }
+
+// handleStreamEnd starts a hold if a direct stream has lagged, or has fallen silent twice in short
+// succession. TCP_USER_TIMEOUT can end a stuck stream one ping before it counts as lagging.
+func (h *relayHold) handleStreamEnd(r *route, cause error, lasted, pingInterval time.Duration) {
+	isDirect, isSilent := r.relay == 0, errors.Is(cause, ErrPeerSilent)
+	isSilentAgain := isSilent && h.wasSilent && lasted < relayHoldPingsMin*pingInterval
+	h.wasSilent = isDirect && isSilent
+	if !isDirect {
+		return
+	}
+
+	if lasted > relayHoldPingsMax*pingInterval {
+		h.pings = 0
+	}
+	if isSilentAgain || errors.Is(cause, errStreamLagging) || r.lag.latePings.Load() > 0 {
+		h.pings = min(max(2*h.pings, relayHoldPingsMin), relayHoldPingsMax)
+		h.until = time.Now().Add(time.Duration(h.pings) * pingInterval)
+	}
+}
