@@ -29,7 +29,7 @@ func TestListenersAdvertiseHTTP2Limits(t *testing.T) {
 			l.clientAddr(1): {
 				http2.SettingMaxConcurrentStreams: 1000,
 				http2.SettingMaxHeaderListSize:    8 << 10,
-				http2.SettingInitialWindowSize:    64 << 10,
+				http2.SettingInitialWindowSize:    8 << 20,
 			},
 			l.peerAddr(1): {
 				http2.SettingMaxConcurrentStreams: 16,

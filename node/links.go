@@ -16,10 +16,6 @@ const (
 	slowRoundTripMin = 500 * time.Millisecond
 )
 
-// slowLossPercent is the packet loss from which a link counts as slow. A node's saturated network
-// drops packets on every link, even if the backlog is only in the connections of its clients.
-const slowLossPercent = 2
-
 // pingInterval lets the transport replace a silent stream after 2.5 election timeouts.
 func (c *Config) pingInterval() time.Duration { return max(c.ElectionTimeout*5/4, pingIntervalMin) }
 
@@ -42,10 +38,11 @@ func (n *Node) dialPeerClientAddr(ctx context.Context, addr string) (net.Conn, e
 // peerDelays returns the measurements that can affect the controller's search for a slow node.
 func (n *Node) peerDelays() (delays []*raftv1.PeerDelay) {
 	for _, link := range n.peerTransport.Links() {
-		isLossy := link.LossPercent >= slowLossPercent
-		if isLossy || link.RoundTrip*controller.SlowNodeFactor >= n.cfg.slowRoundTrip() {
+		if controller.Segments(link.Segments).IsInformative() ||
+			link.RoundTrip*controller.SlowNodeFactor >= n.cfg.slowRoundTrip() {
 			delays = append(delays, &raftv1.PeerDelay{
-				NodeId: link.Node, RoundTripMs: uint32(link.RoundTrip.Milliseconds()), Lossy: isLossy,
+				NodeId: link.Node, RoundTripMs: uint32(link.RoundTrip.Milliseconds()),
+				SegmentsSent: link.Segments.Sent, SegmentsRetransmitted: link.Segments.Retransmitted,
 			})
 		}
 	}
@@ -58,8 +55,8 @@ func (n *Node) impairedLinks() (impaired []*multiraftv1.ImpairedLink) {
 		if link.RoundTrip >= n.cfg.slowRoundTrip() {
 			status.SlowRoundTripMs = uint32(link.RoundTrip.Milliseconds())
 		}
-		if link.LossPercent >= slowLossPercent {
-			status.LossPercent = link.LossPercent
+		if segments := controller.Segments(link.Segments); segments.IsLossy() {
+			status.LossPercent = uint32(segments.LossPercent())
 		}
 
 		if status.GetRelayNodeId() != 0 || status.GetSlowRoundTripMs() != 0 || status.GetLossPercent() != 0 {

@@ -153,7 +153,9 @@ func recordValue(i, bytes int) []byte {
 // record's random payload.
 func (a *proxiedCluster) appendRecords(topic string, first, last, bytes int) {
 	a.t.Helper()
-	p, err := a.client.NewProducer(a.ctx, topic, client.ProducerConfig{})
+
+	// Tests count on many Raft entries, and default batches would grow.
+	p, err := a.client.NewProducer(a.ctx, topic, client.ProducerConfig{BatchBytes: 256 << 10})
 	must(a.t, err)
 	for i := first; i < last; i++ {
 		_, err := p.Append(a.ctx, 0, client.Record{Value: recordValue(i, bytes)})

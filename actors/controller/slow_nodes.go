@@ -26,33 +26,49 @@ type nodePair [2]raftcore.NodeID
 
 func pairOf(a, b raftcore.NodeID) nodePair { return nodePair{min(a, b), max(a, b)} }
 
+// linksOf returns the values for the links from node n to the given nodes.
+func linksOf[V any](n raftcore.NodeID, nodes []raftcore.NodeID, links map[nodePair]V) (own []V) {
+	for _, other := range nodes {
+		if other != n {
+			own = append(own, links[pairOf(n, other)])
+		}
+	}
+	return own
+}
+
+// linksWithout returns the values for the links among the given nodes, except for those of node n.
+func linksWithout[V any](n raftcore.NodeID, nodes []raftcore.NodeID, links map[nodePair]V) (rest []V) {
+	others := slices.DeleteFunc(slices.Clone(nodes), func(other raftcore.NodeID) bool { return other == n })
+	for i, a := range others {
+		rest = append(rest, linksOf(a, others[:i], links)...)
+	}
+	return rest
+}
+
 // linkDelays holds the longer of each link's two round-trip times, in milliseconds. A link without
-// an entry is fast, and a lossy link counts as just slow.
+// an entry is fast.
 type linkDelays map[nodePair]uint32
+
+// typical returns the round-trip time that most links of node n reach.
+func (d linkDelays) typical(n raftcore.NodeID, nodes []raftcore.NodeID) uint32 {
+	own := linksOf(n, nodes, d)
+	if len(own) < 2 {
+		return 0
+	}
+
+	slices.Sort(own)
+	return own[(len(own)-1)/2]
+}
 
 // isSlow reports whether most links of node n to the other nodes are slow, both by slowMillis and
 // compared with the links among those nodes. A cluster that is slow as a whole has no slow node.
 func (d linkDelays) isSlow(n raftcore.NodeID, nodes []raftcore.NodeID, slowMillis uint32) bool {
-	others := slices.DeleteFunc(slices.Clone(nodes), func(other raftcore.NodeID) bool { return other == n })
-	if len(d) == 0 || len(others) < 2 {
-		return false
-	}
-
-	var own, rest []uint32
-	for _, other := range others {
-		own = append(own, d[pairOf(n, other)])
-	}
-	slices.Sort(own)
-	typical := own[(len(own)-1)/2]
+	typical := d.typical(n, nodes)
 	if typical < slowMillis {
 		return false
 	}
 
-	for i, a := range others {
-		for _, b := range others[:i] {
-			rest = append(rest, d[pairOf(a, b)])
-		}
-	}
+	rest := linksWithout(n, nodes, d)
 	slices.Sort(rest)
 	return typical/SlowNodeFactor >= rest[len(rest)/2]
 }
@@ -62,6 +78,7 @@ type slowness struct {
 	// lastSlowTick and lastFastTick start at the first observation.
 	lastSlowTick, lastFastTick int
 	holdMinutes                int // of the latest demotion; 0 if there was none recently
+	congestion                 congestion
 }
 
 // planDemotions demotes a node that stays slow, and ends the demotion of one that has recovered.
@@ -78,7 +95,7 @@ func (p *planningRound) planDemotions() {
 
 	// A slow node may miss its reports, and then its peers still report the delay of its frames.
 	var reporting []raftcore.NodeID
-	delays := linkDelays{}
+	delays, losses := linkDelays{}, linkLosses{}
 	for _, n := range meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
 		if c.recentNodeReport(id) != nil {
@@ -87,16 +104,14 @@ func (p *planningRound) planDemotions() {
 		for _, d := range c.recentNodeReport(id).GetDelays() {
 			link := pairOf(id, raftcore.NodeID(d.GetNodeId()))
 			delays[link] = max(delays[link], d.GetRoundTripMs())
-			if d.GetLossy() {
-				delays[link] = max(delays[link], c.cfg.SlowRoundTripMillis)
-			}
+			losses[link] = losses[link].plus(Segments{d.GetSegmentsSent(), d.GetSegmentsRetransmitted()})
 		}
 	}
 
 	freeSlots := meta.DemotedNodesMax() - len(meta.DemotedNodes())
 	for _, n := range meta.Nodes() {
 		id := raftcore.NodeID(n.GetNodeId())
-		s := c.observeSlowness(id, delays.isSlow(id, reporting, c.cfg.SlowRoundTripMillis))
+		s := c.observeSlowness(id, reporting, delays, losses)
 		fastMinutes := (c.nowTicks - s.lastSlowTick) / c.cfg.MinuteTicks
 
 		switch n.GetDemotion() {
@@ -117,14 +132,18 @@ func (p *planningRound) planDemotions() {
 	}
 }
 
-func (c *controller) observeSlowness(n raftcore.NodeID, isSlow bool) *slowness {
+func (c *controller) observeSlowness(
+	n raftcore.NodeID, nodes []raftcore.NodeID, delays linkDelays, losses linkLosses,
+) *slowness {
 	s := c.slownessByNode[n]
 	if s == nil {
 		s = &slowness{lastSlowTick: c.nowTicks, lastFastTick: c.nowTicks}
 		c.slownessByNode[n] = s
 	}
 
-	if isSlow {
+	isCongested := s.congestion.observe(losses.isSlow(n, nodes), delays.typical(n, nodes), c.nowTicks,
+		c.cfg.ElectionTicks)
+	if isCongested || delays.isSlow(n, nodes, c.cfg.SlowRoundTripMillis) {
 		s.lastSlowTick = c.nowTicks
 	} else {
 		s.lastFastTick = c.nowTicks

@@ -29,6 +29,41 @@ func TestIsSlow(t *testing.T) {
 	}
 }
 
+func TestIsSlowByPacketLoss(t *testing.T) {
+	lossy := Segments{1000, 30}
+	for name, c := range map[string]struct {
+		losses linkLosses
+		want   bool
+	}{
+		"both links":         {linkLosses{{1, 2}: lossy, {1, 3}: lossy, {2, 3}: {1000, 7}}, true},
+		"one link":           {linkLosses{{1, 2}: lossy, {1, 3}: {1000, 19}, {2, 3}: {1000, 0}}, false},
+		"quiet links":        {linkLosses{{1, 2}: {20, 4}, {1, 3}: {20, 4}, {2, 3}: {1000, 0}}, false},
+		"all links":          {linkLosses{{1, 2}: lossy, {1, 3}: lossy, {2, 3}: {1000, 8}}, false},
+		"an idle third link": {linkLosses{{1, 2}: lossy, {1, 3}: lossy, {2, 3}: {100, 0}}, false},
+	} {
+		if got := c.losses.isSlow(1, []raftcore.NodeID{1, 2, 3}); got != c.want {
+			t.Errorf("%s: isSlow(node 1) = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestCongestionOutlastsPacketLoss(t *testing.T) {
+	var c congestion
+	for _, step := range []struct {
+		tick            int
+		isLossy         bool
+		roundTripMillis uint32
+		want            bool
+	}{
+		{0, false, 0, false}, {1, false, 80, false}, {2, true, 80, true}, {3, false, 85, false}, {4, false, 120, true},
+		{11, false, 120, true}, {12, false, 120, false},
+	} {
+		if got := c.observe(step.isLossy, step.roundTripMillis, step.tick, 1); got != step.want {
+			t.Errorf("observe(%+v) = %v, want %v", step, got, step.want)
+		}
+	}
+}
+
 func TestDemotionLastsLongerAfterRelapse(t *testing.T) {
 	const minuteTicks = 100
 	r := newTestCluster(t, 0, "", "", "")
@@ -47,7 +82,7 @@ func TestDemotionLastsLongerAfterRelapse(t *testing.T) {
 
 	check(minuteTicks, 0)
 	for _, holdMinutes := range []int{5, 10, 20, 40, 60, 60} {
-		delays = []*raftv1.PeerDelay{{NodeId: 1, RoundTripMs: 900}, {NodeId: 2, Lossy: true}}
+		delays = []*raftv1.PeerDelay{{NodeId: 1, RoundTripMs: 900}, {NodeId: 2, RoundTripMs: 900}}
 		check(testElectionTicks, 0)
 		check(2*testElectionTicks, 1)
 

@@ -49,9 +49,9 @@ func (m *nodeCommandHandler) setDemotion(
 	demoted := m.state.DemotedNodes()
 	if c.GetDemotion() != metav1.Demotion_DEMOTION_UNSPECIFIED && len(demoted) >= m.state.DemotedNodesMax() &&
 		!slices.Contains(demoted, raftcore.NodeID(c.GetNodeId())) {
-		return refusedOutcome(invalidFieldErrorf("node_id", "cannot demote node %d: at most %d of %d nodes "+
-			"can be demoted, and nodes %v already are", c.GetNodeId(), m.state.DemotedNodesMax(), len(m.state.nodes),
-			demoted))
+		if err := m.makeRoomForDemotion(c, demoted, b); err != nil {
+			return refusedOutcome(err)
+		}
 	}
 
 	if known.GetDemotion() == c.GetDemotion() ||
@@ -59,8 +59,31 @@ func (m *nodeCommandHandler) setDemotion(
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
 
-	n := proto.CloneOf(known)
-	n.Demotion = c.GetDemotion()
-	m.putNode(n, b)
+	m.putDemotion(known, c.GetDemotion(), b)
 	return raftcore.Outcome{}
+}
+
+// makeRoomForDemotion lets a manual demotion replace an automatic one.
+func (m *nodeCommandHandler) makeRoomForDemotion(
+	c *metav1.SetDemotion, demoted []raftcore.NodeID, b *store.Batch,
+) error {
+	if len(demoted) == 0 {
+		return invalidFieldErrorf("node_id", "cannot demote node %d: demotion needs at least 3 nodes", c.GetNodeId())
+	}
+
+	last, _ := m.state.Node(demoted[len(demoted)-1])
+	if c.GetAutomatic() || last.GetDemotion() == metav1.Demotion_DEMOTION_MANUAL {
+		return invalidFieldErrorf("node_id", "cannot demote node %d: at most %d of %d nodes can be demoted; "+
+			"first run mrctl node demote %d --cancel", c.GetNodeId(), len(demoted), len(m.state.nodes),
+			last.GetNodeId())
+	}
+
+	m.putDemotion(last, metav1.Demotion_DEMOTION_UNSPECIFIED, b)
+	return nil
+}
+
+func (m *nodeCommandHandler) putDemotion(known *metav1.Node, demotion metav1.Demotion, b *store.Batch) {
+	n := proto.CloneOf(known)
+	n.Demotion = demotion
+	m.putNode(n, b)
 }

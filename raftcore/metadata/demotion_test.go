@@ -25,16 +25,20 @@ func TestSetDemotion(t *testing.T) {
 		{"an unknown node", 11, NewSetDemotionCommand(6, manual, false), raftcore.Refused, nil},
 		{"a slow node", 11, NewSetDemotionCommand(1, slow, true), raftcore.Accepted, []raftcore.NodeID{1}},
 		{"by hand", 11, NewSetDemotionCommand(2, manual, false), raftcore.Accepted, []raftcore.NodeID{2, 1}},
-		{"a majority", 11, NewSetDemotionCommand(3, manual, false), raftcore.Refused, []raftcore.NodeID{2, 1}},
+		{"a majority", 11, NewSetDemotionCommand(3, slow, true), raftcore.Refused, []raftcore.NodeID{2, 1}},
 		{"the controller", 11, NewSetDemotionCommand(2, none, true), raftcore.Duplicate, []raftcore.NodeID{2, 1}},
 		{"a new reason", 11, NewSetDemotionCommand(1, manual, false), raftcore.Accepted, []raftcore.NodeID{1, 2}},
+		{"a third by hand", 11, NewSetDemotionCommand(3, manual, false), raftcore.Refused, []raftcore.NodeID{1, 2}},
 		{"a cancellation", 11, NewSetDemotionCommand(1, none, false), raftcore.Accepted, []raftcore.NodeID{2}},
+		{"slow again", 11, NewSetDemotionCommand(1, slow, true), raftcore.Accepted, []raftcore.NodeID{2, 1}},
+		{"a replacement", 11, NewSetDemotionCommand(3, manual, false), raftcore.Accepted, []raftcore.NodeID{2, 3}},
 	} {
 		w.entryClusterVersion = c.version
 		verdict := w.applyCommand(encodeCommand(c.command)).Verdict
 		w.reopenStateMachine()
 		if got := w.machine.State().DemotedNodes(); verdict != c.verdict || !slices.Equal(got, c.want) {
-			t.Errorf("%s: verdict %v with DemotedNodes() = %v, want %v with %v", c.name, verdict, got, c.verdict, c.want)
+			t.Errorf("%s: verdict %v with DemotedNodes() = %v, want %v with %v",
+				c.name, verdict, got, c.verdict, c.want)
 		}
 	}
 }

@@ -37,7 +37,8 @@ func (m *nodeCommandHandler) registerNode(c *metav1.RegisterNode, b *store.Batch
 		return refusedOutcome(err)
 	}
 
-	n.State, n.Demotion = known.GetState(), known.GetDemotion()
+	n.State = known.GetState()
+	n.Demotion = known.GetDemotion()
 	if ok && proto.Equal(known, n) {
 		return raftcore.Outcome{Value: known}
 	}

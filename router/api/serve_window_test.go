@@ -37,8 +37,10 @@ func TestStreamWindowIsLargeAndCounted(t *testing.T) {
 
 		var streams []grpc.ClientStream
 		for range 5 {
-			stream, err := dialServer(t, lis.Addr().String()).NewStream(testkit.Context(t),
-				&grpc.StreamDesc{ClientStreams: true}, "/test.Stalled/Call")
+			conn := dialServer(t, lis.Addr().String())
+			t.Cleanup(func() { must(t, conn.Close()) })
+			stream, err := conn.NewStream(testkit.Context(t), &grpc.StreamDesc{ClientStreams: true},
+				"/test.Stalled/Call")
 			must(t, err)
 			for range 7 {
 				must(t, stream.SendMsg(wrapperspb.Bytes(make([]byte, 1<<20))))

@@ -81,14 +81,15 @@ func (r *Router) transferLeadershipsIfDemoted(ctx actor.Context, live *Liveness)
 	}
 }
 
-// nodesNoBetterAsLeader includes this node. A node that refuses clients is worse than a slow one, so
-// leaderships move from the first kind to the second, and never back.
+// nodesNoBetterAsLeader includes this node. A node with unconfirmed ACLs refuses clients, so its
+// leaderships may move to a slow node, and never back.
 func (r *Router) nodesNoBetterAsLeader(live *Liveness) []raftcore.NodeID {
 	if r.liveness.nodesWithUnconfirmedACLs[r.cfg.Replica.Node] {
 		return slices.Sorted(maps.Keys(r.liveness.nodesWithUnconfirmedACLs))
 	}
 
-	avoid := slices.Concat(live.demotedNodes, metadata.NodesLackingKafkaListener(r.meta.Nodes()))
+	avoid := slices.Concat(live.demotedNodes, r.cfg.Tables.Load().Full,
+		metadata.NodesLackingKafkaListener(r.meta.Nodes()))
 	for _, n := range r.meta.Nodes() {
 		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
 			avoid = append(avoid, raftcore.NodeID(n.GetNodeId()))

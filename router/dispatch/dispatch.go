@@ -47,7 +47,7 @@ type framePart struct {
 // replica its messages. The replicas are served in the order in which their Raft groups first
 // appear in the frame.
 func (r *Router) handleFrame(ctx actor.Context, m *InboundFrame) {
-	// A node that sends only reverse frames cannot lead, so its followers must take it for down.
+	// A node that sends only reverse frames cannot lead, so its followers must treat it as down.
 	_, member := r.meta.Node(m.From)
 	if member && !m.Frame.GetReverse() {
 		r.liveness.handlePeerActivity(ctx, m.From, m.Frame.GetHeader().GetStartNumber())

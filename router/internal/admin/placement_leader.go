@@ -33,6 +33,11 @@ func (s *PlacementAdmin) TransferLeader(
 		return nil, request.ClientError(s.deps.Backend, err)
 	}
 
+	if to := req.GetNodeId(); slices.Contains(s.deps.Backend.Table().Meta.DemotedNodes(), raftcore.NodeID(to)) {
+		return nil, reason.Errorf(reason.NoSuccessor, "node %d is demoted, and would hand the leadership back; "+
+			"first run mrctl node demote %d --cancel", to, to)
+	}
+
 	return request.RunAtLeader(ctx, s.deps.Routes, g, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.TransferLeaderResponse, error) {
 			to, err := s.transferLeaderWhenEligible(ctx, h, raftcore.NodeID(req.GetNodeId()))

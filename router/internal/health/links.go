@@ -96,20 +96,22 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 	}
 
 	for _, l := range links {
-		what := fmt.Sprintf("the network link between nodes %d and %d is ", l.a, l.b)
 		try := fmt.Sprintf("check the network between the peer addresses %s and %s. Do not remove either node",
 			c.peerAddr(l.a), c.peerAddr(l.b))
 
 		switch {
 		case l.isSlow() && slices.ContainsFunc(slowNodes, l.hasEnd):
 		case len(l.relays) > 0:
-			problems.Add(what+"down",
-				fmt.Sprintf("both nodes are running, and nodes %v relay the traffic between them", l.relays), try)
+			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
+				fmt.Sprintf("both nodes are running, but the link blocks a port, drops packets or is too slow. "+
+					"Their traffic goes through node %d", l.relays[0]),
+				try+". Their client addresses must be reachable too. After a repair, this can take 8 minutes to clear")
 		case l.isSlow():
-			problems.Add(what+"slow", "the link "+l.describeSlowness(),
+			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is slow", l.a, l.b),
+				"the link "+l.describeSlowness(),
 				try+". If both machines are overloaded, reduce the load")
 		default:
-			problems.Add(what+"down",
+			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
 				fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", l.notReceiving),
 				try+". A Raft group stays available as long as a majority of its replicas can reach each other")
 		}

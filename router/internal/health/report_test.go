@@ -48,7 +48,10 @@ func TestHealthReportsOneProblemDuringBootstrap(t *testing.T) {
 // cannot learn of a move, so the advice must be to replace the node.
 func TestHealthAdviceForFailedReplica(t *testing.T) {
 	const failure = "the replica is quarantined"
-	c := ClusterView{statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}, 3: {}}}
+	c := ClusterView{
+		meta:         metadata.EmptyState(),
+		statusByNode: map[raftcore.NodeID]*multiraftv1.NodeStatusResponse{1: {}, 2: {}, 3: {}},
+	}
 	for id := range uint64(3) {
 		c.nodes = append(c.nodes, &metav1.Node{NodeId: id + 1, ClientAddr: strings.Repeat("abc"[id:id+1], 3) + ":1"})
 	}
