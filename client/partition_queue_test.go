@@ -19,6 +19,7 @@ func (p *fakeSender) address() string              { return p.addr }
 func (p *fakeSender) stop()                        {}
 
 func (p *fakeSender) mayBeUploading(uint64, time.Time) bool { return false }
+func (p *fakeSender) queuedUntil(uint64) time.Time          { return time.Time{} }
 
 const testInFlightLimit = 5
 

@@ -339,6 +339,13 @@ func (p *Producer) enforceTimeouts(q *partitionQueue, now time.Time) {
 		}
 	}
 
+	// A first attempt is not late while the batches of other partitions are being uploaded ahead of it.
+	if b.inFlightSender != nil && q.consecutiveFailures == 0 {
+		if at := b.inFlightSender.queuedUntil(b.requestID); at.After(q.deliveryTimeoutStart) {
+			q.deliveryTimeoutStart = at
+		}
+	}
+
 	if p.cfg.DeliveryTimeout == 0 || now.Sub(q.deliveryTimeoutStart) < p.cfg.DeliveryTimeout {
 		return
 	}

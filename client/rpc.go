@@ -61,7 +61,7 @@ func (c *rpcClient) dialOptions() []grpc.DialOption {
 	}
 
 	return []grpc.DialOption{
-		grpc.WithTransportCredentials(creds),
+		grpc.WithTransportCredentials(shortQueueCredentials{creds}),
 		grpc.WithChainUnaryInterceptor(c.clusterBinding.interceptUnary, recordAttempt),
 		grpc.WithChainStreamInterceptor(c.clusterBinding.interceptStream),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax),

@@ -23,6 +23,8 @@ type appendSender interface {
 	address() string
 	// mayBeUploading reports whether a slow network can explain that the request has no result yet.
 	mayBeUploading(requestID uint64, now time.Time) bool
+	// queuedUntil returns until when the request is known to have waited for the upload of others.
+	queuedUntil(requestID uint64) time.Time
 	// stop shuts down the sender and cancels its RPCs.
 	stop()
 }
@@ -74,6 +76,12 @@ func (s *streamSender) mayBeUploading(requestID uint64, now time.Time) bool {
 	return s.uploads.mayBeUploading(requestID, now)
 }
 
+func (s *streamSender) queuedUntil(requestID uint64) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.uploads.queuedUntil(requestID)
+}
+
 func (s *streamSender) send(item *multiraftv1.AppendItem) {
 	s.mu.Lock()
 	s.pendingItems = append(s.pendingItems, item)
@@ -117,9 +125,12 @@ func (s *streamSender) takePendingItems() []*multiraftv1.AppendItem {
 	defer s.mu.Unlock()
 
 	n, bytes := 0, 0
-	for n < len(s.pendingItems) && (n == 0 || bytes < appendRequestBytesMax) {
-		bytes += proto.Size(s.pendingItems[n])
-		n++
+	for ; n < len(s.pendingItems); n++ {
+		size := proto.Size(s.pendingItems[n])
+		if n > 0 && bytes+size > appendRequestBytesMax {
+			break
+		}
+		bytes += size
 	}
 
 	items := s.pendingItems[:n:n]
@@ -214,6 +225,8 @@ func (c *unarySender) stop()           { c.cancel() }
 
 // mayBeUploading returns true, because each RPC has its own timeout.
 func (c *unarySender) mayBeUploading(uint64, time.Time) bool { return true }
+
+func (c *unarySender) queuedUntil(uint64) time.Time { return time.Time{} }
 
 // send starts a goroutine that makes the append RPC. There is at most one such goroutine per
 // partition, because a unary Producer has one batch in flight per partition.

@@ -27,7 +27,7 @@ func (c slowUplink) Write(b []byte) (int, error) {
 func TestSlowUplinkSendsEachBatchOnce(t *testing.T) {
 	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		cluster, admin := startCluster(t, 1)
-		_, _, err := admin.CreateTopic(testContext(t), "t", 1, 1)
+		_, _, err := admin.CreateTopic(testContext(t), "t", 3, 1)
 		testkit.Must(t, err)
 
 		var sentBytes atomic.Int64
@@ -41,9 +41,13 @@ func TestSlowUplinkSendsEachBatchOnce(t *testing.T) {
 
 		record := Record{Value: make([]byte, 900_000)}
 		for _, unary := range []bool{false, true} {
-			p := newTestProducer(t, c, "t", ProducerConfig{Unary: unary})
-			for range 3 {
-				_, err := p.Append(testContext(t), 0, record)
+			// Each upload takes 14 s. Those of the unary producer run one at a time only within a partition.
+			p := newTestProducer(t, c, "t", ProducerConfig{Unary: unary, DeliveryTimeout: 20 * time.Second})
+			for partition := range 3 {
+				if unary {
+					partition = 0
+				}
+				_, err := p.Append(testContext(t), partition, record)
 				testkit.Must(t, err)
 			}
 			testkit.Must(t, p.Flush(testContext(t)))
