@@ -68,8 +68,9 @@
 //     Java, librdkafka and franz-go clients start at every node. Within 10 s, they must write to every
 //     partition, commit a transaction, consume and commit in a group, and accept a queue's jobs. A
 //     schema must be registered too. The check is repeated after 10 s, or 35 s for a cut.
+//   - weak-links: The same, for a link that carries 64 KiB/s, drops large packets or blocks a client port.
 //   - two-links: The same, with five nodes and two cut links.
-//   - lossy: One node is isolated, cannot dial, or has a flapping link, an MTU black hole or packet loss.
+//   - lossy: One node is isolated, cannot dial, or has a flapping link or packet loss.
 //     No partition's writes may stall for more than 10 s.
 //   - slow-node: One node is limited to 10 Mbit/s under a load of 1.2 MB/s. After 20 s, no write may
 //     take half a second, and health must name the node.

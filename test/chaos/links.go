@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit/netns"
 )
 
 const (
@@ -18,6 +20,8 @@ const (
 	// firstRoundTimeMax includes the start of the JVM, and the creation of the registry's topic.
 	firstRoundTimeMax  = time.Minute
 	lightLoadPerSecond = 12_000
+	// largeRecordsPerSecond makes each record larger than a jumbo frame.
+	largeRecordsPerSecond = 1_200_000
 )
 
 // linkFault is a fault of some links. They are given by the roles of their nodes: 0 is the metadata
@@ -31,7 +35,7 @@ type linkFault struct {
 }
 
 func runLinksScenario(ctx context.Context, st *scenarioEnv) (string, error) {
-	return st.runLinkFaults(ctx, 3, func(c *routedCluster) (faults []linkFault) {
+	return st.runLinkFaults(ctx, 3, lightLoadPerSecond, func(c *routedCluster) (faults []linkFault) {
 		for _, link := range [][2]int{{0, 1}, {2, 0}, {1, 2}} {
 			links := [][2]int{link}
 			faults = append(faults,
@@ -44,8 +48,21 @@ func runLinksScenario(ctx context.Context, st *scenarioEnv) (string, error) {
 	})
 }
 
+// runWeakLinksScenario has links that accept a peer connection, and still fail.
+func runWeakLinksScenario(ctx context.Context, st *scenarioEnv) (string, error) {
+	return st.runLinkFaults(ctx, 3, largeRecordsPerSecond, func(c *routedCluster) []linkFault {
+		throttle := func(a, b int) error { return c.network.Throttle(a, b, 64) }
+		blockClientPort := func(from, to int) error { return c.network.BlockPort(from, to, routedBasePort+to) }
+		return []linkFault{
+			{"blocked client port", blockClientPort, [][2]int{{1, 0}}, false},
+			{"MTU black hole", c.network.DropLargePackets, [][2]int{{0, 1}}, false},
+			{"64 KiB/s", throttle, [][2]int{{0, 2}}, false},
+		}
+	})
+}
+
 func runTwoLinksScenario(ctx context.Context, st *scenarioEnv) (string, error) {
-	return st.runLinkFaults(ctx, 5, func(c *routedCluster) (faults []linkFault) {
+	return st.runLinkFaults(ctx, 5, lightLoadPerSecond, func(c *routedCluster) (faults []linkFault) {
 		for _, links := range [][][2]int{{{0, 1}, {0, 2}}, {{0, 1}, {1, 2}}, {{0, 1}, {2, 3}}} {
 			faults = append(faults, linkFault{"two cuts", c.network.Cut, links, true})
 		}
@@ -64,9 +81,9 @@ type linkTrial struct {
 }
 
 func (st *scenarioEnv) runLinkFaults(
-	ctx context.Context, size int, listFaults func(*routedCluster) []linkFault,
+	ctx context.Context, size, bytesPerSecond int, listFaults func(*routedCluster) []linkFault,
 ) (result string, err error) {
-	err = st.withRoutedCluster(ctx, "cluster", size, func(c *routedCluster) (err error) {
+	err = st.withRoutedCluster(ctx, "cluster", size, netns.JumboMTU, func(c *routedCluster) (err error) {
 		t := &linkTrial{routedCluster: c, stallByFault: map[string]time.Duration{}}
 		if t.prober, err = c.startProber(ctx, st.binDir); err != nil {
 			return err
@@ -76,7 +93,7 @@ func (st *scenarioEnv) runLinkFaults(
 		if _, err := t.prober.runRound(ctx, firstRoundTimeMax); err != nil {
 			return fmt.Errorf("without a fault: %w", err)
 		}
-		if t.load, err = c.startTimedLoad(ctx, lightLoadPerSecond); err != nil {
+		if t.load, err = c.startTimedLoad(ctx, bytesPerSecond); err != nil {
 			return err
 		}
 

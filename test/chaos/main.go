@@ -62,13 +62,16 @@ var scenarios = []scenario{
 	{"queues", "share consumers work while nodes and workers are killed and the power is cut", runQueueScenario},
 	{"groups", "many groups x 3 replicas: creation, memory, idle processors, restart, loss of a node",
 		runManyRaftGroupsScenario},
-	{linksScenarioName, "each link of 3 nodes is cut, one-way, rejecting and forgetful; new clients start at every node",
+	{linksScenarioName, "each link of 3 nodes fails in several ways, and new clients start at every node",
 		runLinksScenario},
+	{"weak-links", "one link is too slow, drops large packets or blocks a port, with the same clients",
+		runWeakLinksScenario},
 	{"two-links", "two links of 5 nodes are cut, with the same clients", runTwoLinksScenario},
 	{"lossy", "the longest write stall with packet loss, a flapping link and other faults of one node's links",
 		runLossyScenario},
 	{"slow-node", "a node at 10 Mbit/s loses its leaderships", runSlowNodeScenario},
-	{steadyScenarioName, "load on a healthy cluster, and on one with a distant zone, demotes no node", runSteadyScenario},
+	{steadyScenarioName, "load on a healthy cluster, and on one with a distant zone, demotes no node",
+		runSteadyScenario},
 }
 
 // scenarioEnv holds the options and the working directory of one scenario run.

@@ -38,9 +38,10 @@ func (c *routedCluster) startProber(ctx context.Context, binDir string) (*prober
 	}
 
 	in := func(path string) string { return filepath.Join(binDir, path) }
+	classPath := in("links") + ":" + in("kafka/server/*")
 	for library, command := range map[string][]string{
 		// The client looks up each broker's name for SASL, and the network has no name server.
-		"java":       {"java", "-Djdk.net.hosts.file=/dev/null", "-cp", in("links") + ":" + in("kafka/server/*"), "Probe"},
+		"java":       {"java", "-Djdk.net.hosts.file=/dev/null", "-cp", classPath, "Probe"},
 		"librdkafka": {in("survival/python/bin/python"), in("links/probe.py")},
 	} {
 		process, err := c.startProbeProcess(ctx, library, command...)
@@ -52,7 +53,8 @@ func (c *routedCluster) startProber(ctx context.Context, binDir string) (*prober
 
 	for library := range p.runByLibrary {
 		for id := 1; id <= c.size; id++ {
-			if _, err := c.runMrctl(ctx, "queue", "create", probeQueueName(library, id), "--topic", probeTopic); err != nil {
+			_, err := c.runMrctl(ctx, "queue", "create", probeQueueName(library, id), "--topic", probeTopic)
+			if err != nil {
 				return nil, errors.Join(err, p.close())
 			}
 		}

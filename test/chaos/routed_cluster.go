@@ -24,7 +24,6 @@ const (
 	password          = "chaos-password"
 	routedBasePort    = 7000
 	routedKafkaPort   = 9092
-	ethernetMTU       = 1500
 )
 
 // routedCluster has TLS and ACLs. Each node is in its own rack and network namespace. Clients log in
@@ -38,9 +37,9 @@ type routedCluster struct {
 
 // withRoutedCluster starts a cluster in a new subdirectory, and stops it after run.
 func (st *scenarioEnv) withRoutedCluster(
-	ctx context.Context, name string, size int, run func(*routedCluster) error,
+	ctx context.Context, name string, size, mtu int, run func(*routedCluster) error,
 ) (err error) {
-	network, err := netns.New(size, ethernetMTU)
+	network, err := netns.New(size, mtu)
 	if err != nil {
 		return err
 	}

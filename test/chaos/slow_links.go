@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/multiraftd/multiraftd/test/testkit/netns"
 )
 
 const (
@@ -50,7 +52,6 @@ func (c *routedCluster) networkFaults(id int) []networkFault {
 			}
 			return err
 		}},
-		{"MTU black hole on one link", func(context.Context) error { return n.DropLargePackets(id, peer) }},
 		{"5% loss and 30 ms", onAllLinks(func(a, b int) error {
 			return errors.Join(n.Lose(a, b, 5), n.Delay(a, b, 30*time.Millisecond))
 		})},
@@ -79,7 +80,7 @@ func (c *routedCluster) prepareLeader(ctx context.Context) error {
 func (st *scenarioEnv) withLoad(
 	ctx context.Context, name string, bytesPerSecond int, measure func(*routedCluster, *timedLoad) (string, error),
 ) (result string, err error) {
-	err = st.withRoutedCluster(ctx, name, 3, func(c *routedCluster) error {
+	err = st.withRoutedCluster(ctx, name, 3, netns.EthernetMTU, func(c *routedCluster) error {
 		load, err := c.startTimedLoad(ctx, bytesPerSecond)
 		if err != nil {
 			return err
@@ -185,7 +186,8 @@ func (c *routedCluster) checkNoDemotion(ctx context.Context, roundTrip, duration
 		}
 		for _, n := range status.Nodes {
 			if n.Demoted {
-				return fmt.Errorf("with a zone %v away, node %d is demoted after %v", roundTrip, n.ID, time.Since(began))
+				return fmt.Errorf("with a zone %v away, node %d is demoted after %v",
+					roundTrip, n.ID, time.Since(began))
 			}
 		}
 	}

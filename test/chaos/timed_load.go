@@ -52,7 +52,8 @@ func (c *routedCluster) startTimedLoad(ctx context.Context, bytesPerSecond int) 
 
 	go func() {
 		defer close(l.stopped)
-		for next := time.Now(); sleepWithContext(running, time.Until(next)) == nil; next = next.Add(timedWriteInterval) {
+		for next := time.Now(); sleepWithContext(running, time.Until(next)) == nil; {
+			next = next.Add(timedWriteInterval)
 			for p := range c.partitions() {
 				l.write(ctx, p, padding)
 			}

@@ -73,7 +73,8 @@ func (c *cluster) prepareClients() {
 	_, _, err := c.admin.CreateTopicOf(ctx, [client.RequestIDBytes]byte{2},
 		client.NewTopic{Name: queue, Partitions: uint32(len(c.IDs())), Replicas: 3})
 	c.must(err)
-	_, err = c.admin.Queues().Create(ctx, queue, []string{queue}, map[string]string{"share.auto.offset.reset": "earliest"})
+	_, err = c.admin.Queues().Create(ctx, queue, []string{queue},
+		map[string]string{"share.auto.offset.reset": "earliest"})
 	c.must(err)
 	c.checkAvailable("without a fault")
 }

@@ -53,12 +53,12 @@ func TestSlowNodeIsDemoted(t *testing.T) {
 			withCluster(t, 3, func(c *cluster) {
 				slow := c.nodesByRole()[role]
 				c.delayNode(slow, slowDelay)
-				time.Sleep(20 * time.Second)
+				testkit.AdvanceClock(c.t, 20*time.Second)
 				c.checkDemoted("after 20 s", slow)
 				c.awaitProblems(fmt.Sprintf("node %d is slow", slow))
 
 				c.delayNode(slow, 0)
-				time.Sleep(4 * time.Minute)
+				testkit.AdvanceClock(c.t, 4*time.Minute)
 				c.checkDemoted("4 minutes after the repair", slow)
 				c.awaitHealthy()
 
@@ -72,18 +72,18 @@ func TestSlowNodeIsDemoted(t *testing.T) {
 func TestDelaysThatDemoteNoNode(t *testing.T) {
 	withCluster(t, 3, func(c *cluster) {
 		c.delayNode(3, 100*time.Millisecond)
-		time.Sleep(time.Minute)
+		testkit.AdvanceClock(c.t, time.Minute)
 		c.checkDemoted("with a distant node")
 		c.awaitHealthy()
 
 		c.delayNode(3, 0)
 		c.firewall.Delay(1, 2, slowDelay)
-		time.Sleep(time.Minute)
+		testkit.AdvanceClock(c.t, time.Minute)
 		c.checkDemoted("with one slow link")
 		c.awaitProblems(linkProblem(1, 2, "slow"))
 
 		c.delayNode(3, slowDelay)
-		time.Sleep(time.Minute)
+		testkit.AdvanceClock(c.t, time.Minute)
 		c.checkDemoted("with all links slow")
 	})
 }
@@ -93,16 +93,21 @@ func TestManualDemotion(t *testing.T) {
 		roles := c.nodesByRole()
 		demoted := roles[0]
 		c.must(c.admin.DemoteNode(testkit.Context(c.t), demoted, false))
-		time.Sleep(2 * time.Second)
+		testkit.AdvanceClock(c.t, 2*time.Second)
 		c.checkDemoted("after DemoteNode", demoted)
 
 		if err := c.admin.DemoteNode(testkit.Context(c.t), roles[1], false); !errors.Is(err, client.InvalidArgument) {
 			c.t.Errorf("DemoteNode(a second of three nodes) = %v, want InvalidArgument", err)
 		}
 
+		_, err := c.admin.TransferLeader(testkit.Context(c.t), topic, 0, demoted)
+		if !errors.Is(err, client.NoSuccessor) {
+			c.t.Errorf("TransferLeader(to the demoted node) = %v, want NoSuccessor", err)
+		}
+
 		c.Stop(raftcore.NodeID(demoted))
 		c.Start(raftcore.NodeID(demoted))
-		time.Sleep(2 * time.Minute)
+		testkit.AdvanceClock(c.t, 2*time.Minute)
 		c.checkDemoted("after a restart", demoted)
 
 		health, err := c.admin.ClusterHealth(testkit.Context(c.t))

@@ -3,6 +3,7 @@ package network
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/firewall"
+	"github.com/multiraftd/multiraftd/test/testkit/probe"
 )
 
 // aclExpiry is longer than a node trusts ACLs that it cannot confirm.
@@ -37,7 +39,7 @@ func TestOneFaultyLink(t *testing.T) {
 					c.setFault(b, a, fault.backward)
 					c.checkAvailable("immediately after the fault")
 
-					time.Sleep(aclExpiry)
+					testkit.AdvanceClock(c.t, aclExpiry)
 					c.checkAllNodesNameAllLeaders()
 					c.checkAvailable("long after the fault")
 					if fault.forward != firewall.Forget {
@@ -54,6 +56,53 @@ func TestOneFaultyLink(t *testing.T) {
 	}
 }
 
+// The link accepts connections, and carries small messages until it gets a large one.
+func TestLinkThatDropsLargePackets(t *testing.T) {
+	withCluster(t, 3, func(c *cluster) {
+		c.prepareClients()
+		roles := c.nodesByRole()
+		c.setLinkFault(roles[0], roles[1], firewall.DropLarge)
+
+		// The second round comes after the nodes have returned to the direct link.
+		for range 2 {
+			c.writeLargeRecords()
+			c.checkAvailable("immediately after a large write")
+			testkit.AdvanceClock(c.t, stallMax)
+			c.checkAllNodesNameAllLeaders()
+			c.awaitProblems(linkProblem(roles[0], roles[1], "down"))
+			testkit.AdvanceClock(c.t, 2*aclExpiry)
+			c.awaitHealthy()
+		}
+		c.checkRecords()
+	})
+}
+
+func (c *cluster) writeLargeRecords() {
+	c.t.Helper()
+	large := probe.Kafka{Options: c.kafkaOptionsAt(1), Topic: topic, Partitions: c.partitions,
+		Name: strings.Repeat(time.Now().String(), 1000)}
+	c.must(large.Produce(testkit.Context(c.t)))
+	c.acknowledged = append(c.acknowledged, large.Values()...)
+}
+
+// Only the calls that one node forwards to the metadata leader are lost.
+func TestBlockedClientPort(t *testing.T) {
+	withCluster(t, 3, func(c *cluster) {
+		const port = 100
+		c.prepareClients()
+		roles := c.nodesByRole()
+		c.firewall.AddPort(port, c.Configs[raftcore.NodeID(roles[0])].ClientAddr)
+
+		c.setFault(roles[1], port, firewall.Reject)
+		c.checkAvailable("after the fault")
+		c.awaitProblems(linkProblem(roles[0], roles[1], "down"))
+
+		c.setFault(roles[1], port, firewall.None)
+		c.awaitHealthy()
+		c.checkAvailable("after the repair")
+	})
+}
+
 func TestTwoCutLinksOfFiveNodes(t *testing.T) {
 	for _, links := range [][2][2]int{{{0, 1}, {0, 2}}, {{0, 1}, {1, 2}}, {{0, 1}, {2, 3}}} {
 		t.Run(fmt.Sprint(links), func(t *testing.T) {
@@ -65,7 +114,7 @@ func TestTwoCutLinksOfFiveNodes(t *testing.T) {
 				}
 
 				c.checkAvailable("immediately after the fault")
-				time.Sleep(aclExpiry)
+				testkit.AdvanceClock(c.t, aclExpiry)
 				c.checkAllNodesNameAllLeaders()
 				c.checkAvailable("long after the fault")
 				c.checkRecords()
@@ -94,12 +143,12 @@ func (c *cluster) checkAllNodesNameAllLeaders() {
 func TestNodeThatCannotDialLosesLeaderships(t *testing.T) {
 	withCluster(t, 3, func(c *cluster) {
 		c.prepareClients()
-		time.Sleep(stallMax)
+		testkit.AdvanceClock(c.t, stallMax)
 
 		roles := c.nodesByRole()
 		c.setFault(roles[1], roles[0], firewall.Reject)
 		c.setFault(roles[1], roles[2], firewall.Reject)
-		time.Sleep(stallMax)
+		testkit.AdvanceClock(c.t, stallMax)
 
 		for _, p := range c.metadataAt(raftcore.NodeID(roles[0])).Topics[0].Partitions {
 			if p.Leader <= 0 || uint64(p.Leader) == roles[1] {
@@ -120,7 +169,7 @@ func TestRevokedACLReachesRelayedNode(t *testing.T) {
 		denial := []*multiraftv1.AccessRule{client.Deny(appUser, "all", "topic:*")}
 		_, err := c.admin.ChangeRules(testkit.Context(c.t), denial, nil)
 		c.must(err)
-		time.Sleep(time.Second)
+		testkit.AdvanceClock(c.t, time.Second)
 		got := c.metadataAt(raftcore.NodeID(roles[1])).Topics[0]
 		if got.ErrorCode != kerr.TopicAuthorizationFailed.Code {
 			c.t.Errorf("Metadata after the ACL change = %+v, want TOPIC_AUTHORIZATION_FAILED", got)
@@ -138,7 +187,7 @@ func TestNodeWithUnconfirmedACLsHandsOver(t *testing.T) {
 		for _, other := range roles[:3] {
 			c.setLinkFault(far, other, firewall.Drop)
 		}
-		time.Sleep(stallMax)
+		testkit.AdvanceClock(c.t, stallMax)
 
 		for _, p := range c.metadataAt(raftcore.NodeID(far)).Topics[0].Partitions {
 			if slices.Contains(p.Replicas, int32(far)) {
@@ -157,17 +206,17 @@ func TestNodeWithUnconfirmedACLsHandsOver(t *testing.T) {
 			return led
 		}
 
-		time.Sleep(stallMax)
+		testkit.AdvanceClock(c.t, stallMax)
 		if countLed() == 0 {
 			c.t.Fatalf("node %d leads no partition while its ACLs are valid, want some", far)
 		}
 
-		time.Sleep(18 * time.Second)
+		testkit.AdvanceClock(c.t, 18*time.Second)
 		if led := countLed(); led > 0 {
 			c.t.Errorf("node %d leads %d partitions when its ACLs expire, want none", far, led)
 		}
 
-		time.Sleep(stallMax)
+		testkit.AdvanceClock(c.t, stallMax)
 		if got := c.metadataAt(raftcore.NodeID(far)).Topics[0]; got.ErrorCode == 0 {
 			c.t.Errorf("Metadata at the node with expired ACLs = %+v, want an error", got)
 		}
@@ -179,7 +228,7 @@ func TestLastRelayCannotStop(t *testing.T) {
 		c.setLinkFault(1, 2, firewall.Drop)
 		c.awaitProblems(linkProblem(1, 2, "down"))
 
-		time.Sleep(2 * time.Second) // for the followers to catch up
+		testkit.AdvanceClock(c.t, 2*time.Second) // for the followers to catch up
 		const refusal = "nodes 1 and 2 cannot reach each other without node 3"
 		for node, want := range map[uint64][]string{1: nil, 3: {refusal}} {
 			resp, err := c.admin.CanStop(testkit.Context(c.t), node)

@@ -35,7 +35,7 @@ func TestPeerMetrics(t *testing.T) {
 	withCluster(t, 3, func(c *cluster) {
 		c.firewall.Delay(1, 3, 40*time.Millisecond)
 		c.setLinkFault(1, 2, firewall.Drop)
-		time.Sleep(stallMax)
+		testkit.AdvanceClock(c.t, stallMax)
 
 		if got := c.peerGauge("round_trip_seconds", 3); got < 0.08 || got > 0.09 {
 			c.t.Errorf("the round trip to node 3 = %v s, want 0.08", got)

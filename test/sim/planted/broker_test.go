@@ -65,6 +65,8 @@ var guaranteeTests = map[string][2]string{
 	"silent-stream-kept":           {"./test/network", "TestOneFaultyLink"},
 	"forwarding-not-relayed":       {"./test/network", "TestOneFaultyLink"},
 	"reverse-frames-are-liveness":  {"./test/network", "TestNodeThatCannotDialLosesLeaderships"},
+	"lagging-stream-kept":          {"./test/network", "TestLinkThatDropsLargePackets"},
+	"blocked-port-not-relayed":     {"./test/network", "TestBlockedClientPort"},
 	"slow-node-not-demoted":        {"./test/network", "TestSlowNodeIsDemoted"},
 	"slow-cluster-demotes":         {"./test/network", "TestDelaysThatDemoteNoNode"},
 	"unnamed-client-must-repeat":   {"./router/kafka", "TestTxnRepeatNeedsSoftwareName"},

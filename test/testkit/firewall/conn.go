@@ -13,6 +13,7 @@ import (
 const (
 	chunkBytesMax     = 32 << 10
 	chunksInFlightMax = 1024
+	largeBytesMin     = 9000
 )
 
 // conn copies data between a client and a server. A silent conn discards the data, and does not
@@ -20,7 +21,8 @@ const (
 type conn struct {
 	ctx      context.Context
 	close    context.CancelFunc
-	delay    func() time.Duration
+	addr     string
+	link     func() (delay time.Duration, fault Fault)
 	isSilent atomic.Bool
 }
 
@@ -30,8 +32,8 @@ type chunk struct {
 }
 
 // newConn also returns the client's end of the connection.
-func newConn(server net.Conn, delay func() time.Duration) (*conn, net.Conn) {
-	c := &conn{delay: delay}
+func newConn(server net.Conn, link func() (time.Duration, Fault)) (*conn, net.Conn) {
+	c := &conn{link: link}
 	c.ctx, c.close = context.WithCancel(context.Background())
 
 	client, far := net.Pipe()
@@ -48,10 +50,12 @@ func (c *conn) receive(from net.Conn, inFlight chan<- chunk) {
 	defer close(inFlight)
 
 	buffer := make([]byte, chunkBytesMax)
-	for {
+	for isStuck := false; ; {
 		n, err := from.Read(buffer)
-		if n > 0 {
-			inFlight <- chunk{slices.Clone(buffer[:n]), time.Now().Add(c.delay())}
+		delay, fault := c.link()
+		isStuck = isStuck || fault == DropLarge && n >= largeBytesMin
+		if n > 0 && !isStuck {
+			inFlight <- chunk{slices.Clone(buffer[:n]), time.Now().Add(delay)}
 		}
 		if err != nil {
 			return

@@ -24,6 +24,9 @@ const (
 	Reject
 	// Forget silences the established connections, and lets new ones pass.
 	Forget
+	// DropLarge stops a connection's data at the first large write, like an MTU black hole. Data in the
+	// opposite direction still passes.
+	DropLarge
 )
 
 // Firewall is safe for concurrent use.
@@ -57,6 +60,19 @@ func New(t testing.TB) *Firewall {
 		}
 	})
 	return f
+}
+
+// AddPort lets Set address one port of a node under a number of its own.
+func (f *Firewall) AddPort(number uint64, addr string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	f.nodeByAddr[addr] = number
+	for c, d := range f.conns {
+		if c.addr == addr {
+			f.conns[c] = direction{d.from, number}
+		}
+	}
 }
 
 // AddNode registers a node's addresses, and returns the function with which it must dial.
@@ -119,11 +135,11 @@ func (f *Firewall) dial(ctx context.Context, from uint64, addr string) (net.Conn
 		return nil, err
 	}
 
-	c, client := newConn(server, func() time.Duration {
+	c, client := newConn(server, func() (time.Duration, Fault) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return f.delays[d]
+		return f.delays[d], f.faults[d]
 	})
-	f.conns[c] = d
+	c.addr, f.conns[c] = addr, d
 	return client, nil
 }

@@ -37,9 +37,20 @@ func (n *Network) Lose(a, b, percent int) error {
 	return n.filterBothWays(a, b, fmt.Sprintf("numgen random mod 100 < %d drop", percent))
 }
 
-// DropLargePackets simulates an MTU black hole between two hosts.
+// DropLargePackets simulates an MTU black hole between two hosts. With jumbo frames, a TLS handshake
+// still passes.
 func (n *Network) DropLargePackets(a, b int) error {
-	return n.filterBothWays(a, b, "meta length > 1200 drop")
+	return n.filterBothWays(a, b, fmt.Sprintf("meta length > %d drop", n.mtu-50))
+}
+
+// Throttle drops the packets between two hosts that exceed a rate in one direction.
+func (n *Network) Throttle(a, b, kibibytesPerSecond int) error {
+	return n.filterBothWays(a, b, fmt.Sprintf("limit rate over %d kbytes/second drop", kibibytesPerSecond))
+}
+
+// BlockPort drops the packets from one host to a port of another.
+func (n *Network) BlockPort(from, to, port int) error {
+	return n.filter(from, to, fmt.Sprintf("tcp dport %d drop", port))
 }
 
 // Forget drops the packets of the established connections between two hosts, and lets new ones pass.

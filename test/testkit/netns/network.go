@@ -9,6 +9,9 @@ import (
 	"os/exec"
 )
 
+// These are the usual values for the MTU.
+const EthernetMTU, JumboMTU = 1500, 9000
+
 // ClientHost is the host of the clients. The other hosts are numbered from 1.
 const ClientHost = 0
 
@@ -17,31 +20,32 @@ type Network struct {
 	router namespace
 	hosts  []namespace
 	delay  *delayLine
+	mtu    int
 	// undo holds the commands that remove the current delays and rate limits.
 	undo []func() error
 }
 
 // New returns a network of the client host and the given number of other hosts.
 func New(hosts, mtu int) (_ *Network, err error) {
-	n := &Network{}
+	n := &Network{mtu: mtu}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close())
 		}
 	}()
 
-	if err := n.createRouter(mtu); err != nil {
+	if err := n.createRouter(); err != nil {
 		return nil, err
 	}
 	for range hosts + 1 {
-		if err := n.addHost(mtu); err != nil {
+		if err := n.addHost(); err != nil {
 			return nil, err
 		}
 	}
 	return n, nil
 }
 
-func (n *Network) createRouter(mtu int) (err error) {
+func (n *Network) createRouter() (err error) {
 	if n.router, err = newNamespace(); err != nil {
 		return err
 	}
@@ -59,13 +63,13 @@ func (n *Network) createRouter(mtu int) (err error) {
 		return err
 	}
 	return n.router.run(
-		fmt.Sprintf("ip link set %s mtu %d txqueuelen 10000 up", delayDevice, mtu),
+		fmt.Sprintf("ip link set %s mtu %d txqueuelen 10000 up", delayDevice, n.mtu),
 		fmt.Sprintf("ip route add default dev %s table %d", delayDevice, delayTable),
 		"nft add table ip faults",
 		"nft add chain ip faults forward { type filter hook forward priority 0 ; }")
 }
 
-func (n *Network) addHost(mtu int) error {
+func (n *Network) addHost() error {
 	host, err := newNamespace()
 	if err != nil {
 		return err
@@ -75,7 +79,8 @@ func (n *Network) addHost(mtu int) error {
 	n.hosts = append(n.hosts, host)
 	gateway := fmt.Sprintf("198.18.%d.1", id)
 	if err := n.router.run(
-		fmt.Sprintf("ip link add host%d mtu %d up type veth peer name eth0 mtu %d netns %s", id, mtu, mtu, host.path()),
+		fmt.Sprintf("ip link add host%d mtu %d up type veth peer name eth0 mtu %d netns %s",
+			id, n.mtu, n.mtu, host.path()),
 		fmt.Sprintf("ip address add %s/24 dev host%d", gateway, id)); err != nil {
 		return err
 	}

@@ -19,7 +19,6 @@ import (
 const (
 	topic               = "t"
 	basePort, kafkaPort = 7000, 9092
-	jumboMTU            = 9000
 	randomBytesPerLine  = 750
 	ratioMin            = 0.7
 )
@@ -41,7 +40,7 @@ func Run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 
-	network, err := netns.New(1, jumboMTU)
+	network, err := netns.New(1, netns.JumboMTU)
 	if err != nil {
 		return err
 	}
