@@ -139,8 +139,8 @@ type ProducerConfig struct {
 	// highest allowed value is 5.
 	InFlight int
 	// DeliveryTimeout limits how long the oldest batch of a partition is retried. When it expires,
-	// all pending batches of that partition fail. With the default of 0, batches are retried until
-	// Close.
+	// all pending batches of that partition fail. It does not run while a first attempt waits behind
+	// the uploads of other batches. With the default of 0, batches are retried until Close.
 	DeliveryTimeout time.Duration
 	// Compression is the codec for batches; the default is none. Compression uses CPU in producers
 	// and consumers to save disk space and network bandwidth, and saves more with larger batches.

@@ -145,7 +145,7 @@ func (p *peer) runExchangeStream(ctx context.Context) (wasConnected bool, err er
 	if r.relay == 0 {
 		helpers.Go(func() { cancel(p.awaitFasterRelay(ctx, r)) })
 	} else {
-		helpers.Go(func() { cancel(p.awaitDirectLink(ctx, p.relayHold.remaining())) })
+		helpers.Go(func() { cancel(p.awaitDirectLink(ctx, r)) })
 	}
 
 	// sendFrames returns io.EOF if the peer ended the stream. In that case, readResponses gets the
@@ -309,7 +309,7 @@ func (p *peer) readResponses(stream exchangeClient, r *route, pings *pingRespond
 		if f.GetPingMicros() != 0 {
 			pings.receive(f.GetPingMicros())
 			r.packetLoss.sample()
-			r.lag.handlePing(f.GetFramesReceived())
+			r.lag.handlePing(f.GetFramesReceived(), p.pingInterval)
 		}
 
 		f = &raftv1.Frame{Header: f.GetHeader(), Controls: f.GetControls(), Reverse: true}

@@ -78,7 +78,7 @@ func (r *route) connect(ctx context.Context, timeout time.Duration) bool {
 // direct route, whose first call then reports the cause.
 func (p *peer) findRoute(ctx context.Context) (*route, error) {
 	if p.relayHold.remaining() > 0 {
-		if relayed := p.findRelayedRoute(ctx); relayed != nil {
+		if relayed := p.findRelayedRoute(ctx, connectTimeout); relayed != nil {
 			return relayed, nil
 		}
 	}
@@ -89,7 +89,7 @@ func (p *peer) findRoute(ctx context.Context) (*route, error) {
 		return direct, err
 	}
 
-	relayed := p.findRelayedRoute(ctx)
+	relayed := p.findRelayedRoute(ctx, connectTimeout)
 	if relayed == nil {
 		return direct, nil
 	}
@@ -109,9 +109,9 @@ func (p *peer) findRoute(ctx context.Context) (*route, error) {
 }
 
 // findRelayedRoute returns nil if no relay reaches p.
-func (p *peer) findRelayedRoute(ctx context.Context) *route {
+func (p *peer) findRelayedRoute(ctx context.Context, timeout time.Duration) *route {
 	for _, relay := range p.pickRelays() {
-		if r := p.tryRoute(ctx, relay); r != nil {
+		if r := p.tryRoute(ctx, relay, timeout); r != nil {
 			return r
 		}
 	}
@@ -135,13 +135,13 @@ func (p *peer) pickRelays() (relays []uint64) {
 }
 
 // tryRoute returns an established route, or nil.
-func (p *peer) tryRoute(ctx context.Context, relay uint64) *route {
+func (p *peer) tryRoute(ctx context.Context, relay uint64, timeout time.Duration) *route {
 	r, err := p.newRoute(relay)
 	if err != nil {
 		return nil // findRoute reports the same error, which depends only on the address
 	}
 
-	if !r.connect(ctx, connectTimeout) {
+	if !r.connect(ctx, timeout) {
 		r.close()
 		return nil
 	}
@@ -157,12 +157,17 @@ func (p *peer) directRoute() *route {
 	return nil
 }
 
-// awaitDirectLink returns errLinkRestored once the hold has passed and direct connections work, or nil
-// when ctx ends.
-func (p *peer) awaitDirectLink(ctx context.Context, hold time.Duration) error {
-	sleep.For(ctx, hold)
+// awaitDirectLink returns errLinkRestored once direct connections work, or nil when ctx ends. It first
+// waits for the end of the hold, unless the relayed route lags too.
+func (p *peer) awaitDirectLink(ctx context.Context, relayed *route) error {
+	select {
+	case <-time.After(p.relayHold.remaining()):
+	case <-relayed.lag.lagged:
+	case <-ctx.Done():
+	}
+
 	return p.t.awaitDirectConnections(ctx, func() bool {
-		r := p.tryRoute(ctx, 0)
+		r := p.tryRoute(ctx, 0, connectTimeout)
 		if r != nil {
 			r.close()
 		}

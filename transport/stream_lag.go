@@ -3,7 +3,9 @@ package transport
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -25,12 +27,19 @@ type lagMeter struct {
 	framesSent atomic.Uint64 // including the one that is being sent
 	// sentAtPing holds framesSent at the previous pings, the latest first.
 	sentAtPing [laggingAfterPings]uint64
+	lastPingAt time.Time
 	// latePings is the number of whole ping intervals for which a frame has not arrived.
 	latePings atomic.Int32
 	lagged    chan struct{} // signaled at each ping that finds the stream lagging; capacity 1
 }
 
-func (m *lagMeter) handlePing(framesReceived uint64) {
+// handlePing skips the pings that have piled up, for example during a pause of this process.
+func (m *lagMeter) handlePing(framesReceived uint64, interval time.Duration) {
+	if time.Since(m.lastPingAt) < interval/2 {
+		return
+	}
+	m.lastPingAt = time.Now()
+
 	late := 0
 	for late < laggingAfterPings && framesReceived < m.sentAtPing[late] {
 		late++
@@ -46,8 +55,8 @@ func (m *lagMeter) handlePing(framesReceived uint64) {
 
 func (m *lagMeter) isLagging() bool { return m.latePings.Load() == laggingAfterPings }
 
-// awaitFasterRelay returns errStreamLagging once the direct route r lags and a relay is available, or nil
-// when ctx ends. If the peer itself is slow, the streams of the other nodes lag too, and none relays.
+// awaitFasterRelay returns errStreamLagging once the direct route r lags and a relay is fast, or nil when
+// ctx ends. In an overloaded network, a relay would only add traffic.
 func (p *peer) awaitFasterRelay(ctx context.Context, r *route) error {
 	for {
 		select {
@@ -56,7 +65,8 @@ func (p *peer) awaitFasterRelay(ctx context.Context, r *route) error {
 		case <-r.lag.lagged:
 		}
 
-		if relayed := p.findRelayedRoute(ctx); relayed != nil {
+		// The handshake waits behind the backlog of the stream to the relay.
+		if relayed := p.findRelayedRoute(ctx, p.t.cfg.PingInterval/2); relayed != nil {
 			relayed.close()
 			return errStreamLagging
 		}
@@ -78,6 +88,9 @@ func (h *relayHold) handleStreamEnd(r *route, cause error, lasted, pingInterval 
 	isDirect, isSilent := r.relay == 0, errors.Is(cause, ErrPeerSilent)
 	isSilentAgain := isSilent && h.wasSilent && lasted < relayHoldPingsMin*pingInterval
 	h.wasSilent = isDirect && isSilent
+	if errors.Is(cause, errLinkRestored) {
+		h.until = time.Time{}
+	}
 	if !isDirect {
 		return
 	}
@@ -85,7 +98,10 @@ func (h *relayHold) handleStreamEnd(r *route, cause error, lasted, pingInterval 
 	if lasted > relayHoldPingsMax*pingInterval {
 		h.pings = 0
 	}
-	if isSilentAgain || errors.Is(cause, errStreamLagging) || r.lag.latePings.Load() > 0 {
+
+	// gRPC keeps only the text of a socket's error.
+	isStuck := r.lag.latePings.Load() > 0 && (isSilent || strings.Contains(cause.Error(), syscall.ETIMEDOUT.Error()))
+	if isSilentAgain || isStuck || errors.Is(cause, errStreamLagging) {
 		h.pings = min(max(2*h.pings, relayHoldPingsMin), relayHoldPingsMax)
 		h.until = time.Now().Add(time.Duration(h.pings) * pingInterval)
 	}

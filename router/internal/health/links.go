@@ -100,16 +100,16 @@ func (c *ClusterView) nodeConnectivityProblems() []*multiraftv1.HealthReason {
 			c.peerAddr(l.a), c.peerAddr(l.b))
 
 		switch {
-		case l.isSlow() && slices.ContainsFunc(slowNodes, l.hasEnd):
+		case (l.isSlow() || len(l.relays) > 0) && slices.ContainsFunc(slowNodes, l.hasEnd):
+		case l.isSlow():
+			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is slow", l.a, l.b),
+				"the link "+l.describeSlowness(),
+				try+". If both machines are overloaded, reduce the load")
 		case len(l.relays) > 0:
 			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
 				fmt.Sprintf("both nodes are running, but the link blocks a port, drops packets or is too slow. "+
 					"Their traffic goes through node %d", l.relays[0]),
 				try+". Their client addresses must be reachable too. After a repair, this can take 8 minutes to clear")
-		case l.isSlow():
-			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is slow", l.a, l.b),
-				"the link "+l.describeSlowness(),
-				try+". If both machines are overloaded, reduce the load")
 		default:
 			problems.Add(fmt.Sprintf("the network link between nodes %d and %d is down", l.a, l.b),
 				fmt.Sprintf("both nodes are running, but nodes %v receive no messages over this link", l.notReceiving),
