@@ -119,6 +119,14 @@ func TestHealthOnIsolatedNode(t *testing.T) {
 				strings.Contains(try, "mrctl node remove 1 --force")
 		})
 
+		// The reports above can come before the tick that counts the last messages of node 1.
+		for _, id := range []raftcore.NodeID{2, 3} {
+			testkit.Eventually(t, "node 1 has been silent for long", func() bool {
+				status, err := c.nodes[id].adminClient.NodeStatus(ctx, &multiraftv1.NodeStatusRequest{})
+				return err == nil && slices.Contains(status.GetMisses(), 1)
+			})
+		}
+
 		isolated, other, down := c.nodes[1].addr, c.nodes[2].addr, testkit.ReserveAddr(t)
 		const minority, majority = "node 1 cannot reach a majority of the nodes", "node 1 is not alive"
 		c.wantFirstProblem(majority, isolated, other)
