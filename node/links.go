@@ -38,6 +38,10 @@ func (n *Node) dialPeerClientAddr(ctx context.Context, addr string) (net.Conn, e
 // peerDelays returns the measurements that can affect the controller's search for a slow node.
 func (n *Node) peerDelays() (delays []*raftv1.PeerDelay) {
 	for _, link := range n.peerTransport.Links() {
+		if link.HasRecentRestart {
+			continue
+		}
+
 		if controller.Segments(link.Segments).IsInformative() ||
 			link.RoundTrip*controller.SlowNodeFactor >= n.cfg.slowRoundTrip() {
 			delays = append(delays, &raftv1.PeerDelay{

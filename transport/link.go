@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// restartGrace is the time in which a restarted node may be busy with its replicas.
+const restartGrace = time.Minute
+
 // Link is the state of this node's link to one peer.
 type Link struct {
 	Node uint64
@@ -16,6 +19,8 @@ type Link struct {
 	RoundTrip time.Duration
 	// Segments counts what was sent to the peer between the last two pings. It is zero if unknown.
 	Segments SegmentCounts
+	// HasRecentRestart is true if either node has restarted within restartGrace.
+	HasRecentRestart bool
 }
 
 // Links returns the links to all peers, sorted by node ID.
@@ -25,9 +30,24 @@ func (t *Transport) Links() (links []Link) {
 		if r := p.route.Load(); r != nil {
 			link.Relay, link.Segments = cmp.Or(r.relay, p.sideRoute.fallbackRelay()), r.packetLoss.read()
 		}
+		link.HasRecentRestart = p.hasRecentRestart()
 		links = append(links, link)
 	}
 
 	slices.SortFunc(links, func(a, b Link) int { return cmp.Compare(a.Node, b.Node) })
 	return links
+}
+
+// recordStartNumber notices a restart of the peer.
+func (p *peer) recordStartNumber(number uint64) {
+	if p.startNumber != 0 && number != p.startNumber {
+		p.restartedAt.Store(new(time.Now()))
+	}
+	p.startNumber = number
+}
+
+func (p *peer) hasRecentRestart() bool {
+	at := p.restartedAt.Load()
+	return at != nil && time.Since(*at) < restartGrace ||
+		p.localNode.header.GetStartNumber() > 1 && time.Since(p.t.startedAt) < restartGrace
 }

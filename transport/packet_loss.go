@@ -12,26 +12,32 @@ type SegmentCounts struct{ Sent, Retransmitted uint32 }
 
 // packetLossMeter counts the segments on the connection of a route.
 type packetLossMeter struct {
-	mu            sync.Mutex
-	conn          net.Conn
-	total, recent SegmentCounts
+	mu     sync.Mutex
+	conn   net.Conn
+	total  dial.SendStats
+	recent SegmentCounts
 }
 
 func (m *packetLossMeter) watch(conn net.Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.conn, m.total, m.recent = conn, SegmentCounts{}, SegmentCounts{}
+	m.conn, m.total, m.recent = conn, dial.SendStats{}, SegmentCounts{}
 }
 
-func (m *packetLossMeter) sample() {
+// sample also reports whether the network is known to keep up with the sender.
+func (m *packetLossMeter) sample() (networkKeepsUp bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	// If the connection is closed, or a sandbox hides the counts, there is nothing to measure.
-	if sent, retransmitted, err := dial.CountSegments(m.conn); err == nil {
-		m.recent = SegmentCounts{sent - m.total.Sent, retransmitted - m.total.Retransmitted}
-		m.total = SegmentCounts{sent, retransmitted}
+	stats, ok := dial.ReadSendStats(m.conn)
+	if !ok {
+		return false
 	}
+
+	earlier := m.total
+	m.total = stats
+	m.recent = SegmentCounts{stats.Segments - earlier.Segments, stats.Retransmissions - earlier.Retransmissions}
+	return !stats.IsNetworkLimited(earlier)
 }
 
 // read returns the counts between the last two samples.

@@ -53,7 +53,9 @@ type peer struct {
 	// lastConnectWarning is the last connection error logged as a warning. The same error is not
 	// logged as a warning again, so an outage produces one warning instead of one per second.
 	lastConnectWarning string
-	clusterVersion     uint32 // cluster version in the peer's latest handshake
+	clusterVersion     uint32                    // cluster version in the peer's latest handshake
+	startNumber        uint64                    // from the peer's latest handshake
+	restartedAt        atomic.Pointer[time.Time] // when startNumber last changed; nil if it never did
 	relayHold          relayHold
 	pingInterval       time.Duration // from the peer's latest handshake; 0 if it sends no pings
 	// presumedAlive is set when the peer has connected. It is cleared when the peer's process is
@@ -221,6 +223,7 @@ func (p *peer) admitHandshake(h *raftv1.Handshake) error {
 		return err
 	}
 	p.clusterVersion = h.GetVersion()
+	p.recordStartNumber(h.GetHeader().GetStartNumber())
 	p.pingInterval = time.Duration(h.GetPingIntervalMs()) * time.Millisecond
 	if p.pingInterval > 0 {
 		p.pingInterval = max(p.pingInterval, p.t.cfg.PingInterval)
@@ -308,8 +311,8 @@ func (p *peer) readResponses(stream exchangeClient, r *route, pings *pingRespond
 		signalWithoutBlocking(received)
 		if f.GetPingMicros() != 0 {
 			pings.receive(f.GetPingMicros())
-			r.packetLoss.sample()
-			r.lag.handlePing(f.GetFramesReceived(), p.pingInterval)
+			networkKeepsUp := r.packetLoss.sample()
+			r.lag.handlePing(f.GetFramesReceived(), p.pingInterval, networkKeepsUp)
 		}
 
 		f = &raftv1.Frame{Header: f.GetHeader(), Controls: f.GetControls(), Reverse: true}

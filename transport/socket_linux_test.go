@@ -40,8 +40,8 @@ func TestSocketOptions(t *testing.T) {
 	testkit.Eventually(t, "the stream is open", func() bool { return client.Connected(2) })
 	stream := <-dialed
 	checkSocketOptions(t, "a dialed connection", stream)
-	if sent, _, err := dial.CountSegments(stream); err != nil || sent == 0 {
-		t.Errorf("CountSegments() after the handshake = %d, %v, want some sent segments", sent, err)
+	if stats, ok := dial.ReadSendStats(stream); !ok || stats.Segments == 0 || stats.AckedBytes == 0 {
+		t.Errorf("ReadSendStats() after the handshake = %+v, %v, want some segments and bytes", stats, ok)
 	}
 	checkSocketOptions(t, "an accepted connection", <-accepted)
 

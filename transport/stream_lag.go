@@ -33,15 +33,16 @@ type lagMeter struct {
 	lagged    chan struct{} // signaled at each ping that finds the stream lagging; capacity 1
 }
 
-// handlePing skips the pings that have piled up, for example during a pause of this process.
-func (m *lagMeter) handlePing(framesReceived uint64, interval time.Duration) {
+// handlePing skips the pings that have piled up, for example during a pause of this process. If the
+// network keeps up, late frames are waiting for a busy process, and the link is not at fault.
+func (m *lagMeter) handlePing(framesReceived uint64, interval time.Duration, networkKeepsUp bool) {
 	if time.Since(m.lastPingAt) < interval/2 {
 		return
 	}
 	m.lastPingAt = time.Now()
 
-	late := 0
-	for late < laggingAfterPings && framesReceived < m.sentAtPing[late] {
+	late, lateMax := 0, min(int(m.latePings.Load())+1, laggingAfterPings)
+	for !networkKeepsUp && late < lateMax && framesReceived < m.sentAtPing[late] {
 		late++
 	}
 	m.latePings.Store(int32(late))

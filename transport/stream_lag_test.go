@@ -9,16 +9,19 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-func TestLagMeterIgnoresPiledUpPings(t *testing.T) {
+func TestLagMeterIgnoresBusyProcesses(t *testing.T) {
 	testkit.WithFakeClockUpTo(t, time.Hour, func(t *testing.T) {
 		var m lagMeter
 		m.framesSent.Store(1)
 		for i, step := range []struct {
-			after time.Duration
-			want  bool
-		}{{0, false}, {0, false}, {0, false}, {pingInterval, false}, {pingInterval, true}} {
+			after                time.Duration
+			networkKeepsUp, want bool
+		}{
+			{0, false, false}, {0, false, false}, {0, false, false}, {pingInterval, false, false},
+			{pingInterval, false, true}, {pingInterval, true, false},
+		} {
 			testkit.AdvanceClock(t, step.after)
-			m.handlePing(0, pingInterval)
+			m.handlePing(0, pingInterval, step.networkKeepsUp)
 			if got := m.isLagging(); got != step.want {
 				t.Errorf("isLagging() after ping %d = %v, want %v", i, got, step.want)
 			}

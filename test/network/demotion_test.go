@@ -69,6 +69,20 @@ func TestSlowNodeIsDemoted(t *testing.T) {
 	}
 }
 
+func TestRestartedNodeMayBeSlowAtFirst(t *testing.T) {
+	withCluster(t, 3, func(c *cluster) {
+		slow := c.nodesByRole()[1]
+		c.Stop(raftcore.NodeID(slow))
+		c.Start(raftcore.NodeID(slow))
+		c.delayNode(slow, slowDelay)
+
+		testkit.AdvanceClock(c.t, 40*time.Second)
+		c.checkDemoted("soon after the restart")
+		testkit.AdvanceClock(c.t, 40*time.Second)
+		c.checkDemoted("over a minute after the restart", slow)
+	})
+}
+
 func TestDelaysThatDemoteNoNode(t *testing.T) {
 	withCluster(t, 3, func(c *cluster) {
 		c.delayNode(3, 100*time.Millisecond)

@@ -24,17 +24,22 @@ func SetUserTimeout(conn net.Conn, timeout time.Duration) error {
 	return nil
 }
 
-// CountSegments returns how many data segments a TCP connection has sent, and how many of those were
-// retransmissions. Both are 0 for other kinds of connection. The counts wrap around.
-func CountSegments(conn net.Conn) (sent, retransmitted uint32, err error) {
-	err = withSocket(conn, func(fd int) error {
+// ReadSendStats returns false if conn is not an open TCP connection, or a sandbox hides its state.
+func ReadSendStats(conn net.Conn) (stats SendStats, ok bool) {
+	err := withSocket(conn, func(fd int) error {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err == nil {
-			sent, retransmitted = info.Data_segs_out, info.Total_retrans
+		if err != nil {
+			return err
 		}
-		return err
+
+		stats, ok = SendStats{
+			Segments: info.Data_segs_out, Retransmissions: info.Total_retrans, AckedBytes: info.Bytes_acked,
+			ReceiverLimitedMicros: info.Rwnd_limited,
+			UnsentBytes:           info.Notsent_bytes, HasTimedOut: info.Retransmits > 0,
+		}, true
+		return nil
 	})
-	return sent, retransmitted, err
+	return stats, ok && err == nil
 }
 
 // withSocket calls f only if conn is a TCP connection.

@@ -10,8 +10,8 @@ import (
 // SetUserTimeout does nothing, because only Linux has TCP_USER_TIMEOUT.
 func SetUserTimeout(net.Conn, time.Duration) error { return nil }
 
-// CountSegments returns zeros, because only Linux has TCP_INFO.
-func CountSegments(net.Conn) (sent, retransmitted uint32, err error) { return 0, 0, nil }
-
 // LimitUnsentBytes does nothing on this system.
 func LimitUnsentBytes(net.Conn, int) error { return nil }
+
+// ReadSendStats returns false, because only Linux has TCP_INFO.
+func ReadSendStats(net.Conn) (stats SendStats, ok bool) { return SendStats{}, false }
