@@ -339,6 +339,7 @@ func (r *inboundFrameSink) onFrameHeader(kind byte, stream uint32, payload int) 
 		// Count a fixed memory overhead for each nonempty frame. Otherwise a message sent in
 		// one-byte frames would count for only about 1% of the memory that it uses.
 		if u := c.inboundStreams[stream]; u != nil && !u.halfClosed && payload > 0 {
+			u.unread.readyBytes = u.unread.bytes - u.partialMessageBytes
 			if u.partialMessageSeq == 0 {
 				u.partialMessageSeq = c.listener.lastMessageSeq.Add(1)
 			}

@@ -28,7 +28,11 @@ type unreadData struct {
 	countedBytes int64  // counted toward the limit in addition to the incomplete message
 	countedSeq   uint64 // like partialMessageSeq, for countedBytes; renewed when the handler reads
 	handlerBusy  bool   // the handler has read a message, and has not asked for the next one
-	isLagging    bool   // the handler is busy, and bytes exceeds UnreadBytesAlwaysAllowed
+	// readyBytes is the part of bytes that the handler can read without more input: complete messages
+	// in complete frames. A handler that waits for a processor is not busy, but leaves such data.
+	readyBytes int64
+	// isLagging is set if bytes exceeds UnreadBytesAlwaysAllowed, and the handler needs no more input.
+	isLagging bool
 }
 
 // readPause is the state of a connection for pausing its reads.
@@ -55,7 +59,7 @@ func (c *conn) recountUnread(u *inboundStream) {
 	}
 
 	wasLagging := d.isLagging
-	d.isLagging = d.handlerBusy && d.bytes > UnreadBytesAlwaysAllowed
+	d.isLagging = (d.handlerBusy || d.readyBytes > 0) && d.bytes > UnreadBytesAlwaysAllowed
 	switch {
 	case d.isLagging == wasLagging:
 	case d.isLagging:
@@ -128,6 +132,7 @@ func (a *messageReceiveState) recordRead(wireBytes int) {
 	u.unread.handlerBusy = wireBytes > 0
 	if wireBytes > 0 {
 		u.unread.bytes -= int64(wireBytes)
+		u.unread.readyBytes -= int64(wireBytes)
 		u.unread.countedSeq = 0
 	}
 	c.recountUnread(u)

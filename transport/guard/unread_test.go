@@ -120,8 +120,10 @@ func TestUnreadDataIsReleasedWhenRead(t *testing.T) {
 
 func TestUnreadDataAboveLimitClosesOldest(t *testing.T) {
 	runGatedServer(t, func(s *gatedServer) {
-		s.send(s.t.Context(), 18)
-		s.send(s.t.Context(), 5)
+		for _, messages := range []int{18, 5} {
+			s.send(s.t.Context(), messages)
+			testkit.AdvanceClock(s.t, readPauseMax+time.Millisecond)
+		}
 		s.wantClosed(1)
 		s.wantCounted("only the newer connection is left", 4*unreadMessageBytes, 5*unreadMessageBytes)
 	})
@@ -137,6 +139,16 @@ func TestUnreadDataPausesConnection(t *testing.T) {
 			testkit.AdvanceClock(s.t, readPauseMax/100)
 			s.read(1)
 		}
+		s.wantClosed(0)
+	})
+}
+
+// On a busy machine, a handler may get no processor while its messages arrive.
+func TestUnreadDataPausesBeforeFirstRead(t *testing.T) {
+	runGatedServer(t, func(s *gatedServer) {
+		const messages = 3 * unreadLimitBytes / unreadMessageBytes
+		s.send(s.t.Context(), messages)
+		s.wantCounted("the handler has not run", unreadLimitBytes/2, unreadLimitBytes/2+unreadMessageBytes)
 		s.wantClosed(0)
 	})
 }
