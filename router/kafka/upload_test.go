@@ -64,6 +64,8 @@ func TestUploadYieldsMemoryToWaiter(t *testing.T) {
 			}
 		}
 
+		// An upload also looks for waiters after each read, so let the node read the last bytes first.
+		testkit.AdvanceClock(c.t, 100*time.Millisecond)
 		began := time.Now()
 		c.dialWithRequest(newProduceOfSizes(t, "t", -1, valueBytes), 0).readResponse()
 		if waited := time.Since(began); waited == 0 || waited > 2*time.Second {
