@@ -29,6 +29,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/startup"
 	"github.com/multiraftd/multiraftd/test/bench/internal/tiering"
 	"github.com/multiraftd/multiraftd/test/bench/internal/transactions"
+	"github.com/multiraftd/multiraftd/test/bench/internal/uptime"
 	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
 )
 
@@ -55,6 +56,8 @@ var cases = []struct {
 	{"tiering", tiering.Run, "remote reads, a move and a paused object store (14 minutes; -short for 2)"},
 	{"startup", startup.Run, "the time to the first consumed record, compared with Kafka and kfake (3 minutes)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
+	{"year", uptime.RunYear, "checks that a year of throwaway applications leaves nothing growing (18 minutes)"},
+	{"memory", uptime.RunMemory, "fills every limit on nodes with a real limit of 512 MiB (root; 8 minutes)"},
 	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
 }
 
