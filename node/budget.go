@@ -1,16 +1,12 @@
 package node
 
 import (
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/router/settings"
 	"github.com/multiraftd/multiraftd/transport"
 )
-
-// memoryBytesForFullBuffers is the amount of memory that a node needs for its default buffer and
-// cache sizes. With less memory, the sizes shrink proportionally.
-const memoryBytesForFullBuffers = 4 << 30
 
 // memoryBudget holds the sizes of a node's buffers and caches, in bytes. Zero selects the
 // component's default.
@@ -43,12 +39,8 @@ type memoryBudget struct {
 // A handler needs about four times the size of a body, and a header up to ten times its size. The
 // smallest budget holds the largest body, both compressed and decompressed.
 func httpLimitsFor(bytes int64) (bodyBytesMax int64, headerBytesMax int) {
-	if bytes <= 0 {
-		bytes = memoryBytesForFullBuffers
-	}
-
-	bytes = min(bytes, memoryBytesForFullBuffers)
-	return max(bytes/16, 16<<20), int(max(bytes/4096, 64<<10))
+	bodyBytesMax = capacity.HTTPBodies.Of(bytes)
+	return bodyBytesMax, int(bodyBytesMax / 256)
 }
 
 // largeBatchBytesFor returns the size of the largest batch for which a node has memory.
@@ -69,29 +61,25 @@ func largeEntryLimitsFor(memoryBytes int64) transport.LargeEntryLimits {
 	}
 }
 
-// compactionMemoryDivisor sizes the map of record keys that log compaction builds. The map gets the
-// node's memory divided by this number.
-const compactionMemoryDivisor = 16
-
-// memoryBudgetFor divides the given memory among the node's buffers and caches. An argument of 0
-// means that no memory limit is known, and selects the default sizes.
+// memoryBudgetFor returns the shares of the given memory. An argument of 0 means that no memory limit
+// is known, and selects the default sizes.
 func memoryBudgetFor(bytes int64) memoryBudget {
-	if bytes <= 0 || bytes >= memoryBytesForFullBuffers {
+	if bytes <= 0 || bytes >= capacity.FullBuffersBytes {
 		return memoryBudget{}
 	}
 
-	part := func(full, floor int) int { return max(int(int64(full)*bytes/memoryBytesForFullBuffers), floor) }
+	size := func(s capacity.Share) int { return int(s.Of(bytes)) }
 	return memoryBudget{
-		nodeInFlightBytesMax:      part(256<<20, 32<<20),
-		partitionInFlightBytesMax: part(64<<20, 16<<20),
-		receiveBufferBytesMax:     part(128<<20, 40<<20),
-		responseBufferBytesMax:    part(64<<20, 20<<20),
-		peerSendQueueBytes:        part(64<<20, 16<<20),
-		memtableBytes:             part(64<<20, 8<<20),
-		blockCacheBytes:           part(64<<20, 4<<20),
-		partitionEntryCacheBytes:  part(16<<20, 1<<20),
-		sharedEntryCacheBytes:     part(128<<20, 16<<20),
-		compactionKeyMapBytes:     int(min(max(bytes/compactionMemoryDivisor, 1), compaction.KeyMapBytesDefault)),
+		nodeInFlightBytesMax:      size(capacity.AppendsInFlight),
+		partitionInFlightBytesMax: max(size(capacity.AppendsInFlight)/4, 16<<20),
+		receiveBufferBytesMax:     size(capacity.IncomingMessages),
+		responseBufferBytesMax:    size(capacity.Responses),
+		peerSendQueueBytes:        size(capacity.PeerSendQueue),
+		memtableBytes:             size(capacity.Memtable),
+		blockCacheBytes:           size(capacity.BlockCache),
+		partitionEntryCacheBytes:  int(max(bytes/256, 1<<20)), // counts toward the shared cache
+		sharedEntryCacheBytes:     size(capacity.EntryCache),
+		compactionKeyMapBytes:     size(capacity.CompactionKeyMap),
 	}
 }
 

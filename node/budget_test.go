@@ -3,6 +3,7 @@ package node
 import (
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/transport"
 )
@@ -14,8 +15,8 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 	if got := memoryBudgetFor(0); got != (memoryBudget{}) {
 		t.Errorf("memoryBudgetFor(0) = %+v, want the zero value (default sizes)", got)
 	}
-	if got := memoryBudgetFor(memoryBytesForFullBuffers); got != (memoryBudget{}) {
-		t.Errorf("memoryBudgetFor(%d) = %+v, want the zero value (default sizes)", memoryBytesForFullBuffers, got)
+	if got := memoryBudgetFor(capacity.FullBuffersBytes); got != (memoryBudget{}) {
+		t.Errorf("memoryBudgetFor(%d) = %+v, want the zero value (default sizes)", capacity.FullBuffersBytes, got)
 	}
 
 	frame := new(transport.Config)
@@ -38,7 +39,7 @@ func TestMemoryBudgetBufferSizesAreWithinBounds(t *testing.T) {
 }
 
 func TestCompactionKeyMapScalesWithMemory(t *testing.T) {
-	for _, c := range []struct{ memoryMiB, wantMiB int }{{256, 16}, {512, 32}, {2048, 128}, {3072, 128}} {
+	for _, c := range []struct{ memoryMiB, wantMiB int }{{256, 8}, {512, 16}, {2048, 64}, {3072, 96}} {
 		if got := memoryBudgetFor(int64(c.memoryMiB) << 20).compactionKeyMapBytes; got != c.wantMiB<<20 {
 			t.Errorf("with %d MiB the key map has %d bytes, want %d MiB", c.memoryMiB, got, c.wantMiB)
 		}
@@ -54,8 +55,8 @@ func TestCleanerLimitsComeFromConfig(t *testing.T) {
 			cfg.CompactionBytesPerSecond = 5 << 20
 		})
 		cfg := n.routerConfig()
-		if cfg.Cleaner.KeyMapBytes != 32<<20 || cfg.Cleaner.BytesPerSecond != 5<<20 {
-			t.Errorf("the cleaner's limits are %+v, want a key map of 32 MiB and 5 MiB per second", cfg.Cleaner)
+		if cfg.Cleaner.KeyMapBytes != 16<<20 || cfg.Cleaner.BytesPerSecond != 5<<20 {
+			t.Errorf("the cleaner's limits are %+v, want a key map of 16 MiB and 5 MiB per second", cfg.Cleaner)
 		}
 	})
 }

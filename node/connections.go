@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"runtime/debug"
+
+	"github.com/multiraftd/multiraftd/internal/capacity"
 )
 
 // These constants limit client connections to a fraction of the process's memory and file
@@ -12,7 +14,6 @@ import (
 // gRPC connection uses, with its buffers and goroutines.
 const (
 	bytesPerConnection        = 128 << 10
-	memoryToConnBudgetRatio   = 8 // connections may use an eighth of the memory
 	fileLimitToConnLimitRatio = 2
 )
 
@@ -34,8 +35,8 @@ func connectionLimitFor(memoryBytes, openFilesMax uint64) int {
 	if memoryBytes == 0 || openFilesMax == 0 {
 		return 0
 	}
-	return int(max(1,
-		min(memoryBytes/memoryToConnBudgetRatio/bytesPerConnection, openFilesMax/fileLimitToConnLimitRatio)))
+	share := uint64(capacity.Connections.Of(int64(min(memoryBytes, math.MaxInt64))))
+	return int(max(1, min(share/bytesPerConnection, openFilesMax/fileLimitToConnLimitRatio)))
 }
 
 // checkConnectionLimit rejects a connection limit that would leave the store too few file

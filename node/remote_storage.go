@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/node/internal/remotestore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
@@ -20,11 +21,8 @@ const (
 	remoteVerifyAfterMax = 6 * time.Hour
 	remoteSweepAfter     = 24 * time.Hour
 
-	// Each of the remoteWorkers holds one object in memory. The divisors give an object and the cache
-	// of remote records their shares of the node's memory.
-	remoteWorkers       = 2
-	remoteObjectDivisor = 32
-	remoteCacheDivisor  = 16
+	// Each of the remoteWorkers holds one object in memory.
+	remoteWorkers = 2
 )
 
 // RemoteStore is the object store of tiered storage. [RemoteDirectory] and the Bucket of package
@@ -84,11 +82,6 @@ func (c *Config) validateRemoteStorage(reportProblem func(string, ...any)) {
 	}
 }
 
-// memoryShare returns 1/divisor of the node's memory, or of memoryBytesForFullBuffers if that is less.
-func (c *Config) memoryShare(divisor int64) int64 {
-	return max(1<<20, min(cmp.Or(c.MemoryBytes, memoryBytesForFullBuffers), memoryBytesForFullBuffers)/divisor)
-}
-
 // newRemoteStorage returns nil if the node has no remote storage. Requests end when ctx is done.
 func (n *Node) newRemoteStorage(ctx context.Context) *tiering.Storage {
 	if n.cfg.RemoteStorage == nil {
@@ -120,6 +113,6 @@ func (n *Node) newRemoteStorage(ctx context.Context) *tiering.Storage {
 		Metadata:          func() *metadata.State { return n.core.Table().Meta }, // first called after a tick
 		VerifyAfterMillis: max(0, cmp.Or(n.cfg.RemoteVerifyAfter, remoteVerifyAfterDefault).Milliseconds()),
 		SweepAfterMillis:  cmp.Or(n.cfg.remoteSweepAfter, remoteSweepAfter).Milliseconds(),
-		ObjectBytesMax:    min(tiering.ObjectBytesMax, n.cfg.memoryShare(remoteObjectDivisor)),
+		ObjectBytesMax:    min(tiering.ObjectBytesMax, capacity.RemoteObject.Of(n.cfg.MemoryBytes)),
 	}
 }

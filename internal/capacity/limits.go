@@ -1,0 +1,90 @@
+package capacity
+
+import "slices"
+
+// Limit describes a limit that fills up over time.
+type Limit struct {
+	Name    string // the value of the metrics' label
+	Subject string // what is limited, as the object of "the limit on"
+	IsBytes bool
+	Effect  string // what happens at the limit
+	Remedy  string
+}
+
+const (
+	moreMemory   = "raise --memory on all nodes"
+	deleteGroups = "make the application reuse its group ID, and delete finished groups with mrctl consumer delete, " +
+		"or lower offsets.retention.minutes with mrctl cluster defaults"
+	deleteTopics = "delete unused topics with mrctl topic delete --now"
+	deleteQueues = "delete unused queues with mrctl queue delete"
+	purgeTopics  = "list them with mrctl topic list --deleted, and purge those that nobody needs with " +
+		"mrctl topic delete --now, or shorten the period with mrctl cluster keep-deleted"
+
+	refusesGroups  = "new consumer groups are refused"
+	purgesEarly    = "deleted topics are purged before their undelete period ends, small and old ones first"
+	refusesCreates = "new ones are refused"
+)
+
+// The limits of each coordinator.
+var (
+	OffsetMemory = &Limit{"offset_memory", "a coordinator's memory for committed offsets", true,
+		refusesGroups, deleteGroups + "; or " + moreMemory}
+	GroupCount  = &Limit{"consumer_groups", "consumer groups per coordinator", false, refusesGroups, deleteGroups}
+	OffsetCount = &Limit{"committed_offsets", "committed offsets per coordinator", false, refusesGroups, deleteGroups}
+
+	MemberMemory = &Limit{"member_memory", "a coordinator's memory for consumer group members", true,
+		refusesGroups, "stop unneeded consumers, or " + moreMemory}
+	MemberCount = &Limit{"consumer_group_members", "consumer group members per coordinator", false,
+		"new members are refused", "stop unneeded consumers"}
+
+	TransactionalIDCount = &Limit{"transactional_ids", "transactional IDs per coordinator", false,
+		"new transactional IDs are refused, and from 90% those that were unused for 7 hours expire",
+		"make the application reuse its transactional IDs, or lower transactional.id.expiration.ms with " +
+			"mrctl cluster defaults; if the limit is below 100,000, " + moreMemory}
+)
+
+// ProducerMemory is a limit of each node.
+var ProducerMemory = &Limit{"producer_memory", "a node's memory for the state of producers", true,
+	"the partitions with the most producers refuse new ones, and from 90% expire those that were idle for 15 minutes",
+	"make the application reuse its producers, or lower producer.id.expiration.ms with mrctl cluster defaults, or " +
+		moreMemory}
+
+// The limits of the cluster.
+var (
+	ReplicaCount = &Limit{"replicas", "partition replicas for the nodes' memory", false,
+		"new topics and partitions are refused", deleteTopics + ", add nodes, or " + moreMemory}
+	PartitionCount = &Limit{"partitions", "partitions", false, refusesCreates, deleteTopics}
+
+	DeletedTopicCount     = &Limit{"deleted_topics", "deleted topics with records", false, purgesEarly, purgeTopics}
+	DeletedPartitionCount = &Limit{"deleted_partitions", "partitions of deleted topics with records", false,
+		purgesEarly, purgeTopics}
+
+	QueueCount             = &Limit{"queues", "queues", false, refusesCreates, deleteQueues}
+	QueueSubscriptionCount = &Limit{"queue_subscriptions", "topics of all queues", false, refusesCreates, deleteQueues}
+	QueueStartOffsetCount  = &Limit{"queue_start_offsets", "queue partitions that were reset to an offset", false,
+		"further resets to an offset are refused", deleteQueues}
+
+	UserCount = &Limit{"users", "users", false, refusesCreates, "delete unused users with mrctl user delete"}
+	ACLCount  = &Limit{"acls", "ACLs", false, refusesCreates,
+		"list them with mrctl acl list, and remove unused ones with mrctl acl remove"}
+
+	BlockedNameCount = &Limit{"blocked_topic_names", "topic names that are blocked from auto-creation", false,
+		"no topic is auto-created", "find the cause with mrctl topic list --blocked, and run mrctl topic unblock"}
+	SchemaBytes = &Limit{"schema_registry", "the size of the schema registry", true,
+		"new schemas are refused", "permanently delete unused subjects and versions, including soft-deleted ones"}
+)
+
+// Limits lists all limits.
+var Limits = []*Limit{
+	OffsetMemory, GroupCount, OffsetCount, MemberMemory, MemberCount, TransactionalIDCount, ProducerMemory,
+	ReplicaCount, PartitionCount, DeletedTopicCount, DeletedPartitionCount, QueueCount, QueueSubscriptionCount,
+	QueueStartOffsetCount, UserCount, ACLCount, BlockedNameCount, SchemaBytes,
+}
+
+// LimitNamed returns the limit with the given name, or nil if this build has none.
+func LimitNamed(name string) *Limit {
+	if i := slices.IndexFunc(Limits, func(l *Limit) bool { return l.Name == name }); i >= 0 {
+		return Limits[i]
+	}
+	return nil
+}
