@@ -6,6 +6,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
@@ -46,6 +47,13 @@ const (
 	// size limit of one LogWriter batch. Older entries are read from the store.
 	cacheBytesDefault = 16 << 20
 )
+
+// ExpirySettings holds cluster-wide defaults. A zero time means that the default is not set.
+type ExpirySettings struct {
+	ProducerMillis, TransactionalIDMillis int64
+	// MayBeStale means that an operator may have raised the times, so nothing should expire by them.
+	MayBeStale bool
+}
 
 // ReplicaConfig holds the identity, dependencies and limits of a Replica.
 type ReplicaConfig struct {
@@ -133,6 +141,10 @@ type ReplicaConfig struct {
 	// OffsetRetentionMillis returns how long a consumer group without members keeps its committed
 	// offsets. If it is nil, the time is coordinator.OffsetRetentionMillis.
 	OffsetRetentionMillis func() int64
+	// Expiry returns the cluster's settings for idle state. If it is nil, none is set.
+	Expiry func() ExpirySettings
+	// Capacity is shared by the node's replicas. If it is nil, the replica's memory is unlimited.
+	Capacity *capacity.Node
 	// Topics returns the topics that consumer group members may read. If Topics is nil, there are
 	// no topics.
 	Topics func() coordinator.Topics
@@ -206,6 +218,13 @@ func (c ReplicaConfig) withDefaults() ReplicaConfig {
 	}
 	if c.CatchUp == nil {
 		c.CatchUp = new(CatchUpBudget)
+	}
+
+	if c.Expiry == nil {
+		c.Expiry = func() ExpirySettings { return ExpirySettings{} }
+	}
+	if c.Capacity == nil {
+		c.Capacity = new(capacity.Node)
 	}
 
 	c.TurnMessagesMax = cmp.Or(c.TurnMessagesMax, messagesPerIterationMax)

@@ -28,6 +28,7 @@ type coordinatorKind struct {
 
 	groups       groupCoordinator
 	transactions transactionCoordinator
+	limits       limitMonitor
 }
 
 func newCoordinatorKind(deps *kindDeps) *coordinatorKind {
@@ -51,6 +52,7 @@ func (c *coordinatorKind) advanceTicks(ticks int) {
 func (c *coordinatorKind) advanceExpiryTimers(ticks int) {
 	c.transactions.advanceExpiryTimers(ticks)
 	c.groups.advanceTicks(ticks)
+	c.monitorLimits(ticks)
 }
 
 func (c *coordinatorKind) hasPendingWork() bool {
@@ -72,11 +74,13 @@ func (c *coordinatorKind) activateIfLeader() {
 func (c *coordinatorKind) onLeadershipChanged() {
 	c.transactions.deactivate(c.notLeaderError())
 	c.groups.deactivate(ErrOutcomeUnknown)
+	c.limits = limitMonitor{}
 }
 
 func (c *coordinatorKind) fillStatus(s *Status) {
 	c.groups.fillStatus(s)
 	c.transactions.fillStatus(s)
+	s.Limits = c.limits.usage
 }
 
 func (c *coordinatorKind) receiveTransactional(m Request) { c.transactions.leader.receive(m) }
@@ -101,8 +105,8 @@ func (c *coordinatorKind) updateLogLimits() {
 	}
 }
 
-func (*coordinatorKind) prepareProposal(*Propose) {}
-func (*coordinatorKind) releaseHeldReads()        {}
-func (*coordinatorKind) failHeldReads()           {}
+func (*coordinatorKind) prepareProposal(*Propose) error { return nil }
+func (*coordinatorKind) releaseHeldReads()              {}
+func (*coordinatorKind) failHeldReads()                 {}
 
 func (*coordinatorKind) affectsReaders([]*raftpb.Entry) bool { return true }

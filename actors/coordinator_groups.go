@@ -1,6 +1,9 @@
 package actors
 
 import (
+	"math"
+
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
@@ -45,8 +48,7 @@ type groupCoordinator struct {
 
 	activeCoordinator          *coordinator.Coordinator // nil unless serving as leader
 	requestsAwaitingActivation []*ConsumerGroupRequest
-	// Ticks until the next check for expired consumer group state.
-	ticksUntilExpiryCheck int
+	expiryChecks               expirySchedule
 	// rebalancesAlreadyCounted is the number of consumer group rebalances in this term that the
 	// metrics already include.
 	rebalancesAlreadyCounted int
@@ -59,7 +61,7 @@ type groupCoordinator struct {
 	processResumedAtMillis int64
 }
 
-const offsetExpiryCheckMinutes = 10
+const offsetExpiryCheckMillisMax = 10 * 60_000
 
 // handleRequest handles a consumer group request as soon as it leaves the mailbox, without waiting
 // for the end of the batch. Pending ticks are processed later, so they cannot expire a session
@@ -149,6 +151,7 @@ func (c *groupCoordinator) activateIfLeader() {
 	c.rebalancesAlreadyCounted, c.lastPauseCheckMillis, c.processResumedAtMillis = 0, c.clock.SteadyMillis(), 0
 	c.activeCoordinator = coordinator.NewCoordinator(c.machine, c.termAsLeader(), c.cfg.Coordinator, c.cfg.Topics,
 		c.proposeCommand)
+	c.applyMemoryLimit()
 	waiting := c.requestsAwaitingActivation
 	c.requestsAwaitingActivation = nil
 	for _, m := range waiting {
@@ -209,15 +212,19 @@ func (c *groupCoordinator) advanceTicks(ticks int) {
 
 	c.detectProcessPause()
 	c.activeCoordinator.AdvanceClock(c.cfg.ticksToMillis(ticks))
-	c.ticksUntilExpiryCheck -= ticks
-	if c.ticksUntilExpiryCheck > 0 {
+
+	retention := c.offsetRetentionMillis()
+	if !c.expiryChecks.isDue(c.cfg.ticksToMillis(ticks), retention, offsetExpiryCheckMillisMax) {
 		return
 	}
-
-	c.ticksUntilExpiryCheck = offsetExpiryCheckMinutes * c.cfg.MinuteTicks
 	if t := c.timeFromVoterClocks(); t.Agreed && c.cfg.TopicDeleted != nil {
-		c.activeCoordinator.ExpireOffsets(t.Millis, c.offsetRetentionMillis(), c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
+		hasMore := c.activeCoordinator.ExpireOffsets(t.Millis, retention, c.cfg.TopicDeleted, c.cfg.TopicMissedTo)
+		c.expiryChecks.isDone = !hasMore && retention != math.MaxInt64
 	}
+}
+
+func (c *groupCoordinator) applyMemoryLimit() {
+	c.activeCoordinator.SetMemory(c.memoryShare(capacity.Offsets), c.memoryShare(capacity.Members))
 }
 
 func (c *groupCoordinator) offsetRetentionMillis() int64 {

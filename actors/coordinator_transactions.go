@@ -3,6 +3,7 @@ package actors
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -52,8 +53,8 @@ type transactionCoordinator struct {
 	// process pauses.
 	groupCoordinator *groupCoordinator
 
-	coordinator           *transaction.Coordinator // nil until the transaction coordinator role starts
-	ticksUntilTxnIDExpiry int
+	coordinator  *transaction.Coordinator // nil until the transaction coordinator role starts
+	expiryChecks expirySchedule
 }
 
 // activateIfLeader does nothing until this replica is leader and has applied an entry of its term.
@@ -77,6 +78,28 @@ func (t *transactionCoordinator) activateTransactions() {
 
 	cfg := t.leader.startParticipant(t.machine.OffsetCommitTransactions(), t.machine.Transactions())
 	t.coordinator = transaction.NewCoordinator(t.machine.Transactions(), cfg, now.Millis)
+	t.applyMemoryLimit()
+}
+
+// applyMemoryLimit leaves out the memory of the transactions that have committed offsets here. Those also
+// grow with the number of transactional IDs.
+func (t *transactionCoordinator) applyMemoryLimit() {
+	share := t.memoryShare(capacity.TransactionalIDs)
+	t.coordinator.SetMemory(max(share/4, share-t.machine.OffsetCommitTransactions().MemoryBytes()))
+}
+
+const transactionalIDExpiryCheckMillisMax = 60_000
+
+func (t *transactionCoordinator) expireIDsIfDue(elapsedMillis int64) {
+	settings := t.cfg.Expiry()
+	t.coordinator.SetIDIdleMillis(settings.TransactionalIDMillis)
+	if !t.expiryChecks.isDue(elapsedMillis, t.coordinator.IDIdleMillis(), transactionalIDExpiryCheckMillisMax) {
+		return
+	}
+
+	if now := t.timeFromVoterClocks(); now.Agreed && !settings.MayBeStale {
+		t.expiryChecks.isDone = !t.coordinator.ExpireIDs(now.Millis)
+	}
 }
 
 // deactivate stops the transaction coordinator and participant roles when this replica's leadership
@@ -171,13 +194,7 @@ func (t *transactionCoordinator) advanceExpiryTimers(ticks int) {
 	if t.coordinator != nil {
 		t.coordinator.AdvanceClock(t.cfg.ticksToMillis(ticks))
 		t.leader.traces.DropFinishedTransactions()
-		t.ticksUntilTxnIDExpiry -= ticks
-		if t.ticksUntilTxnIDExpiry <= 0 {
-			t.ticksUntilTxnIDExpiry = t.cfg.MinuteTicks
-			if now := t.timeFromVoterClocks(); now.Agreed {
-				t.coordinator.ExpireIDs(now.Millis)
-			}
-		}
+		t.expireIDsIfDue(t.cfg.ticksToMillis(ticks))
 	}
 
 	isDue := t.leader.advanceOrphanCheckTimer(ticks)

@@ -28,8 +28,8 @@ type replicaKind interface {
 	// onAppliedStateStored runs once the state machine's writes up to the index are in the store.
 	onAppliedStateStored(raftcore.Index)
 
-	// prepareProposal may change a proposal from outside the replica, before it is queued.
-	prepareProposal(*Propose)
+	// prepareProposal may change or reject a proposal from outside the replica, before it is queued.
+	prepareProposal(*Propose) error
 	// receiveTransactional serves or fails a request that is part of a transaction.
 	receiveTransactional(Request)
 
@@ -108,7 +108,7 @@ func (metadataKind) activateIfLeader()                   {}
 func (metadataKind) onLeadershipChanged()                {}
 func (metadataKind) affectsReaders([]*raftpb.Entry) bool { return true }
 func (metadataKind) onAppliedStateStored(raftcore.Index) {}
-func (metadataKind) prepareProposal(*Propose)            {}
+func (metadataKind) prepareProposal(*Propose) error      { return nil }
 func (metadataKind) releaseHeldReads()                   {}
 func (metadataKind) failHeldReads()                      {}
 

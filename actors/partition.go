@@ -125,13 +125,17 @@ func (p *partitionKind) onAppliedStateStored(i raftcore.Index) { p.compaction.on
 func (p *partitionKind) fillStatus(s *Status) {
 	if p.machine != nil {
 		s.LogTimeMillis = p.machine.LogTimeMillis()
+		s.ProducerBytes = p.producerExpiry.countMemory()
 		s.Tiering = p.offloader.status()
 		s.Tiering.BacklogBytes = min(s.Tiering.BacklogBytes, s.Bytes) // an Offload may have followed the check
 		s.OldestTransaction = p.machine.Transactions().OldestWithRecords()
 	}
 }
 
-func (p *partitionKind) prepareProposal(m *Propose) {
+func (p *partitionKind) prepareProposal(m *Propose) error {
+	if err := p.producerExpiry.admit(m); err != nil {
+		return err
+	}
 	if m.FirstSentAgoMillis > 0 {
 		p.producerExpiry.markRetryWithEarliestOffset(m)
 	}
@@ -141,6 +145,7 @@ func (p *partitionKind) prepareProposal(m *Propose) {
 	if m.Transaction == nil && m.Command.Kind == partition.KindReplacement {
 		p.compaction.cancelJob()
 	}
+	return nil
 }
 
 func (p *partitionKind) receiveTransactional(m Request) { p.transactions.receive(m) }

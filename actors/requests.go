@@ -37,7 +37,10 @@ func (m *Propose) deliver(r *Replica) {
 	if m.MailboxSpan != nil {
 		r.traces.startProposeSpan(m)
 	}
-	r.kind.prepareProposal(m)
+	if err := r.kind.prepareProposal(m); err != nil {
+		m.reject(err)
+		return
+	}
 
 	if m.Transaction != nil {
 		r.kind.receiveTransactional(m)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -83,6 +84,10 @@ type Status struct {
 	// TransactionalIDs and OpenTransactions count a transaction coordinator's transactional IDs and
 	// open transactions. They are set only on the leader of the coordinator's Raft group.
 	TransactionalIDs, OpenTransactions int
+	// Limits is the state of a coordinator's limits, up to a few seconds old. It is set only on the leader.
+	Limits []capacity.Usage
+	// ProducerBytes estimates the memory of a partition's producer state.
+	ProducerBytes int64
 	// OldestTransaction is the partition's oldest open transaction that has records, or nil. Its
 	// first offset is the last stable offset (LastStable).
 	OldestTransaction *coordinatorv1.ParticipantState
@@ -271,7 +276,8 @@ func (s *Status) equal(o *Status) bool {
 		s.InSync == o.InSync && s.ledForElectionTimeout == o.ledForElectionTimeout &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress) &&
-		slices.Equal(s.SnapshotRefusals, o.SnapshotRefusals) && slices.Equal(s.Copies, o.Copies)
+		slices.Equal(s.SnapshotRefusals, o.SnapshotRefusals) && slices.Equal(s.Copies, o.Copies) &&
+		slices.Equal(s.Limits, o.Limits)
 }
 
 // fillMembership sets the member lists in s, recomputing them only after a membership change. It

@@ -21,7 +21,7 @@ import (
 // or takes over an ID. An idle Transactor renews its epoch regularly, so its ID does not expire.
 
 const (
-	// epochRenewalInterval is well below 1 day, after which a crowded coordinator expires an ID.
+	// epochRenewalInterval is below the 7 hours after which a crowded coordinator expires an ID.
 	epochRenewalInterval = 6 * time.Hour
 	// rejectedRenewalDelay is the wait after a node has rejected a background renewal.
 	rejectedRenewalDelay = time.Minute

@@ -179,6 +179,7 @@ func (n *Node) newKafkaServer() *kafka.Server {
 		Listeners:             n.cfg.kafkaListenerSecurity(n.certs),
 		AutoCreateTopics:      !n.cfg.KafkaNoAutoCreate,
 		DataDir:               n.cfg.DataDir,
+		ProducerExpiry:        n.cfg.ProducerExpiry,
 		AccessGate:            n.authorizer,
 		PasswordAuthenticator: n.passwordVerifier,
 		OAuthTokenChecker:     n.oauthTokenChecker,

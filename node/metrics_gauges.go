@@ -40,6 +40,7 @@ type scrapeSnapshot struct {
 	liveness     *dispatch.Liveness
 	replicas     []scrapedReplica
 	remoteStatus *multiraftv1.RemoteStorageStatus // nil without remote storage
+	limits       []*multiraftv1.LimitUsage
 
 	leaderReplicaCount, leaderlessReplicaCount, failedReplicaCount, corruptReplicaCount, quiescedReplicaCount,
 	underReplicatedCount int
@@ -77,6 +78,7 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
 	s.mirrorStatus = f.broker.Mirrors.LocalStatus()
+	s.limits = f.broker.StatusReporter.LocalLimits()
 	s.queueReport = f.broker.QueueAdmin.LocalReport()
 	if f.broker.RemoteMonitor != nil {
 		s.remoteStatus = f.broker.RemoteMonitor.Status()
@@ -473,7 +475,7 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 	{"group_mailbox_messages",
 		"Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.",
 		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.mailboxLen) })},
-}, mirrorGauges, queueGauges, tieringGauges)
+}, mirrorGauges, queueGauges, tieringGauges, limitGauges)
 
 func inFlightAppends(n *nodeMetrics) int64 {
 	items, _ := n.broker.Admission.InFlight()

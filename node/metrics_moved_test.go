@@ -24,6 +24,8 @@ var constantMetrics = []string{"build_info", "tls_certificate_expires_timestamp_
 // metricsTestedElsewhere maps a metric to the file and name of the test that covers it. It lists
 // the metrics that are too hard or slow to trigger in TestEveryMetricChangesInSomeScenario.
 var metricsTestedElsewhere = map[string]string{
+	"limit_used": "metrics_limits_test.go TestLimitMetricsFollowSmallestNode",
+	"limit_max":  "metrics_limits_test.go TestLimitMetricsFollowSmallestNode",
 	"consumer_lag_with_open_transactions_records": "../cmd/mrctl/consumer_transactions_test.go " +
 		"TestLagIncludesOpenTransaction",
 	"consumer_lag_with_open_transactions_seconds": "../cmd/mrctl/consumer_transactions_test.go " +

@@ -160,7 +160,7 @@ func (n *Node) finishStartup(ctx context.Context) {
 	// The coordinators also need the clock readings of a majority.
 	canServe := func() bool {
 		return n.allCoordinatorsHaveLeaders() && n.core.Time().Known &&
-			n.areVersion10FieldsRegistered(n.core.Table().Meta)
+			n.areVersionedFieldsRegistered(n.core.Table().Meta)
 	}
 	if !await(func() bool { return canServe() || time.Now().After(deadline) }) {
 		return

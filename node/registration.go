@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
 	"github.com/multiraftd/multiraftd/proto/lineage"
@@ -87,7 +88,7 @@ func (r *registration) registrationLoop(ctx context.Context, timerOrigin time.Ti
 		}
 
 		leaderless := time.Since(leaderSeenAt) > timeoutsWithoutLeaderMax*r.cfg.ElectionTimeout
-		if leaderless || !r.isRegistered(seen) || !r.areVersion10FieldsRegistered(seen) {
+		if leaderless || !r.isRegistered(seen) || !r.areVersionedFieldsRegistered(seen) {
 			r.registerSelf(ctx)
 		} else if !ready && r.notReadyReason() == nil {
 			ready = true
@@ -158,11 +159,14 @@ func (r *registration) isRegistered(m *metadata.State) bool {
 		rec.GetRules() == uint32(raftcore.LatestSupportedVersion) && r.areKafkaAddrsRegistered(rec)
 }
 
-// areVersion10FieldsRegistered is no lasting condition for readiness, which all nodes would otherwise
+// areVersionedFieldsRegistered is no lasting condition for readiness, which all nodes would otherwise
 // lose at once when an upgrade is finalized.
-func (r *registration) areVersion10FieldsRegistered(m *metadata.State) bool {
+func (r *registration) areVersionedFieldsRegistered(m *metadata.State) bool {
 	rec, _ := m.Node(r.self.NodeID)                  // an unknown node is nil and has no limit
 	listenerNames, _ := r.kafkaListenersToRegister() // both lists are registered together
+	if r.core.Version().Has(raftcore.FeatureMemoryLimits) && int64(rec.GetMemoryBytes()) != r.cfg.MemoryBytes {
+		return false
+	}
 	return !r.core.Version().Has(raftcore.FeatureLargeBatches) ||
 		int(rec.GetBatchBytesMax()) == largeBatchBytesFor(r.cfg.MemoryBytes) &&
 			rec.GetRemoteStorage() == r.cfg.remoteLocation() &&
@@ -192,6 +196,8 @@ func (r *registration) registerSelf(ctx context.Context) {
 		KafkaAddrs:     r.kafkaAddrsToRegister(),
 		BatchBytesMax:  uint32(largeBatchBytesFor(r.cfg.MemoryBytes)),
 		RemoteStorage:  r.cfg.remoteLocation(),
+		MemoryBytes:    uint64(r.cfg.MemoryBytes),
+		ReplicasMax:    uint64(capacity.ReplicasMax(r.cfg.MemoryBytes)),
 
 		KafkaListenerNames:        listenerNames,
 		KafkaListenerRequiresAuth: requiresAuth,

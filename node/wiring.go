@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -144,7 +145,7 @@ func (n *Node) startBroker() {
 		Quotas:                    n.quotas,
 		DiskSpace:                 &n.diskSpace,
 		RemoteStorage:             n.remoteStorage,
-		RemoteCacheBytes:          n.cfg.memoryShare(remoteCacheDivisor),
+		RemoteCacheBytes:          capacity.RemoteCache.Of(n.cfg.MemoryBytes),
 		Logger:                    n.cfg.Logger,
 		SealingStatus:             n.sealingStatus,
 		ImpairedLinks:             n.impairedLinks,
@@ -160,6 +161,7 @@ func (n *Node) startBroker() {
 		KafkaAddrs:                n.cfg.AdvertiseKafka,
 		KafkaListenerOpen:         n.isKafkaReady,
 		RegistryNotes:             func() []*multiraftv1.HealthReason { return n.schemaRegistry.HealthNotes() },
+		RegistryUsage:             func() capacity.Usage { return n.schemaRegistry.Usage() },
 		RegistryOwnsTopic:         func(id uint64) bool { return n.schemaRegistry.OwnsTopic(id) },
 		RecordBytesMax:            n.cfg.RecordBytesMax,
 		BatchBytesMax:             appendBytesMax,

@@ -205,6 +205,13 @@ const (
 	// FeatureDemotion stores which nodes should lead no Raft group. An earlier build would keep
 	// giving them leaderships.
 	FeatureDemotion = Feature(Version11)
+	// FeatureMemoryLimits stores each node's memory, and limits the replicas by it. An earlier build
+	// would create the partitions.
+	FeatureMemoryLimits = Feature(Version11)
+	// FeatureIdleExpiry expires unused queues, blocked topic names and ended transactions without new
+	// writes, purges empty deleted topics first, and adds the defaults for the expiry of producers and
+	// transactional IDs. An earlier build would keep other state.
+	FeatureIdleExpiry = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

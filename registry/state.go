@@ -9,6 +9,7 @@ import (
 
 	"github.com/RaduBerinde/btreemap"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -230,6 +231,15 @@ func (s *State) ignoreContext(name string) {
 	if len(s.IgnoredContexts) < ignoredContextsMax && !slices.Contains(s.IgnoredContexts, name) {
 		s.IgnoredContexts = append(slices.Clip(s.IgnoredContexts), name)
 	}
+}
+
+// Usage returns the state of the limit on the registry's size.
+func (s *State) Usage() capacity.Usage {
+	return capacity.SchemaBytes.Measure(int64(s.bytes), stateBytesMax, func(r *capacity.Ranking) {
+		for v := range s.All(true) {
+			r.Add(v.Subject, 1)
+		}
+	})
 }
 
 func (s *State) checkCapacity(c Change) error {

@@ -9,10 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// coordinatorCountDefault is the default number of Raft groups that coordinate consumer groups. It
-// is enough to spread the load over the nodes, and few enough that their heartbeats are cheap.
-const coordinatorCountDefault = 16
-
 // registrationWaitElectionTimeouts is how long the controller of a new cluster waits for the last
 // bootstrap nodes to register.
 const registrationWaitElectionTimeouts = 5
@@ -47,7 +43,7 @@ func (p *planningRound) planCoordinatorCreation() {
 		p.controller.nodesLowOnSpace())
 	p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_CreateCoordinators{
 		CreateCoordinators: &metav1.CreateCoordinators{
-			Groups: uint32(cmp.Or(p.controller.cfg.Coordinators, coordinatorCountDefault)),
+			Groups: uint32(cmp.Or(p.controller.cfg.Coordinators, metadata.CoordinatorCountDefault)),
 			Away:   away,
 		}}})
 }

@@ -30,7 +30,7 @@ type ClusterTick struct {
 	// has saved on disk.
 	StoredClusterVersion raftcore.Version
 	// MajorityClockTime is the wall-clock time on which a majority of nodes agree. The controller
-	// needs it only to expire soft-deleted topics, so it is unset if there are none.
+	// needs it only to expire metadata, so it is unset unless State.HasExpiringState is true.
 	MajorityClockTime actors.Time
 }
 

@@ -113,6 +113,7 @@ func (p *planningRound) runPlanners() {
 	p.balanceLeaders()
 	p.collectHealthFindings()
 	p.planDeletedTopicPurges()
+	p.planIdleStateExpiry()
 	p.confirmReplicaDeletions()
 }
 

@@ -59,6 +59,15 @@ func (p *topicPurgePlanner) purgeExpiredTopics(oldestFirst []*metav1.DeletedTopi
 	}
 }
 
+// planIdleStateExpiry expires what purged topics and failed topic creations have left in the metadata.
+func (p *topicPurgePlanner) planIdleStateExpiry() {
+	now := p.controller.latestClusterTick.MajorityClockTime
+	if now.Agreed && p.clusterMetadata.HasIdleStateDue(now.Millis) {
+		p.metadataCommands = append(p.metadataCommands,
+			&metav1.Command{Command: &metav1.Command_ExpireIdleState{ExpireIdleState: now.Millis}})
+	}
+}
+
 func (p *topicPurgePlanner) proposeTopicPurge(d *metav1.DeletedTopic) {
 	p.metadataCommands = append(p.metadataCommands, &metav1.Command{Command: &metav1.Command_DropDeleted{
 		DropDeleted: &metav1.DropDeleted{TopicId: d.GetTopic().GetTopicId(), TimeMs: new(d.GetTimeMs())}}})

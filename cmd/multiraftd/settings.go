@@ -179,8 +179,9 @@ var allSettings = append([]settingDefinition{
 			"lower it if compaction slows down clients. See [Log compaction](compaction.md)."},
 	{name: "producer-expiry", defaultValue: "7d",
 		flagUsage: "how long a partition keeps the deduplication state of an idle producer",
-		docsDescription: "This setting corresponds to Kafka's `producer.id.expiration.ms`. Use the same value on " +
-			"all nodes. A batch that is retried after its producer's state has expired can be stored " +
+		docsDescription: "The [cluster-wide default](defaults.md) `producer.id.expiration.ms` overrides this " +
+			"setting. Use the same value on all nodes." +
+			" A batch that is retried after its producer's state has expired can be stored " +
 			"twice, so keep the value above the producers' `delivery.timeout.ms`. Values from `1s` to " +
 			"`15m` are meant for tests: they also shorten the 15 minutes for which a partition always " +
 			"keeps producer state."},
@@ -198,7 +199,7 @@ var allSettings = append([]settingDefinition{
 		flagUsage: "memory limit of the node, such as 2GiB; auto uses the limit of the container or systemd unit",
 		docsDescription: "The limit covers the whole process and must be at least 256MiB. With a limit below 4 " +
 			"GiB, the node uses smaller buffers and caches, so it applies backpressure to clients and " +
-			"peers sooner. Log compaction uses a sixteenth of the limit for its key map, at most 128 " +
+			"peers sooner. Log compaction uses 1/32 of the limit for its key map, at most 128 " +
 			"MiB. If `auto` finds no memory limit, the node sizes its buffers as it would " +
 			"for 4 GiB and does not limit the Go heap. The `GOMEMLIMIT` environment variable " +
 			"overrides the heap limit that the node derives from this setting. See " +

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"container/list"
 	"math"
 	"slices"
 
@@ -37,11 +38,11 @@ type classicGroup struct {
 	members           []*classicMember // in join order
 	// pendingMemberIDs holds the member IDs that clients have received (with ErrMemberIDRequired)
 	// but have not joined with yet.
-	pendingMemberIDs map[string]bool
+	pendingMemberIDs map[string]*list.Element // of Coordinator.pendingJoins
 
-	// stateTransitionCount counts the consumer group's state transitions. Timers and write
-	// callbacks use it to detect that they are stale: they do nothing if the count has changed
-	// since they were created.
+	stateTimers []*timer // the next state transition cancels them
+	// stateTransitionCount counts the consumer group's state transitions. Write callbacks use it to
+	// detect that they are stale: they do nothing if the count has changed since they were created.
 	stateTransitionCount    int
 	delayingFirstRebalance  bool  // the initial rebalance is delayed so that more members can join
 	lastJoinMillis          int64 // time at which the last new member joined
@@ -105,6 +106,7 @@ func (g *classicGroup) addMember(m *classicMember) {
 func (g *classicGroup) removeMember(m *classicMember) {
 	g.members = slices.DeleteFunc(g.members, func(o *classicMember) bool { return o == m })
 	g.coordinator.memberCount--
+	g.coordinator.cancel(m.sessionTimer)
 	m.removedFromGroup = true
 	m.failPendingRequests(ErrUnknownMember)
 }
@@ -130,6 +132,8 @@ func (g *classicGroup) rebalance() {
 func (g *classicGroup) transitionTo(to GroupState) {
 	g.state = to
 	g.stateTransitionCount++
+	g.coordinator.cancel(g.stateTimers...)
+	g.stateTimers = nil
 	// Clear the flag even if a write is still in flight: its result is ignored after a state
 	// transition.
 	g.assignmentWriteInFlight = false
@@ -138,12 +142,7 @@ func (g *classicGroup) transitionTo(to GroupState) {
 // scheduleUnlessStateChanges runs fire after millis milliseconds, unless g has made a state
 // transition by then.
 func (g *classicGroup) scheduleUnlessStateChanges(millis int64, fire func()) {
-	seq := g.stateTransitionCount
-	g.coordinator.scheduleAfter(millis, func() {
-		if g.stateTransitionCount == seq {
-			fire()
-		}
-	})
+	g.stateTimers = append(g.stateTimers, g.coordinator.scheduleAfter(millis, fire))
 }
 
 // delayInitialRebalance waits for more members to join a new consumer group. Each new member

@@ -17,6 +17,7 @@ type classicMember struct {
 	syncGroupCallback     func(SyncResponse, error) // set while its SyncGroup waits for the group leader
 	awaitingSyncGroup     bool                      // joined this generation and has not sent SyncGroup yet
 	sessionDeadlineMillis int64
+	sessionTimer          *timer
 	removedFromGroup      bool
 }
 
@@ -113,7 +114,7 @@ func (g *classicGroup) renewSession(m *classicMember) {
 // scheduleSessionExpiry removes m when its session expires. A member that is waiting for a
 // JoinGroup or SyncGroup response does not expire.
 func (g *classicGroup) scheduleSessionExpiry(m *classicMember) {
-	g.coordinator.scheduleAfter(m.sessionDeadlineMillis-g.coordinator.nowMillis, func() {
+	m.sessionTimer = g.coordinator.scheduleAfter(m.sessionDeadlineMillis-g.coordinator.nowMillis, func() {
 		if m.removedFromGroup {
 			return
 		}
@@ -167,10 +168,8 @@ func (r *LeaveRequest) serveOnCoordinator(c *Coordinator) {
 }
 
 func (g *classicGroup) handleLeaveGroup(identity MemberIdentity) error {
-	if g.pendingMemberIDs[identity.MemberID] {
-		delete(g.pendingMemberIDs, identity.MemberID)
-		g.maybeCompleteJoin()
-		g.dropFromMemoryIfEmpty()
+	if g.pendingMemberIDs[identity.MemberID] != nil {
+		g.abandonPendingJoin(identity.MemberID)
 		return nil
 	}
 

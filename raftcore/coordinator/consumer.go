@@ -20,12 +20,13 @@ type serverAssignedMember struct {
 	partitionsPendingRevocation partitionSet // partitions taken from the member that it may still be reading
 	// assignmentEpochByPartition holds the member epoch in which the member received each of its
 	// assigned and revoked partitions.
-	assignmentEpochByPartition assignmentEpochs
-	targetAssignment           partitionSet // the assignment that the member is converging to
-	sessionDeadlineMillis      int64
-	revocationDeadlineMillis   int64 // deadline for releasing the revoked partitions; 0 if there is none
-	removedFromGroup           bool
-	metadataBytes              int // encoded size of the member's metadata
+	assignmentEpochByPartition    assignmentEpochs
+	targetAssignment              partitionSet // the assignment that the member is converging to
+	sessionDeadlineMillis         int64
+	revocationDeadlineMillis      int64 // deadline for releasing the revoked partitions; 0 if there is none
+	sessionTimer, revocationTimer *timer
+	removedFromGroup              bool
+	metadataBytes                 int // encoded size of the member's metadata
 	// topicFilter limits the topics that the member's subscription pattern may match. Each
 	// heartbeat supplies it. It is nil until the member's first heartbeat in this Raft term.
 	topicFilter TopicFilter
@@ -90,6 +91,7 @@ func (g *serverAssignedGroup) removeMember(m *serverAssignedMember) {
 	}
 	g.memberMetadataBytes -= m.metadataBytes
 	g.coordinator.memberCount--
+	g.coordinator.cancel(m.sessionTimer, m.revocationTimer)
 	m.removedFromGroup, g.assignmentsStale, g.dirtyMemberIDs[m.GetId()] = true, true, true
 }
 
@@ -101,7 +103,7 @@ func (g *serverAssignedGroup) renewSession(m *serverAssignedMember) {
 
 // scheduleSessionExpiry evicts m when its session expires.
 func (g *serverAssignedGroup) scheduleSessionExpiry(m *serverAssignedMember) {
-	g.coordinator.scheduleAfter(m.sessionDeadlineMillis-g.coordinator.nowMillis, func() {
+	m.sessionTimer = g.coordinator.scheduleAfter(m.sessionDeadlineMillis-g.coordinator.nowMillis, func() {
 		switch {
 		case m.removedFromGroup:
 		case m.sessionDeadlineMillis > g.coordinator.nowMillis:
@@ -116,7 +118,8 @@ func (g *serverAssignedGroup) scheduleSessionExpiry(m *serverAssignedMember) {
 // timeout.
 func (g *serverAssignedGroup) startRevocationTimer(m *serverAssignedMember) {
 	m.revocationDeadlineMillis = g.coordinator.nowMillis + m.GetRebalanceMs()
-	g.coordinator.scheduleAfter(m.GetRebalanceMs(), func() {
+	g.coordinator.cancel(m.revocationTimer)
+	m.revocationTimer = g.coordinator.scheduleAfter(m.GetRebalanceMs(), func() {
 		if !m.removedFromGroup && m.revocationDeadlineMillis > 0 &&
 			m.revocationDeadlineMillis <= g.coordinator.nowMillis {
 			g.evict(m)

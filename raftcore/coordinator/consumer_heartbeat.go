@@ -94,7 +94,7 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 		before = m
 	}
 
-	if err := g.checkMemberLimits(r.MemberID); err != nil {
+	if err := g.checkMemberLimits(r.MemberID, r.SubscribedTopics); err != nil {
 		return nil, err
 	}
 
@@ -127,14 +127,14 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 // key.
 const memberIDBytesMax = 1 << 16
 
-func (g *serverAssignedGroup) checkMemberLimits(id string) error {
+func (g *serverAssignedGroup) checkMemberLimits(id string, topics []string) error {
 	switch {
 	case len(id) > memberIDBytesMax:
 		return ErrUnknownMember
 	case g.coordinator.memberCount >= g.coordinator.limits.Members:
 		return ErrLimitReached
 	}
-	return nil
+	return g.coordinator.admitMember(g.id, len(g.members) > 0, memberBytes+int64(len(id))+topicNameBytes(topics))
 }
 
 // updateFromHeartbeat copies the metadata and subscription in a heartbeat to the member.

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"container/list"
 	"maps"
 	"slices"
 
@@ -27,6 +28,18 @@ type Coordinator struct {
 	memberCount          int // number of members in all groups
 	// rebalanceCount counts the consumer group rebalances in this Raft term.
 	rebalanceCount int
+
+	pendingJoins     list.List // of *pendingJoin, oldest first
+	pendingJoinBytes int64
+	// commitsInFlight counts, by consumer group, the offset commits that are proposed and not yet
+	// applied. growthInFlight is what they will add.
+	commitsInFlight map[string]int
+	growthInFlight  offsetGrowth
+
+	offsetMemory, memberMemory memoryLimit
+	// memberBytes is the result of countMemberBytes at membersCountedAtMillis, plus the members that
+	// have joined since.
+	memberBytes, membersCountedAtMillis int64
 }
 
 // ProposeFunc replicates a command through Raft. The command can be committed only in the Raft term
@@ -50,6 +63,7 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 		currentTopics:        topics,
 		classicGroups:        map[string]*classicGroup{},
 		serverAssignedGroups: map[string]*serverAssignedGroup{},
+		commitsInFlight:      map[string]int{},
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
@@ -123,7 +137,7 @@ func (c *Coordinator) Shutdown(err error) {
 
 // loadClassicGroup loads a classic group from the StateMachine, or creates an empty one.
 func (c *Coordinator) loadClassicGroup(id string) *classicGroup {
-	g := &classicGroup{coordinator: c, id: id, pendingMemberIDs: map[string]bool{}}
+	g := &classicGroup{coordinator: c, id: id, pendingMemberIDs: map[string]*list.Element{}}
 	c.classicGroups[id] = g
 	var before *coordinatorv1.Generation
 	if s := c.stateMachine.groups[id]; s != nil {

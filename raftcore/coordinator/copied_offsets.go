@@ -37,6 +37,7 @@ func (r *CopyOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 	m := c.stateMachine
 	hasMoved := m.hasStoredMembers(r.Group)
 	commit := &coordinatorv1.CopiedCommit{Group: r.Group}
+	var stored []*coordinatorv1.Committed
 	for _, e := range r.Entries {
 		switch {
 		case len(e.GetOffset().GetMetadata()) > OffsetMetadataBytesMax:
@@ -50,18 +51,18 @@ func (r *CopyOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 			}
 		case !r.isStored(m, e.GetOffset()):
 			commit.Entries = append(commit.Entries, e)
+			stored = append(stored, e.GetOffset())
 		}
 	}
 
-	switch {
+	switch growth, err := c.admitOffsets(r.Group, stored); {
 	case len(commit.Entries) == 0:
 		r.Reply(hasMoved, nil)
-	case m.committedOffsetCount+m.pendingOffsets.count+len(commit.Entries) > c.limits.Offsets,
-		c.wouldExceedGroupLimit(r.Group):
-		r.Refuse(ErrLimitReached)
+	case err != nil:
+		r.Refuse(err)
 	default:
 		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_CopiedCommit{CopiedCommit: commit}}
-		c.proposeCommand(command, func(err error) { r.Reply(hasMoved, err) })
+		c.proposeCommit(r.Group, growth, command, func(err error) { r.Reply(hasMoved, err) })
 	}
 }
 

@@ -30,7 +30,8 @@
 //
 // Offsets are keyed by topic ID, so a topic that is recreated under the same name has none. They
 // are stored before the commit is acknowledged. The offsets of an empty group expire after
-// the time that the caller passes to ExpireOffsets.
+// the time that the caller passes to ExpireOffsets. A full coordinator refuses new groups, and keeps
+// serving the others (see admission.go).
 //
 // Offsets that are committed in a transaction stay pending until it ends. The StateMachine also
 // holds the transactional IDs that its Raft group coordinates (see package transaction).

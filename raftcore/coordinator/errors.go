@@ -1,6 +1,10 @@
 package coordinator
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/multiraftd/multiraftd/internal/capacity"
+)
 
 // Rejection is the error of a request that the coordinator has decided not to execute.
 type Rejection string
@@ -54,7 +58,14 @@ var (
 	// ErrLimitReached means that the coordinator has reached a limit on members, consumer groups or
 	// offsets.
 	ErrLimitReached error = Rejection(
-		"the coordinator has reached its limit of consumer groups, members or committed offsets")
+		"the coordinator has reached its limit of consumer groups, members or committed offsets; " +
+			"for the remedy, run mrctl cluster health")
+	// ErrOffsetMemoryFull and ErrMemberMemoryFull mean that the coordinator has used up a share of the
+	// smallest node's memory.
+	ErrOffsetMemoryFull error = Rejection("the coordinator's memory for committed offsets is full; " +
+		capacity.OffsetMemory.Remedy)
+	ErrMemberMemoryFull error = Rejection("the coordinator's memory for consumer group members is full; " +
+		capacity.MemberMemory.Remedy)
 	// ErrOffsetMetadataTooLarge means that the metadata of a committed offset exceeds
 	// OffsetMetadataBytesMax.
 	ErrOffsetMetadataTooLarge error = Rejection("the metadata of a committed offset must be at most 4096 bytes")

@@ -83,8 +83,8 @@ func (g *classicGroup) handleJoinGroup(r *JoinRequest) {
 		g.issueMemberID(r)
 	case r.MemberID == "":
 		g.addNewMember(r, r.GeneratedMemberID)
-	case g.pendingMemberIDs[r.MemberID]:
-		delete(g.pendingMemberIDs, r.MemberID)
+	case g.pendingMemberIDs[r.MemberID] != nil:
+		g.removePendingJoin(r.MemberID)
 		g.addNewMember(r, r.MemberID)
 	default:
 		m, err := g.findMember(r.MemberID, r.InstanceID)
@@ -109,24 +109,17 @@ func (g *classicGroup) allMembersSupport(protocol string) bool {
 	return !slices.ContainsFunc(g.members, func(m *classicMember) bool { return !m.supportsProtocol(protocol) })
 }
 
-// issueMemberID replies with a new member ID and ErrMemberIDRequired. The client must join again
-// with that ID within its session timeout.
-func (g *classicGroup) issueMemberID(r *JoinRequest) {
-	g.pendingMemberIDs[r.GeneratedMemberID] = true
-	g.coordinator.scheduleAfter(r.SessionTimeoutMillis, func() {
-		if g.pendingMemberIDs[r.GeneratedMemberID] {
-			delete(g.pendingMemberIDs, r.GeneratedMemberID)
-			g.maybeCompleteJoin()
-			g.dropFromMemoryIfEmpty()
-		}
-	})
-	r.Reply(JoinResponse{MemberID: r.GeneratedMemberID}, ErrMemberIDRequired)
-}
-
 func (g *classicGroup) addNewMember(r *JoinRequest, id string) {
+	m := &classicMember{Member: r.toMember(id, nil), joinGroupCallback: r.Reply}
+	if err := g.coordinator.admitMember(g.id, len(g.members) > 0, m.memoryBytes()); err != nil {
+		r.Refuse(err)
+		g.maybeCompleteJoin() // the rebalance may have waited for this member
+		return
+	}
+
 	g.protocolType = r.ProtocolType
 	g.lastJoinMillis = g.coordinator.nowMillis
-	g.addMember(&classicMember{Member: r.toMember(id, nil), joinGroupCallback: r.Reply})
+	g.addMember(m)
 	g.rebalance()
 }
 

@@ -61,10 +61,11 @@ func TestLimitsRejectOffsetCommitsAndJoins(t *testing.T) {
 	}
 
 	for i, got := range []struct{ err, want error }{
-		{commit("a", 0, 1), nil},
-		{commit("a", 2, 3), ErrLimitReached},
+		{commit("a", 0), nil},
 		{commit("b", 0), nil},
-		{commit("c"), ErrLimitReached},
+		{commit("c", 0), ErrLimitReached},
+		{commit("a", 1, 2), ErrLimitReached},
+		{commit("a", 0, 1), nil},
 		{commit("", 0), ErrInvalidGroupID},
 		{commit(strings.Repeat("a", GroupIDBytesMax+1)), ErrInvalidGroupID},
 		{commit("\xff"), ErrInvalidGroupID},

@@ -17,7 +17,8 @@ import (
 type StateMachine struct {
 	keyPrefix            []byte
 	groups               map[string]*storedGroup
-	committedOffsetCount int // number of committed offsets in all consumer groups
+	committedOffsetCount int   // number of committed offsets in all consumer groups
+	storedBytes          int64 // sum of the groups' memoryBytes
 
 	transactions             *transaction.CoordinatorState
 	offsetCommitTransactions *transaction.ParticipantState
@@ -30,6 +31,8 @@ type storedGroup struct {
 	generation *coordinatorv1.Generation          // nil if no member has ever joined
 	consumers  map[string]*coordinatorv1.Consumer // by member ID; server-assigned groups only
 	offsets    map[Partition]*coordinatorv1.Committed
+	// memoryBytes estimates the memory of the group and its offsets, without its members.
+	memoryBytes int64
 }
 
 // Partition identifies a partition by topic ID and partition number.
@@ -59,6 +62,9 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 		outcomes[i] = m.applyCommand(payload, at.Term, e, b)
 	}
 	m.transactions.Flush(b)
+	if e.Version.Has(raftcore.FeatureIdleExpiry) {
+		m.offsetCommitTransactions.ExpireEnded(e.Time, b)
+	}
 	return outcomes
 }
 
@@ -122,8 +128,21 @@ func (m *StateMachine) getOrCreateGroup(id string) *storedGroup {
 			offsets:   map[Partition]*coordinatorv1.Committed{},
 		}
 		m.groups[id] = g
+		m.addMemory(g, groupMemoryBytes(id))
 	}
 	return g
+}
+
+func (m *StateMachine) addMemory(g *storedGroup, bytes int64) {
+	g.memoryBytes += bytes
+	m.storedBytes += bytes
+}
+
+func (m *StateMachine) removeGroupFromMemory(id string) {
+	g := m.groups[id]
+	m.committedOffsetCount -= len(g.offsets)
+	m.storedBytes -= g.memoryBytes
+	delete(m.groups, id)
 }
 
 func (m *StateMachine) setOffsetInMemory(group string, o *coordinatorv1.Committed) {
@@ -132,6 +151,7 @@ func (m *StateMachine) setOffsetInMemory(group string, o *coordinatorv1.Committe
 	if g.offsets[p] == nil {
 		m.committedOffsetCount++
 	}
+	m.addMemory(g, offsetMemoryBytes(o)-offsetMemoryBytes(g.offsets[p]))
 	g.offsets[p] = o
 }
 
@@ -212,8 +232,7 @@ func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *st
 	}
 
 	if c.GetWhole() {
-		m.committedOffsetCount -= len(g.offsets)
-		delete(m.groups, c.GetGroup())
+		m.removeGroupFromMemory(c.GetGroup())
 		b.Delete(m.groupKey(c.GetGroup()))
 		b.DeleteRange(m.offsetKeyRange(c.GetGroup()))
 		return true
@@ -223,13 +242,14 @@ func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *st
 		m.storePendingOffsets(groupPartition{c.GetGroup(), partitionOf(o)}, nil, b)
 		if p := partitionOf(o); g.offsets[p] != nil {
 			m.committedOffsetCount--
+			m.addMemory(g, -offsetMemoryBytes(g.offsets[p]))
 			delete(g.offsets, p)
 			b.Delete(m.offsetKey(c.GetGroup(), p))
 		}
 	}
 
 	if len(g.offsets) == 0 && g.generation == nil {
-		delete(m.groups, c.GetGroup())
+		m.removeGroupFromMemory(c.GetGroup())
 	}
 	return true
 }

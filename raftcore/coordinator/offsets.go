@@ -16,6 +16,12 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 		return
 	}
 
+	growth, err := c.admitOffsets(r.Group, offsets)
+	if err != nil {
+		r.Refuse(err)
+		return
+	}
+
 	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets}
 	command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 	if r.Producer != nil {
@@ -23,18 +29,14 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 			TransactionalCommit: &coordinatorv1.TransactionalCommit{Producer: r.Producer.Proto(), Commit: commit},
 		}
 	}
-	c.proposeCommand(command, r.Reply)
+	c.proposeCommit(r.Group, growth, command, r.Reply)
 }
 
 // selectOffsetsToCommit returns the offsets of r that may be stored, or an error if the whole
 // commit fails.
 func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordinatorv1.Committed, error) {
-	switch {
-	case !isValidGroupID(r.Group):
+	if !isValidGroupID(r.Group) {
 		return nil, ErrInvalidGroupID
-	case c.stateMachine.committedOffsetCount+c.stateMachine.pendingOffsets.count+len(r.Offsets) > c.limits.Offsets ||
-		c.wouldExceedGroupLimit(r.Group):
-		return nil, ErrLimitReached
 	}
 
 	// Check that the sender is a current member. Skip the check for a transactional commit without
@@ -69,15 +71,6 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 	}
 
 	return accepted, nil
-}
-
-// wouldExceedGroupLimit reports whether the consumer group id is new and creating it would exceed
-// Limits.Groups. It may overcount: a consumer group that is stored and also has offsets in an open
-// transaction counts twice.
-func (c *Coordinator) wouldExceedGroupLimit(id string) bool {
-	m := c.stateMachine
-	return m.groups[id] == nil && m.pendingOffsets.byGroup[id] == nil &&
-		len(m.groups)+len(m.pendingOffsets.byGroup) >= c.limits.Groups
 }
 
 func (r *OffsetCommitRequest) isFromNonMember() bool {
@@ -283,64 +276,6 @@ func (c *Coordinator) proposeDeletion(f *coordinatorv1.Forget, onDone func(error
 	})
 }
 
-// expiryBatchGroupsMax limits how many consumer groups one call of ExpireOffsets changes. The
-// next call handles the rest.
-const expiryBatchGroupsMax = 1000
-
-// ExpireOffsets deletes the committed offsets of deleted topics. It also deletes the consumer
-// groups that have been unused for retentionMillis. nowMillis is the current time according to
-// a majority of the replicas.
-//
-// The time that a topic spends deleted must not make its consumer groups expire, because they
-// cannot read it then. So a consumer group counts as in use until undeletedAt(topic), for each
-// topic in which it has offsets. undeletedAt returns when the topic was last undeleted, or
-// math.MaxInt64 while the topic is deleted and can still be undeleted.
-func (c *Coordinator) ExpireOffsets(
-	nowMillis, retentionMillis int64, isTopicDeleted func(topic uint64) bool, undeletedAt func(topic uint64) int64,
-) {
-	// ignoreResult discards deletion errors: the next ExpireOffsets call retries a failed deletion.
-	ignoreResult := func(error) {}
-	proposed := 0
-	for _, id := range slices.Sorted(maps.Keys(c.stateMachine.groups)) {
-		s := c.stateMachine.groups[id]
-		if proposed == expiryBatchGroupsMax {
-			return
-		}
-
-		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil &&
-			len(c.stateMachine.pendingOffsets.byGroup[id]) == 0 &&
-			s.lastUsedMillis(undeletedAt) < nowMillis-retentionMillis {
-			c.deleteGroup(id, ignoreResult)
-			proposed++
-		} else if gone := s.committedPartitionsInTopics(isTopicDeleted); len(gone) > 0 {
-			c.deleteOffsets(id, gone, ignoreResult)
-			proposed++
-		}
-	}
-}
-
-// committedPartitionsInTopics returns the sorted partitions in which the consumer group has a
-// committed offset. It includes only topics for which match returns true.
-func (s *storedGroup) committedPartitionsInTopics(match func(topic uint64) bool) (found []Partition) {
-	for p := range s.offsets { // sorted below, so map order does not matter
-		if match(p.TopicID) {
-			found = append(found, p)
-		}
-	}
-	slices.SortFunc(found, comparePartitions)
-	return found
-}
-
 func comparePartitions(a, b Partition) int {
 	return cmp.Or(cmp.Compare(a.TopicID, b.TopicID), cmp.Compare(a.PartitionIndex, b.PartitionIndex))
-}
-
-// lastUsedMillis returns the latest of three times: the consumer group's last membership change,
-// its last offset commit, and the last undelete of a topic in which it has offsets.
-func (s *storedGroup) lastUsedMillis(undeletedAt func(topic uint64) int64) int64 {
-	last := s.generation.GetTimeMs()
-	for _, o := range s.offsets { // takes the maximum, so order does not matter
-		last = max(last, o.GetTimeMs(), undeletedAt(o.GetTopicId()))
-	}
-	return last
 }

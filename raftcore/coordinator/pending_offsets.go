@@ -28,6 +28,7 @@ type pendingOffsets struct {
 	byGroup      map[string]map[Partition]*coordinatorv1.PendingOffsets
 	byProducerID map[int64]map[groupPartition]bool
 	count        int
+	bytes        int64 // estimated memory
 }
 
 func (p *pendingOffsets) entries(at groupPartition) []*coordinatorv1.PendingOffsets_Entry {
@@ -42,6 +43,7 @@ func (p *pendingOffsets) set(at groupPartition, entries []*coordinatorv1.Pending
 	}
 
 	p.count += len(entries) - len(p.entries(at))
+	p.bytes += pendingMemoryBytes(at.group, entries) - pendingMemoryBytes(at.group, p.entries(at))
 	if len(entries) == 0 {
 		deleteNested(p.byGroup, at.group, at.Partition)
 		return

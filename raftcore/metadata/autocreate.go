@@ -20,16 +20,36 @@ import (
 // The name of a deleted following topic is blocked too, so that its copier can create it again.
 //
 // The state machine enforces the blocks, so a block applies to all nodes as soon as it is
-// committed. A block ends when a topic with that name is explicitly created or undeleted, or when
-// an operator removes the block.
+// committed. A block ends when a topic with that name is explicitly created or undeleted, when an
+// operator removes the block, or when it expires (see idle_state.go).
 type AutoCreateBlocks struct {
 	// Listed holds the blocked topic names, sorted. It has at most AutoCreateBlocksMax elements,
 	// and never includes the name of an existing topic.
 	Listed []*metav1.AutoCreateBlock
 	// Overflowed is set when a name must be blocked but Listed is full. No topic at all is then
-	// auto-created, until an operator clears the whole list. The alternative, evicting an older
-	// name, would let any client remove a block by filling the list.
+	// auto-created, until an operator clears the whole list or the overflow expires. The alternative,
+	// evicting an older name, would let any client remove a block by filling the list.
 	Overflowed bool
+
+	overflowIdleSinceMillis int64
+}
+
+// records returns the stored form of a, sorted by name.
+func (a AutoCreateBlocks) records() []*metav1.AutoCreateBlock {
+	if !a.Overflowed {
+		return a.Listed
+	}
+	overflow := &metav1.AutoCreateBlock{Name: blocklistOverflowKeyName, IdleSinceMs: a.overflowIdleSinceMillis}
+	return append([]*metav1.AutoCreateBlock{overflow}, a.Listed...)
+}
+
+// addRecord is the inverse of records. a must not be shared yet.
+func (a *AutoCreateBlocks) addRecord(block *metav1.AutoCreateBlock) {
+	if block.GetName() == blocklistOverflowKeyName {
+		a.Overflowed, a.overflowIdleSinceMillis = true, block.GetIdleSinceMs()
+	} else {
+		a.Listed = append(a.Listed, block)
+	}
 }
 
 // AutoCreateBlocks returns the topic names that must not be auto-created.
@@ -94,16 +114,16 @@ func (m *topicCommandHandler) blockAutoCreate(c *metav1.BlockAutoCreate, b *stor
 	for _, block := range c.GetBlocks() {
 		_, exists := m.state.TopicByName(block.GetName())
 		switch i, listed := next.search(block.GetName()); {
-		case exists, listed && next.Listed[i].GetReason() == block.GetReason():
+		case exists, listed && next.Listed[i].GetReason() == block.GetReason() && next.Listed[i].GetIdleSinceMs() == 0:
 			continue
-		case listed:
+		case listed: // also restarts the block's expiry
 			next.Listed[i] = block
 		case len(next.Listed) < AutoCreateBlocksMax:
 			next.Listed = slices.Insert(next.Listed, i, block)
-		case next.Overflowed:
+		case next.Overflowed && next.overflowIdleSinceMillis == 0:
 			continue
 		default:
-			next.Overflowed = true
+			next.Overflowed, next.overflowIdleSinceMillis = true, 0
 			block = &metav1.AutoCreateBlock{Name: blocklistOverflowKeyName}
 		}
 
@@ -170,16 +190,11 @@ func (m *stateLoader) loadAutoCreateBlock(name string, value []byte) error {
 		return fmt.Errorf("decode the auto-creation block of topic %.80q: %w", name, err)
 	}
 
-	blocks := &m.state.autoCreateBlocks // safe to modify: the state is not shared yet
-	switch {
-	case block.GetName() != name:
+	if block.GetName() != name {
 		return corruptErrorf("the auto-creation block of topic %.80q is stored under the wrong database key, %.80q",
 			block.GetName(), name)
-	case name == blocklistOverflowKeyName:
-		blocks.Overflowed = true
-	default:
-		blocks.Listed = append(blocks.Listed, block)
 	}
 
+	m.state.autoCreateBlocks.addRecord(block) // safe to modify: the state is not shared yet
 	return nil
 }

@@ -13,6 +13,9 @@ const (
 	// group coordinators, as in Kafka. Clients cannot access this topic. If a client creates a
 	// topic with the same name, it gets a separate, ordinary topic.
 	CoordinatorTopicName = "__consumer_offsets"
+	// CoordinatorCountDefault is the number of coordinators. It is enough to spread the load over
+	// the nodes, and few enough that their heartbeats are cheap. Only tests use another.
+	CoordinatorCountDefault = 16
 	// CoordinatorReplicasDefault is the replication factor of a coordinator if the cluster has enough
 	// nodes and no topic has more replicas.
 	CoordinatorReplicasDefault = 3

@@ -96,30 +96,6 @@ func (s *State) Waits(g raftcore.GroupID) bool {
 	})
 }
 
-// retainForUndelete retains a just-deleted topic so that it can be undeleted. It purges the oldest
-// deleted topics if DeletedTopicsMax or DeletedPartitionsMax would be exceeded.
-func (m *topicCommandHandler) retainForUndelete(t *metav1.Topic, c *metav1.DeleteTopic, b *store.Batch) {
-	d := &metav1.DeletedTopic{
-		Topic:       t,
-		TimeMs:      c.GetTimeMs(),
-		RecordBytes: c.GetRecordBytes(),
-		NextRuleId:  m.state.accessControl.settings.GetNextId(),
-	}
-
-	m.state = withDeletedTopic(m.state, d)
-	putProtoMessage(b, m.storeKeyForIDs(deletedTopicKeySpace, t.GetTopicId()), d)
-	for m.state.deletedPartitionCount() > DeletedPartitionsMax || len(m.state.deletedTopics) > DeletedTopicsMax {
-		m.purgeDeletedTopic(slices.MinFunc(m.state.deletedTopics, CompareDeletionTime), b)
-	}
-}
-
-func (s *State) deletedPartitionCount() (n int) {
-	for _, d := range s.deletedTopics {
-		n += len(d.GetTopic().GetPartitions())
-	}
-	return n
-}
-
 // purgeDeletedTopic permanently deletes a topic that was kept for undelete, and schedules its
 // replicas for removal.
 func (m *topicCommandHandler) purgeDeletedTopic(d *metav1.DeletedTopic, b *store.Batch) {
@@ -152,6 +128,7 @@ func (m *topicCommandHandler) setDeletionTime(c *metav1.DateDeletion, b *store.B
 		TimeMs:      c.GetTimeMs(),
 		RecordBytes: d.GetRecordBytes(),
 		NextRuleId:  d.GetNextRuleId(),
+		IsEmpty:     d.GetIsEmpty(),
 	}
 
 	m.state = withoutDeletedTopic(m.state, d)

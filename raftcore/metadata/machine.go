@@ -223,6 +223,8 @@ func (m *StateMachine) applyCommandSinceVersion8(
 		return m.applyShareCommand(c, entryVersion, b)
 	case *metav1.Command_SetDemotion:
 		return m.setDemotion(c.SetDemotion, entryVersion, b)
+	case *metav1.Command_ExpireIdleState:
+		return m.expireIdleState(c.ExpireIdleState, entryVersion, b)
 	case *metav1.Command_SetRemoteStorage, *metav1.Command_DatePurgedTopic, *metav1.Command_ForgetPurgedTopic:
 		return m.applyRemoteStorageCommand(c, entryVersion, b)
 	default:

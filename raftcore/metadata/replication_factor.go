@@ -73,5 +73,5 @@ func (m *topicCommandHandler) validateReplicationFactorChange(
 	if have, want := m.nodeLoads.countNonDrainingNodes(), int(replicas); have < want && replicas >= t.GetReplicas() {
 		return &NotEnoughNodesError{have, want}
 	}
-	return nil
+	return m.state.checkReplicaMemory(int64(len(t.GetPartitions()))*int64(replicas)-replicaCountOf(t), entryVersion)
 }

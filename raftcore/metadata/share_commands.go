@@ -34,14 +34,21 @@ func (t *machineState) applyShareCommand(command any, entryVersion raftcore.Vers
 		return refusedOutcome(err)
 	}
 
-	if old, ok := t.state.ShareGroup(g.GetName()); ok && proto.Equal(old.ShareGroup, g.ShareGroup) {
+	old, exists := t.state.ShareGroup(g.GetName())
+	if exists && proto.Equal(old.ShareGroup, g.ShareGroup) {
 		return raftcore.Outcome{Unchanged: true, Value: old}
 	}
 
 	t.state = withoutShareGroup(t.state, g.GetName())
 	t.state.shareGroups.add(g)
 	putProtoMessage(b, t.storeKey(shareGroupKeySpace, []byte(g.GetName())), g.ShareGroup)
-	return raftcore.Outcome{Value: g}
+	return raftcore.Outcome{Unchanged: exists && differsOnlyInExpiry(old, g), Value: g}
+}
+
+func differsOnlyInExpiry(a, b *ShareGroup) bool {
+	other := proto.CloneOf(b.ShareGroup)
+	other.IsFromConsumer, other.IdleSinceMs = a.GetIsFromConsumer(), a.GetIdleSinceMs()
+	return proto.Equal(a.ShareGroup, other)
 }
 
 func (t *machineState) deleteShareGroup(name string, b *store.Batch) raftcore.Outcome {
@@ -71,9 +78,12 @@ func (s *State) AlteredShareGroup(c *metav1.AlterShareGroup) (*ShareGroup, error
 	}
 
 	g := &metav1.ShareGroup{Name: c.GetName(), Settings: map[string]string{}}
-	switch old, exists := s.ShareGroup(c.GetName()); {
+	old, exists := s.ShareGroup(c.GetName())
+	switch {
 	case exists && c.GetExclusive() && old.GetHasSubscribed():
-		return old, s.checkSameShareGroup(old, c)
+		proto.Merge(g, old.ShareGroup)
+		g.IsFromConsumer, g.IdleSinceMs = false, 0
+		return newShareGroup(g), s.checkSameShareGroup(old, c)
 	case exists && c.GetExclusive():
 		// The command defines the whole group, so earlier settings do not carry over.
 	case exists:
@@ -99,6 +109,7 @@ func (s *State) AlteredShareGroup(c *metav1.AlterShareGroup) (*ShareGroup, error
 		}
 	}
 
+	g.IsFromConsumer, g.IdleSinceMs = c.GetIsFromConsumer() && (!exists || old.GetIsFromConsumer()), 0
 	g.IsManaged = g.GetIsManaged() || c.GetMarksManaged()
 	if approval := c.GetApproval(); approval != nil {
 		for _, subscription := range g.GetSubscriptions() {

@@ -76,7 +76,7 @@ func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVe
 	if m.state.partitionCount+int(c.GetPartitions()) > ClusterPartitionsMax {
 		return &LimitError{"partitions in all topics", ClusterPartitionsMax}
 	}
-	return nil
+	return m.state.checkReplicaMemory(int64(c.GetPartitions()*c.GetReplicas()), entryVersion)
 }
 
 func (m *topicCommandHandler) alterTopic(
@@ -202,7 +202,7 @@ func (m *topicCommandHandler) validateAddPartitions(
 	if m.state.partitionCount+int(partitions)-have > ClusterPartitionsMax {
 		return &LimitError{"partitions in all topics", ClusterPartitionsMax}
 	}
-	return nil
+	return m.state.checkReplicaMemory((int64(partitions)-int64(have))*int64(t.GetReplicas()), entryVersion)
 }
 
 // deleteTopic deletes a topic and frees its name. If the topic is not retained for undelete, all
@@ -235,7 +235,7 @@ func (m *topicCommandHandler) deleteTopic(
 	delete(m.topicIDByCreateRequest, string(t.GetRequestId()))
 	b.Delete(m.storeKeyForIDs(topicKeySpace, id))
 	if retain {
-		m.retainForUndelete(t, c, b)
+		m.retainForUndelete(t, c, entryVersion, b)
 	} else {
 		m.dropShareSubscriptions(t, b)
 		m.scheduleObjectDeletion(t, b)

@@ -68,7 +68,7 @@ func (m *StateMachine) applyCommand(c *Command, entry entryContext, b *store.Bat
 
 	case KindProducerExpiry:
 		if f, ok := decodeProducerExpiry(c.Body); ok && version.Has(raftcore.FeatureProducerExpiry) {
-			return m.applyProducerExpiry(f, entry.startOffset)
+			return m.applyProducerExpiry(f, entry.startOffset, b)
 		}
 
 	case KindTimeIndexBackfill:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -21,6 +22,11 @@ var (
 // expire. The condition is temporary.
 var ErrTooManyProducers = errors.New(
 	"partition: too many new producers in the last 15 minutes; reuse producers instead of creating one per append")
+
+// ErrProducerMemoryFull rejects the first batch of a new producer, while the node has no memory for more
+// producers. The condition is temporary.
+var ErrProducerMemoryFull = errors.New("partition: the node's memory for the state of producers is full; " +
+	capacity.ProducerMemory.Remedy)
 
 // ErrOffsetInUse means that a batch had to be stored at a specific offset (see
 // AppendOptions.KeepOffsets), but the log already extends beyond that offset.

@@ -11,6 +11,9 @@ import (
 // These constants limit the work that producer expiry does in one call.
 const (
 	expiryCommandSessionsMax = 1 << 16 // producer sessions that one ProducerExpiry may expire
+	// sessionsDroppedPerCommandMax is how many expired sessions one ProducerExpiry deletes itself, with
+	// raftcore.FeatureIdleExpiry.
+	sessionsDroppedPerCommandMax = 4096
 	// sessionsSweptPerApplyMax is how many producer sessions Apply visits per Raft entry, to free
 	// the memory of old batches that the sessions no longer use for deduplication.
 	sessionsSweptPerApplyMax = 128
@@ -42,74 +45,22 @@ func decodeProducerExpiry(body []byte) (ProducerExpiry, bool) {
 	return cmd, f.fullyDecoded()
 }
 
-// ProducerIdleMillis returns how long a producer must be idle before its session may expire.
-func (m *StateMachine) ProducerIdleMillis() int64 { return m.limits.IdleMillis }
-
-// BuildProducerExpiry returns the ProducerExpiry command that the leader should propose, or false
-// if none is needed.
-//
-// idleBefore protects active producers: a session with a batch at or after that offset does not
-// expire. The caller must pass the high watermark as it was at least Limits.IdleMillis ago.
-//
-// The command expires slightly more sessions than necessary, so that the next command is not due
-// immediately.
-func (m *StateMachine) BuildProducerExpiry(idleBefore raftcore.Offset) (ProducerExpiry, bool) {
-	f := ProducerExpiry{
-		ExpireSessionsBefore:   m.state.sessionExpiryCutoff,
-		TrimDedupWindowsBefore: m.state.dedupWindowTrimCutoff,
-	}
-	oldest := m.producerSessions.leastRecentlyUsed()
-	if !m.state.clusterVersion.Has(raftcore.FeatureProducerExpiry) || oldest == nil ||
-		oldest.lastBatch.offset < m.state.sessionExpiryCutoff {
-		// No command is needed in these cases:
-		//
-		//   - The cluster version does not support ProducerExpiry.
-		//   - There are no producer sessions.
-		//   - The sessions that an earlier command expired are still being deleted.
-		return f, false
-	}
-
-	overdueMillis := m.limits.ExpiryMillis + m.limits.ExpiryMillis/limitOvershootDivisor
-	if m.producerSessions.len() > m.limits.Sessions || m.sessionAgeMillis(oldest) > overdueMillis {
-		f.ExpireSessionsBefore = m.sessionExpiryCutoffOffset(idleBefore)
-	}
-
-	f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, f.ExpireSessionsBefore)
-	if m.producerSessions.dedupWindowSlab.allocatedCount() > m.limits.Windows &&
-		m.producerSessions.dedupTrimNextSlot == 0 {
-		f.TrimDedupWindowsBefore = max(f.TrimDedupWindowsBefore, idleBefore)
-	}
-	return f, f != ProducerExpiry{m.state.sessionExpiryCutoff, m.state.dedupWindowTrimCutoff}
-}
-
-// sessionExpiryCutoffOffset chooses which producer sessions to expire, and returns the choice as an
-// offset: sessions whose last batch is before it expire.
-//
-// It chooses the sessions that are too old. If there are too many sessions, it also chooses the
-// least recently used ones. It never chooses a session whose last batch is at or after idleBefore.
-func (m *StateMachine) sessionExpiryCutoffOffset(idleBefore raftcore.Offset) raftcore.Offset {
-	before := m.state.sessionExpiryCutoff
-	s := m.producerSessions.leastRecentlyUsed()
-	excess := m.producerSessions.len() - m.limits.Sessions + m.limits.Sessions/limitOvershootDivisor
-	for n := 0; n < expiryCommandSessionsMax && s != nil && s.lastBatch.offset < idleBefore &&
-		(n < excess || m.sessionAgeMillis(s) > m.limits.ExpiryMillis); n++ {
-		before = s.lastBatch.offset + 1
-		s = m.producerSessions.nextInLRU(s)
-	}
-	return before
-}
-
-// sessionAgeMillis returns the time since the producer's last batch. It uses the timestamps of the
-// Raft entries, not the local clock.
-func (m *StateMachine) sessionAgeMillis(s *producerSession) int64 {
-	return m.state.logAppendTimeMillis - s.lastUsedMillis
-}
-
 // applyProducerExpiry applies a ProducerExpiry command. entryStart is the high watermark before the
 // command's Raft entry. A command with an offset beyond entryStart is invalid, and changes nothing.
 // A late command from a deposed leader is harmless, because the stored expiry offsets never
 // decrease.
-func (m *StateMachine) applyProducerExpiry(f ProducerExpiry, entryStart raftcore.Offset) raftcore.Outcome {
+func (m *StateMachine) applyProducerExpiry(
+	f ProducerExpiry, entryStart raftcore.Offset, b *store.Batch,
+) raftcore.Outcome {
+	o := m.raiseExpiryCutoffs(f, entryStart)
+	if o.Verdict != raftcore.Invalid && m.state.clusterVersion.Has(raftcore.FeatureIdleExpiry) {
+		m.deleteExpiredSessions(sessionsDroppedPerCommandMax, b)
+		m.transactions.ExpireEnded(m.state.logAppendTimeMillis, b)
+	}
+	return o
+}
+
+func (m *StateMachine) raiseExpiryCutoffs(f ProducerExpiry, entryStart raftcore.Offset) raftcore.Outcome {
 	b := &m.state
 	switch {
 	case f.ExpireSessionsBefore > f.TrimDedupWindowsBefore || f.TrimDedupWindowsBefore > entryStart:
@@ -131,14 +82,20 @@ func (m *StateMachine) applyProducerExpiry(f ProducerExpiry, entryStart raftcore
 // may delete more sessions than that, so deletion keeps up. A producer that writes again before its
 // expired session is deleted keeps the session.
 func (m *StateMachine) dropExpiredSessions(payloads int, b *store.Batch) {
-	for n := 0; n < sessionsExpiredPerApplyMax+payloads; n++ {
-		s := m.producerSessions.leastRecentlyUsed()
-		if s == nil || s.lastBatch.offset >= m.state.sessionExpiryCutoff {
-			break
-		}
+	m.deleteExpiredSessions(sessionsExpiredPerApplyMax+payloads, b)
+	m.producerSessions.freeTrimmedDedupWindows(sessionsSweptPerApplyMax)
+}
+
+func (m *StateMachine) deleteExpiredSessions(countMax int, b *store.Batch) {
+	for n := 0; n < countMax && m.HasExpiredSessions(); n++ {
 		m.deleteOldestSession(b)
 	}
-	m.producerSessions.freeTrimmedDedupWindows(sessionsSweptPerApplyMax)
+}
+
+// HasExpiredSessions reports whether sessions that a ProducerExpiry has expired are still stored.
+func (m *StateMachine) HasExpiredSessions() bool {
+	s := m.producerSessions.leastRecentlyUsed()
+	return s != nil && s.lastBatch.offset < m.state.sessionExpiryCutoff
 }
 
 // checkNewProducer decides whether to accept the first batch of a producer for which the partition

@@ -19,7 +19,7 @@ var smallProducerSessionLimits = Limits{Sessions: 4, SessionsMost: 8, Windows: 2
 // and reports whether it did.
 func (w *fixture) applyProducerExpiryIfDue(idleBefore raftcore.Offset) bool {
 	w.t.Helper()
-	f, ok := w.machine.BuildProducerExpiry(idleBefore)
+	f, ok := w.machine.BuildProducerExpiry(ExpiryInput{IdleBefore: idleBefore})
 	if !ok {
 		return false
 	}
@@ -36,7 +36,8 @@ func maybeAddProducerExpiry(t *rapid.T, w *fixture, payloads [][]byte) [][]byte 
 		w.clusterVersion = raftcore.Version3
 	}
 	_, high := w.machine.Bounds()
-	if f, ok := w.machine.BuildProducerExpiry(raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))); ok {
+	idleBefore := raftcore.Offset(rapid.Int64Range(0, int64(high)).Draw(t, "idle"))
+	if f, ok := w.machine.BuildProducerExpiry(ExpiryInput{IdleBefore: idleBefore}); ok {
 		payloads = append(payloads, f.Command().appendLegacy(nil))
 	}
 	return payloads
@@ -95,7 +96,7 @@ func TestExpiryEvictsOnlyIdleSessions(t *testing.T) {
 func TestExpiryKeepsProducerThatWritesAgain(t *testing.T) {
 	w := newFixtureWithConfig(t, smallProducerSessionLimits, raftcore.Version3)
 	w.appendFromNewProducers(1, 6)
-	f, _ := w.machine.BuildProducerExpiry(6)
+	f, _ := w.machine.BuildProducerExpiry(ExpiryInput{IdleBefore: 6})
 	expectOutcomes(t, w.applyRaftEntry(1, f.Command().appendLegacy(nil), producerBatch(1, 1, 1)), "accepted 2",
 		"accepted 6")
 	expectOutcomes(t, w.applyRaftEntry(1, producerBatch(1, 2, 1), producerBatch(2, 1, 1)), "accepted 7",
@@ -126,7 +127,7 @@ func TestExpiryByAgeRequiresIdleProducer(t *testing.T) {
 
 func TestExpiryUsesConfiguredAge(t *testing.T) {
 	w := newFixtureWithConfig(t, Limits{ExpiryMillis: 10_000}, raftcore.Version3)
-	if got := w.machine.ProducerIdleMillis(); got != 10_000 {
+	if got := w.machine.ProducerIdleMillis(0); got != 10_000 {
 		t.Errorf("ProducerIdleMillis() = %d, want the expiry of 10000", got)
 	}
 
@@ -144,7 +145,7 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 		w.applyRaftEntry(1, producerBatch(id, 0, 1), producerBatch(id, 1, 2), producerBatch(id, 3, 1))
 	}
 
-	f, ok := w.machine.BuildProducerExpiry(8)
+	f, ok := w.machine.BuildProducerExpiry(ExpiryInput{IdleBefore: 8})
 	if want := (ProducerExpiry{0, 8}); !ok || f != want {
 		t.Fatalf("BuildProducerExpiry(8) = %+v, %v, want %+v", f, ok, want)
 	}
@@ -162,7 +163,7 @@ func TestDuplicateDetectedAfterDedupWindowTrim(t *testing.T) {
 	if n := w.machine.producerSessions.dedupWindowSlab.allocatedCount(); n != 2 {
 		t.Fatalf("%d dedup windows remain after the trim, want 2", n)
 	}
-	if f, ok := w.machine.BuildProducerExpiry(8); ok {
+	if f, ok := w.machine.BuildProducerExpiry(ExpiryInput{IdleBefore: 8}); ok {
 		t.Fatalf("BuildProducerExpiry(8) after the trim = %+v, true, want false", f)
 	}
 }
@@ -307,8 +308,8 @@ func TestProducerExpiryNeverCausesDuplicates(t *testing.T) {
 				ids = append(ids, id)
 			}
 
-			f, ok := steady.machine.BuildProducerExpiry(raftcore.Offset(
-				rapid.Int64Range(0, int64(high)).Draw(t, "idle")))
+			f, ok := steady.machine.BuildProducerExpiry(ExpiryInput{IdleBefore: raftcore.Offset(
+				rapid.Int64Range(0, int64(high)).Draw(t, "idle"))})
 			if ok {
 				payloads = append(payloads, f.Command().appendLegacy(nil))
 			}

@@ -394,7 +394,7 @@ func (a *applyFuzzer) fuzzProducerExpiry(op byte) {
 		a.neverRestartedReplica.clusterVersion, a.restartingReplica.clusterVersion =
 			raftcore.Version3, raftcore.Version3
 	case 1:
-		if f, ok := a.neverRestartedReplica.machine.BuildProducerExpiry(o); ok {
+		if f, ok := a.neverRestartedReplica.machine.BuildProducerExpiry(ExpiryInput{IdleBefore: o}); ok {
 			a.payloads = append(a.payloads, f.Command().appendLegacy(nil))
 		}
 	case 2:

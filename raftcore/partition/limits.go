@@ -2,6 +2,9 @@ package partition
 
 import "cmp"
 
+// ProducerExpiryMillisDefault is the default of Limits.ExpiryMillis.
+const ProducerExpiryMillisDefault = sessionIdleMillisMax
+
 // Limits holds a partition's tuning values: how much producer state it keeps, and how fine its time
 // index is. All replicas must use the same values. Production nodes can change only ExpiryMillis.
 // Tests and simulations use smaller values so that they can reach the limits.
@@ -30,7 +33,7 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	expiryMillis := cmp.Or(l.ExpiryMillis, sessionIdleMillisMax)
+	expiryMillis := cmp.Or(l.ExpiryMillis, ProducerExpiryMillisDefault)
 
 	return Limits{
 		Sessions:     cmp.Or(l.Sessions, 1<<20),

@@ -92,6 +92,7 @@ func (m *StateMachine) Apply(at raftcore.Position, e *raftcore.Entry, b *store.B
 	if m.state != before {
 		m.writeEntryStateChanges(at, before, b)
 	}
+	m.producerSessions.shrinkIfSparse()
 	return outcomes
 }
 
@@ -220,8 +221,8 @@ func (m *StateMachine) expireSessionsOnApply(payloads int, b *store.Batch) {
 // That is the case if there are too many sessions, or if byAge is set and s has been idle for too
 // long. This rule applies only before cluster version 3.
 func (m *StateMachine) shouldExpireSession(s *producerSession, byAge bool) bool {
-	return s != nil &&
-		(m.producerSessions.len() > legacySessionsMax || byAge && m.sessionAgeMillis(s) > sessionIdleMillisMax)
+	return s != nil && (m.producerSessions.len() > legacySessionsMax ||
+		byAge && m.state.logAppendTimeMillis-s.lastUsedMillis > sessionIdleMillisMax)
 }
 
 func (m *StateMachine) deleteOldestSession(b *store.Batch) {

@@ -146,7 +146,7 @@ func (l *producerSessionTable) leastRecentlyUsed() *producerSession {
 }
 
 // evictLeastRecentlyUsed removes the least recently used session. Removing the last session also
-// frees the hash table and the slabs, which otherwise never shrink.
+// frees the hash table and the slabs.
 func (l *producerSessionTable) evictLeastRecentlyUsed() {
 	s := l.leastRecentlyUsed()
 	p := l.lruOldest
@@ -157,6 +157,27 @@ func (l *producerSessionTable) evictLeastRecentlyUsed() {
 	if l.lruOldest == 0 {
 		*l = producerSessionTable{dirtySessions: l.dirtySessions, dedupTrimBeforeOffset: l.dedupTrimBeforeOffset}
 	}
+}
+
+// shrinkIfSparse moves the sessions to smaller slabs once a third of the slots is free. Each partition
+// would otherwise keep the memory of its largest burst of producers. No session may be dirty.
+func (l *producerSessionTable) shrinkIfSparse() {
+	if free := len(l.sessionSlab.freeSlots); free < 8*slabChunkLen || 2*free < l.len() {
+		return
+	}
+
+	next := producerSessionTable{dedupTrimBeforeOffset: l.dedupTrimBeforeOffset}
+	for s := l.leastRecentlyUsed(); s != nil; s = l.nextInLRU(s) {
+		moved := *s
+		moved.dedupWindowSlot, moved.dedupWindowLen = 0, 0
+		for _, batch := range l.dedupWindowOf(s) {
+			next.appendToDedupWindow(&moved, batch)
+		}
+		next.appendToLRU(next.allocSession(moved))
+	}
+
+	next.byProducerID.rebuild(&next.sessionSlab, l.len())
+	*l = next
 }
 
 // nextInLRU returns the next more recently used session after s, or nil.

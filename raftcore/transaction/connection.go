@@ -85,6 +85,11 @@ func (h *connectionHistory) rejectIfDelayed(id string, p Producer, c Connection,
 	return nil
 }
 
+func (h *connectionHistory) remove(id string) {
+	delete(h.recentRequests, id)
+	delete(h.olderRequests, id)
+}
+
 func (h *connectionHistory) put(id string, r lastRequestConn, current Connection) {
 	if h.recentRequests == nil || len(h.recentRequests) >= historyMapEntriesMax {
 		h.olderRequests = h.recentRequests

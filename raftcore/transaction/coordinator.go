@@ -30,6 +30,8 @@ type Coordinator struct {
 	pendingCommandsByID map[string]int // counts the commands that are proposed but not yet applied
 	needsRegularTicks   bool
 	shutdownErr         error // set once the term has ended
+
+	memoryBytesMax, idIdleMillis int64 // see SetMemory and SetIDIdleMillis
 }
 
 // NewCoordinator returns the Coordinator for one term of a Raft leader. unixMillis is the current

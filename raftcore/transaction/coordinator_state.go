@@ -16,6 +16,7 @@ type CoordinatorState struct {
 	keyPrefix    []byte
 	byID         map[string]*coordinatorv1.TransactionalState
 	openTxnCount int
+	memoryBytes  int64 // sum of idMemoryBytes
 	// changedIDs lists, with duplicates, the IDs that have changed since the last call of Flush.
 	changedIDs []string
 }
@@ -25,6 +26,7 @@ func LoadCoordinatorState(v store.View, keyPrefix []byte) (*CoordinatorState, er
 	s := &CoordinatorState{keyPrefix: slices.Clone(keyPrefix), byID: map[string]*coordinatorv1.TransactionalState{}}
 	return s, loadValues(v, keyPrefix, func(key []byte, t *coordinatorv1.TransactionalState) bool {
 		s.byID[t.GetId()] = t
+		s.memoryBytes += idMemoryBytes(t.GetId())
 		if t.GetOpen() != nil {
 			s.openTxnCount++
 		}
@@ -99,11 +101,15 @@ func (s *CoordinatorState) saveUpdate(id string, u *txnStateUpdate, wasOpen bool
 	if wasOpen {
 		s.openTxnCount--
 	}
+	if s.byID[id] != nil {
+		s.memoryBytes -= idMemoryBytes(id)
+	}
 	if u.TransactionalState == nil {
 		delete(s.byID, id)
 		return
 	}
 
+	s.memoryBytes += idMemoryBytes(id)
 	s.byID[id] = u.TransactionalState
 	u.UpdatedMs = u.nowMillis
 	if u.GetOpen() != nil {

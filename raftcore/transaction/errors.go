@@ -3,6 +3,8 @@ package transaction
 import (
 	"errors"
 	"fmt"
+
+	"github.com/multiraftd/multiraftd/internal/capacity"
 )
 
 // Error is a reason for rejecting a transactional request. The values are sent between nodes, so
@@ -63,8 +65,9 @@ var errorMessages = map[Error]string{
 	ErrPossiblyDelayedRequest: "the request arrived on an older connection; send it again",
 	ErrNeedsProducerID:        "the transactional ID needs a new producer ID",
 	ErrTransactionNotOpen:     "the transaction's coordinator has not confirmed that the transaction is open",
-	ErrTooManyIDs:             "the coordinator has reached the maximum number of transactional IDs",
-	ErrTooManyOpenTxns:        "the coordinator has reached the maximum number of open transactions",
+	ErrTooManyIDs: "the coordinator has reached the maximum number of transactional IDs; " +
+		capacity.TransactionalIDCount.Remedy,
+	ErrTooManyOpenTxns: "the coordinator has reached the maximum number of open transactions",
 	ErrNotEnabled: "transactions require cluster version 8; finish the upgrade with: " +
 		"mrctl cluster finalize",
 }

@@ -36,8 +36,8 @@ type Limits struct {
 	// IDs limits the transactional IDs per coordinator. Open limits the open transactions per
 	// coordinator. Participants limits the Raft groups (such as partitions) per transaction.
 	IDs, Open, Participants int
-	// IDIdleMillis is how long an unused transactional ID is kept. While a coordinator holds more
-	// than IDs/2 transactional IDs, it expires the oldest ones after only IDIdleMillis/7.
+	// IDIdleMillis is how long an unused transactional ID is kept. A coordinator that fills up
+	// expires the oldest ones earlier; see idleMillisWith.
 	IDIdleMillis int64
 	// GraceMillis is the minimum time that a new leader waits before it times out an open
 	// transaction, so that the producer can still commit after an outage. The default is 10 s.

@@ -135,7 +135,7 @@ func (s *ParticipantState) Apply(
 	}
 
 	s.remove(id)
-	s.expireEndedTransactions(nowMillis, b)
+	s.expireEndedTransactions(nowMillis, expiredTxnsPerCommandMax, b)
 	t := &coordinatorv1.ParticipantState{Command: c, TimeMs: nowMillis}
 	s.insert(t)
 	b.Set(s.key(id), encodeValue(t))
@@ -191,9 +191,29 @@ func (s *ParticipantState) remove(producerID int64) {
 	delete(s.openTxns, producerID)
 }
 
-func (s *ParticipantState) expireEndedTransactions(nowMillis int64, b *store.Batch) {
-	for n := 0; n < expiredTxnsPerCommandMax && s.endedTxns.Len() > 0 &&
-		nowMillis-s.endedTxns.all[0].GetTimeMs() > endedTxnRetentionMillis; n++ {
+// MemoryBytes estimates the heap memory of the open and ended transactions.
+func (s *ParticipantState) MemoryBytes() int64 {
+	const transactionBytes = 512
+	return transactionBytes * int64(len(s.openTxns)+s.endedTxns.Len())
+}
+
+// HasExpired reports whether an ended transaction may be deleted at the given time.
+func (s *ParticipantState) HasExpired(nowMillis int64) bool {
+	return s.endedTxns.Len() > 0 && nowMillis-s.endedTxns.all[0].GetTimeMs() > endedTxnRetentionMillis
+}
+
+// ExpireEnded deletes a few thousand of the ended transactions that have expired. nowMillis is the time
+// recorded in the Raft log. It requires raftcore.FeatureIdleExpiry.
+func (s *ParticipantState) ExpireEnded(nowMillis int64, b *store.Batch) {
+	const countMax = 4096
+	s.expireEndedTransactions(nowMillis, countMax, b)
+	if s.endedTxns.Len() == 0 {
+		s.endedTxns = endedTransactions{} // a map never shrinks
+	}
+}
+
+func (s *ParticipantState) expireEndedTransactions(nowMillis int64, countMax int, b *store.Batch) {
+	for n := 0; n < countMax && s.HasExpired(nowMillis); n++ {
 		b.Delete(s.key(producerIDOf(heap.Pop(&s.endedTxns).(*coordinatorv1.ParticipantState))))
 	}
 }

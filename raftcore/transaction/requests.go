@@ -102,7 +102,7 @@ func (r *InitRequest) executeOn(c *Coordinator) {
 		r.Refuse(ErrInvalidID)
 	case r.TimeoutMillis <= 0 || int64(r.TimeoutMillis) > c.cfg.Limits.TimeoutMillis:
 		r.Refuse(ErrInvalidTimeout)
-	case c.state.byID[r.ID] == nil && len(c.state.byID) >= c.cfg.Limits.IDs:
+	case c.state.byID[r.ID] == nil && len(c.state.byID) >= c.idsMax():
 		c.cfg.Counters.RejectedByLimit.Add(1)
 		r.Refuse(ErrTooManyIDs)
 	default:

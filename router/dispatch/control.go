@@ -51,7 +51,7 @@ func (r *statusReporter) clusterView(live *Liveness) *controller.ClusterTick {
 		StoredClusterVersion:  r.cfg.Replica.Gate.Version(),
 	}
 
-	if len(r.meta.Deleted()) > 0 {
+	if r.meta.HasExpiringState() {
 		w.MajorityClockTime = majorityClock{
 			r.cfg.monotonicClock, r.cfg.Replica.Node, r.cfg.Tables,
 		}.majorityAgreedTime(registeredNodeIDs(r.meta))

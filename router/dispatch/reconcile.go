@@ -397,6 +397,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.HasShareSubscription = func(id uint64) bool { return b.cfg.Tables.Load().Meta.HasShareSubscription(id) }
 	cfg.TopicMissedTo = b.topicUnreadableUntil
 	cfg.OffsetRetentionMillis = func() int64 { return offsetRetentionMillis(b.cfg.Tables.Load()) }
+	cfg.Expiry = func() actors.ExpirySettings { return expirySettings(b.cfg.Tables.Load()) }
 	if cfg.Topics == nil {
 		cfg.Topics = b.subscribableTopics
 	}

@@ -35,6 +35,7 @@ type Router struct {
 }
 
 func newRouter(cfg Config) *Router {
+	cfg.Replica.Capacity = &cfg.Tables.capacity
 	r := &Router{inboundByGroup: map[raftcore.GroupID]*actors.InboundMessages{}}
 	r.routerState = routerState{
 		cfg:                     cfg,

@@ -80,7 +80,9 @@ func (r *routerState) publishRoutingTable() {
 		}
 	}
 
+	r.cfg.Tables.capacity.SmallestMemoryBytes.Store(r.meta.SmallestMemoryBytes())
 	r.cfg.Tables.routingTable.Store(&Table{
+		capacity:        &r.cfg.Tables.capacity,
 		localReplicaSet: r.publishedReplicas,
 		Full:            slices.Sorted(maps.Keys(r.diskFullReportTicksLeft)),
 		Meta:            r.meta,

@@ -8,6 +8,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -72,6 +73,8 @@ type Table struct {
 	// Deleted lists the replicas that this node has durably deleted. A replica stays in the list
 	// until the cluster metadata confirms its deletion.
 	Deleted []metadata.Removal
+
+	capacity *capacity.Node // nil unless a Router has published the table
 }
 
 // NewTable returns a routing table that no Router has published, for a fake of Core.
@@ -112,6 +115,8 @@ type Tables struct {
 	Findings actors.FindingBoard
 	// Leaders caches the leaderships that other nodes have announced.
 	Leaders Leaders
+
+	capacity capacity.Node
 }
 
 // NewTables returns a Tables with an empty routing table.

@@ -1,8 +1,10 @@
 package kafka
 
 import (
+	"cmp"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/admin"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/groups"
@@ -39,7 +41,11 @@ func newListener(s *Server, addrIndex int) *listener {
 	auth := handler.NewAuthorizer(s.AccessGate, b, lookup, l.requiredOpsFor)
 	l.stuckClientWatcher = stuckclient.NewWatcher(int32(b.Node()), lookup.AdvertisedAddrs, s.Logger)
 
-	serverConfig := admin.ServerConfig{AutoCreateTopics: s.AutoCreateTopics, DataDir: s.DataDir}
+	serverConfig := admin.ServerConfig{
+		AutoCreateTopics:     s.AutoCreateTopics,
+		DataDir:              s.DataDir,
+		ProducerExpiryMillis: cmp.Or(s.ProducerExpiry.Milliseconds(), partition.ProducerExpiryMillisDefault),
+	}
 	for _, other := range s.Listeners {
 		serverConfig.ListenerProtocols = append(serverConfig.ListenerProtocols, other.protocol())
 	}

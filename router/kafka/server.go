@@ -45,6 +45,8 @@ type Config struct {
 	// AutoCreateTopics makes the server create a missing topic when a Metadata request names it and
 	// allows auto-creation.
 	AutoCreateTopics bool
+	// ProducerExpiry is the node's setting of that name, which DescribeConfigs reports.
+	ProducerExpiry time.Duration
 	// DataDir is the node's data directory, which DescribeLogDirs reports.
 	DataDir string
 	// ConnectionsMax limits the connections per listen address. One client host can use at most

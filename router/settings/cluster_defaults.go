@@ -17,18 +17,20 @@ import (
 
 // Names of the cluster-wide defaults, which are those of Kafka's broker settings.
 const (
-	DefaultReplicationFactor = "default.replication.factor"
-	LogRetentionBytes        = "log.retention.bytes"
-	LogRetentionMs           = "log.retention.ms"
-	MessageMaxBytes          = "message.max.bytes"
-	NumPartitions            = "num.partitions"
-	OffsetsRetentionMinutes  = "offsets.retention.minutes"
+	DefaultReplicationFactor    = "default.replication.factor"
+	LogRetentionBytes           = "log.retention.bytes"
+	LogRetentionMs              = "log.retention.ms"
+	MessageMaxBytes             = "message.max.bytes"
+	NumPartitions               = "num.partitions"
+	OffsetsRetentionMinutes     = "offsets.retention.minutes"
+	ProducerIDExpirationMs      = "producer.id.expiration.ms"
+	TransactionalIDExpirationMs = "transactional.id.expiration.ms"
 )
 
 // ClusterDefaultNames lists the names of all cluster-wide defaults in ascending order.
 var ClusterDefaultNames = []string{
 	DefaultReplicationFactor, LogRetentionBytes, LogRetentionMs, MessageMaxBytes, NumPartitions,
-	OffsetsRetentionMinutes,
+	OffsetsRetentionMinutes, ProducerIDExpirationMs, TransactionalIDExpirationMs,
 }
 
 // clusterDefaultRules holds the type and the range of each cluster-wide default.
@@ -37,17 +39,27 @@ var clusterDefaultRules = map[string]struct {
 	checkValue   valueCheck
 	topicSetting string // the setting that overrides the default, or empty
 }{
-	DefaultReplicationFactor: {Int, checkRange(1, metadata.ReplicasMax), ""},
-	LogRetentionBytes:        {Long, checkAtLeast(-1), RetentionBytes},
-	LogRetentionMs:           {Long, checkAtLeast(-1), RetentionMs},
-	MessageMaxBytes:          {Int, checkAtLeast(0), MaxMessageBytes},
-	NumPartitions:            {Int, checkRange(1, metadata.PartitionsMax), ""},
-	OffsetsRetentionMinutes:  {Int, checkAtLeast(1), ""},
+	DefaultReplicationFactor:    {Int, checkRange(1, metadata.ReplicasMax), ""},
+	LogRetentionBytes:           {Long, checkAtLeast(-1), RetentionBytes},
+	LogRetentionMs:              {Long, checkAtLeast(-1), RetentionMs},
+	MessageMaxBytes:             {Int, checkAtLeast(0), MaxMessageBytes},
+	NumPartitions:               {Int, checkRange(1, metadata.PartitionsMax), ""},
+	OffsetsRetentionMinutes:     {Int, checkAtLeast(1), ""},
+	ProducerIDExpirationMs:      {Int, checkAtLeast(idExpirationMillisMin), ""},
+	TransactionalIDExpirationMs: {Int, checkAtLeast(idExpirationMillisMin), ""},
+}
+
+// idExpirationMillisMin rejects most values that were meant as days, hours or minutes.
+const idExpirationMillisMin = 1000
+
+// IsIDExpiration reports whether name is a default that requires raftcore.FeatureIdleExpiry.
+func IsIDExpiration(name string) bool {
+	return name == ProducerIDExpirationMs || name == TransactionalIDExpirationMs
 }
 
 // ClusterDefaults holds the cluster-wide defaults that are set, by name. It may be nil.
 //
-// The message size and the offset retention apply immediately. The other defaults apply only when a
+// The message size and the times for idle state apply immediately. The others apply only when a
 // topic is created. A topic stores the retention defaults of that moment, and a reset returns to
 // those. A later change of a default therefore cannot delete the topic's records, even if a tool
 // resets every setting that it does not manage.
@@ -77,6 +89,14 @@ func (d ClusterDefaults) ReplicationFactor(nodeCount int) uint32 {
 // OffsetRetentionMinutes returns how long a consumer group without members keeps its offsets.
 func (d ClusterDefaults) OffsetRetentionMinutes() int64 {
 	return d.integerOr(OffsetsRetentionMinutes, coordinator.OffsetRetentionMillis/60_000)
+}
+
+// ProducerExpiryMillis returns producer.id.expiration.ms, or 0 if it is not set.
+func (d ClusterDefaults) ProducerExpiryMillis() int64 { return d.integerOr(ProducerIDExpirationMs, 0) }
+
+// TransactionalIDExpiryMillis returns transactional.id.expiration.ms, or 0 if it is not set.
+func (d ClusterDefaults) TransactionalIDExpiryMillis() int64 {
+	return d.integerOr(TransactionalIDExpirationMs, 0)
 }
 
 // BatchBytesMax returns message.max.bytes, or math.MaxInt if it is not set.
@@ -191,6 +211,13 @@ func ParseDefault(name, text string) (string, error) {
 				"cannot be set to %.40q: the value must be a whole number of minutes, such as 43200 or 30d", text)
 		}
 		text = strconv.FormatInt(int64(d/time.Minute), 10)
+	case IsIDExpiration(name):
+		d, err := units.ParseDuration(text)
+		if err != nil {
+			return "", newInvalidSettingError(name,
+				"cannot be set to %.40q: the value must be a time, such as 86400000 or 1d", text)
+		}
+		text = strconv.FormatInt(d.Milliseconds(), 10)
 	}
 	return normalizeDefault(name, text)
 }
@@ -199,6 +226,9 @@ func ParseDefault(name, text string) (string, error) {
 func FormatDefault(name, value string) string {
 	if name == OffsetsRetentionMinutes {
 		return units.FormatMillis(parseIntOrMinInt64(value) * 60_000)
+	}
+	if IsIDExpiration(name) {
+		return units.FormatMillis(parseIntOrMinInt64(value))
 	}
 	return units.FormatSetting(clusterDefaultRules[name].topicSetting, value)
 }

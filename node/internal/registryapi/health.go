@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -63,6 +64,9 @@ func (s *Service) HealthNotes() (notes []*multiraftv1.HealthReason) {
 	}
 	return append(notes, s.findAmbiguousIDs(ctx, state)...)
 }
+
+// Usage returns the registry's size when this node last read it.
+func (s *Service) Usage() capacity.Usage { return s.reader.cached().Usage() }
 
 // findWriteObstacle returns the reason why writing to t is unsafe, or nil. t may be nil.
 func (c *topicClient) findWriteObstacle(ctx context.Context, t *metav1.Topic) (*multiraftv1.HealthReason, error) {

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"maps"
+	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -54,6 +55,13 @@ func (s *TopicAdmin) AlterClusterDefaults(
 		return nil, err
 	}
 
+	if len(changes) == 0 {
+		return &multiraftv1.AlterClusterDefaultsResponse{
+			Defaults: maps.Clone(s.deps.Backend.Table().Meta.ClusterDefaults()),
+		}, nil
+	}
+
+	req = &multiraftv1.AlterClusterDefaultsRequest{Changes: toAPISettings(changes)}
 	_, err = request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterClusterDefaultsResponse, error) {
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
@@ -87,6 +95,20 @@ func (s *TopicAdmin) validateDefaultChanges(changes []*metav1.TopicSetting) ([]*
 	if !s.deps.Backend.Version().Has(raftcore.FeatureClusterDefaults) {
 		return nil, request.NeedsUpgrade(s.deps.Backend, "changing cluster-wide defaults",
 			raftcore.FeatureClusterDefaults)
+	}
+
+	for _, c := range changes {
+		if c.Value != nil && settings.IsIDExpiration(c.GetName()) &&
+			!s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry) {
+			return nil, request.NeedsUpgrade(s.deps.Backend, "setting "+c.GetName(), raftcore.FeatureIdleExpiry)
+		}
+	}
+
+	// A metadata leader of an earlier release would reject the reset of a default that it does not know.
+	if !s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry) {
+		changes = slices.DeleteFunc(changes, func(c *metav1.TopicSetting) bool {
+			return settings.IsIDExpiration(c.GetName())
+		})
 	}
 
 	nodeCount := len(s.deps.Backend.Table().Meta.Nodes())

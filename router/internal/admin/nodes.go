@@ -52,6 +52,9 @@ func (s *NodeAdmin) RegisterNode(
 	if s.deps.Backend.Version().Has(raftcore.FeatureTieredStorage) {
 		node.RemoteStorage = req.GetRemoteStorage()
 	}
+	if s.deps.Backend.Version().Has(raftcore.FeatureMemoryLimits) {
+		node.MemoryBytes, node.ReplicasMax = req.GetMemoryBytes(), req.GetReplicasMax()
+	}
 	if s.deps.Backend.Version().Has(raftcore.FeatureListenerNames) {
 		node.KafkaListenerNames = req.GetKafkaListenerNames()
 		node.KafkaListenerRequiresAuth = req.GetKafkaListenerRequiresAuth()

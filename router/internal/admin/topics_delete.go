@@ -54,6 +54,8 @@ func (s *TopicAdmin) deleteTopicAsLeader(
 		s.deps.Backend.Version().Has(raftcore.FeatureUndeleteTopic) && meta.KeepDeletedMillis() > 0 {
 		d := c.GetDeleteTopic()
 		d.Waits, d.TimeMs, d.RecordBytes = true, s.clusterTimeMillis(), s.topicSizeBytes(ctx, topic)
+		d.IsEmpty = d.GetRecordBytes() == 0 && s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry) &&
+			s.isKnownToBeEmpty(ctx, topic)
 		resp.KeptMs = meta.KeepDeletedMillis()
 	}
 
@@ -66,6 +68,9 @@ func (s *TopicAdmin) deleteTopicAsLeader(
 	// delete the topic permanently. This function handles that request correctly only if the local
 	// metadata already lists the topic as deleted.
 	awaitTopicDeleted(ctx, s.deps, id)
+	if _, isKnown := s.deps.Backend.Table().Meta.Known(id); !isKnown {
+		resp.KeptMs = 0 // there was no room for an empty topic
+	}
 	resp.WasDeleted = o.Verdict == raftcore.Duplicate
 	return resp, nil
 }
@@ -84,52 +89,6 @@ func (s *TopicAdmin) clusterTimeMillis() int64 {
 		return t.Millis
 	}
 	return 0
-}
-
-// topicSizeBytes returns the size of a topic's records, counting one replica per partition, or 0
-// if any partition's size is unknown. The value is only for display. Other nodes are queried only
-// for partitions without a local replica.
-func (s *TopicAdmin) topicSizeBytes(ctx context.Context, t *metav1.Topic) (bytes uint64) {
-	ask := map[raftcore.NodeID][]uint64{}
-	missing := 0
-	for _, p := range t.GetPartitions() {
-		if st, ok := s.deps.Status.RaftGroupSummary(raftcore.GroupID(p.GetGroupId())); ok {
-			bytes += uint64(st.Bytes)
-			continue
-		}
-
-		missing++
-		for _, m := range metadata.PlacedReplicas(p) {
-			if n := raftcore.NodeID(m.GetNodeId()); s.deps.Backend.Liveness().Alive(n) {
-				ask[n] = append(ask[n], p.GetGroupId())
-				break
-			}
-		}
-	}
-
-	if missing == 0 {
-		return bytes
-	}
-
-	nodes := make([]raftcore.NodeID, 0, len(ask))
-	for n := range ask { // the nodes are queried concurrently, so the order does not matter
-		nodes = append(nodes, n)
-	}
-
-	for _, resp := range s.deps.Status.QueryNodesConcurrently(ctx, nodes,
-		func(ctx context.Context, n raftcore.NodeID) (*multiraftv1.NodeStatusResponse, error) {
-			return s.deps.Status.QueryNodeStatus(ctx, n, &multiraftv1.NodeStatusRequest{GroupIds: ask[n]})
-		}) {
-		for _, st := range resp.GetReplicas() {
-			bytes += uint64(st.GetRecordBytes())
-			missing--
-		}
-	}
-
-	if missing > 0 {
-		return 0
-	}
-	return bytes
 }
 
 // checkUndeleteSupported returns an error unless every node's build supports undeletion. Otherwise

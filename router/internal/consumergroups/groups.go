@@ -276,7 +276,8 @@ func MapCoordinatorError(err error) error {
 		return reason.Errorf(reason.UnknownConsumerGroup, "%v", err)
 	case errors.Is(err, coordinator.ErrGroupNotEmpty), errors.Is(err, coordinator.ErrUnknownMember):
 		return reason.Errorf(reason.ConsumerGroupInUse, "%v", coordinator.ErrGroupNotEmpty)
-	case errors.Is(err, coordinator.ErrLimitReached):
+	case errors.Is(err, coordinator.ErrLimitReached), errors.Is(err, coordinator.ErrOffsetMemoryFull),
+		errors.Is(err, coordinator.ErrMemberMemoryFull):
 		return reason.Errorf(reason.Overloaded, "%v", err)
 	}
 	return err

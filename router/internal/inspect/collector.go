@@ -89,6 +89,7 @@ func (s *Collector) nodeStatus(
 		resp.ConsumerNotes = notes
 		resp.ConsumerNotesMore = uint32(more)
 		resp.QueueNotes = s.QueueReport().Notes
+		resp.Limits = s.localLimits()
 		for _, g := range t.Groups() {
 			groups = append(groups, uint64(g))
 		}

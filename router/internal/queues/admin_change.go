@@ -118,6 +118,7 @@ func (s *Admin) newAlterCommand(
 		Settings:       a.GetSettings(),
 		RemoveSettings: distinct(a.GetRemoveSettings()),
 		Unsubscribe:    distinct(a.GetRemoveTopics()),
+		IsFromConsumer: a.isFromConsumer && s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry),
 	}
 	for _, name := range distinct(a.GetAddTopics()) {
 		subscription, err := s.newSubscription(table, name, config.StartMillis(s.nowMillis()))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/capacity"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -72,6 +73,7 @@ type Config struct {
 	KafkaListenerOpen func() bool
 
 	RegistryNotes     func() []*multiraftv1.HealthReason
+	RegistryUsage     func() capacity.Usage // may be nil
 	RegistryOwnsTopic func(topicID uint64) bool
 
 	// LargestBatchBytes is the size of the largest batch for which this node has memory. With 0, no

@@ -53,7 +53,8 @@ func ClassifyError(err error, m *metadata.State) *reason.Error {
 		return NotLeader(led.Leader, led.Term, m)
 	case outcome.IsUnknown(err), is(actors.ErrOutcomeUnknown):
 		return reason.Errorf(reason.OutcomeUnknown, "%v", err)
-	case is(actors.ErrOverloaded, actors.ErrDiskStalled, partition.ErrTooManyProducers):
+	case is(actors.ErrOverloaded, actors.ErrDiskStalled, partition.ErrTooManyProducers,
+		partition.ErrProducerMemoryFull):
 		return reason.Errorf(reason.Overloaded, "%v", err)
 	case is(actors.ErrPayloadTooLarge, recordbatch.ErrBatchTooLarge):
 		return reason.Errorf(reason.BatchTooLarge, "%v", err)

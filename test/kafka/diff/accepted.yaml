@@ -344,10 +344,11 @@
     - {request: IncrementalAlterConfigs, versions: 0+, field: "Resources[BROKER 1 | BROKER 2 | BROKER 3].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG}
 
 - reason: >-
-    `num.partitions`, `default.replication.factor` and `offsets.retention.minutes` are not read-only.
+    `num.partitions`, `default.replication.factor`, `offsets.retention.minutes` and
+    `transactional.id.expiration.ms` are not read-only.
     `AlterConfigs` can replace the cluster-wide defaults without listing `min.insync.replicas`.
   cases:
-    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[default.replication.factor | num.partitions | offsets.retention.minutes].ReadOnly", kafka: "true", multiraftd: "false"}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[default.replication.factor | num.partitions | offsets.retention.minutes | transactional.id.expiration.ms].ReadOnly", kafka: "true", multiraftd: "false"}
     - {request: AlterConfigs, versions: 0+, field: "Resources[BROKER].ErrorCode", kafka: INVALID_CONFIG, multiraftd: NONE}
 
 - reason: >-

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -24,6 +25,9 @@ and change without a restart. A value can have a unit, as in 30d or 16MiB.
   log.retention.bytes         retention size per partition of a new topic
   message.max.bytes           largest record batch of a topic without max.message.bytes
   offsets.retention.minutes   how long a consumer group without members keeps its offsets
+  producer.id.expiration.ms   how long a partition keeps the state of an idle producer
+  transactional.id.expiration.ms
+                              how long an unused transactional ID is kept
 
 Existing topics keep their retention. To change it, use "mrctl topic alter".`
 
@@ -134,6 +138,10 @@ func describeBuiltInDefault(name string) string {
 		return fmt.Sprint(builtIn.PartitionCount())
 	case settings.OffsetsRetentionMinutes:
 		return settings.FormatDefault(name, fmt.Sprint(builtIn.OffsetRetentionMinutes()))
+	case settings.ProducerIDExpirationMs:
+		return "the nodes' --producer-expiry"
+	case settings.TransactionalIDExpirationMs:
+		return settings.FormatDefault(name, fmt.Sprint(transaction.IDIdleMillisMax))
 	}
 	return "unlimited"
 }

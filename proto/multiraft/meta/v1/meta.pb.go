@@ -225,6 +225,7 @@ type Command struct {
 	//	*Command_DatePurgedTopic
 	//	*Command_ForgetPurgedTopic
 	//	*Command_SetDemotion
+	//	*Command_ExpireIdleState
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -582,6 +583,15 @@ func (x *Command) GetSetDemotion() *SetDemotion {
 	return nil
 }
 
+func (x *Command) GetExpireIdleState() int64 {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ExpireIdleState); ok {
+			return x.ExpireIdleState
+		}
+	}
+	return 0
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -761,6 +771,12 @@ type Command_SetDemotion struct {
 	SetDemotion *SetDemotion `protobuf:"bytes,44,opt,name=set_demotion,json=setDemotion,proto3,oneof"`
 }
 
+type Command_ExpireIdleState struct {
+	// Starts the expiry of unused queues and blocked topic names, and deletes those that have
+	// expired at this time, in Unix milliseconds. Since version 11.
+	ExpireIdleState int64 `protobuf:"varint,45,opt,name=expire_idle_state,json=expireIdleState,proto3,oneof"`
+}
+
 func (*Command_RegisterNode) isCommand_Command() {}
 
 func (*Command_CreateTopic) isCommand_Command() {}
@@ -830,6 +846,8 @@ func (*Command_DatePurgedTopic) isCommand_Command() {}
 func (*Command_ForgetPurgedTopic) isCommand_Command() {}
 
 func (*Command_SetDemotion) isCommand_Command() {}
+
+func (*Command_ExpireIdleState) isCommand_Command() {}
 
 // RemoteStorage records which bucket the cluster uses, and whether it may delete objects there.
 // Stored in the state machine since version 10.
@@ -1005,7 +1023,12 @@ type ShareGroup struct {
 	PurgedTopics []string `protobuf:"bytes,5,rep,name=purged_topics,json=purgedTopics,proto3" json:"purged_topics,omitempty"`
 	// True if the group was created or extended through QueueService, and not by Kafka clients. Only
 	// those who may configure it can then reset it. Since version 10.
-	IsManaged     bool `protobuf:"varint,6,opt,name=is_managed,json=isManaged,proto3" json:"is_managed,omitempty"`
+	IsManaged bool `protobuf:"varint,6,opt,name=is_managed,json=isManaged,proto3" json:"is_managed,omitempty"`
+	// True if a consumer created the group by subscribing, and only consumers have changed it. Since
+	// version 11.
+	IsFromConsumer bool `protobuf:"varint,7,opt,name=is_from_consumer,json=isFromConsumer,proto3" json:"is_from_consumer,omitempty"`
+	// Start of the group's expiry in Unix milliseconds, or 0 if it has not started. Since version 11.
+	IdleSinceMs   int64 `protobuf:"varint,8,opt,name=idle_since_ms,json=idleSinceMs,proto3" json:"idle_since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1080,6 +1103,20 @@ func (x *ShareGroup) GetIsManaged() bool {
 		return x.IsManaged
 	}
 	return false
+}
+
+func (x *ShareGroup) GetIsFromConsumer() bool {
+	if x != nil {
+		return x.IsFromConsumer
+	}
+	return false
+}
+
+func (x *ShareGroup) GetIdleSinceMs() int64 {
+	if x != nil {
+		return x.IdleSinceMs
+	}
+	return 0
 }
 
 // ShareSubscription connects a share group to one topic.
@@ -1295,9 +1332,11 @@ type AlterShareGroup struct {
 	// If true, sets ShareGroup.is_managed. Since version 10.
 	MarksManaged bool `protobuf:"varint,8,opt,name=marks_managed,json=marksManaged,proto3" json:"marks_managed,omitempty"`
 	// If present, sets dead_letters_unapproved of all subscriptions. Since version 10.
-	Approval      *DeadLetterApproval `protobuf:"bytes,9,opt,name=approval,proto3" json:"approval,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Approval *DeadLetterApproval `protobuf:"bytes,9,opt,name=approval,proto3" json:"approval,omitempty"`
+	// True if a consumer subscribes. Since version 11.
+	IsFromConsumer bool `protobuf:"varint,10,opt,name=is_from_consumer,json=isFromConsumer,proto3" json:"is_from_consumer,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AlterShareGroup) Reset() {
@@ -1391,6 +1430,13 @@ func (x *AlterShareGroup) GetApproval() *DeadLetterApproval {
 		return x.Approval
 	}
 	return nil
+}
+
+func (x *AlterShareGroup) GetIsFromConsumer() bool {
+	if x != nil {
+		return x.IsFromConsumer
+	}
+	return false
 }
 
 // DeadLetterApproval lists the topics that the user who configures dead letters may read.
@@ -2133,7 +2179,9 @@ type AutoCreateBlock struct {
 	// Topic name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Human-readable reason why the topic's settings were rejected.
-	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Start of the block's expiry in Unix milliseconds, or 0 if it has not started. Since version 11.
+	IdleSinceMs   int64 `protobuf:"varint,3,opt,name=idle_since_ms,json=idleSinceMs,proto3" json:"idle_since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2180,6 +2228,13 @@ func (x *AutoCreateBlock) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *AutoCreateBlock) GetIdleSinceMs() int64 {
+	if x != nil {
+		return x.IdleSinceMs
+	}
+	return 0
 }
 
 // BlockAutoCreate blocks the auto-creation of topics. It skips the names of existing topics. Since
@@ -2432,11 +2487,13 @@ type DeletedTopic struct {
 	// Time of the deletion in Unix milliseconds, according to the clocks of a majority of nodes. 0 if
 	// no majority of clocks has agreed since the deletion. DateDeletion then sets the time later.
 	TimeMs int64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// Size of the topic's records in bytes, for display only. 0 if unknown.
+	// Size of the topic's local records in bytes. 0 if unknown.
 	RecordBytes uint64 `protobuf:"varint,3,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
 	// Next free ACL ID at the time of the deletion. An ACL with this ID or a higher one was created
 	// after the deletion, so it was not meant for this topic.
-	NextRuleId    uint64 `protobuf:"varint,4,opt,name=next_rule_id,json=nextRuleId,proto3" json:"next_rule_id,omitempty"`
+	NextRuleId uint64 `protobuf:"varint,4,opt,name=next_rule_id,json=nextRuleId,proto3" json:"next_rule_id,omitempty"`
+	// True if the topic is known to have no records. Since version 11.
+	IsEmpty       bool `protobuf:"varint,5,opt,name=is_empty,json=isEmpty,proto3" json:"is_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2497,6 +2554,13 @@ func (x *DeletedTopic) GetNextRuleId() uint64 {
 		return x.NextRuleId
 	}
 	return 0
+}
+
+func (x *DeletedTopic) GetIsEmpty() bool {
+	if x != nil {
+		return x.IsEmpty
+	}
+	return false
 }
 
 // UndeleteTopic restores a deleted topic with its original ID and the data of its replicas. The
@@ -4256,7 +4320,9 @@ type DeleteTopic struct {
 	// See DeletedTopic.time_ms. Used only if DeleteTopic.waits is true.
 	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// See DeletedTopic.record_bytes. Used only if DeleteTopic.waits is true.
-	RecordBytes   uint64 `protobuf:"varint,4,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
+	RecordBytes uint64 `protobuf:"varint,4,opt,name=record_bytes,json=recordBytes,proto3" json:"record_bytes,omitempty"`
+	// See DeletedTopic.is_empty. Used only if DeleteTopic.waits is true. Since version 11.
+	IsEmpty       bool `protobuf:"varint,5,opt,name=is_empty,json=isEmpty,proto3" json:"is_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4317,6 +4383,13 @@ func (x *DeleteTopic) GetRecordBytes() uint64 {
 		return x.RecordBytes
 	}
 	return 0
+}
+
+func (x *DeleteTopic) GetIsEmpty() bool {
+	if x != nil {
+		return x.IsEmpty
+	}
+	return false
 }
 
 // JoinNode adds a node to the cluster, and the state machine assigns its ID. A command with the
@@ -4799,7 +4872,11 @@ type Node struct {
 	// client certificate. Since version 10.
 	KafkaListenerRequiresAuth []bool `protobuf:"varint,14,rep,packed,name=kafka_listener_requires_auth,json=kafkaListenerRequiresAuth,proto3" json:"kafka_listener_requires_auth,omitempty"`
 	// Why the node should lead no Raft group. Since version 11.
-	Demotion      Demotion `protobuf:"varint,15,opt,name=demotion,proto3,enum=multiraft.meta.v1.Demotion" json:"demotion,omitempty"`
+	Demotion Demotion `protobuf:"varint,15,opt,name=demotion,proto3,enum=multiraft.meta.v1.Demotion" json:"demotion,omitempty"`
+	// Memory limit of the node in bytes, or 0 if it has none. Since version 11.
+	MemoryBytes uint64 `protobuf:"varint,16,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// Number of replicas for which the node has memory, or 0 if it has no limit. Since version 11.
+	ReplicasMax   uint64 `protobuf:"varint,17,opt,name=replicas_max,json=replicasMax,proto3" json:"replicas_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4937,6 +5014,20 @@ func (x *Node) GetDemotion() Demotion {
 		return x.Demotion
 	}
 	return Demotion_DEMOTION_UNSPECIFIED
+}
+
+func (x *Node) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *Node) GetReplicasMax() uint64 {
+	if x != nil {
+		return x.ReplicasMax
+	}
+	return 0
 }
 
 // SetDemotion changes Node.demotion. It is refused if more than a minority would be demoted.
@@ -5893,7 +5984,7 @@ var File_multiraft_meta_v1_meta_proto protoreflect.FileDescriptor
 
 const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xb1\x14\n" +
+	"\x1cmultiraft/meta/v1/meta.proto\x12\x11multiraft.meta.v1\"\xdf\x14\n" +
 	"\aCommand\x12F\n" +
 	"\rregister_node\x18\x01 \x01(\v2\x1f.multiraft.meta.v1.RegisterNodeH\x00R\fregisterNode\x12C\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.CreateTopicH\x00R\vcreateTopic\x12U\n" +
@@ -5933,7 +6024,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x12set_remote_storage\x18) \x01(\v2 .multiraft.meta.v1.RemoteStorageH\x00R\x10setRemoteStorage\x12L\n" +
 	"\x11date_purged_topic\x18* \x01(\v2\x1e.multiraft.meta.v1.PurgedTopicH\x00R\x0fdatePurgedTopic\x120\n" +
 	"\x13forget_purged_topic\x18+ \x01(\x04H\x00R\x11forgetPurgedTopic\x12C\n" +
-	"\fset_demotion\x18, \x01(\v2\x1e.multiraft.meta.v1.SetDemotionH\x00R\vsetDemotionB\t\n" +
+	"\fset_demotion\x18, \x01(\v2\x1e.multiraft.meta.v1.SetDemotionH\x00R\vsetDemotion\x12,\n" +
+	"\x11expire_idle_state\x18- \x01(\x03H\x00R\x0fexpireIdleStateB\t\n" +
 	"\acommand\"\xf9\x01\n" +
 	"\rRemoteStorage\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
@@ -5947,7 +6039,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"isClaiming\"A\n" +
 	"\vPurgedTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x17\n" +
-	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"\xdd\x02\n" +
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"\xab\x03\n" +
 	"\n" +
 	"ShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12G\n" +
@@ -5956,7 +6048,9 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x0ehas_subscribed\x18\x04 \x01(\bR\rhasSubscribed\x12#\n" +
 	"\rpurged_topics\x18\x05 \x03(\tR\fpurgedTopics\x12\x1d\n" +
 	"\n" +
-	"is_managed\x18\x06 \x01(\bR\tisManaged\x1a;\n" +
+	"is_managed\x18\x06 \x01(\bR\tisManaged\x12(\n" +
+	"\x10is_from_consumer\x18\a \x01(\bR\x0eisFromConsumer\x12\"\n" +
+	"\ridle_since_ms\x18\b \x01(\x03R\vidleSinceMs\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x03\n" +
@@ -5978,7 +6072,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x10ShareStartOffset\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\xdd\x03\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x87\x04\n" +
 	"\x0fAlterShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06create\x18\x02 \x01(\bR\x06create\x12\x1c\n" +
@@ -5988,7 +6082,9 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\tsubscribe\x18\x06 \x03(\v2$.multiraft.meta.v1.ShareSubscriptionR\tsubscribe\x12 \n" +
 	"\vunsubscribe\x18\a \x03(\tR\vunsubscribe\x12#\n" +
 	"\rmarks_managed\x18\b \x01(\bR\fmarksManaged\x12A\n" +
-	"\bapproval\x18\t \x01(\v2%.multiraft.meta.v1.DeadLetterApprovalR\bapproval\x1a;\n" +
+	"\bapproval\x18\t \x01(\v2%.multiraft.meta.v1.DeadLetterApprovalR\bapproval\x12(\n" +
+	"\x10is_from_consumer\x18\n" +
+	" \x01(\bR\x0eisFromConsumer\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"1\n" +
@@ -6049,10 +6145,11 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x03cut\x18\x02 \x03(\x03R\x03cut\"d\n" +
 	"\x11RecordMirrorFault\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x124\n" +
-	"\x05fault\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x05fault\"=\n" +
+	"\x05fault\x18\x02 \x01(\v2\x1e.multiraft.meta.v1.MirrorFaultR\x05fault\"a\n" +
 	"\x0fAutoCreateBlock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"M\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\"\n" +
+	"\ridle_since_ms\x18\x03 \x01(\x03R\vidleSinceMs\"M\n" +
 	"\x0fBlockAutoCreate\x12:\n" +
 	"\x06blocks\x18\x01 \x03(\v2\".multiraft.meta.v1.AutoCreateBlockR\x06blocks\"9\n" +
 	"\x11UnblockAutoCreate\x12\x12\n" +
@@ -6073,13 +6170,14 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
 	"\x10_keep_deleted_msB\x0e\n" +
-	"\f_rebalancing\"\x9c\x01\n" +
+	"\f_rebalancing\"\xb7\x01\n" +
 	"\fDeletedTopic\x12.\n" +
 	"\x05topic\x18\x01 \x01(\v2\x18.multiraft.meta.v1.TopicR\x05topic\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12!\n" +
 	"\frecord_bytes\x18\x03 \x01(\x04R\vrecordBytes\x12 \n" +
 	"\fnext_rule_id\x18\x04 \x01(\x04R\n" +
-	"nextRuleId\"m\n" +
+	"nextRuleId\x12\x19\n" +
+	"\bis_empty\x18\x05 \x01(\bR\aisEmpty\"m\n" +
 	"\rUndeleteTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -6232,12 +6330,13 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\v\n" +
 	"\t_replicasB\r\n" +
-	"\v_compacting\"z\n" +
+	"\v_compacting\"\x95\x01\n" +
 	"\vDeleteTopic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05waits\x18\x02 \x01(\bR\x05waits\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12!\n" +
-	"\frecord_bytes\x18\x04 \x01(\x04R\vrecordBytes\"7\n" +
+	"\frecord_bytes\x18\x04 \x01(\x04R\vrecordBytes\x12\x19\n" +
+	"\bis_empty\x18\x05 \x01(\bR\aisEmpty\"7\n" +
 	"\bJoinNode\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.multiraft.meta.v1.NodeR\x04node\"[\n" +
 	"\fSetNodeState\x12\x17\n" +
@@ -6265,7 +6364,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\"D\n" +
 	"\x11AllocateProducers\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x19\n" +
-	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xae\x04\n" +
+	"\bfirst_id\x18\x02 \x01(\x03R\afirstId\"\xf4\x04\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\tR\astoreId\x12!\n" +
@@ -6284,7 +6383,9 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x0eremote_storage\x18\f \x01(\tR\rremoteStorage\x120\n" +
 	"\x14kafka_listener_names\x18\r \x03(\tR\x12kafkaListenerNames\x12?\n" +
 	"\x1ckafka_listener_requires_auth\x18\x0e \x03(\bR\x19kafkaListenerRequiresAuth\x127\n" +
-	"\bdemotion\x18\x0f \x01(\x0e2\x1b.multiraft.meta.v1.DemotionR\bdemotion\"}\n" +
+	"\bdemotion\x18\x0f \x01(\x0e2\x1b.multiraft.meta.v1.DemotionR\bdemotion\x12!\n" +
+	"\fmemory_bytes\x18\x10 \x01(\x04R\vmemoryBytes\x12!\n" +
+	"\freplicas_max\x18\x11 \x01(\x04R\vreplicasMax\"}\n" +
 	"\vSetDemotion\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
 	"\bdemotion\x18\x02 \x01(\x0e2\x1b.multiraft.meta.v1.DemotionR\bdemotion\x12\x1c\n" +
@@ -6599,6 +6700,7 @@ func file_multiraft_meta_v1_meta_proto_init() {
 		(*Command_DatePurgedTopic)(nil),
 		(*Command_ForgetPurgedTopic)(nil),
 		(*Command_SetDemotion)(nil),
+		(*Command_ExpireIdleState)(nil),
 	}
 	file_multiraft_meta_v1_meta_proto_msgTypes[20].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[21].OneofWrappers = []any{}

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -255,6 +256,10 @@ func (h *ConfigHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		kmsg.ConfigSourceDefaultConfig, "The longest transaction timeout that a producer may request.")
 	add(settings.OffsetsRetentionMinutes, fmt.Sprint(builtIn.OffsetRetentionMinutes()), kmsg.ConfigTypeInt,
 		kmsg.ConfigSourceDefaultConfig, "How long a consumer group without members keeps its committed offsets.")
+	add(settings.TransactionalIDExpirationMs, strconv.Itoa(transaction.IDIdleMillisMax), kmsg.ConfigTypeInt,
+		kmsg.ConfigSourceDefaultConfig, "How long an unused transactional ID is kept.")
+	add(settings.ProducerIDExpirationMs, fmt.Sprint(min(h.serverConfig.ProducerExpiryMillis, math.MaxInt32)),
+		kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "How long a partition keeps the state of an idle producer.")
 
 	self, _ := h.broker.Table().Meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
 	add("log.dirs", logDirName(h.serverConfig.DataDir), kmsg.ConfigTypeList,

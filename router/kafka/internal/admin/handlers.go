@@ -20,6 +20,8 @@ type Handlers struct {
 type ServerConfig struct {
 	AutoCreateTopics bool
 	DataDir          string
+	// ProducerExpiryMillis applies unless the cluster sets producer.id.expiration.ms.
+	ProducerExpiryMillis int64
 	// ListenerProtocols holds the security protocol of each Kafka listener, such as SASL_SSL.
 	ListenerProtocols []string
 }

@@ -29,6 +29,8 @@ var coordinatorErrorCodes = map[error]*kerr.Error{
 	coordinator.ErrInconsistentProtocol:   kerr.InconsistentGroupProtocol,
 	coordinator.ErrInvalidSessionTimeout:  kerr.InvalidSessionTimeout,
 	coordinator.ErrLimitReached:           kerr.GroupMaxSizeReached,
+	coordinator.ErrOffsetMemoryFull:       kerr.GroupMaxSizeReached,
+	coordinator.ErrMemberMemoryFull:       kerr.GroupMaxSizeReached,
 	coordinator.ErrOffsetMetadataTooLarge: kerr.OffsetMetadataTooLarge,
 	coordinator.ErrWriteNotConfirmed:      kerr.CoordinatorNotAvailable,
 	ErrUnknownTopicID:                     kerr.UnknownTopicID,

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"math"
 
+	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -13,4 +14,13 @@ func offsetRetentionMillis(t *Table) int64 {
 		return math.MaxInt64
 	}
 	return settings.DefaultsOf(t.Meta).OffsetRetentionMinutes() * 60_000
+}
+
+func expirySettings(t *Table) actors.ExpirySettings {
+	defaults := settings.DefaultsOf(t.Meta)
+	return actors.ExpirySettings{
+		ProducerMillis:        defaults.ProducerExpiryMillis(),
+		TransactionalIDMillis: defaults.TransactionalIDExpiryMillis(),
+		MayBeStale:            !t.IsMetadataCurrent(),
+	}
 }

@@ -1,0 +1,108 @@
+package metadata
+
+import (
+	"github.com/multiraftd/multiraftd/internal/capacity"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// lowestOfNodes returns the lowest value that a node has registered, or 0 if none has registered one.
+func (s *State) lowestOfNodes(value func(*metav1.Node) uint64) (lowest int64) {
+	for _, n := range s.nodes {
+		if v := int64(min(value(n), 1<<50)); v > 0 && (lowest == 0 || v < lowest) {
+			lowest = v
+		}
+	}
+	return lowest
+}
+
+// SmallestMemoryBytes returns the lowest memory limit of the nodes, or 0 if none has one.
+func (s *State) SmallestMemoryBytes() int64 { return s.lowestOfNodes((*metav1.Node).GetMemoryBytes) }
+
+// replicasMax returns how many partition replicas fit on the nodes that are not draining, or 0 if there
+// is no limit. Replicas are spread evenly, so every node counts as the smallest one.
+func (s *State) replicasMax() (limit int64) {
+	perNode := s.lowestOfNodes((*metav1.Node).GetReplicasMax)
+	for _, n := range s.nodes {
+		if n.GetState() != metav1.NodeState_NODE_STATE_DRAINING {
+			limit += perNode
+		}
+	}
+	return limit
+}
+
+func replicaCountOf(t *metav1.Topic) int64 {
+	return int64(len(t.GetPartitions())) * int64(t.GetReplicas())
+}
+
+func (s *State) replicaCount() (count int64) {
+	for _, t := range s.topics {
+		count += replicaCountOf(t)
+	}
+	return count
+}
+
+// checkReplicaMemory returns an error unless the nodes have memory for more replicas.
+func (s *State) checkReplicaMemory(added int64, entryVersion raftcore.Version) error {
+	limit := s.replicasMax()
+	if !entryVersion.Has(raftcore.FeatureMemoryLimits) || limit == 0 || added <= 0 ||
+		int64(s.partitionCount)*ReplicasMax+added <= limit {
+		return nil
+	}
+
+	if count := s.replicaCount(); count+added > limit {
+		return invalidFieldErrorf("partitions", "cannot add %d partition replicas: the cluster has %d, and the "+
+			"nodes' memory allows %d; %s", added, count, limit, capacity.ReplicaCount.Remedy)
+	}
+	return nil
+}
+
+// Usage returns the state of the cluster's limits.
+func (s *State) Usage() []capacity.Usage {
+	byTopic := func(r *capacity.Ranking) {
+		for _, t := range s.topics {
+			r.Add(t.GetName(), replicaCountOf(t))
+		}
+	}
+	byQueue := func(amount func(*ShareGroup) int) func(*capacity.Ranking) {
+		return func(r *capacity.Ranking) {
+			for _, g := range s.ShareGroups() {
+				r.Add(g.GetName(), int64(amount(g)))
+			}
+		}
+	}
+
+	queues := &s.shareGroups
+	return append(s.deletedTopicUsage(),
+		capacity.ReplicaCount.Measure(s.replicaCount(), s.replicasMax(), byTopic),
+		capacity.PartitionCount.Measure(int64(s.partitionCount), ClusterPartitionsMax, byTopic),
+		capacity.QueueCount.Measure(int64(len(queues.byName)), ShareGroupsMax,
+			byQueue(func(*ShareGroup) int { return 1 })),
+		capacity.QueueSubscriptionCount.Measure(int64(len(queues.subscriptionIDs)), ShareSubscriptionsMax,
+			byQueue(func(g *ShareGroup) int { return len(g.GetSubscriptions()) })),
+		capacity.QueueStartOffsetCount.Measure(int64(queues.startOffsetCount), ShareStartOffsetsMax,
+			byQueue((*ShareGroup).startOffsetCount)),
+		capacity.UserCount.Measure(int64(len(s.Access().Users())), UsersMax, func(r *capacity.Ranking) {
+			for _, u := range s.Access().Users() {
+				r.Add(u.GetName(), 1)
+			}
+		}),
+		capacity.ACLCount.Measure(int64(s.Access().rules.Len()), RulesMax, func(r *capacity.Ranking) {
+			for _, rule := range s.Access().rules.List() {
+				r.Add(rule.Principal, 1)
+			}
+		}),
+		capacity.BlockedNameCount.Measure(int64(len(s.autoCreateBlocks.Listed)), AutoCreateBlocksMax,
+			func(r *capacity.Ranking) {
+				for _, block := range s.autoCreateBlocks.Listed {
+					r.Add(block.GetName(), 1)
+				}
+			}))
+}
+
+func (g *ShareGroup) startOffsetCount() (count int) {
+	for _, s := range g.GetSubscriptions() {
+		count += len(s.GetStartOffsets())
+	}
+	return count
+}

@@ -1,0 +1,105 @@
+package transaction
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/internal/capacity"
+	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
+)
+
+// expiredIDsPerCallMax limits how many transactional IDs one call of ExpireIDs deletes.
+const expiredIDsPerCallMax = 2000
+
+// idMemoryBytes estimates the heap memory of a transactional ID, with its entry in the leader's
+// connectionHistory.
+func idMemoryBytes(id string) int64 { return 560 + 3*int64(len(id)) }
+
+// SetMemory sets the coordinator's memory for transactional IDs. Zero means unlimited.
+func (c *Coordinator) SetMemory(bytes int64) { c.memoryBytesMax = bytes }
+
+// SetIDIdleMillis overrides Limits.IDIdleMillis. Zero restores it.
+func (c *Coordinator) SetIDIdleMillis(millis int64) { c.idIdleMillis = millis }
+
+// IDIdleMillis returns how long an unused transactional ID is kept while there is room.
+func (c *Coordinator) IDIdleMillis() int64 { return cmp.Or(c.idIdleMillis, c.cfg.Limits.IDIdleMillis) }
+
+// idsMax returns how many transactional IDs of the current average size fit.
+func (c *Coordinator) idsMax() int {
+	if c.memoryBytesMax == 0 {
+		return c.cfg.Limits.IDs
+	}
+
+	averageBytes := max(idMemoryBytes(""), c.state.memoryBytes/int64(max(1, len(c.state.byID))))
+	return int(min(int64(c.cfg.Limits.IDs), max(1, c.memoryBytesMax/averageBytes)))
+}
+
+// Usage returns the state of the limit on transactional IDs.
+func (c *Coordinator) Usage() capacity.Usage {
+	return capacity.TransactionalIDCount.Measure(int64(len(c.state.byID)), int64(c.idsMax()),
+		func(r *capacity.Ranking) {
+			for id := range c.state.byID { // adds up, so order does not matter
+				r.Add(id, 1)
+			}
+		})
+}
+
+// idleMillisWith returns how long an unused transactional ID is kept while the coordinator has count IDs.
+// By default, that is a week, a day above half of the limit, and 7 hours above 90%. An idle Go
+// client renews its ID every 6 hours.
+func (c *Coordinator) idleMillisWith(count int) int64 {
+	const halfFullDivisor, nearlyFullDivisor = 7, 24
+
+	configured, builtIn := c.IDIdleMillis(), c.cfg.Limits.IDIdleMillis
+	switch limit := c.idsMax(); {
+	case count > limit-limit/10:
+		return min(configured, builtIn/nearlyFullDivisor)
+	case count > limit/2:
+		return min(configured, max(configured, builtIn)/halfFullDivisor)
+	}
+	return configured
+}
+
+// ExpireIDs deletes the transactional IDs that have been unused for too long, oldest first. It reports
+// whether it has left some for the next call. unixMillis is the current time according to a majority of
+// the replicas' clocks.
+func (c *Coordinator) ExpireIDs(unixMillis int64) (hasMore bool) {
+	count := len(c.state.byID)
+	idleMillisMin := c.idleMillisWith(count)
+	var candidates []*coordinatorv1.TransactionalState
+	for _, t := range c.state.byID { // sorted below, so map order does not matter
+		if allTransactionsFinished(t) && unixMillis-t.GetUpdatedMs() > idleMillisMin {
+			candidates = append(candidates, t)
+		}
+	}
+
+	slices.SortFunc(candidates, func(a, b *coordinatorv1.TransactionalState) int {
+		return cmp.Or(cmp.Compare(a.GetUpdatedMs(), b.GetUpdatedMs()), cmp.Compare(a.GetId(), b.GetId()))
+	})
+	for i, t := range candidates {
+		if unixMillis-t.GetUpdatedMs() <= c.idleMillisWith(count-i) {
+			break
+		}
+		if i == expiredIDsPerCallMax {
+			return true
+		}
+		c.expire(t.GetId(), t.GetUpdatedMs())
+	}
+	return false
+}
+
+func (c *Coordinator) expire(id string, updatedMillis int64) {
+	op := &coordinatorv1.TransactionCommand_ExpireIfUpdatedByMs{ExpireIfUpdatedByMs: updatedMillis}
+	c.propose(&coordinatorv1.TransactionCommand{Id: id, Operation: op}, func(_ CommandResult, err error) {
+		// After an error, either the transactional ID is in use again, or the next ExpireIDs call
+		// retries the deletion.
+		if err != nil {
+			return
+		}
+
+		c.cfg.Counters.ExpiredIDs.Add(1)
+		if c.state.byID[id] == nil && c.pendingCommandsByID[id] == 0 {
+			c.connections.remove(id)
+		}
+	})
+}
