@@ -6,7 +6,7 @@
 //   - the log entries of one journal segment (entries.go)
 //   - the entries that an earlier release has left in the index (entries.go)
 //   - the index rows of the logs that have enough of them (rows.go)
-//   - sealed files that have short runs, or are mostly deleted (merge.go)
+//   - sealed files that have short runs, are small, or are mostly deleted (merge.go)
 //
 // A round takes these steps for each file that it writes (output.go, publish.go):
 //

@@ -8,8 +8,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/sealed"
 )
 
-// shortRunDivisor relates the size of a short run to Limits.RunBytes. Files of inline runs are
-// small below the same part of Limits.FileBytes.
+// shortRunDivisor relates the size of a short run to Limits.RunBytes, and that of a small file to
+// Limits.FileBytes.
 const shortRunDivisor = 8
 
 // value is a value on its way into a run.
@@ -140,7 +140,7 @@ func (p *packer) publishOutput(slot **output) error {
 	}
 
 	isFull := o.writer.Bytes() >= int64(p.Limits.FileBytes)
-	isSmall := o.writer.Bytes() < int64(p.Limits.FileBytes/shortRunDivisor)
+	isSmall := o.writer.Bytes() < p.Limits.smallFileBytes()
 	if o == p.long || p.level > 1 && isFull || p.isInline && !isSmall {
 		f.level = 0
 	}

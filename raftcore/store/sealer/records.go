@@ -35,13 +35,15 @@ func (p progress) isConverting() bool { return len(p.conversionKey) > 0 }
 type file struct {
 	totalBytes, liveBytes int64 // of the runs
 	runCount              int
-	// level is 0 unless the file waits for a merge. It is 1 for a new file, and grows with each merge.
+	// level is 0 unless the file's runs wait for a merge. It is 1 for a new file, and grows with each
+	// merge.
 	level    int
 	isInline bool
 
 	// These are not stored.
 	isBusy    bool // its runs are being published
 	isDamaged bool // a directory or the footer is corrupt, but no value is lost
+	wasMerged bool // a merge has tried to copy its runs, and must not try again and again
 }
 
 func (f file) encode() []byte {

@@ -16,7 +16,8 @@ var ErrAbandoned = errors.New("cannot access a sealed file")
 
 // Limits are the sizes with which a Sealer works. Zero selects the default.
 type Limits struct {
-	// FileBytes is the usual size of a sealed file; the default is 64 MiB.
+	// FileBytes is the usual size of a sealed file; the default is 64 MiB. Below an eighth of that,
+	// a file is small, and is merged later.
 	FileBytes int
 	// A run ends at RunBytes or RunEntries; the defaults are 1 MiB and 2,048. Below an eighth of
 	// RunBytes, it is short, and is merged later.
@@ -26,7 +27,7 @@ type Limits struct {
 	LargeEntryBytes int
 	// RunRows is the number of index rows in a run; the default is 1,024.
 	RunRows int
-	// MergedFiles is the number of files with short runs that are merged at once; the default is 16.
+	// MergedFiles is the number of files that one round merges, at least 2; the default is 16.
 	MergedFiles int
 	// StepKeys is the number of keys that one step reads or changes; the default is 1,024.
 	StepKeys int
@@ -43,6 +44,9 @@ func (l Limits) withDefaults() Limits {
 		StepKeys:        cmp.Or(l.StepKeys, 1024),
 	}
 }
+
+// smallFileBytes is the size below which a file is small.
+func (l Limits) smallFileBytes() int64 { return int64(l.FileBytes / shortRunDivisor) }
 
 // stepBytes is the size of one read or write. Each request of a client's fsync can have to wait for
 // one.
@@ -135,8 +139,8 @@ func (s *Sealer) Seal(r Round) (hasWorked bool, err error) {
 	}
 
 	// Merging goes first, so that short runs do not pile up while the sealing lags.
-	if sources, level := s.chooseFilesToMerge(r); len(sources) > 0 {
-		return true, s.merge(r.Pace, sources, level)
+	if sources := s.chooseFilesToMerge(r, shortRunTier); len(sources) > 0 {
+		return true, s.merge(r.Pace, sources)
 	}
 
 	segment, _ := s.journal.FirstSegmentFrom(p.nextSegment)
@@ -149,6 +153,10 @@ func (s *Sealer) Seal(r Round) (hasWorked bool, err error) {
 			err = s.sealSegment(r, segment.ID)
 		}
 	default:
+		// Small files go last, because an earlier release can have left hours of work.
+		if sources := s.chooseFilesToMerge(r, s.Limits.smallFileTier); len(sources) > 0 {
+			return true, s.merge(r.Pace, sources)
+		}
 		return false, nil
 	}
 
