@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/actors"
@@ -46,6 +47,11 @@ func (p *learnerCatchUpTracker) reportStageChanges(t *dispatch.Table) {
 	if p.lastTableWithoutLearners != nil && t.SameGroups(p.lastTableWithoutLearners) {
 		return
 	}
+
+	maps.DeleteFunc(p.progress, func(g raftcore.GroupID, _ replicaCatchUp) bool {
+		_, isHosted := t.Hosted(g)
+		return !isHosted
+	})
 
 	p.lastTableWithoutLearners = t
 	for _, g := range t.Groups() {

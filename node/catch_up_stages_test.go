@@ -27,3 +27,16 @@ func TestReturningReplicaReportsCatchUpStages(t *testing.T) {
 		t.Errorf("stages of the new replica = %q, want %q", got, want)
 	}
 }
+
+func TestCatchUpTrackerDropsDeletedReplicas(t *testing.T) {
+	tracker := newLearnerCatchUpTracker(func(string, raftcore.GroupID) {})
+	learner := &actors.Status{Node: 4, Learners: []raftcore.NodeID{4}}
+	kept := &dispatch.Hosted{Group: 18, Replica: 1, Board: new(actors.Board)}
+	tracker.advance(kept, learner)
+	tracker.advance(&dispatch.Hosted{Group: 19, Replica: 1}, learner)
+
+	tracker.reportStageChanges(dispatch.NewTable(nil, kept))
+	if len(tracker.progress) != 1 || tracker.progress[18].stage != 1 {
+		t.Errorf("progress = %v, want only group 18, as a learner", tracker.progress)
+	}
+}

@@ -179,6 +179,10 @@ func PutTombstone(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	b.DeleteRange(groupDataRange(g))
 }
 
+// DeleteTombstone adds a write to b that removes the tombstone of g. The caller must ensure that no
+// replica of g can ever be assigned to this node again, not even by the metadata in the store.
+func DeleteTombstone(b *Batch, g raftcore.GroupID) { b.Delete(raftGroupKey(g, keyKindReplicaIdentity)) }
+
 // ReplicaSummary summarizes the persisted state of one replica.
 type ReplicaSummary struct {
 	StoredReplica

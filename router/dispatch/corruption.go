@@ -156,7 +156,7 @@ func (b *replicaReconciler) createReplacementReplica(ctx actor.Context, h *Hoste
 		"by", h.replacementReplicaID)
 	b.unregisterReplica(h)
 	b.scheduleRoutingTablePublish(ctx)
-	b.lastDeletedReplica[h.Group] = max(b.lastDeletedReplica[h.Group], h.Replica)
+	b.tombstones.add(h.Group, h.Replica)
 	b.groupsBeingCreated[h.Group] = true
 
 	w := &actors.WriteRequest{

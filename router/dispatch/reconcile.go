@@ -24,7 +24,8 @@ import (
 //   - A replica receives its Raft group's desired membership, and applies it while it is the
 //     leader.
 //   - A deleted replica is stopped, and a tombstone in the store records its deletion. The node
-//     then reports the deletion until the metadata confirms it.
+//     then reports the deletion until the metadata confirms it. The tombstone stays until the
+//     topic is purged (tombstones.go).
 //   - A replaced replica is stopped, and its replacement is created without deleting the old data.
 //
 // Invariant: a replica is deleted only if the metadata explicitly requests it, never because the
@@ -57,9 +58,7 @@ type replicaReconciler struct {
 	// groupsBeingCreated holds the Raft groups for which a new local replica is being written to
 	// the store.
 	groupsBeingCreated map[raftcore.GroupID]bool
-	// lastDeletedReplica holds the ID of each Raft group's most recently deleted local replica. A
-	// deleted replica must never be recreated, because it could vote twice in one term.
-	lastDeletedReplica map[raftcore.GroupID]raftcore.ReplicaID
+	tombstones         tombstones
 	pendingRemovals    map[raftcore.GroupID]*pendingRemoval
 	// deletedTopicReplicas holds the stopped replicas of deleted topics that can still be
 	// undeleted.
@@ -73,6 +72,7 @@ type replicaReconciler struct {
 func (b *replicaReconciler) handleMetadataApplied(ctx actor.Context, s *metadata.State) {
 	before := b.meta
 	b.meta = s
+	b.tombstones.recheckAll()
 	self := b.cfg.Replica.Node
 	for g, rm := range b.pendingRemovals { // entries are independent, so order does not matter
 		// The metadata no longer lists this deletion as pending, so stop tracking it.
@@ -142,7 +142,7 @@ func (b *replicaReconciler) reconcilePartition(ctx actor.Context, p *metav1.Part
 	i := slices.IndexFunc(wanted, here)
 	// Stop if the metadata assigns no replica to this node, or if the assigned replica was already
 	// deleted.
-	if i < 0 || wanted[i].ID <= b.lastDeletedReplica[g.ID] {
+	if i < 0 || wanted[i].ID <= b.tombstones.lastDeleted[g.ID] {
 		return
 	}
 
@@ -269,7 +269,7 @@ func (b *replicaReconciler) removeReplica(ctx actor.Context, removal metadata.Re
 
 	// The replica has already been deleted, or replaced by a newer one. Record the deletion as
 	// complete, so that it is reported to the Controller.
-	if removal.Replica <= b.lastDeletedReplica[removal.Group] || removal.Replica < here {
+	if removal.Replica <= b.tombstones.lastDeleted[removal.Group] || removal.Replica < here {
 		b.pendingRemovals[removal.Group] = &pendingRemoval{removal, phaseDeleted}
 		b.scheduleRoutingTablePublish(ctx)
 		return
@@ -339,7 +339,7 @@ func (b *replicaReconciler) writeTombstone(ctx actor.Context, removal metadata.R
 }
 
 func (b *replicaReconciler) handleTombstoneSynced(ctx actor.Context, m *tombstoneSyncedMsg) {
-	b.lastDeletedReplica[m.Group] = max(b.lastDeletedReplica[m.Group], m.Replica)
+	b.tombstones.add(m.Group, m.Replica)
 	b.cfg.Counters.ReplicasDeleted.Add(1)
 	b.cfg.Replica.Logger.Info("replica deleted", "group", m.Group, "replica", m.Replica)
 	if rm := b.pendingRemovals[m.Group]; rm != nil {

@@ -53,7 +53,7 @@ func newRouter(cfg Config) *Router {
 		routerState:           &r.routerState,
 		replicaThrottler:      &r.replicaThrottler,
 		groupsBeingCreated:    map[raftcore.GroupID]bool{},
-		lastDeletedReplica:    map[raftcore.GroupID]raftcore.ReplicaID{},
+		tombstones:            tombstones{lastDeleted: map[raftcore.GroupID]raftcore.ReplicaID{}},
 		pendingRemovals:       map[raftcore.GroupID]*pendingRemoval{},
 		deletedTopicReplicas:  map[raftcore.GroupID]deletedTopicReplica{},
 		restartsAfterUndelete: map[raftcore.GroupID]uint64{},
@@ -179,7 +179,7 @@ func (r *Router) start(ctx actor.Context) {
 			continue
 		}
 		if g.IsTombstone {
-			r.reconciler.lastDeletedReplica[g.Group] = g.Replica
+			r.reconciler.tombstones.add(g.Group, g.Replica)
 			continue
 		}
 		if parked[g.Group] {

@@ -41,7 +41,7 @@ func (dc *durabilityChecker) checkDiskAtStart() {
 		return
 	}
 
-	dc.checkNoReplicaVanished(groups)
+	dc.checkNoReplicaVanished(v, groups)
 	for _, g := range groups {
 		if g.IsTombstone {
 			continue
@@ -161,8 +161,14 @@ func (dc *durabilityChecker) checkStartNumberIncreases(self store.Node) {
 // that the node ever hosted, the disk must hold one of these:
 //   - The replica itself, or a newer replica of the same Raft group.
 //   - A deletion marker (tombstone), if the replica was corrupt or its removal was requested.
-func (dc *durabilityChecker) checkNoReplicaVanished(groups []store.StoredReplica) {
+//   - Metadata in which the replica's topic is purged (invariant 77).
+func (dc *durabilityChecker) checkNoReplicaVanished(v store.View, groups []store.StoredReplica) {
 	for _, g := range slices.Sorted(maps.Keys(dc.highestHostedReplicaID)) {
+		isStored := slices.ContainsFunc(groups, func(s store.StoredReplica) bool { return s.Group == g })
+		if !isStored && dc.isPurgedOnDisk(v, g) {
+			continue
+		}
+
 		hosted := metadata.Removal{Group: g, Replica: dc.highestHostedReplicaID[g]}
 		if !slices.ContainsFunc(groups, func(s store.StoredReplica) bool {
 			return s.Group == g && dc.isReplicaAccountedFor(s, hosted)
@@ -172,6 +178,28 @@ func (dc *durabilityChecker) checkNoReplicaVanished(groups []store.StoredReplica
 				dc.node.id, g, hosted.Replica)
 		}
 	}
+}
+
+// isPurgedOnDisk reports whether the metadata that the node starts from has purged Raft group g.
+func (dc *durabilityChecker) isPurgedOnDisk(v store.View, g raftcore.GroupID) bool {
+	n := dc.node
+	replica, err := store.InspectReplica(v, raftcore.MetadataGroup)
+	if err != nil {
+		n.sim.failf("disk", "node %d: %v", n.id, err)
+		return false
+	}
+
+	meta, err := metadata.Open(v, store.StateMachineKeyPrefix(raftcore.MetadataGroup, replica.KeyGeneration))
+	if err != nil {
+		n.sim.failf("disk", "node %d: %v", n.id, err)
+		return false
+	}
+	if replica.AppliedIndex == 0 { // a disaster recovery has emptied the replica, which awaits a snapshot
+		meta = n.sim.stateMachineChecker.referenceByGroup[raftcore.MetadataGroup].stateMachine.(*metadata.StateMachine)
+	}
+
+	isListed := slices.ContainsFunc(meta.State().AllGroups(), func(l metadata.ListedGroup) bool { return l.ID == g })
+	return !isListed && g < meta.State().Allocators().Group
 }
 
 func (dc *durabilityChecker) isReplicaAccountedFor(s store.StoredReplica, hosted metadata.Removal) bool {
