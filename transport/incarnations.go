@@ -57,9 +57,12 @@ func (s *peerIdentityTracker) isUnknownPeer(node uint64) bool {
 // known address or is in the cluster metadata. Known nodes stay recorded, so that the tracker can
 // detect when one restarts from an outdated data directory.
 func (s *peerIdentityTracker) untrackIfUnknownPeer(node uint64) {
-	if !s.isUnknownPeer(node) {
-		return
+	if s.isUnknownPeer(node) {
+		s.untrack(node)
 	}
+}
+
+func (s *peerIdentityTracker) untrack(node uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.lastIdentityByNode, node)

@@ -277,6 +277,9 @@ func (t *Transport) reconcilePeers() {
 		if next[node] != p {
 			p.stop()
 		}
+		if next[node] == nil { // a removed node must not count toward trackedNodesMax
+			s.peerIdentities.untrack(node)
+		}
 	}
 }
 

@@ -421,6 +421,33 @@ func TestSetPeersChangesAndRemovesPeers(t *testing.T) {
 	})
 }
 
+// The metadata still knows a removed node, in order to reject it.
+func TestRemovedPeerLeavesNoState(t *testing.T) {
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{
+			LookupNode: func(uint64) (RegisteredNode, bool) { return RegisteredNode{}, true },
+		})
+		b := newStartedNode(t, testIdentity(2, 1, "b"), Config{})
+		a.setOnlyPeer(2, b.Addr().String())
+		b.setOnlyPeer(1, a.Addr().String())
+		testkit.Eventually(t, "both nodes are connected", func() bool { return a.Connected(2) && b.Connected(1) })
+
+		if err := b.Close(); err != nil {
+			t.Fatal(err)
+		}
+		a.SetPeers(nil)
+
+		peers := len(a.Links())
+		a.EachPeer(func(uint64, bool, int) { peers++ })
+		identities := a.localNode.Load().peerIdentities
+		identities.mu.Lock()
+		defer identities.mu.Unlock()
+		if peers > 0 || len(identities.lastIdentityByNode) > 0 {
+			t.Errorf("%d peers or links and identities %v remain, want none", peers, identities.lastIdentityByNode)
+		}
+	})
+}
+
 func TestIsPeerHostMatchesConfiguredPeers(t *testing.T) {
 	testkit.WithFakeClock(t, func(t *testing.T) {
 		a := newStartedNode(t, testIdentity(1, 1, "a"), Config{})

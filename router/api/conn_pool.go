@@ -28,8 +28,11 @@ const (
 	reconnectDelayMax = time.Second
 )
 
+// removedNodeCheckInterval is the time between two checks for connections to removed nodes.
+const removedNodeCheckInterval = 5 * time.Second
+
 // connPool holds one gRPC connection to each other node's client listener. Connections are created
-// on first use.
+// on first use, and closed soon after their node is removed from the cluster.
 type connPool struct {
 	mu       sync.Mutex
 	byNode   map[raftcore.NodeID]nodeConn
@@ -38,12 +41,16 @@ type connPool struct {
 	dial     func(ctx context.Context, addr string) (net.Conn, error)
 	// hasNodeCert reports whether this node's TLS certificate contains its node ID.
 	hasNodeCert func() bool
+	isMember    func(raftcore.NodeID) bool
+	// removedNodeCheck runs closeRemovedNodes. It is nil until the first connection is created.
+	removedNodeCheck *time.Timer
 }
 
 type nodeConn struct {
 	addr               string
 	dialedWithNodeCert bool // whether conn was created with a certificate that has this node's ID
 	conn               *grpc.ClientConn
+	isRemoved          bool // whether the last check found that the node is no longer a member
 }
 
 var errConnsClosed = errors.New("cannot call another node: this node is shutting down and has closed its connections")
@@ -52,6 +59,11 @@ func newConnPool(cfg *Config) *connPool {
 	c := &connPool{byNode: map[raftcore.NodeID]nodeConn{}, tlsFiles: cfg.TLS, dial: cfg.Dial, hasNodeCert: cfg.Proven}
 	if c.dial == nil {
 		c.dial = dial.TCP
+	}
+
+	c.isMember = func(n raftcore.NodeID) bool {
+		_, ok := cfg.Core.Table().Meta.Node(n)
+		return ok
 	}
 	return c
 }
@@ -79,7 +91,11 @@ func (c *connPool) get(n raftcore.NodeID, addr string) (*grpc.ClientConn, error)
 		return nil, err
 	}
 
-	c.byNode[n] = nodeConn{addr, c.canAuthenticateAsNode(), conn}
+	if c.removedNodeCheck == nil {
+		c.removedNodeCheck = time.AfterFunc(removedNodeCheckInterval, c.closeRemovedNodes)
+	}
+
+	c.byNode[n] = nodeConn{addr: addr, dialedWithNodeCert: c.canAuthenticateAsNode(), conn: conn}
 	if ok {
 		return conn, old.conn.Close()
 	}
@@ -96,10 +112,38 @@ func (c *connPool) isUnreachable(n raftcore.NodeID) bool {
 	return ok && nc.conn.GetState() == connectivity.TransientFailure
 }
 
+// closeRemovedNodes closes the connection to a removed node at the second check that finds it. Calls in
+// flight can thus finish, such as the one that has removed the node.
+func (c *connPool) closeRemovedNodes() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.closed {
+		return
+	}
+
+	for n, nc := range c.byNode { // the nodes are independent, so the order does not matter
+		wasRemoved := nc.isRemoved
+		nc.isRemoved = !c.isMember(n)
+		c.byNode[n] = nc
+
+		if wasRemoved && nc.isRemoved {
+			delete(c.byNode, n)
+			_ = nc.conn.Close() // fails only if the connection is already closed
+		}
+	}
+	c.removedNodeCheck.Reset(removedNodeCheckInterval)
+}
+
 func (c *connPool) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.closed = true
+	if c.removedNodeCheck != nil {
+		c.removedNodeCheck.Stop()
+	}
+
 	for n, nc := range c.byNode {
 		delete(c.byNode, n)
 		_ = nc.conn.Close() // fails only if the connection is already closed
