@@ -2,9 +2,9 @@ package node
 
 import "github.com/multiraftd/multiraftd/router/broker"
 
-// consumerLagSeriesMax limits the (consumer group, topic) pairs that have lag metrics. The first
-// pairs in name order are exported, so that the set of series is stable. "mrctl consumer describe"
-// shows the lag of all pairs.
+// consumerLagSeriesMax limits the (consumer group, topic) pairs that have lag metrics. The pairs are
+// exported in the order of ConsumerLag, which lists running consumer groups first. "mrctl consumer
+// describe" shows the lag of all pairs.
 const consumerLagSeriesMax = 1000
 
 var consumerLagLabels = []string{"consumer_group", "topic"}
@@ -22,15 +22,15 @@ func consumerLagGauge(value func(l *broker.TopicLag) float64) func(*scrapeSnapsh
 	}
 }
 
-// countGroupsMissingLagMetrics counts the consumer groups whose lag metrics are missing or
+// countGroupsMissingLagMetrics counts the running consumer groups whose lag metrics are missing or
 // incomplete. It adds two numbers:
 //
-//   - The consumer groups that have series beyond the limit consumerLagSeriesMax.
-//   - The unmeasured parameter: the number of consumer groups whose lag has not been measured.
+//   - The running consumer groups that have series beyond the limit consumerLagSeriesMax.
+//   - The unmeasured parameter: the number of running consumer groups whose lag has not been measured.
 func countGroupsMissingLagMetrics(all []broker.TopicLag, unmeasured int) int {
 	last := ""
 	for _, l := range all[min(len(all), consumerLagSeriesMax):] {
-		if l.Group != last {
+		if l.IsRunning && l.Group != last {
 			unmeasured, last = unmeasured+1, l.Group
 		}
 	}

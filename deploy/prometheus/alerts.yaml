@@ -150,6 +150,15 @@ groups:
           summary: "Consumer group {{ $labels.consumer_group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}, and the lag is growing"
           description: "Run mrctl consumer describe {{ $labels.consumer_group }} for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
+      - alert: MultiraftdConsumerLagMissing
+        # A finished consumer group counts as running for 15 minutes, so one burst of them does not fire.
+        expr: sum by (job) (multiraft_consumer_groups_without_lag) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} running consumer groups have no lag metrics"
+          description: "MultiraftdConsumersBehind cannot fire for these consumer groups, because their coordinator has reached a limit of lag monitoring. Run mrctl consumer describe GROUP for the lag of one group. Delete unused committed offsets, or add nodes."
+
       - alert: MultiraftdMirrorFailing
         expr: max by (job) (multiraft_mirror_problems) > 0
         for: 5m

@@ -157,6 +157,22 @@ tests:
               summary: "Consumer group billing lags by 34m 0s on topic orders, and the lag is growing"
               description: "Run mrctl consumer describe billing for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
+  - name: ConsumerLagMissing fires for a lasting gap, but not for a burst of finished consumer groups.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_consumer_groups_without_lag{job="multiraftd", instance="node1:7090"}', values: "500x15 0x14 2x40"}
+      - {series: 'multiraft_consumer_groups_without_lag{job="multiraftd", instance="node2:7090"}', values: "0x30 1x40"}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: MultiraftdConsumerLagMissing, exp_alerts: []}
+      - {eval_time: 45m, alertname: MultiraftdConsumerLagMissing, exp_alerts: []}
+      - eval_time: 65m
+        alertname: MultiraftdConsumerLagMissing
+        exp_alerts:
+          - exp_labels: {job: multiraftd, severity: warning}
+            exp_annotations:
+              summary: "3 running consumer groups have no lag metrics"
+              description: "MultiraftdConsumersBehind cannot fire for these consumer groups, because their coordinator has reached a limit of lag monitoring. Run mrctl consumer describe GROUP for the lag of one group. Delete unused committed offsets, or add nodes."
+
   - name: CertificateExpires fires 14 days before expiry and ignores addresses without TLS.
     interval: 1m
     input_series:

@@ -14,14 +14,15 @@ const listConsumerGroupsTimeout = 5 * time.Second
 
 // consumerLags holds all consumer groups and their lag in each topic.
 type consumerLags struct {
-	Groups  []*multiraftv1.ConsumerGroupSummary // highest lag first
-	byTopic map[string][]consumerGroupLag       // keyed by topic name; highest lag first
+	Groups  []*multiraftv1.ConsumerGroupSummary // sorted by compareConsumerGroups
+	byTopic map[string][]consumerGroupLag       // keyed by topic name; running groups first, then highest lag
 }
 
 // consumerGroupLag is the lag of one consumer group in one topic.
 type consumerGroupLag struct {
 	Group string
 	*multiraftv1.TopicLag
+	isRunning bool
 }
 
 // describeLagCause describes why a consumer group lags in a topic.
@@ -41,14 +42,19 @@ func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) 
 		return nil, err
 	}
 
-	s := &consumerLags{Groups: resp.GetGroups(), byTopic: map[string][]consumerGroupLag{}}
+	return newConsumerLags(resp.GetGroups()), nil
+}
+
+// newConsumerLags takes ownership of groups.
+func newConsumerLags(groups []*multiraftv1.ConsumerGroupSummary) *consumerLags {
+	s := &consumerLags{Groups: groups, byTopic: map[string][]consumerGroupLag{}}
 	for _, g := range s.Groups {
 		// Show the total lag, which includes open transactions. An older coordinator omits it.
 		g.LagMs = cmp.Or(g.TotalLagMs, g.LagMs)
 		for _, t := range g.GetBehind() {
 			t.Lag = max(t.GetLag(), t.GetTotalLag())
 			t.LagMs = max(t.GetLagMs(), t.GetTotalLagMs())
-			s.byTopic[t.GetTopic()] = append(s.byTopic[t.GetTopic()], consumerGroupLag{g.GetGroup(), t})
+			s.byTopic[t.GetTopic()] = append(s.byTopic[t.GetTopic()], consumerGroupLag{g.GetGroup(), t, isRunning(g)})
 		}
 
 		slices.SortFunc(g.GetBehind(), func(a, b *multiraftv1.TopicLag) int {
@@ -57,13 +63,39 @@ func (c *Console) fetchConsumerLags(ctx context.Context) (*consumerLags, error) 
 	}
 
 	for _, all := range s.byTopic { // map order does not matter
-		slices.SortFunc(all, func(a, b consumerGroupLag) int { return cmp.Compare(b.GetLagMs(), a.GetLagMs()) })
+		slices.SortStableFunc(all, func(a, b consumerGroupLag) int {
+			return cmp.Or(trueFirst(a.isRunning, b.isRunning), cmp.Compare(b.GetLagMs(), a.GetLagMs()))
+		})
 	}
 
-	slices.SortStableFunc(s.Groups, func(a, b *multiraftv1.ConsumerGroupSummary) int {
-		return cmp.Compare(b.GetLagMs(), a.GetLagMs())
-	})
-	return s, nil
+	slices.SortStableFunc(s.Groups, compareConsumerGroups)
+	return s
+}
+
+// isRunning reports whether a consumer group has members, or keeps up or commits without them.
+func isRunning(g *multiraftv1.ConsumerGroupSummary) bool {
+	return g.GetMembers() > 0 || g.LagMs != nil && g.GetCause() != multiraftv1.LagCause_LAG_CAUSE_NO_MEMBER
+}
+
+// compareConsumerGroups sorts the running consumer groups first, by descending lag. The others follow
+// by ascending lag, which puts a group that has just crashed before those that finished long ago.
+func compareConsumerGroups(a, b *multiraftv1.ConsumerGroupSummary) int {
+	if isRunning(a) && isRunning(b) {
+		return cmp.Or(cmp.Compare(b.GetLagMs(), a.GetLagMs()), trueFirst(a.GetMembers() > 0, b.GetMembers() > 0))
+	}
+	return cmp.Or(trueFirst(isRunning(a), isRunning(b)), trueFirst(a.LagMs != nil, b.LagMs != nil),
+		cmp.Compare(a.GetLagMs(), b.GetLagMs()))
+}
+
+// trueFirst compares two conditions, and sorts the one that holds first.
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
 }
 
 // mostLaggingConsumerGroupIn returns the consumer group with the highest lag in a topic, among
@@ -73,12 +105,13 @@ func (s *consumerLags) mostLaggingConsumerGroupIn(v *visitor, topic string) *con
 		return nil
 	}
 
+	var most *consumerGroupLag
 	for i, l := range s.byTopic[topic] {
-		if v.canSeeConsumerGroup(l.Group) {
-			return &s.byTopic[topic][i]
+		if (most == nil || l.GetLagMs() > most.GetLagMs()) && v.canSeeConsumerGroup(l.Group) {
+			most = &s.byTopic[topic][i]
 		}
 	}
-	return nil
+	return most
 }
 
 // lagCauseTexts holds the description of each cause of consumer lag.

@@ -80,7 +80,7 @@ func (c *Console) serveTopics(_ http.ResponseWriter, r *http.Request, v *visitor
 	return &pageToRender{templateName: "topics", title: "Topics", autoRefresh: true, templateData: h}, nil
 }
 
-// mostLaggingConsumerGroups returns the consumer groups with the highest lag, and the number of
+// mostLaggingConsumerGroups returns the first few lagging consumer groups, and the number of
 // consumer groups that are not lagging. It considers only the consumer groups that the visitor may
 // see.
 func (s *consumerLags) mostLaggingConsumerGroups(v *visitor) (all []laggingConsumerGroup, caughtUp int) {
@@ -247,7 +247,7 @@ func (t topicStats) consumerLagMs() int64 {
 	return t.Lag.GetLagMs()
 }
 
-// serveConsumerGroups serves the list of consumer groups, highest lag first.
+// serveConsumerGroups serves the list of consumer groups, running ones first.
 func (c *Console) serveConsumerGroups(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
 	awaitRefreshes(r.Context(), c.consumerLagCache.refreshIfStale(c))
 	last := c.consumerLagCache.lastResult()

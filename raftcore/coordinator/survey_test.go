@@ -1,55 +1,76 @@
 package coordinator
 
 import (
-	"fmt"
+	"cmp"
+	"slices"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
-func TestGroupOffsetsAreSortedAndLimited(t *testing.T) {
+func (r *fixture) queryGroupOffsets(groups ...string) (resp GroupOffsetsResponse) {
+	r.t.Helper()
+	r.coordinator.Serve(&GroupOffsetsRequest{Groups: groups, Reply: func(s GroupOffsetsResponse, err error) {
+		if err != nil {
+			r.t.Error(err)
+		}
+		resp = s
+	}})
+
+	slices.SortFunc(resp.Activity, func(a, b GroupActivity) int { return cmp.Compare(a.Group, b.Group) })
+	return resp
+}
+
+func TestGroupOffsetsReportActivity(t *testing.T) {
 	r := newFixture(t)
-	for _, id := range []string{"b", "a", "c"} {
+	wantNoError := func(err error) {
+		if err != nil {
+			t.Error(err)
+		}
+	}
+
+	commit := func(group string, partition uint32) int64 {
 		r.coordinator.Serve(&OffsetCommitRequest{
-			Group:      id,
-			Generation: -1,
-			Offsets:    []*coordinatorv1.Committed{{TopicId: 1, Offset: 7}, {TopicId: 1, Partition: 1, Offset: 8}},
-			Reply: func(err error) {
-				if err != nil {
-					t.Error(err)
-				}
-			},
+			Group: group, Generation: -1, Reply: wantNoError,
+			Offsets: []*coordinatorv1.Committed{{TopicId: 1, Partition: partition, Offset: 7}},
+		})
+		r.completeProposals(nil)
+		return r.nowMillis
+	}
+
+	join := func(group string) {
+		r.coordinator.Serve(&JoinRequest{
+			Group: group, GeneratedMemberID: "m", SessionTimeoutMillis: SessionTimeoutMillisMin,
+			ProtocolType: "consumer", Protocols: []*coordinatorv1.Protocol{{Name: "range"}},
+			Reply: func(JoinResponse, error) {},
 		})
 	}
 
-	r.completeProposals(nil)
-	r.coordinator.Serve(&JoinRequest{
-		Group:                "c",
-		GeneratedMemberID:    "m",
-		SessionTimeoutMillis: SessionTimeoutMillisMin,
-		ProtocolType:         "consumer",
-		Protocols:            []*coordinatorv1.Protocol{{Name: "range"}},
-		Reply:                func(JoinResponse, error) {},
+	commit("assigned", 0)
+	assignedAt := commit("assigned", 1)
+	joinedAt := commit("joined", 0)
+	commit("left", 0)
+	lastMemberLeft, err := proto.Marshal(&coordinatorv1.Command{
+		Command: &coordinatorv1.Command_Generation{Generation: &coordinatorv1.Generation{Group: "left", Number: 2}},
 	})
+	wantNoError(err)
+	r.applyCommands(lastMemberLeft)
+	leftAt := r.nowMillis
+	join("joined")
+	join("new")
 
-	for most, want := range map[int]string{6: "[c 2 a 2 b 2] 0", 5: "[c 2 a 2] 1", 1: "[] 3"} {
-		replied := false
-		r.coordinator.Serve(&GroupOffsetsRequest{MaxOffsets: most, Reply: func(s GroupOffsetsResponse, err error) {
-			replied = true
+	want := []GroupActivity{
+		{"assigned", false, assignedAt, 2}, {"joined", true, joinedAt, 1}, {"left", false, leftAt, 1},
+		{"new", true, 0, 0},
+	}
+	if got := r.queryGroupOffsets(); !slices.Equal(got.Activity, want) || len(got.Groups) > 0 {
+		t.Errorf("GroupOffsets() = %+v, want only the activity %+v", got, want)
+	}
 
-			var all []any
-			for _, g := range s.Groups {
-				all = append(all, g.Group, len(g.CommittedOffsets))
-			}
-
-			if got := fmt.Sprint(all, " ", s.OmittedGroupCount); err != nil || got != want {
-				t.Errorf("GroupOffsets(MaxOffsets %d) = %s, %v, want %s (offsets per group, omitted groups)",
-					most, got, err, want)
-			}
-		}})
-
-		if !replied {
-			t.Errorf("GroupOffsets(MaxOffsets %d) sent no reply, want %s", most, want)
-		}
+	got := r.queryGroupOffsets("assigned", "deleted")
+	if len(got.Groups) != 1 || len(got.Groups[0].CommittedOffsets) != 2 || len(got.Activity) > 0 {
+		t.Errorf("GroupOffsets(assigned, deleted) = %+v, want only the two offsets of assigned", got)
 	}
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -49,12 +50,14 @@ func (s *Services) RackCounters() *broker.RackCounters { return &s.broker.Reader
 func (s *serviceDeps) HeldBytes() int64 { return s.broker.ResponseBuffer.Usage().ReservedBytes }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates, by
-// consumer group and topic. The node monitors a limited number of consumer groups. skippedGroups is
-// the number that it skipped because of that limit.
+// consumer group and topic. It omits abandoned groups. The node monitors a limited number of consumer
+// groups. skippedGroups is the number of running groups that it skipped because of that limit.
 //
 // Deprecated: A node calls its broker directly.
 func (s *Services) ConsumerLag() (lags []TopicLag, skippedGroups int) {
-	return s.broker.ConsumerGroups.ConsumerLag()
+	lags, skippedGroups = s.broker.ConsumerGroups.ConsumerLag()
+	slices.SortStableFunc(lags, func(a, b TopicLag) int { return cmp.Compare(a.Group, b.Group) })
+	return lags, skippedGroups
 }
 
 // MirrorStatus returns the status of all mirrors, or nil unless this node is the metadata leader.

@@ -36,42 +36,61 @@ func (s *ConsumerGroups) MeasureLag(
 // coordinators and other nodes.
 type lagClusterAdapter struct{ deps *request.Deps }
 
-func (s lagClusterAdapter) CoordinatedGroups(
-	ctx context.Context, offsetsMax int,
-) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int) {
+func (s lagClusterAdapter) CoordinatedGroups(ctx context.Context) (all []coordinator.GroupActivity) {
 	table := s.deps.Backend.Table()
 	for _, p := range table.Meta.Coordinators().GetPartitions() {
-		h, ok := table.Hosted(raftcore.GroupID(p.GetGroupId()))
-		if !ok {
-			continue
-		}
-		if st := h.Board.Load(); st == nil || st.Role != raftcore.Leader {
-			continue
-		}
-
-		surveyed, err := s.fetchGroupOffsets(ctx, h, offsetsMax)
-		if err != nil {
-			continue // another node now leads the coordinator and measures its consumer groups' lag
-		}
-
-		skippedGroups += surveyed.OmittedGroupCount
-		for _, g := range surveyed.Groups {
-			offsetsMax -= len(g.CommittedOffsets)
-			groups = append(groups, describeConsumerGroup(s.deps.Backend, g.GroupDescription, g.CommittedOffsets))
-		}
+		all = append(all, s.queryCoordinator(ctx, table, raftcore.GroupID(p.GetGroupId()), nil).Activity...)
 	}
-	return groups, skippedGroups
+	return all
 }
 
-func (s lagClusterAdapter) fetchGroupOffsets(
-	ctx context.Context, h *dispatch.Hosted, offsetsMax int,
-) (coordinator.GroupOffsetsResponse, error) {
+func (s lagClusterAdapter) DescribeGroups(
+	ctx context.Context, names []string,
+) (all []*multiraftv1.DescribeConsumerGroupResponse) {
+	table := s.deps.Backend.Table()
+	coordinators := table.Meta.Coordinators().GetPartitions()
+	namesByCoordinator := make([][]string, len(coordinators))
+	for _, name := range names {
+		if i, ok := table.Meta.CoordinatorOf(name); ok {
+			namesByCoordinator[i] = append(namesByCoordinator[i], name)
+		}
+	}
+
+	for i, names := range namesByCoordinator {
+		if len(names) == 0 {
+			continue
+		}
+		for _, g := range s.queryCoordinator(ctx, table, raftcore.GroupID(coordinators[i].GetGroupId()), names).Groups {
+			all = append(all, describeConsumerGroup(s.deps.Backend, g.GroupDescription, g.CommittedOffsets))
+		}
+	}
+	return all
+}
+
+// queryCoordinator sends a GroupOffsetsRequest to the coordinator with Raft group g. The response is
+// empty unless this node leads the coordinator.
+func (s lagClusterAdapter) queryCoordinator(
+	ctx context.Context, table *dispatch.Table, g raftcore.GroupID, names []string,
+) (none coordinator.GroupOffsetsResponse) {
+	h, ok := table.Hosted(g)
+	if !ok {
+		return none
+	}
+	if st := h.Board.Load(); st == nil || st.Role != raftcore.Leader {
+		return none
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, request.StatusTimeout)
 	defer cancel()
-	return callCoordinator(ctx, s.deps, h,
+
+	resp, err := callCoordinator(ctx, s.deps, h,
 		func(reply func(coordinator.GroupOffsetsResponse, error)) coordinator.Request {
-			return &coordinator.GroupOffsetsRequest{MaxOffsets: offsetsMax, Reply: reply}
+			return &coordinator.GroupOffsetsRequest{Groups: names, Reply: reply}
 		})
+	if err != nil {
+		return none // another node now leads the coordinator and measures its consumer groups' lag
+	}
+	return resp
 }
 
 func (lagClusterAdapter) RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error) {
@@ -89,9 +108,8 @@ func (s lagClusterAdapter) MeasureLagOnNode(
 		request.OriginFromContext(ctx), n, request.ConnLostSafeToRetry, req)
 }
 
-// ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates.
-// skippedGroups counts the consumer groups that were not measured, because the node monitors only a
-// limited number of committed offsets.
+// ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates. See
+// [lag.Tracker.ConsumerLag].
 func (s *ConsumerGroups) ConsumerLag() (all []lag.TopicLag, skippedGroups int) {
 	return s.lagTracker.ConsumerLag()
 }

@@ -6,6 +6,9 @@
 // other nodes. The history distinguishes a slow consumer from one that has stopped fetching or
 // committing.
 //
+// A node monitors a limited number of committed offsets. It ranks the consumer groups of all its
+// coordinators together, so that finished groups do not displace running ones (selection.go).
+//
 // In a partition with transactions, lag is measured from the first record that a consumer would
 // receive, up to the last stable offset. Transaction markers and aborted records before that record
 // are not lag. The total lag adds the offsets from there up to the high watermark, which an open

@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -28,12 +29,11 @@ type LocalNode interface {
 
 // Cluster gives a [Monitor] access to the consumer group coordinators and to other nodes.
 type Cluster interface {
-	// CoordinatedGroups describes the consumer groups that this node coordinates, with at most
-	// offsetsMax committed offsets in total. skippedGroups counts the consumer groups that were
-	// omitted to stay within that limit.
-	CoordinatedGroups(
-		ctx context.Context, offsetsMax int,
-	) (groups []*multiraftv1.DescribeConsumerGroupResponse, skippedGroups int)
+	// CoordinatedGroups lists the consumer groups of all coordinators that this node leads.
+	CoordinatedGroups(context.Context) []coordinator.GroupActivity
+	// DescribeGroups describes consumer groups without their lag, in any order. It omits a consumer
+	// group that this node no longer coordinates.
+	DescribeGroups(ctx context.Context, names []string) []*multiraftv1.DescribeConsumerGroupResponse
 	// RaftGroupOf returns the Raft group of a partition.
 	RaftGroupOf(t *dispatch.Table, topic uint64, partition uint32) (raftcore.GroupID, error)
 	// ReplicaNodes returns the nodes that have a replica of a Raft group.
@@ -73,13 +73,17 @@ func (mon *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// MeasureCoordinatedGroups measures the lag of the consumer groups that this node coordinates.
-// skippedGroups counts the consumer groups that were omitted to stay within trackedOffsetsMax.
+// MeasureCoordinatedGroups measures the lag of the consumer groups that this node coordinates, as far
+// as they fit into trackedOffsetsMax.
 func (mon *Monitor) MeasureCoordinatedGroups(
 	ctx context.Context,
-) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int) {
-	groups, skippedGroups = mon.cluster.CoordinatedGroups(ctx, trackedOffsetsMax)
-	return groups, mon.MeasureConsumerGroups(ctx, groups), skippedGroups
+) (groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, selection Selection) {
+	selection = selectGroups(mon.cluster.CoordinatedGroups(ctx), time.Now())
+	groups = mon.cluster.DescribeGroups(ctx, selection.names)
+	slices.SortFunc(groups, func(a, b *multiraftv1.DescribeConsumerGroupResponse) int {
+		return selection.byName[a.GetGroup()].rank - selection.byName[b.GetGroup()].rank
+	})
+	return groups, mon.MeasureConsumerGroups(ctx, groups), selection
 }
 
 // MeasureConsumerGroups fills in the lag and its likely cause for every partition of the given

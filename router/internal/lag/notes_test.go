@@ -113,7 +113,8 @@ func TestHealthNotesReportOnlyActionableLag(t *testing.T) {
 		"a group that was given up":          {laggingPosition(0, causeNoMember, 2*day, 0, 2*day), false},
 	} {
 		w := NewTracker(0)
-		w.storeMeasurements([]*multiraftv1.DescribeConsumerGroupResponse{newTestConsumerGroup(test.p)}, nil, 0)
+		w.storeMeasurements([]*multiraftv1.DescribeConsumerGroupResponse{newTestConsumerGroup(test.p)}, nil,
+			Selection{})
 		notes, more := w.HealthNotes()
 		if (len(notes) == 1) != test.worth || more != 0 {
 			t.Errorf("%s: HealthNotes() = %q, %d omitted, want none omitted and one note: %v",
@@ -136,7 +137,7 @@ func TestOmittedLagNotesAreCounted(t *testing.T) {
 	}
 
 	w.storeMeasurements(append(groups,
-		newTestConsumerGroup(laggingPosition(0, causeNotFetching, 20*time.Minute, 0, 0))), nil, 0)
+		newTestConsumerGroup(laggingPosition(0, causeNotFetching, 20*time.Minute, 0, 0))), nil, Selection{})
 	notes, more := w.HealthNotes()
 	if len(notes) != health.FindingsPerKindMax || more != 51-health.FindingsPerKindMax ||
 		!strings.Contains(notes[0].What, "is not fetching") {
@@ -219,7 +220,8 @@ func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 	old.TotalLag = new(int64(150))
 
 	got := lagByTopic(newTestConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
-	if len(got) != 1 || got[0] != (TopicLag{"billing", "orders", 100, 2 * time.Hour, 150, 2 * time.Hour, causeSlow}) {
+	want := TopicLag{"billing", "orders", 100, 2 * time.Hour, 150, 2 * time.Hour, false, causeSlow}
+	if len(got) != 1 || got[0] != want {
 		t.Errorf("lagByTopic() = %+v, want only group billing on topic orders: 100 of 150 records, 2h, slow", got)
 	}
 
@@ -245,7 +247,7 @@ func TestMemberChurnReportedUntilGroupIsStable(t *testing.T) {
 
 			st.Position.MemberId = member
 			w.diagnoseLagCause(st)
-			w.storeMeasurements(nil, []*Measurement{st}, 0)
+			w.storeMeasurements(nil, []*Measurement{st}, Selection{})
 			return st.Position
 		}
 

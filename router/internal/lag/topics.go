@@ -1,8 +1,6 @@
 package lag
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -18,21 +16,28 @@ type TopicLag struct {
 	// TotalRecords and TotalAge include the records that an open transaction holds back.
 	TotalRecords int64
 	TotalAge     time.Duration
-	cause        multiraftv1.LagCause // cause of the lag on the partition with the largest TotalAge
+	// IsRunning means that the consumer group has members, or has recently committed or lost them.
+	IsRunning bool
+	cause     multiraftv1.LagCause // cause of the lag on the partition with the largest TotalAge
 }
 
 // ConsumerLag returns the latest measured lag of the consumer groups that this node coordinates,
-// sorted by consumer group and topic. skippedGroups counts the consumer groups that were omitted to
-// stay within trackedOffsetsMax.
+// except abandoned ones. Groups with members come first, then the most recently active. The topics of a
+// group are adjacent. skippedGroups counts the running groups that did not fit into trackedOffsetsMax.
 func (w *Tracker) ConsumerLag() (all []TopicLag, skippedGroups int) {
-	groups, skippedGroups := w.latestMeasuredGroups()
+	groups, selection := w.latestMeasuredGroups()
 	for _, g := range groups {
-		all = append(all, lagByTopic(g)...)
+		status := selection.byName[g.GetGroup()].status
+		if status == groupAbandoned {
+			continue
+		}
+
+		for _, t := range lagByTopic(g) {
+			t.IsRunning = status == groupRunning
+			all = append(all, t)
+		}
 	}
-	slices.SortFunc(all, func(a, b TopicLag) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic))
-	})
-	return all, skippedGroups
+	return all, selection.skippedRunningGroups
 }
 
 // AddLag adds the latest measured lag to the summaries of consumer groups. If byTopic is set, it
@@ -72,12 +77,12 @@ func totalLagAge(p *multiraftv1.ConsumerPosition) time.Duration {
 	return time.Duration(max(p.GetLagMs(), p.GetTotalLagMs())) * time.Millisecond
 }
 
-// latestMeasuredGroups returns the consumer groups with their most recently measured lag, and the
-// number of consumer groups that the measurement skipped.
-func (w *Tracker) latestMeasuredGroups() ([]*multiraftv1.DescribeConsumerGroupResponse, int) {
+// latestMeasuredGroups returns the consumer groups with their most recently measured lag, highest
+// rank first.
+func (w *Tracker) latestMeasuredGroups() ([]*multiraftv1.DescribeConsumerGroupResponse, Selection) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.latestGroupDescriptions, w.skippedGroupCount
+	return w.latestGroupDescriptions, w.latestSelection
 }
 
 // lagByTopic aggregates a consumer group's lag by topic. The positions in g must be sorted by

@@ -8,10 +8,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// trackedOffsetsMax limits the number of committed offsets whose lag a node monitors, over all
-// consumer groups that it coordinates.
-const trackedOffsetsMax = 50_000
-
 // Tracker holds the latest lag of the consumer groups that this node coordinates, so that metrics
 // and health checks need not query other nodes. A [Monitor] updates it once per measurement
 // interval.
@@ -26,10 +22,8 @@ type Tracker struct {
 	// latestGroupDescriptions holds the consumer groups with their most recently measured lag. The
 	// descriptions must not be modified.
 	latestGroupDescriptions []*multiraftv1.DescribeConsumerGroupResponse
-	// skippedGroupCount counts the consumer groups that were omitted to stay within
-	// trackedOffsetsMax.
-	skippedGroupCount int
-	histories         map[groupPartitionKey]*lagHistory
+	latestSelection         Selection
+	histories               map[groupPartitionKey]*lagHistory
 }
 
 // groupPartitionKey identifies a consumer group's position on one partition.
@@ -90,7 +84,7 @@ func (w *Tracker) diagnoseLagCause(st *Measurement) {
 // storeMeasurements saves the latest lag measurements in place of the previous ones. It also adds a
 // sample to the lag history of each lagging partition.
 func (w *Tracker) storeMeasurements(
-	groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, skippedGroups int,
+	groups []*multiraftv1.DescribeConsumerGroupResponse, all []*Measurement, selection Selection,
 ) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -121,7 +115,7 @@ func (w *Tracker) storeMeasurements(
 	}
 
 	w.latestGroupDescriptions = groups
-	w.skippedGroupCount = skippedGroups
+	w.latestSelection = selection
 	w.histories = histories
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -77,7 +79,7 @@ func newListCommand(o *cli.Options) *cobra.Command {
 
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
 					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS\tCAUSE")
-					for _, l := range lines {
+					for _, l := range sortRunningFirst(lines) {
 						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n",
 							quote.Printable(l.Group), l.State, l.MemberCount, l.CoordinatorNodeID,
 							formatOrDash(cmp.Or(l.TotalLagSeconds, l.LagSeconds)), output.DashIfEmpty(l.LagCause))
@@ -86,6 +88,24 @@ func newListCommand(o *cli.Options) *cobra.Command {
 			})
 		},
 	}
+}
+
+// sortRunningFirst returns the consumer groups with members in their given order, and then the others
+// by ascending lag. The lag of a stopped group grows from its last commit, so finished groups come last.
+func sortRunningFirst(groups []consumerGroupSummary) []consumerGroupSummary {
+	rank := func(g consumerGroupSummary) int64 {
+		switch lag := cmp.Or(g.TotalLagSeconds, g.LagSeconds); {
+		case g.MemberCount > 0:
+			return -1
+		case lag != nil:
+			return *lag
+		}
+		return math.MaxInt64
+	}
+
+	return slices.SortedStableFunc(slices.Values(groups), func(a, b consumerGroupSummary) int {
+		return cmp.Compare(rank(a), rank(b))
+	})
 }
 
 func groupStateName(s multiraftv1.ConsumerGroupState) string {
