@@ -174,6 +174,7 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 		return nil
 	}
 
+	warnIfResponseNearLimit(b, rules, "the ACLs", "delete unused ACLs, or use --no-users")
 	m.Access = accessFromProto(users, rules)
 	if slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool {
 		return len(u.GetMechanisms()) > len(u.GetKeys())

@@ -1,12 +1,14 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -56,6 +58,9 @@ type Options struct {
 	Timeout time.Duration
 	// Progress, if not nil, is updated while the backup runs.
 	Progress *Progress
+	// NoManifest leaves Result.Manifest nil. Filling it reads every restore point into memory, so
+	// set NoManifest if Result.Latest and Result.Points are enough.
+	NoManifest bool
 }
 
 // KeepAll is the value of Options.Keep that keeps every restore point.
@@ -63,12 +68,16 @@ const KeepAll = -1
 
 // Result describes a completed backup.
 type Result struct {
-	Manifest *Manifest         // the new manifest; [Manifest.Latest] selects its newest restore point
+	Manifest *Manifest         // the new manifest with all restore points; see Options.NoManifest
 	Added    map[uint64]Amount // what this call to Backup copied, by topic ID
 	Notes    []string          // warnings to show to the user
 	// Holdback describes what the backup lacks because transactions stayed open for longer than
 	// Options.Timeout. It is nil if nothing was held back.
 	Holdback *Holdback
+	// Latest is the state that this call to Backup stored, as [Manifest.Latest] returns it.
+	Latest *Manifest
+	// Points lists the restore points, oldest first.
+	Points []PointSummary
 }
 
 // Amount is a number of records and their size in bytes.
@@ -161,25 +170,22 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	}
 
 	m.Ended = nowInWholeSeconds()
-	if b.hasRestorePoints {
-		m.addRestorePoint(b.restorePointTopics, b.options.Keep)
-	} else {
+	if !b.hasRestorePoints {
 		m.dropReplacedPartitionCopies()
+	} else if err := b.addRestorePoint(ctx, m); err != nil {
+		return nil, false, fmt.Errorf("backup: %w", cancellationCause(ctx, err))
 	}
 
-	b.limitAndReviewQueues(m)
+	b.warnAboutQueueHoldback()
+	if b.oldManifest != nil && b.oldManifest.hasIndex() {
+		m.Unused = append(m.Unused, Unused{File: b.oldManifest.index.File, Since: m.Ended})
+	}
 
 	var gone []string
 	m.Unused, gone = splitExpiredFiles(m.Unused, m.Ended)
-	m.Version = m.requiredFormatVersion()
 	var installed bool
 	err = b.destination.trackWriteIO(func() (err error) {
-		err = b.storeHistory(ctx, m)
-		if err != nil {
-			return err
-		}
-
-		installed, err = b.destination.commitManifest(ctx, m)
+		installed, err = b.storeManifest(ctx, m)
 		return err
 	})
 	if err != nil {
@@ -187,14 +193,38 @@ func (b *backupRun) backUpAndCommitManifest(ctx context.Context) (*Result, bool,
 	}
 
 	b.removeUnusedFiles(ctx, m, gone)
-	b.result.Manifest = m
+	b.result.Latest, b.result.Points = m.Latest(), m.pointSummaries()
+	if !b.options.NoManifest {
+		b.loadAllPoints(ctx, m)
+		b.result.Manifest = m
+	}
 	return &b.result, true, nil
+}
+
+// storeManifest stores the files that describe the backup, and manifest.json last. maybeStored is
+// as for commitManifest.
+func (b *backupRun) storeManifest(ctx context.Context, m *Manifest) (maybeStored bool, err error) {
+	content, err := b.encodeManifest(ctx, m)
+	if err != nil {
+		return false, err
+	}
+	if err := m.validate(); err != nil {
+		return false, fmt.Errorf("the new manifest failed validation: %w", err)
+	}
+	if err := b.storeHistory(ctx, m); err != nil {
+		return false, err
+	}
+	return b.destination.commitManifest(ctx, content)
 }
 
 // copyClusterData copies the cluster's data to the backup location and returns the new manifest,
 // without storing the manifest.
 func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 	if err := b.destination.chooseSegmentSuffixes(b.hasRestorePoints || !b.destination.isLocked()); err != nil {
+		return nil, err
+	}
+
+	if err := b.loadLatestPoint(ctx); err != nil {
 		return nil, err
 	}
 
@@ -218,11 +248,15 @@ func (b *backupRun) copyClusterData(ctx context.Context) (*Manifest, error) {
 }
 
 // splitExpiredFiles splits the files that no restore point needs into two lists. A file is expired,
-// and can be deleted, once it has been unused for unusedFileGracePeriod. The other files must be
-// kept.
+// and can be deleted, once it has been unused for its grace period. The other files must be kept.
 func splitExpiredFiles(unused []Unused, now time.Time) (keep []Unused, expired []string) {
 	for _, u := range unused {
-		if now.Sub(u.Since) < unusedFileGracePeriod {
+		gracePeriod := unusedFileGracePeriod
+		if strings.HasPrefix(u.File, indexPrefix) {
+			gracePeriod = unusedIndexGracePeriod
+		}
+
+		if now.Sub(u.Since) < gracePeriod {
 			keep = append(keep, u)
 		} else {
 			expired = append(expired, u.File)
@@ -237,7 +271,7 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 	if b.oldManifest == nil {
 		expired = append(expired, unfinishedBackupFileName)
 	}
-	if b.hasRestorePoints || !b.destination.isLocked() || m.hasRecopiedPartition() {
+	if b.hasRestorePoints || !b.destination.isLocked() || m.hasRecopiedPartition() || m.hasIndex() {
 		expired = append(expired, b.destination.orphanedFiles(m)...)
 	}
 
@@ -246,6 +280,7 @@ func (b *backupRun) removeUnusedFiles(ctx context.Context, m *Manifest, expired 
 		var errs []error
 		for _, name := range expired {
 			errs = append(errs, b.destination.Remove(ctx, name))
+			Moving(ctx)
 		}
 		return errors.Join(errs...)
 	})
@@ -305,6 +340,7 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
+	warnIfResponseNearLimit(b, topics, "the descriptions of the topics", "delete unused topics")
 	b.isTopicListStale = mayBeStale
 	if mayBeStale {
 		b.addWarning("the metadata leader did not list the topics, so the backup can lack new topics and " +
@@ -320,13 +356,8 @@ func (b *backupRun) prepareManifestAndTopics(ctx context.Context) (*Manifest, []
 		return nil, nil, err
 	}
 
-	for _, t := range chosen {
-		if err := b.checkNoPartitionLost(m, t); err != nil {
-			return nil, nil, err
-		}
-		if err := m.addOrUpdateTopic(t, b.hasRestorePoints); err != nil {
-			return nil, nil, err
-		}
+	if err := b.addOrUpdateTopics(m, chosen); err != nil {
+		return nil, nil, err
 	}
 
 	b.warnAboutDeletedTopics(topics)
@@ -418,15 +449,35 @@ func (b *backupRun) selectTopics(topics []*multiraftv1.TopicSummary) ([]*multira
 	return chosen, nil
 }
 
+// addOrUpdateTopics calls addOrUpdateTopic for each chosen topic that can continue the backup.
+func (b *backupRun) addOrUpdateTopics(m *Manifest, chosen []*multiraftv1.TopicSummary) error {
+	isStoredName := map[string]bool{}
+	for _, name := range m.topicNames() {
+		isStoredName[name] = true
+	}
+
+	// In ID order, new topics are appended to m.Topics instead of being inserted.
+	byID := func(a, b *multiraftv1.TopicSummary) int { return cmp.Compare(a.GetTopicId(), b.GetTopicId()) }
+	for _, t := range slices.SortedFunc(slices.Values(chosen), byID) {
+		if err := b.checkNoPartitionLost(m, t); err != nil {
+			return err
+		}
+		if _, ok := m.topicByID(t.GetTopicId()); !ok && isStoredName[t.GetName()] && !b.hasRestorePoints {
+			return fmt.Errorf("backup: topic %s was deleted and re-created since the last backup; "+
+				"start a new backup in another location", t.GetName())
+		}
+		if err := m.addOrUpdateTopic(t, b.hasRestorePoints); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // addOrUpdateTopic adds topic t to the manifest, without any records. If the manifest already has
 // the topic, it updates the topic's configuration.
 func (m *Manifest) addOrUpdateTopic(t *multiraftv1.TopicSummary, hasRestorePoints bool) error {
 	at, ok := m.topicIndex(t.GetTopicId())
 	if !ok {
-		if _, other := m.topicByName(t.GetName()); other && !hasRestorePoints {
-			return fmt.Errorf("backup: topic %s was deleted and re-created since the last backup; "+
-				"start a new backup in another location", t.GetName())
-		}
 		m.Topics = slices.Insert(m.Topics, at, Topic{ID: t.GetTopicId()})
 	}
 
@@ -464,9 +515,14 @@ func (b *backupRun) warnAboutDeletedTopics(topics []*multiraftv1.TopicSummary) {
 		return
 	}
 
+	isListed := map[uint64]bool{}
+	for _, t := range topics {
+		isListed[t.GetTopicId()] = true
+	}
+
 	var gone []string
 	for _, t := range b.oldManifest.Latest().Topics {
-		if !slices.ContainsFunc(topics, func(now *multiraftv1.TopicSummary) bool { return now.GetTopicId() == t.ID }) {
+		if !isListed[t.ID] {
 			gone = append(gone, t.Name)
 		}
 	}

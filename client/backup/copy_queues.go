@@ -28,6 +28,8 @@ func (b *backupRun) readQueues(ctx context.Context) error {
 	}
 
 	b.progress.progressEventCount.Add(1)
+	warnIfResponseNearLimit(b, queues, "the descriptions of the queues", "delete unused queues, or use --no-consumers")
+
 	b.queuesByTopic = map[uint64][]Queue{}
 	var withoutTopics []string
 	for _, q := range queues {
@@ -86,19 +88,7 @@ func (b *backupRun) readDeliveryState(ctx context.Context, q *multiraftv1.Queue,
 	return nil
 }
 
-// limitAndReviewQueues applies the size limit to the finished manifest m, and reports what it
-// lacks.
-func (b *backupRun) limitAndReviewQueues(m *Manifest) {
-	names, withoutDetails := m.limitQueueRanges(queueRangeBytesMax)
-	if len(names) > 0 {
-		b.addWarning("the delivery state exceeds %d MiB, so in the oldest restore points these queues deliver every "+
-			"job again from their first unfinished or dead record: %s", queueRangeBytesMax>>20, formatNames(names))
-	}
-	if len(withoutDetails) > 0 {
-		b.addWarning("the delivery state exceeds %d MiB, so in the oldest restore points these queues lack the delays "+
-			"that workers chose, and the reasons of failures: %s", queueRangeBytesMax>>20, formatNames(withoutDetails))
-	}
-
+func (b *backupRun) warnAboutQueueHoldback() {
 	if b.result.Holdback != nil && len(b.queuesByTopic) > 0 {
 		b.addWarning("queues are not held back, so a job can be stored as finished although an open transaction " +
 			"kept its output out of the backup")

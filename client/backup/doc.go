@@ -6,18 +6,21 @@
 //   - [Verify] checks every file of a backup against the manifest. It needs no cluster.
 //   - [Restore] verifies a backup, creates its topics and appends their records. It then restores
 //     the committed offsets, and finally the users and ACLs.
+//   - [Open] reads the description of a backup, one restore point at a time.
 //
 // Each partition is copied from its log start offset to its linearizable end offset at the time its
 // copy starts. A backup is therefore not a consistent snapshot across partitions.
 //
-// The package does not encrypt or compress data, and does not schedule backups. A backup does not
-// include cluster membership, replica placement or producer state.
+// The package does not encrypt data or compress records, and does not schedule backups. A backup
+// does not include cluster membership, replica placement or producer state.
 //
 // # Files
 //
 //	manifest.json                                        describes the backup; written last
 //	topic-7/00003-00000000000000001200.batches           topic ID, partition, first offset
 //	topic-7/00003-00000000000000001200-1a2b3c4d.batches  the same, with a suffix unique to a run
+//	index-0123456789abcdef.jsonl.gz                      the manifest's lists, in a large backup
+//	point-0123456789abcdef.jsonl.gz                      one restore point, in a large backup
 //	offsets-0123456789abcdef.json                        committed offsets for a later run
 //	unfinished                                           marks a first backup in progress
 //
@@ -30,16 +33,20 @@
 // interrupted backup is therefore never mistaken for a complete one, and the previous backup stays
 // valid until the new manifest replaces it.
 //
-// The format has seven versions, which docs/internals/backup-format.md describes. A backup uses the
+// The format has nine versions, which docs/internals/backup-format.md describes. A backup uses the
 // lowest version that can represent its contents, so that earlier builds can restore it where
 // possible. A build rejects versions that it does not support.
+//
+// A backup that outgrows a single manifest file moves to version 9. Its manifest.json names an
+// index file, which names the segments and one file per restore point. Each file is named together
+// with its checksum, and is never modified. A run reads only the oldest and the latest point.
 //
 // # Restore points
 //
 // A restore point is the state of the cluster at one backup run, and a backup can keep several.
 // Each [Point] records an offset range per partition.
 //
-// All points share the segment files, so a point adds only a manifest entry per partition. The
+// All points share the segment files, so a point adds only an entry per partition. The
 // offsets within a point are contiguous. Between points there can be gaps, where retention deleted
 // records before they were copied. Backup merges small segments when there are many.
 //
@@ -138,5 +145,6 @@
 //   - Segment file names must match the numeric pattern above.
 //   - Only regular files inside the backup directory are opened, even if it contains symlinks.
 //   - The manifest has a size limit, and must be byte for byte what this package would write.
+//   - An index, restore point or history file may decompress to at most 64 times its size.
 //   - A batch must fit in the rest of its file, and may decompress to at most 8 MiB.
 package backup

@@ -161,9 +161,8 @@ func (c *partitionCopyJob) rewindOffsets(held *Holdback, earlier []Position, sta
 // group is new or has been reset to a lower offset, it returns a position at start, and false.
 // Without any position, a consumer with auto.offset.reset=latest would skip the whole partition.
 func earlierPosition(current Position, earlier []Position, start int64) (_ Position, found bool) {
-	i := slices.IndexFunc(earlier, func(p Position) bool { return p.Group == current.Group })
-	if i >= 0 && earlier[i].Offset <= current.Offset {
-		return earlier[i], true
+	if p, ok := findPosition(earlier, current.Group); ok && p.Offset <= current.Offset {
+		return p, true
 	}
 
 	return Position{Group: current.Group, Offset: min(start, current.Offset)}, false

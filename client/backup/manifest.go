@@ -35,7 +35,8 @@ const (
 	//   - 7: queues
 	//   - 8: topics that only the Kafka consumers of a queue read, unapproved dead letters, chosen
 	//     delays, and reasons of failures
-	latestFormatVersion = 8
+	//   - 9: an index file, and a file for each restore point, for backups with much state
+	latestFormatVersion = 9
 
 	topicDirPrefix     = "topic-"
 	segmentExtension   = ".batches"
@@ -44,11 +45,13 @@ const (
 	partitionsMax = 1000 // per topic; the same limit as the cluster's
 )
 
-// Manifest describes the contents of a backup. It is stored as manifest.json.
+// Manifest describes the contents of a backup. It is stored as manifest.json, and in a large
+// backup also in the files that manifest.json names.
 type Manifest struct {
 	// Format is always "multiraftd-backup".
 	Format string `json:"format"`
-	// Version is the lowest format version that can represent the backup.
+	// Version is the format version: 9 once the backup has outgrown a single manifest file, and
+	// otherwise the lowest version that can represent the backup.
 	Version int `json:"version"`
 	// ID identifies the backup with 32 hexadecimal digits. Incremental backups keep the same ID.
 	ID string `json:"backup_id"`
@@ -70,8 +73,10 @@ type Manifest struct {
 	// Unused lists the files that no restore point needs. They are deleted later, because a
 	// concurrent restore may still be reading them.
 	Unused []Unused `json:"unused,omitempty"`
-	// Checksum is the SHA-256 of the manifest encoded with an empty Checksum.
+	// Checksum is the SHA-256 of manifest.json encoded with an empty Checksum.
 	Checksum string `json:"checksum"`
+
+	index fileRef // set in indexFormatVersion
 }
 
 // Topic describes a backed-up topic and its configuration.
@@ -167,7 +172,7 @@ type Segment struct {
 	Gaps int64 `json:"gaps,omitempty"`
 }
 
-// requiredFormatVersion returns the lowest format version that can represent m.
+// requiredFormatVersion returns the lowest format version that can represent m in a single file.
 func (m *Manifest) requiredFormatVersion() int {
 	for _, t := range m.topicsWithQueues() {
 		if slices.ContainsFunc(t.Queues, Queue.needsFormatVersion8) {
@@ -279,37 +284,35 @@ func (s *Segment) hasValidName(topic uint64, partition uint32) bool {
 	return ok && segmentSuffixPattern.MatchString(suffix) && s.File == segmentName(topic, partition, s.Start, suffix)
 }
 
-// encode sets m.Checksum and returns the contents of the manifest file.
-func (m *Manifest) encode() ([]byte, error) {
-	m.Checksum = ""
-	b, err := json.MarshalIndent(m, "", " ")
+// encode sets m.Checksum and returns the contents of a manifest file without an index.
+func (m *Manifest) encode() ([]byte, error) { return encodeWithChecksum(m, &m.Checksum) }
+
+// encodeWithChecksum returns the contents of a manifest file. It sets checksum, which points to a
+// field of manifest.
+func encodeWithChecksum(manifest any, checksum *string) ([]byte, error) {
+	*checksum = ""
+	b, err := json.MarshalIndent(manifest, "", " ")
 	if err != nil {
 		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
 
 	sum := sha256.Sum256(b)
-	m.Checksum = hex.EncodeToString(sum[:])
-	b, err = json.MarshalIndent(m, "", " ")
+	*checksum = hex.EncodeToString(sum[:])
+	b, err = json.MarshalIndent(manifest, "", " ")
 	if err != nil {
 		return nil, fmt.Errorf("backup: encode manifest: %w", err)
 	}
-
-	b = append(b, '\n')
-	if len(b) > manifestBytesMax {
-		return nil, fmt.Errorf("backup: the manifest would be %d bytes, which exceeds the limit of %d bytes; "+
-			"select fewer topics, use --no-consumers, or start a new backup", len(b), manifestBytesMax)
-	}
-	return b, nil
+	return append(b, '\n'), nil
 }
 
 // decodeManifest parses and validates a manifest. It accepts only the exact output of encode:
 // unknown or duplicate fields, different whitespace or a wrong checksum mean that the file was
-// modified.
+// modified. If the manifest has an index, call loadIndex next.
 func decodeManifest(b []byte) (*Manifest, error) {
 	if len(b) > manifestBytesMax {
 		return nil, corruptBackupError(manifestName, "the file is larger than the limit of %d bytes", manifestBytesMax)
 	}
-	if n := countJSONObjects(b); n > 1+len(b)/jsonObjectBytesMin {
+	if n := countOutsideStrings(b, "{"); n > 1+len(b)/jsonObjectBytesMin {
 		return nil, corruptBackupError(manifestName,
 			"too many JSON objects: found %d, which is impossible for a valid manifest of %d bytes", n, len(b))
 	}
@@ -328,6 +331,10 @@ func decodeManifest(b []byte) (*Manifest, error) {
 			ErrNewer, version.Version, latestFormatVersion)
 	}
 
+	if version.Version == indexFormatVersion {
+		return decodeRootManifest(b)
+	}
+
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
 		return nil, corruptBackupError(manifestName, "%v", err)
@@ -335,36 +342,25 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if err := m.validate(); err != nil {
 		return nil, err
 	}
-
-	claimed := m.Checksum
-	canonical, err := m.encode()
-	if err != nil {
-		return nil, corruptBackupError(manifestName, "%v", err)
-	}
-	if m.Checksum != claimed {
-		return nil, corruptBackupError(manifestName, "the manifest's checksum does not match the contents")
-	}
-	if !bytes.Equal(canonical, b) {
-		return nil, corruptBackupError(manifestName, "the file was edited or reformatted after it was written")
+	if err := checkCanonical(b, &m, &m.Checksum); err != nil {
+		return nil, err
 	}
 	return &m, nil
 }
 
-// countJSONObjects counts the opening braces outside strings. Clients choose the names of groups,
-// so a string can hold any number of braces.
-func countJSONObjects(b []byte) (n int) {
-	isInString := false
-	for i := 0; i < len(b); i++ {
-		switch {
-		case b[i] == '\\':
-			i++
-		case b[i] == '"':
-			isInString = !isInString
-		case b[i] == '{' && !isInString:
-			n++
-		}
+// checkCanonical checks that encodeWithChecksum reproduces b, from which manifest was decoded.
+func checkCanonical(b []byte, manifest any, checksum *string) error {
+	claimed := *checksum
+	canonical, err := encodeWithChecksum(manifest, checksum)
+	switch {
+	case err != nil:
+		return corruptBackupError(manifestName, "%v", err)
+	case *checksum != claimed:
+		return corruptBackupError(manifestName, "the manifest's checksum does not match the contents")
+	case !bytes.Equal(canonical, b):
+		return corruptBackupError(manifestName, "the file was edited or reformatted after it was written")
 	}
-	return n
+	return nil
 }
 
 var (
@@ -384,7 +380,7 @@ func validTopicName(name string) bool {
 
 func (m *Manifest) validate() error {
 	switch {
-	case m.Format != formatName || m.Version != m.requiredFormatVersion():
+	case m.Format != formatName || !m.hasIndex() && m.Version != m.requiredFormatVersion():
 		return corruptBackupError(manifestName,
 			"the manifest declares format %.80q version %d; expected format %q version %d",
 			m.Format, m.Version, formatName, m.requiredFormatVersion())

@@ -1,15 +1,6 @@
 package backup
 
 import (
-	"bytes"
-	"context"
-	"crypto/sha256"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
-	"regexp"
 	"slices"
 	"time"
 )
@@ -20,11 +11,8 @@ const (
 	fullCheckpointsMax = 2
 	// checkpointsMax limits an offsetHistory. It adds space for the run's own usable checkpoint, its
 	// oldest waiting one and the newest.
-	checkpointsMax  = fullCheckpointsMax + 3
-	historyBytesMax = checkpointsMax * manifestBytesMax
+	checkpointsMax = fullCheckpointsMax + 3
 )
-
-var historyNamePattern = regexp.MustCompile(`^offsets-[0-9a-f]{16}\.json$`)
 
 // offsetHistory holds the committed offsets of recent runs. If transactions overlap, every run
 // finds one open and cannot store the offsets that it has read. A later run stores them, once it
@@ -36,12 +24,6 @@ var historyNamePattern = regexp.MustCompile(`^offsets-[0-9a-f]{16}\.json$`)
 type offsetHistory struct {
 	Holdback    *Holdback          `json:"held_back,omitempty"`
 	Checkpoints []offsetCheckpoint `json:"checkpoints"` // oldest first
-}
-
-// historyFile is the stored form of an offsetHistory.
-type historyFile struct {
-	SHA256  string          `json:"sha256"`
-	History json.RawMessage `json:"history"`
 }
 
 // offsetCheckpoint holds the committed offsets that one run read, and the records that it lacked.
@@ -65,9 +47,11 @@ func (c *offsetCheckpoint) addOffsets(key topicPartition, positions []Position) 
 	}
 }
 
+// offsetsByPartition returns the offsets of each partition, sorted by consumer group.
 func (c *offsetCheckpoint) offsetsByPartition() map[topicPartition][]Position {
 	all := map[topicPartition][]Position{}
 	for _, p := range c.Offsets {
+		slices.SortFunc(p.Positions, compareGroups)
 		all[topicPartition{p.TopicID, p.Partition}] = p.Positions
 	}
 
@@ -122,132 +106,3 @@ func (h *offsetHistory) advance(current offsetCheckpoint) (usable offsetCheckpoi
 }
 
 func isPartial(c offsetCheckpoint) bool { return len(c.UnselectedTopics) > 0 }
-
-// needsFile reports whether the next run needs more than the manifest m.
-func (h *offsetHistory) needsFile(m *Manifest) bool {
-	return h.Holdback != nil || slices.ContainsFunc(h.Checkpoints, isPartial) && len(m.Latest().ConsumerGroups()) > 0
-}
-
-func historyName(m *Manifest) string { return fmt.Sprintf("offsets-%.16s.json", m.Checksum) }
-
-// LoadHoldback returns what the latest run of a backup lacks because transactions were open, or
-// nil. m must be the manifest that [LoadFrom] returned for p.
-func LoadHoldback(ctx context.Context, p Place, m *Manifest) (*Holdback, error) {
-	h, err := readHistory(ctx, p, m)
-	if err != nil {
-		return nil, fmt.Errorf("backup: %s: %w", p, err)
-	}
-
-	return h.Holdback, nil
-}
-
-// readHistory returns the history that belongs to the stored manifest m.
-func readHistory(ctx context.Context, p Place, m *Manifest) (offsetHistory, error) {
-	f, _, err := p.Get(ctx, historyName(m))
-	if errors.Is(err, fs.ErrNotExist) {
-		return historyFromManifest(m.Latest()), nil
-	}
-	if err != nil {
-		return offsetHistory{}, err
-	}
-
-	content, readErr := io.ReadAll(io.LimitReader(f, historyBytesMax))
-	err = errors.Join(readErr, f.Close())
-	if err != nil {
-		return offsetHistory{}, err
-	}
-
-	h, err := decodeHistory(content)
-	if err != nil {
-		return offsetHistory{}, corruptBackupError(historyName(m), "%v", err)
-	}
-
-	return h, nil
-}
-
-func historyFromManifest(m *Manifest) offsetHistory {
-	c := offsetCheckpoint{Began: m.Began}
-	for _, t := range m.Topics {
-		for _, p := range t.Partitions {
-			c.addOffsets(topicPartition{t.ID, p.Partition}, p.Positions)
-		}
-	}
-
-	return offsetHistory{Checkpoints: []offsetCheckpoint{c}}
-}
-
-func decodeHistory(content []byte) (h offsetHistory, err error) {
-	var file historyFile
-	err = json.Unmarshal(content, &file)
-	if err != nil {
-		return h, err
-	}
-	if file.SHA256 != fmt.Sprintf("%x", sha256.Sum256(file.History)) {
-		return h, errors.New("the checksum does not match the contents")
-	}
-
-	err = json.Unmarshal(file.History, &h)
-	return h, err
-}
-
-func (h *offsetHistory) encode() ([]byte, error) {
-	content, err := json.Marshal(h)
-	if err != nil {
-		return nil, err
-	}
-
-	return json.Marshal(historyFile{SHA256: fmt.Sprintf("%x", sha256.Sum256(content)), History: content})
-}
-
-// loadHistory sets b.history. A corrupt file must not stop all further backups, so the run then
-// continues without checkpoints.
-func (b *backupRun) loadHistory(ctx context.Context) (err error) {
-	if b.oldManifest == nil {
-		return nil
-	}
-
-	b.history, err = readHistory(ctx, b.destination.Place, b.oldManifest)
-	if errors.Is(err, ErrDamaged) {
-		b.addWarning("the committed offsets of earlier runs were ignored: %v", err)
-	} else if err != nil {
-		return fmt.Errorf("backup: read the committed offsets of earlier runs: %w", err)
-	}
-
-	return nil
-}
-
-// storeHistory writes the history for the finished manifest m, if m needs one. Call it before
-// storing m.
-func (b *backupRun) storeHistory(ctx context.Context, m *Manifest) error {
-	if !b.history.needsFile(m) {
-		return nil
-	}
-
-	_, err := m.encode() // sets m.Checksum
-	if err != nil {
-		return err
-	}
-
-	content, err := b.history.encode()
-	if err != nil {
-		return fmt.Errorf("encode %s: %w", historyName(m), err)
-	}
-
-	// Two runs in the same second can have the same manifest.
-	if b.oldManifest == nil || b.oldManifest.Checksum != m.Checksum {
-		b.destination.trackCreatedFile(historyName(m))
-	}
-
-	return b.destination.Put(ctx, historyName(m), bytes.NewReader(content))
-}
-
-// obsoleteHistoryFiles returns the history files that the stored manifest m has superseded.
-func (b *backupRun) obsoleteHistoryFiles(m *Manifest) (names []string) {
-	for _, f := range b.destination.existingFiles {
-		if historyNamePattern.MatchString(f.Name) && (f.Name != historyName(m) || !b.history.needsFile(m)) {
-			names = append(names, f.Name)
-		}
-	}
-
-	return names
-}

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/parallel"
@@ -47,16 +49,26 @@ func (p *Partition) checkCommittedOffsets(t *Topic) error {
 // ConsumerGroups returns the sorted names of the consumer groups that have committed offsets in
 // m.Topics. For a backup with restore points, call it on the result of Latest or At.
 func (m *Manifest) ConsumerGroups() (names []string) {
+	seen := map[string]bool{}
 	for i := range m.Topics {
 		for _, p := range m.Topics[i].Partitions {
 			for _, at := range p.Positions {
-				names = append(names, at.Group)
+				seen[at.Group] = true
 			}
 		}
 	}
+	return slices.Sorted(maps.Keys(seen))
+}
 
-	slices.Sort(names)
-	return slices.Compact(names)
+func compareGroups(a, b Position) int { return cmp.Compare(a.Group, b.Group) }
+
+// findPosition returns a consumer group's entry in positions, which are sorted by consumer group.
+func findPosition(positions []Position, group string) (Position, bool) {
+	i, ok := slices.BinarySearchFunc(positions, Position{Group: group}, compareGroups)
+	if !ok {
+		return Position{}, false
+	}
+	return positions[i], true
 }
 
 // topicPartition identifies a partition by topic ID and partition number.
@@ -69,7 +81,7 @@ type topicPartition struct {
 // offsets before it copies any records. If it read them afterwards, an offset could point past the
 // last copied record.
 type committedOffsetSnapshot struct {
-	offsetsByPartition map[topicPartition][]Position
+	offsetsByPartition map[topicPartition][]Position // sorted by consumer group
 	// offsetPastEndWarnings and offsetBeforeStartWarnings describe the committed offsets that were
 	// outside the range of backed-up records.
 	offsetPastEndWarnings, offsetBeforeStartWarnings []string
@@ -97,24 +109,38 @@ func (b *backupRun) readCommittedOffsets(ctx context.Context) error {
 	}
 
 	b.progress.progressEventCount.Add(1)
-	responses := make([]*multiraftv1.DescribeConsumerGroupResponse, len(groups))
-	err = parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) (err error) {
+	warnIfResponseNearLimit(b, groups, "the names of the consumer groups",
+		"delete finished groups, lower offsets.retention.minutes, or use --no-consumers")
+
+	b.committedOffsets.offsetsByPartition = map[topicPartition][]Position{}
+	var mu sync.Mutex
+	err = parallel.Try(ctx, concurrentPartitionsMax, len(groups), func(ctx context.Context, i int) error {
 		callCtx, cancel := withTimeout(ctx, b.options.Timeout)
 		defer cancel()
-		responses[i], err = b.client.DescribeConsumerGroup(callCtx, groups[i].GetGroup())
+
+		group, err := b.client.DescribeConsumerGroup(callCtx, groups[i].GetGroup())
 		b.progress.progressEventCount.Add(1)
 		if errors.Is(err, client.UnknownConsumerGroup) { // the consumer group was just deleted
 			return nil
 		}
-		return err
+		if err != nil {
+			return err
+		}
+
+		mu.Lock()
+		defer mu.Unlock()
+		b.committedOffsets.add(group)
+		warnIfResponseNearLimit(b, group.GetPositions(),
+			"the committed offsets of consumer group "+quote.Printable(group.GetGroup()),
+			"commit less metadata, split the group, or use --no-consumers")
+		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
 
-	b.committedOffsets.offsetsByPartition = map[topicPartition][]Position{}
-	for _, a := range responses {
-		b.committedOffsets.add(a)
+	for _, positions := range b.committedOffsets.offsetsByPartition {
+		slices.SortFunc(positions, compareGroups)
 	}
 	return nil
 }
@@ -136,13 +162,15 @@ func (p *committedOffsetSnapshot) add(group *multiraftv1.DescribeConsumerGroupRe
 // record regardless of its auto.offset.reset.
 func (p *committedOffsetSnapshot) clampedOffsets(t *Topic, copied *Partition) []Position {
 	all := p.offsetsByPartition[topicPartition{t.ID, copied.Partition}]
-	slices.SortFunc(all, func(a, b Position) int { return cmp.Compare(a.Group, b.Group) })
 	for i := range all {
 		at := &all[i]
 		was := at.Offset
 		at.Offset = min(max(was, copied.Start), copied.End)
-		text := describeMovedOffset(at.Group, t, copied.Partition, was, at.Offset)
+		if at.Offset == was {
+			continue
+		}
 
+		text := describeMovedOffset(at.Group, t, copied.Partition, was, at.Offset)
 		switch {
 		case was > copied.End+copied.TrailingGap:
 			p.offsetPastEndWarnings = append(p.offsetPastEndWarnings, text)

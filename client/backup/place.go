@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"time"
@@ -61,13 +62,22 @@ func resolveBackupLocation(dir string, p Place) Place {
 	return Folder(dir)
 }
 
-// readManifest reads and validates the manifest.
-func readManifest(ctx context.Context, p Place) (*Manifest, error) {
-	b, err := readManifestBytes(ctx, p)
-	if err != nil {
-		return nil, err
+// readManifest reads and validates manifest.json, but not its index.
+func readManifest(ctx context.Context, p Place) (m *Manifest, err error) {
+	if g, ok := p.(lockableBackupLocation); ok {
+		if err := g.checkExists(); err != nil {
+			return nil, fmt.Errorf("backup: %w", err)
+		}
 	}
-	return decodeManifest(b)
+
+	b, err := readManifestBytes(ctx, p)
+	if err == nil {
+		m, err = decodeManifest(b)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("backup: %s: %w", p, err)
+	}
+	return m, nil
 }
 
 func readManifestBytes(ctx context.Context, p Place) ([]byte, error) {

@@ -2,6 +2,9 @@ package backup
 
 import (
 	"cmp"
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -14,6 +17,25 @@ type Point struct {
 	Ended  time.Time `json:"ended"`
 	Topics []Topic   `json:"topics"` // sorted by topic ID
 	Access *Access   `json:"access,omitempty"`
+
+	file *pointFile // nil unless the point is stored in its own file
+	// isUnread means that Topics and Access are still in that file. The exported API never returns
+	// such a point.
+	isUnread bool
+}
+
+func (p *Point) summary() PointSummary {
+	if p.isUnread {
+		return p.file.PointSummary
+	}
+	return PointSummary{Began: p.Began, Ended: p.Ended, Topics: len(p.Topics), Records: p.Records()}
+}
+
+func (m *Manifest) pointSummaries() (all []PointSummary) {
+	for i := range m.Points {
+		all = append(all, m.Points[i].summary())
+	}
+	return all
 }
 
 // Records returns the number of records in all topics of the restore point.
@@ -30,7 +52,8 @@ func (p *Point) needsFormatVersion6() bool {
 }
 
 // Unused is a backup file that no restore point needs any longer, and the time when it became
-// unused. The file is kept for at least a day after that time, and then the next backup deletes it.
+// unused. The file is kept for at least a day after that time, or an hour if it is an index file,
+// and then the next backup deletes it.
 type Unused struct {
 	File  string    `json:"file"`
 	Since time.Time `json:"since"`
@@ -43,20 +66,21 @@ func (m *Manifest) checkRestorePoints() error {
 			return corruptBackupError(manifestName, "restore points are not sorted by time: %v is listed after %v",
 				p.Ended, m.Points[i-1].Ended)
 		}
-		if err := checkTopics(p.Topics, false, m.checkRestorePointPartition); err != nil {
-			return err
-		}
-		if err := p.Access.validate(); err != nil {
+		if err := m.checkRestorePoint(p); err != nil {
 			return err
 		}
 	}
 
 	for _, u := range m.Unused {
-		if !segmentPathPattern.MatchString(u.File) {
+		if !segmentPathPattern.MatchString(u.File) && !(m.hasIndex() && stateNamePattern.MatchString(u.File)) {
 			return corruptBackupError(manifestName, "%.100q is not a valid segment file name", u.File)
 		}
 	}
 	return nil
+}
+
+func (m *Manifest) checkRestorePoint(p *Point) error {
+	return cmp.Or(checkTopics(p.Topics, false, m.checkRestorePointPartition), p.Access.validate())
 }
 
 // checkRestorePointPartition checks that the backup contains every record that a restore point
@@ -161,15 +185,38 @@ func (m *Manifest) Latest() *Manifest {
 	return m.At(&m.Points[len(m.Points)-1])
 }
 
-// addRestorePoint adds a restore point with the given topics. keep is the number of restore points
-// to retain, counting from the newest. If it is 0 or negative, all are retained.
-func (m *Manifest) addRestorePoint(topics []Topic, keep int) {
-	m.Points = append(slices.Clone(m.Points), Point{Began: m.Began, Ended: m.Ended, Topics: topics, Access: m.Access})
+// addRestorePoint adds the run's restore point to m, and drops the points beyond Options.Keep
+// together with the segments that only they need.
+func (b *backupRun) addRestorePoint(ctx context.Context, m *Manifest) error {
+	m.Points = append(slices.Clone(m.Points),
+		Point{Began: m.Began, Ended: m.Ended, Topics: b.restorePointTopics, Access: m.Access})
 	m.Access = nil
-	if keep > 0 && len(m.Points) > keep {
-		m.Points = m.Points[len(m.Points)-keep:]
+
+	if keep := b.options.Keep; keep > 0 && len(m.Points) > keep {
+		m.dropOldestPoints(len(m.Points) - keep)
+
+		err := m.loadPoint(ctx, b.destination.Place, 0)
+		if errors.Is(err, ErrDamaged) {
+			// The next run drops this point, so it must not stop all further backups.
+			b.addWarning("old records stay in the backup, because its oldest restore point is unreadable: %v", err)
+		} else if err != nil {
+			return fmt.Errorf("read the oldest restore point: %w", err)
+		}
 	}
-	m.pruneSegments()
+
+	if !m.Points[0].isUnread {
+		m.pruneSegments()
+	}
+	return nil
+}
+
+func (m *Manifest) dropOldestPoints(n int) {
+	for _, p := range m.Points[:n] {
+		if p.file != nil {
+			m.Unused = append(m.Unused, Unused{File: p.file.File, Since: m.Ended})
+		}
+	}
+	m.Points = m.Points[n:]
 }
 
 // convertToFirstRestorePoint makes the existing backup the first restore point of m. old is the
@@ -195,23 +242,12 @@ type partitionCopyID struct {
 }
 
 // pruneSegments removes from the manifest the segments that no restore point needs, and lists their
-// files in m.Unused for later deletion.
+// files in m.Unused for later deletion. The oldest restore point must have been read.
 func (m *Manifest) pruneSegments() {
+	neededFrom := lowestStarts(m.Points)
 	neededTopics := map[uint64]bool{}
-	// neededFrom holds the lowest start offset that any restore point needs, for each copy of a
-	// partition. A backup can hold several copies of a compacted partition.
-	neededFrom := map[partitionCopyID]int64{}
-
-	for _, p := range m.Points {
-		for i := range p.Topics {
-			neededTopics[p.Topics[i].ID] = true
-			for _, part := range p.Topics[i].Partitions {
-				at := partitionCopyID{topicPartition{p.Topics[i].ID, part.Partition}, part.Generation}
-				if first, ok := neededFrom[at]; !ok || part.Start < first {
-					neededFrom[at] = part.Start
-				}
-			}
-		}
+	for id := range neededFrom {
+		neededTopics[id.topicID] = true
 	}
 
 	for i := range m.Topics {

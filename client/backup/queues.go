@@ -1,9 +1,7 @@
 package backup
 
 import (
-	"encoding/binary"
 	"errors"
-	"iter"
 	"slices"
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -12,9 +10,6 @@ import (
 const (
 	queuesMinClusterVersion    = 9
 	queueControlClusterVersion = 10
-	// queueRangeBytesMax limits the encoded ranges of all restore points, so that failing jobs
-	// cannot push the manifest over its size limit.
-	queueRangeBytesMax = 16 << 20
 )
 
 // Queue is a queue (share group) with its delivery state in one topic.
@@ -76,57 +71,6 @@ func (m *Manifest) topicsWithQueues() (all []*Topic) {
 		add(p.Topics)
 	}
 	return all
-}
-
-// limitQueueRanges keeps at most bytesMax of ranges, and prefers the newest restore points. The
-// other partitions resume at their first unfinished or dead record. Details get the remaining space.
-// It returns the queues that have lost ranges, and those that have lost only details.
-func (m *Manifest) limitQueueRanges(bytesMax int) (withoutRanges, withoutDetails []string) {
-	for _, t := range m.topicsWithQueues() {
-		t.Queues = slices.Clone(t.Queues) // restore points share the entries of unselected topics
-		for i := range t.Queues {
-			t.Queues[i].Partitions = slices.Clone(t.Queues[i].Partitions)
-		}
-	}
-
-	fits := func(encoded []byte) bool {
-		if len(encoded) > bytesMax {
-			return false
-		}
-		bytesMax -= len(encoded)
-		return true
-	}
-
-	for name, p := range m.queuePartitions() {
-		if !fits(p.Ranges) {
-			first, _ := binary.Uvarint(p.Ranges)
-			*p = QueuePartition{Partition: p.Partition, End: int64(first)}
-			withoutRanges = append(withoutRanges, name)
-		}
-	}
-	for name, p := range m.queuePartitions() {
-		if !fits(p.Details) {
-			p.Details = nil
-			withoutDetails = append(withoutDetails, name)
-		}
-	}
-	return dedupeNames(withoutRanges), dedupeNames(withoutDetails)
-}
-
-// queuePartitions yields the partitions of all queues with the queue's name, newest restore point
-// first.
-func (m *Manifest) queuePartitions() iter.Seq2[string, *QueuePartition] {
-	return func(yield func(string, *QueuePartition) bool) {
-		for _, t := range m.topicsWithQueues() {
-			for _, q := range t.Queues {
-				for i := range q.Partitions {
-					if !yield(q.Name, &q.Partitions[i]) {
-						return
-					}
-				}
-			}
-		}
-	}
 }
 
 // offsetSpan is the half-open range [first, end).

@@ -3,7 +3,6 @@ package backup
 import (
 	"fmt"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
@@ -63,31 +62,6 @@ func TestManifestRejectsInvalidQueues(t *testing.T) {
 		{End: 5, Ranges: []byte{0, 1, 0, 1}, Details: []byte{0, 1, 0xff}},
 	} {
 		wantError(t, manifestWithQueues(Queue{Name: "q", Partitions: []QueuePartition{p}}).validate(), ErrDamaged)
-	}
-}
-
-func TestQueueRangeLimitKeepsNewestPoint(t *testing.T) {
-	shared := []Queue{exampleQueue("q")}
-	m := &Manifest{Points: []Point{{Topics: []Topic{{Queues: shared}}}, {Topics: []Topic{{Queues: shared}}}}}
-
-	names, _ := m.limitQueueRanges(len(shared[0].Partitions[0].Ranges))
-	got := slices.Concat(m.Points[0].Topics[0].Queues, m.Points[1].Topics[0].Queues)
-	want := []Queue{{Name: "q", Partitions: []QueuePartition{{End: 2}}}, exampleQueue("q")}
-	if !slices.Equal(names, []string{"q"}) || !reflect.DeepEqual(got, want) {
-		t.Errorf("limitQueueRanges() = %q and left %v, want q and %v", names, got, want)
-	}
-}
-
-func TestQueueRangeLimitDropsDetailsFirst(t *testing.T) {
-	detailed := exampleQueue("a")
-	detailed.Partitions[0].Details = []byte{0, 0, 0, 1, 'x'}
-	m := manifestWithQueues(detailed, exampleQueue("b"))
-
-	withoutRanges, withoutDetails := m.limitQueueRanges(2 * len(detailed.Partitions[0].Ranges))
-	if want := []Queue{exampleQueue("a"), exampleQueue("b")}; len(withoutRanges) > 0 ||
-		!slices.Equal(withoutDetails, []string{"a"}) || !reflect.DeepEqual(m.Topics[0].Queues, want) {
-		t.Errorf("limitQueueRanges() = %q, %q and left %v, want %v", withoutRanges, withoutDetails,
-			m.Topics[0].Queues, want)
 	}
 }
 

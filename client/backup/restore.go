@@ -141,7 +141,12 @@ func (r *restoreRun) warnAboutHoldback(ctx context.Context) {
 // RestoreOptions.Until if it is set, and otherwise the latest one.
 func (r *restoreRun) selectStateToRestore(ctx context.Context) error {
 	if r.options.Until.IsZero() {
-		r.manifest = r.manifest.Latest()
+		latest, err := r.manifest.readLatest(ctx, r.backupLocation)
+		if err != nil {
+			return err
+		}
+
+		r.manifest = latest
 		return nil
 	}
 

@@ -165,8 +165,6 @@ func (s *offsetRestorer) backupHasOffset(group string, p *multiraftv1.ConsumerPo
 	}
 
 	part := &t.Partitions[p.GetPartition()]
-	return slices.ContainsFunc(part.Positions, func(at Position) bool {
-		return at.Group == group && at.Offset-s.offsetAmountToSubtract(part) == p.GetCommitted() &&
-			at.Metadata == p.GetMetadata()
-	})
+	at, ok := findPosition(part.Positions, group)
+	return ok && at.Offset-s.offsetAmountToSubtract(part) == p.GetCommitted() && at.Metadata == p.GetMetadata()
 }

@@ -100,6 +100,9 @@ func (t *backupDestination) loadExistingManifest(ctx context.Context, incrementa
 	if err == nil {
 		old, err = decodeManifest(t.oldManifestBytes)
 	}
+	if err == nil && incremental {
+		err = old.loadIndex(ctx, t.Place)
+	}
 
 	switch {
 	case errors.Is(err, ErrNoManifest) &&
@@ -155,27 +158,15 @@ func (t *backupDestination) clearUnfinishedBackup(ctx context.Context, files []F
 func isBackupFile(name string) bool {
 	name = strings.TrimSuffix(name, partialFileSuffix)
 	return name == unfinishedBackupFileName || name == manifestName || segmentPathPattern.MatchString(name) ||
-		historyNamePattern.MatchString(name)
+		historyNamePattern.MatchString(name) || stateNamePattern.MatchString(name)
 }
 
 // orphanedFiles returns the files that interrupted backups have left behind: backup files that
 // manifest m does not list. It omits recent files, because a concurrent backup may still be using
 // them.
 func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
-	known := map[string]bool{manifestName: true, historyName(m): true}
-	for i := range m.Topics {
-		for _, p := range m.Topics[i].Partitions {
-			for _, g := range p.allCopies() {
-				for _, s := range g.Segments {
-					known[s.File] = true
-				}
-			}
-		}
-	}
-
-	for _, u := range m.Unused {
-		known[u.File] = true
-	}
+	known := m.listedFiles()
+	known[manifestName], known[historyName(m)] = true, true
 
 	for _, f := range t.existingFiles {
 		if isBackupFile(f.Name) && !known[f.Name] &&
@@ -185,6 +176,34 @@ func (t *backupDestination) orphanedFiles(m *Manifest) (all []string) {
 	}
 
 	return all
+}
+
+// listedFiles returns the names of all files that m lists, including the unused ones.
+func (m *Manifest) listedFiles() map[string]bool {
+	listed := map[string]bool{}
+	if m.hasIndex() {
+		listed[m.index.File] = true
+	}
+
+	for i := range m.Topics {
+		for _, p := range m.Topics[i].Partitions {
+			for _, g := range p.allCopies() {
+				for _, s := range g.Segments {
+					listed[s.File] = true
+				}
+			}
+		}
+	}
+
+	for _, p := range m.Points {
+		if p.file != nil {
+			listed[p.file.File] = true
+		}
+	}
+	for _, u := range m.Unused {
+		listed[u.File] = true
+	}
+	return listed
 }
 
 // chooseSegmentSuffixes chooses random suffixes for segment file names, so that two backups never
@@ -264,17 +283,9 @@ func (t *backupDestination) removeCreatedFiles(ctx context.Context, match func(n
 	return errors.Join(append(errs, ctx.Err())...)
 }
 
-// commitManifest stores m as the manifest. maybeStored is false only if m was definitely not
-// stored. If it is true, the caller must keep the files that m lists, even if err is not nil.
-func (t *backupDestination) commitManifest(ctx context.Context, m *Manifest) (maybeStored bool, err error) {
-	if err := m.validate(); err != nil {
-		return false, fmt.Errorf("the new manifest failed validation: %w", err)
-	}
-
-	b, err := m.encode()
-	if err != nil {
-		return false, err
-	}
+// commitManifest stores b as manifest.json. maybeStored is false only if b was definitely not
+// stored. If it is true, the caller must keep the files that b lists, even if err is not nil.
+func (t *backupDestination) commitManifest(ctx context.Context, b []byte) (maybeStored bool, err error) {
 	if err := t.checkManifestUnchanged(ctx); err != nil {
 		return false, err
 	}
@@ -308,20 +319,30 @@ func (t *backupDestination) checkManifestUnchanged(ctx context.Context) error {
 // write returned an error. It reads the manifest back to find out.
 //
 // A concurrent backup may already have replaced b with a newer manifest that builds on b. The
-// result is therefore also true if the stored manifest lists a segment file that this backup wrote.
+// result is therefore also true if the stored manifest lists a file that this backup wrote.
 func (t *backupDestination) mayHaveStoredManifest(ctx context.Context, b []byte) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
 	now, err := readManifestBytes(ctx, t.Place)
-	if errors.Is(err, ErrNoManifest) {
+	switch {
+	case errors.Is(err, ErrNoManifest):
+		return false
+	case err != nil || bytes.Equal(now, b):
+		return true
+	case bytes.Equal(now, t.oldManifestBytes):
 		return false
 	}
 
-	listsSuffix := func(suffix string) bool {
-		return suffix != "" && bytes.Contains(now, []byte("-"+suffix+segmentExtension))
+	m, err := decodeManifest(now)
+	if err != nil || m.loadIndex(ctx, t.Place) != nil {
+		return true
 	}
-	return err != nil || bytes.Equal(now, b) || listsSuffix(t.segmentFileSuffix) || listsSuffix(t.fullRecopyFileSuffix)
+
+	listed := m.listedFiles()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.createdFiles, func(name string) bool { return listed[name] })
 }
 
 // fileUpload is a writer that streams the content of one backup file to Place.Put.
@@ -331,9 +352,15 @@ type fileUpload struct {
 }
 
 func (t *backupDestination) startUpload(ctx context.Context, name string) *fileUpload {
+	t.trackCreatedFile(name)
+	return t.startUntrackedUpload(ctx, name)
+}
+
+// startUntrackedUpload starts the upload of a file that stays if the backup fails, unless the
+// caller passes its name to trackCreatedFile.
+func (t *backupDestination) startUntrackedUpload(ctx context.Context, name string) *fileUpload {
 	from, to := io.Pipe()
 	u := &fileUpload{to, make(chan error, 1)}
-	t.trackCreatedFile(name)
 	go func() {
 		err := t.Put(ctx, name, from)
 		// If Put failed, make further writes to the pipe return its error.

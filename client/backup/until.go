@@ -39,24 +39,9 @@ func leaderAppendTime(i recordbatch.Info) (time.Time, bool) { return client.Stor
 // from the earlier point instead. If there is no earlier point, the error is ErrCompacted.
 func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view *Manifest, notes []string, err error) {
 	t, names := o.Until, o.Topics
-	m := a.manifest
-	before := (*Manifest)(nil)
-	after := m
-
-	if len(m.Points) > 0 {
-		next := slices.IndexFunc(m.Points, func(p Point) bool { return !p.Ended.Before(t) })
-		switch {
-		case next < 0:
-			before = m.Latest()
-			after = nil
-		case next == 0:
-			after = m.At(&m.Points[0])
-		default:
-			before = m.At(&m.Points[next-1])
-			after = m.At(&m.Points[next])
-		}
-	} else if m.Ended.Before(t) {
-		before, after = m, nil
+	before, after, err := a.readPointsAround(ctx, t)
+	if err != nil {
+		return nil, nil, err
 	}
 
 	if after == nil { // the whole backup is older than t
@@ -116,6 +101,33 @@ func (a *openedBackup) manifestAt(ctx context.Context, o *RestoreOptions) (view 
 	return view, notes, nil
 }
 
+// firstPointFrom returns the index of the first restore point that did not end before t, or
+// len(m.Points) if there is none.
+func (m *Manifest) firstPointFrom(t time.Time) int {
+	return sort.Search(len(m.Points), func(i int) bool { return !m.Points[i].Ended.Before(t) })
+}
+
+// readPointsAround returns the state at the last run that ended before t, and at the run after that.
+// Either is nil if there is no such run.
+func (a *openedBackup) readPointsAround(ctx context.Context, t time.Time) (before, after *Manifest, err error) {
+	m := a.manifest
+	switch {
+	case len(m.Points) == 0 && m.Ended.Before(t):
+		return m, nil, nil
+	case len(m.Points) == 0:
+		return nil, m, nil
+	}
+
+	next := m.firstPointFrom(t)
+	if next > 0 {
+		before, err = m.readAt(ctx, a.backupLocation, next-1)
+	}
+	if next < len(m.Points) && err == nil {
+		after, err = m.readAt(ctx, a.backupLocation, next)
+	}
+	return before, after, err
+}
+
 // pointInTimeResolver finds the offset at which each partition ended at a given time.
 type pointInTimeResolver struct {
 	*openedBackup
@@ -123,7 +135,7 @@ type pointInTimeResolver struct {
 	isTopicSelected func(*Topic) bool
 
 	mu sync.Mutex
-	// lateRecordsErr describes a corrupt segment that addLateRecords could not search.
+	// lateRecordsErr describes a corrupt file that addLateRecords could not search.
 	lateRecordsErr error
 	// topicsWithoutAppendTimes holds the topics whose batches lack the time when they were stored.
 	topicsWithoutAppendTimes map[string]bool
@@ -214,23 +226,25 @@ func dedupeTopicsByName(topics []Topic) []Topic {
 	return slices.DeleteFunc(topics, func(t Topic) bool { return last[t.Name] != t.ID })
 }
 
-func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, view, before *Manifest) error {
-	type job struct {
-		topic *Topic
-		part  *Partition
-	}
-	var todo []job
+type topicAndPartition struct {
+	topic *Topic
+	part  *Partition
+}
 
+func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, view, before *Manifest) error {
+	var todo []topicAndPartition
 	for i := range view.Topics {
 		t := &view.Topics[i]
 		t.Partitions = slices.Clone(t.Partitions)
 		for j := range t.Partitions {
-			todo = append(todo, job{t, &t.Partitions[j]})
+			todo = append(todo, topicAndPartition{t, &t.Partitions[j]})
 		}
 	}
 
 	u.progress.startPhase("finding the offset to restore each partition up to", 0, len(todo))
-	return parallel.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
+	positions := make([][]Position, len(todo))
+	var uncut []topicAndPartition
+	err := parallel.Try(ctx, concurrentPartitionsMax, len(todo), func(ctx context.Context, i int) error {
 		defer u.progress.markPartitionDone()
 		p := todo[i].part
 		end, err := u.findOffsetAtRestoreTime(ctx, todo[i].topic, p)
@@ -238,20 +252,31 @@ func (u *pointInTimeResolver) dropRecordsAfterRestoreTime(ctx context.Context, v
 			return err
 		}
 
-		positions := p.Positions
-		switch {
-		case end < p.Horizon:
+		positions[i] = p.Positions
+		if end < p.Horizon {
 			*p = u.partitionAtEarlierPoint(todo[i].topic, p, before)
-		case end == p.End && u.isTopicSelected(todo[i].topic):
-			*p = p.withOffsetRange(p.Start, end)
-			err = u.addLateRecords(ctx, todo[i].topic, p)
-		default:
-			*p = p.withOffsetRange(p.Start, end)
+			return nil
 		}
 
-		p.Positions = capCommittedOffsets(positions, p.End)
-		return err
+		if end == p.End && u.isTopicSelected(todo[i].topic) {
+			u.mu.Lock()
+			uncut = append(uncut, todo[i])
+			u.mu.Unlock()
+		}
+		*p = p.withOffsetRange(p.Start, end)
+		return nil
 	})
+	if err != nil {
+		return err
+	}
+	if err := u.addLateRecords(ctx, uncut); err != nil {
+		return err
+	}
+
+	for i, job := range todo {
+		job.part.Positions = capCommittedOffsets(positions[i], job.part.End)
+	}
+	return nil
 }
 
 // partitionAtEarlierPoint returns partition p as it was at the last restore point before the time

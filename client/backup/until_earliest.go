@@ -23,12 +23,11 @@ import (
 func (a *openedBackup) checkBackupCoversTime(
 	ctx context.Context, view *Manifest, cutoff time.Time, names []string,
 ) (warnings []string, err error) {
-	points := a.restorePoints()
 	isSelected := topicSelector(names)
 
 	// If a restore point precedes the time being restored, the state of every topic in view is
 	// known. manifestAt has then already dropped the topics that may not have existed yet.
-	hasEarlierPoint := points[0].Ended.Before(cutoff)
+	hasEarlierPoint := a.oldestRunEnded().Before(cutoff)
 	hasKnownTopic := hasEarlierPoint && len(names) == 0
 	emptyTopics := []string(nil)
 
@@ -45,7 +44,7 @@ func (a *openedBackup) checkBackupCoversTime(
 	}
 
 	if !hasKnownTopic {
-		earliest, ok, err := a.earliestRestorableTime(ctx, points, isSelected)
+		earliest, ok, err := a.earliestRestorableTime(ctx, isSelected)
 		if err != nil {
 			return nil, err
 		}
@@ -61,13 +60,33 @@ func (a *openedBackup) checkBackupCoversTime(
 	return warnings, nil
 }
 
-// restorePoints returns the backup's restore points (the earlier states that can be restored). If
-// the manifest lists none, it returns a single restore point that covers the whole backup.
-func (a *openedBackup) restorePoints() []Point {
+// oldestRunEnded returns the end time of the oldest backup run that can be restored.
+func (a *openedBackup) oldestRunEnded() time.Time {
 	if len(a.manifest.Points) == 0 {
-		return []Point{{Ended: a.manifest.Ended, Topics: a.manifest.Topics}}
+		return a.manifest.Ended
 	}
-	return a.manifest.Points
+	return a.manifest.Points[0].Ended
+}
+
+// oldestStateWithRecords returns the state at the oldest run in which a selected topic has records,
+// or nil if there is none.
+func (a *openedBackup) oldestStateWithRecords(ctx context.Context, isSelected func(*Topic) bool) (*Manifest, error) {
+	m := a.manifest
+	hasRecords := func(t Topic) bool { return isSelected(&t) && t.Records() > 0 }
+	if len(m.Points) == 0 && slices.ContainsFunc(m.Topics, hasRecords) {
+		return m, nil
+	}
+
+	for i := range m.Points {
+		p, err := m.readPoint(ctx, a.backupLocation, i)
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(p.Topics, hasRecords) {
+			return m.At(p), nil
+		}
+	}
+	return nil, nil
 }
 
 // topicSelector returns a function that reports whether a topic has one of the given names. An
@@ -86,7 +105,7 @@ func topicSelector(names []string) func(*Topic) bool {
 func (a *openedBackup) restoreTimeCompactedError(
 	ctx context.Context, cutoff time.Time, topics string, isSelected func(*Topic) bool,
 ) error {
-	earliest, _, err := a.earliestRestorableTime(ctx, a.restorePoints(), isSelected)
+	earliest, _, err := a.earliestRestorableTime(ctx, isSelected)
 	if err != nil {
 		return err
 	}
@@ -114,18 +133,11 @@ func restoreTimeTooEarlyError(cutoff, earliest time.Time, names []string) error 
 //
 // ok is false if the selected topics have no records in any restore point.
 func (a *openedBackup) earliestRestorableTime(
-	ctx context.Context, points []Point, isSelected func(*Topic) bool,
+	ctx context.Context, isSelected func(*Topic) bool,
 ) (earliest time.Time, ok bool, err error) {
-	first := slices.IndexFunc(points, func(p Point) bool {
-		return slices.ContainsFunc(p.Topics, func(t Topic) bool { return isSelected(&t) && t.Records() > 0 })
-	})
-	if first < 0 {
-		return time.Time{}, false, nil
-	}
-
-	view := a.manifest
-	if len(view.Points) > 0 {
-		view = view.At(&points[first])
+	view, err := a.oldestStateWithRecords(ctx, isSelected)
+	if view == nil {
+		return time.Time{}, false, err
 	}
 
 	var readers, horizonReaders []*partitionReader

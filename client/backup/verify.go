@@ -14,7 +14,7 @@ import (
 // reportedProblemsMax limits how many defects of a backup are reported.
 const reportedProblemsMax = 100
 
-// openedBackup is a backup that has been opened for reading.
+// openedBackup is a backup that has been opened for reading. Its restore points may be unread.
 type openedBackup struct {
 	backupLocation Place
 	manifest       *Manifest
@@ -26,29 +26,14 @@ func openBackup(ctx context.Context, p Place, progress *Progress) (*openedBackup
 		progress = &Progress{}
 	}
 
-	if g, ok := p.(lockableBackupLocation); ok {
-		if err := g.checkExists(); err != nil {
-			return nil, fmt.Errorf("backup: %w", err)
-		}
-	}
-
 	m, err := readManifest(ctx, p)
-	if err != nil {
-		return nil, fmt.Errorf("backup: %s: %w", p, err)
-	}
-	return &openedBackup{p, m, progress}, nil
-}
-
-// Load reads and validates the manifest of the backup in dir. It does not check the segment files.
-func Load(dir string) (*Manifest, error) { return LoadFrom(context.Background(), Folder(dir)) }
-
-// LoadFrom is like [Load], but reads from any [Place].
-func LoadFrom(ctx context.Context, p Place) (*Manifest, error) {
-	a, err := openBackup(ctx, p, nil)
 	if err != nil {
 		return nil, err
 	}
-	return a.manifest, nil
+	if err := m.loadIndex(ctx, p); err != nil {
+		return nil, fmt.Errorf("backup: %s: %w", p, err)
+	}
+	return &openedBackup{p, m, progress}, nil
 }
 
 // Verify reads the whole backup in dir and checks that every segment file exists, matches its
@@ -56,7 +41,8 @@ func LoadFrom(ctx context.Context, p Place) (*Manifest, error) {
 // nil.
 //
 // problems describes up to 100 defects, each of which wraps [ErrDamaged]. err is non-nil if the
-// backup could not be checked, for example because the manifest is missing or invalid.
+// backup could not be checked, for example because the manifest is missing or invalid. m holds all
+// restore points except those that problems reports. [Reader.Verify] needs less memory.
 func Verify(ctx context.Context, dir string, progress *Progress) (m *Manifest, problems []error, err error) {
 	return VerifyIn(ctx, Folder(dir), progress)
 }
@@ -68,22 +54,40 @@ func VerifyIn(ctx context.Context, p Place, progress *Progress) (m *Manifest, pr
 		return nil, nil, err
 	}
 
+	problems, err = a.verifyAll(ctx, func(i int) error { return a.manifest.loadPoint(ctx, p, i) })
+	a.manifest.dropUnreadPoints()
+	return a.manifest, problems, err
+}
+
+// verifyAll checks all files of the backup. It calls readPoint with the index of each restore point.
+func (a *openedBackup) verifyAll(ctx context.Context, readPoint func(i int) error) (problems []error, err error) {
+	_, err = readHistory(ctx, a.backupLocation, a.manifest)
+	if errors.Is(err, ErrDamaged) {
+		problems = append(problems, err)
+	} else if err != nil {
+		return nil, err
+	}
+
+	for i := range a.manifest.Points {
+		if err := readPoint(i); errors.Is(err, ErrDamaged) {
+			problems = append(problems, err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+
 	topics, err := a.manifest.selectTopics(nil)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 
 	s, err := a.verifyTopics(ctx, topics)
 	if err != nil {
-		return a.manifest, nil, err
+		return nil, err
 	}
 
-	_, err = readHistory(ctx, p, a.manifest)
-	if errors.Is(err, ErrDamaged) {
-		return a.manifest, append(s.problems[:min(len(s.problems), reportedProblemsMax-1)], err), nil
-	}
-
-	return a.manifest, s.problems, err
+	problems = append(problems, s.problems...)
+	return problems[:min(len(problems), reportedProblemsMax)], nil
 }
 
 // verifyResult is the result of reading and checking a backup's segments.

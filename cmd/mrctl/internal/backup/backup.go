@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -162,8 +163,8 @@ type backupTopicJSON struct {
 	Bytes      int64  `json:"bytes"`
 }
 
-func newBackupSummaryJSON(dir string, manifest *backup.Manifest) backupSummaryJSON {
-	m := manifest.Latest()
+// newBackupSummaryJSON summarizes a backup whose latest state is m.
+func newBackupSummaryJSON(dir string, m *backup.Manifest, points []backup.PointSummary) backupSummaryJSON {
 	v := backupSummaryJSON{
 		Location:           dir,
 		ID:                 m.ID,
@@ -173,7 +174,7 @@ func newBackupSummaryJSON(dir string, manifest *backup.Manifest) backupSummaryJS
 		Topics:             []backupTopicJSON{},
 		ConsumerGroupCount: len(m.ConsumerGroups()),
 		QueueCount:         len(m.QueueNames()),
-		RestorePointCount:  max(len(manifest.Points), 1),
+		RestorePointCount:  max(len(points), 1),
 	}
 
 	if m.Access != nil {
@@ -205,7 +206,7 @@ type topicIncrementJSON struct {
 
 func newBackupRunJSON(dir string, res *backup.Result) *backupRunJSON {
 	v := &backupRunJSON{
-		backupSummaryJSON: newBackupSummaryJSON(dir, res.Manifest),
+		backupSummaryJSON: newBackupSummaryJSON(dir, res.Latest, res.Points),
 		Topics:            []topicIncrementJSON{},
 		Warnings:          output.EmptyIfNil(res.Notes),
 	}
@@ -233,9 +234,9 @@ func printBackupResult(o *cli.Options, cmd *cobra.Command, dir string, res *back
 	if v.UserCount > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "users in the backup: %d\n", v.UserCount)
 	}
-	if len(res.Manifest.Points) > 0 {
+	if len(res.Points) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "restore points: %d (the oldest was created at %s)\n",
-			v.RestorePointCount, formatUTC(res.Manifest.Points[0].Ended))
+			v.RestorePointCount, formatUTC(res.Points[0].Ended))
 	}
 
 	return o.PrintJSONOrText(cmd.OutOrStdout(), v, func(w io.Writer) {
@@ -267,7 +268,7 @@ command does not contact a cluster.`,
 
 			var progress backup.Progress
 			done := showProgress(cmd.ErrOrStderr(), &progress)
-			m, problems, err := backup.VerifyIn(cmd.Context(), place, &progress)
+			summary, problems, err := verifyBackup(cmd.Context(), args[0], place, &progress)
 			done()
 			if err != nil {
 				return err
@@ -277,7 +278,7 @@ command does not contact a cluster.`,
 				OK       bool     `json:"ok"`
 				Problems []string `json:"problems"`
 				backupSummaryJSON
-			}{len(problems) == 0, []string{}, newBackupSummaryJSON(args[0], m)}
+			}{len(problems) == 0, []string{}, summary}
 
 			for _, p := range problems {
 				v.Problems = append(v.Problems, p.Error())
@@ -304,117 +305,28 @@ command does not contact a cluster.`,
 	}
 }
 
-func newShowCommand(o *cli.Options, s3 *s3Flags) *cobra.Command {
-	var maxAge string
-	cmd := &cobra.Command{
-		Use:     "show " + locationUsagePlaceholder + " [--max-age 2h]",
-		Short:   "Show the contents and restore points of a backup without verifying it",
-		Example: cli.FormatExamples("mrctl backup show s3://backups/prod --max-age 2h"),
-		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.Validate(); err != nil {
-				return err
-			}
-
-			var age time.Duration
-			var err error
-			if cmd.Flags().Changed("max-age") {
-				age, err = flagvalue.ParseInterval(maxAge)
-				if err != nil {
-					return cli.UsageError(fmt.Errorf("invalid --max-age %q: %w", maxAge, err))
-				}
-			}
-
-			place, err := s3.openLocation(args[0])
-			if err != nil {
-				return err
-			}
-
-			all, err := backup.LoadFrom(cmd.Context(), place)
-			if err != nil {
-				return err
-			}
-
-			held, heldErr := backup.LoadHoldback(cmd.Context(), place, all)
-			m := all.Latest()
-			shown := struct {
-				*backup.Manifest
-				ConsumerGroups int              `json:"consumer_groups"`
-				Points         []backup.Point   `json:"points,omitempty"`
-				Holdback       *backup.Holdback `json:"held_back,omitempty"`
-			}{m, len(m.ConsumerGroups()), all.Points, held}
-
-			removeCredentials(m, shown.Points)
-			err = o.PrintJSONOrText(cmd.OutOrStdout(), shown, func(w io.Writer) {
-				fmt.Fprintf(w, "CLUSTER\t%s\nBACKUP\t%s\nBEGAN\t%s\nENDED\t%s\nCONSUMER-GROUPS\t%d\n\n", m.Cluster,
-					m.ID, m.Began.Format(time.RFC3339),
-					m.Ended.Format(time.RFC3339), shown.ConsumerGroups)
-				if queues := m.QueueNames(); len(queues) > 0 {
-					fmt.Fprintf(w, "QUEUES\t%d\n\n", len(queues))
-				}
-				if len(all.Points) > 0 {
-					fmt.Fprintln(w, "POINT\tTOPICS\tRECORDS")
-					for i := range all.Points {
-						fmt.Fprintf(w, "%s\t%d\t%d\n", formatUTC(all.Points[i].Ended), len(all.Points[i].Topics),
-							all.Points[i].Records())
-					}
-					fmt.Fprintln(w)
-				}
-
-				fmt.Fprintln(w,
-					"TOPIC\tPARTITION\tSTART-OFFSET\tEND-OFFSET\tBYTES\tREPLICAS\tRETENTION\tRETENTION-BYTES")
-				for i := range m.Topics {
-					t := &m.Topics[i]
-					for j := range t.Partitions {
-						p := &t.Partitions[j]
-						fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", t.Name, p.Partition, p.Start, p.End,
-							p.Bytes(), t.Replicas,
-							flagvalue.FormatRetentionTime(t.RetentionMillis), flagvalue.FormatSize(t.RetentionBytes))
-					}
-				}
-			})
-			if err != nil || heldErr != nil {
-				return errors.Join(err, heldErr)
-			}
-
-			for _, warning := range held.Warnings() {
-				fmt.Fprintln(cmd.ErrOrStderr(), warning)
-			}
-			return checkBackupAge(cmd.ErrOrStderr(), m.Began, held, age)
-		},
+// verifyBackup returns the summary of a backup and its defects. The summary has no topics if the
+// latest restore point is one of the defects.
+func verifyBackup(
+	ctx context.Context, location string, place backup.Place, progress *backup.Progress,
+) (summary backupSummaryJSON, problems []error, err error) {
+	r, err := backup.Open(ctx, place)
+	if err != nil {
+		return summary, nil, err
 	}
 
-	cmd.Flags().StringVar(&maxAge, "max-age", "", "for monitoring: exit with code 10 if the latest backup, "+
-		"or data that open transactions held back, is older than this `duration`, such as 2h")
-	return cmd
-}
-
-// checkBackupAge implements --max-age, which is 0 if it is not set. Runs succeed while a
-// transaction is open, so the start of the latest run alone would hide that data is missing.
-func checkBackupAge(out io.Writer, began time.Time, held *backup.Holdback, maxAge time.Duration) error {
-	switch {
-	case maxAge <= 0:
-		return nil
-	case time.Since(began) > maxAge:
-		fmt.Fprintf(out, "mrctl: the latest backup is older than --max-age: it started %v ago, at %s\n",
-			time.Since(began).Round(time.Second), formatUTC(began))
-	case held != nil && time.Since(held.CompleteAt) > maxAge:
-		fmt.Fprintln(out, "mrctl: no backup run within --max-age is complete, because transactions were open; "+
-			"find them with mrctl txn list")
-	default:
-		return nil
+	problems, err = r.Verify(ctx, progress)
+	if err != nil {
+		return summary, nil, err
 	}
 
-	return cli.ErrCheckFailed
-}
-
-// removeCredentials removes the users' SCRAM credentials from a manifest and its restore points
-// before they are printed. The credentials would allow offline password guessing.
-func removeCredentials(m *backup.Manifest, points []backup.Point) {
-	m.Access = m.Access.WithoutKeys()
-	for i := range points {
-		points[i].Access = points[i].Access.WithoutKeys()
+	latest, err := r.Latest(ctx)
+	if errors.Is(err, backup.ErrDamaged) && len(problems) > 0 {
+		latest = &backup.Manifest{ID: r.ID, Cluster: r.Cluster, Began: r.Began, Ended: r.Ended}
+	} else if err != nil {
+		return summary, nil, err
 	}
+	return newBackupSummaryJSON(location, latest, r.Points), problems, nil
 }
 
 // showProgress prints a progress line once a second until the returned function is called.

@@ -130,7 +130,7 @@ func (r *trialRestoreOptions) run(cmd *cobra.Command, location string) (err erro
 	}
 
 	// Fail on an unreadable backup before starting a cluster.
-	if _, err := backup.LoadFrom(cmd.Context(), o.Place); err != nil {
+	if _, err := backup.Open(cmd.Context(), o.Place); err != nil {
 		return err
 	}
 

@@ -82,14 +82,11 @@ func (k *backupScheduler) lastBackupTime(ctx context.Context) (time.Time, error)
 	loadCtx, cancel := context.WithTimeout(ctx, k.Timeout)
 	defer cancel()
 
-	m, err := backup.LoadFrom(loadCtx, k.destination)
+	began, err := backup.LastBegan(loadCtx, k.destination)
 	if backup.IsNone(err) {
 		return time.Time{}, nil
 	}
-	if err != nil {
-		return time.Time{}, err
-	}
-	return m.Latest().Began, nil
+	return began, err
 }
 
 func (k *backupScheduler) runOnce(ctx context.Context) error {
@@ -118,7 +115,7 @@ func (k *backupScheduler) runOnce(ctx context.Context) error {
 	_, err = fmt.Fprintf(k.cmd.OutOrStdout(),
 		"%s  backed up %d new records (%.1f MB) in %.1fs; restore points: %d (the oldest was created at %s)\n",
 		formatUTC(v.FinishedAt), records, float64(bytes)/1e6,
-		v.ElapsedSeconds, v.RestorePointCount, formatUTC(res.Manifest.Points[0].Ended))
+		v.ElapsedSeconds, v.RestorePointCount, formatUTC(res.Points[0].Ended))
 	return err
 }
 
@@ -170,6 +167,7 @@ func (b *backupOptions) runBackup(
 	o.Place = destination
 	o.Timeout = b.Timeout
 	o.Progress = &progress
+	o.NoManifest = true
 
 	res, err := backup.Backup(ctx, c, o)
 	done()
