@@ -386,7 +386,11 @@ func TestIndexKeepsFilesOfContinuedRun(t *testing.T) {
 // and the newest.
 func TestManyLargeRestorePoints(t *testing.T) {
 	testkit.SkipUnlessLong(t, "200 backups of 100,000 offsets")
-	const groups, partitions, runs = 1000, 100, 200
+	const groups, partitions = 1000, 100
+	runs := 200
+	if testkit.RaceDetectorEnabled {
+		runs = 10 // 200 runs take five minutes of CPU time even without the race detector
+	}
 
 	r, p := newFixture(t), Folder(newBackupDir(t))
 	r.cluster.CreateTopic("a", partitions)
