@@ -424,9 +424,9 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 		consumerLagLabels, consumerLagGauge(func(l *broker.TopicLag) float64 { return l.TotalAge.Seconds() })},
 	{
 		"consumer_groups_without_lag",
-		"Consumer groups whose multiraft_consumer_lag_* metrics are missing or incomplete because this node, " +
-			"their coordinator, reached a limit. A node computes lag for at most 50,000 committed offsets, " +
-			"active consumer groups first. It exports at most 1,000 series per lag metric, in name order.",
+		"Running consumer groups (with members, or active in the last 15 minutes) whose multiraft_consumer_lag_* " +
+			"metrics are missing or incomplete because this node, their coordinator, reached a limit. A node " +
+			"measures 50,000 committed offsets and exports 1,000 series per lag metric, running groups first.",
 		nil,
 		nodeGauge(func(s *scrapeSnapshot) float64 {
 			return float64(countGroupsMissingLagMetrics(s.nodeMetrics.broker.ConsumerGroups.ConsumerLag()))

@@ -150,6 +150,14 @@ groups:
           summary: "Consumer group {{ $labels.consumer_group }} lags by {{ $value | humanizeDuration }} on topic {{ $labels.topic }}, and the lag is growing"
           description: "Run mrctl consumer describe {{ $labels.consumer_group }} for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
+      - alert: MultiraftdLimitNearlyReached
+        expr: max by (job, limit) (multiraft_limit_used / multiraft_limit_max) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} used"
+          description: "Run mrctl cluster health, which names what fills the limit, what happens at the limit, and the remedy."
+
       - alert: MultiraftdConsumerLagMissing
         # A finished consumer group counts as running for 15 minutes, so one burst of them does not fire.
         expr: sum by (job) (multiraft_consumer_groups_without_lag) > 0

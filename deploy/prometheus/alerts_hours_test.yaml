@@ -157,6 +157,23 @@ tests:
               summary: "Consumer group billing lags by 34m 0s on topic orders, and the lag is growing"
               description: "Run mrctl consumer describe billing for the likely cause, such as an open transaction, and a suggested fix. Batch consumers lag between runs, so exclude their consumer groups from this rule by name."
 
+  - name: LimitNearlyReached fires once for each limit, with the fullest node's value.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_limit_used{job="multiraftd", instance="node1:7090", limit="queues"}', values: "79x10 85x20"}
+      - {series: 'multiraft_limit_max{job="multiraftd", instance="node1:7090", limit="queues"}', values: "100x31"}
+      - {series: 'multiraft_limit_used{job="multiraftd", instance="node2:7090", limit="queues"}', values: "79x10 80x20"}
+      - {series: 'multiraft_limit_max{job="multiraftd", instance="node2:7090", limit="queues"}', values: "100x31"}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: MultiraftdLimitNearlyReached, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MultiraftdLimitNearlyReached
+        exp_alerts:
+          - exp_labels: {job: multiraftd, limit: queues, severity: warning}
+            exp_annotations:
+              summary: "The limit queues is 85% used"
+              description: "Run mrctl cluster health, which names what fills the limit, what happens at the limit, and the remedy."
+
   - name: ConsumerLagMissing fires for a lasting gap, but not for a burst of finished consumer groups.
     interval: 1m
     input_series:
