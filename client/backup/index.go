@@ -15,6 +15,9 @@ const (
 	// inlinePointsBytesMax is the largest manifest.json that is written with restore points inside
 	// it. Earlier releases can read such a manifest, but every run has to rewrite all its points.
 	inlinePointsBytesMax = 4 << 20
+	// indexMinClusterVersion is the version from which inlinePointsBytesMax applies. An earlier cluster
+	// may still be rolled back, together with the mrctl that continues its backup.
+	indexMinClusterVersion = 11
 
 	// unusedIndexGracePeriod replaces unusedFileGracePeriod for an index file, which a reader opens
 	// immediately after the manifest.
@@ -94,7 +97,7 @@ func (m *Manifest) setIndexState(s *state) error {
 // version needs, and returns the contents of manifest.json. A backup that has an index keeps it.
 func (b *backupRun) encodeManifest(ctx context.Context, m *Manifest) ([]byte, error) {
 	bytesMax := manifestBytesMax
-	if b.hasRestorePoints {
+	if b.hasRestorePoints && b.clusterVersion >= indexMinClusterVersion {
 		bytesMax = inlinePointsBytesMax
 	}
 

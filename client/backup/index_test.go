@@ -44,7 +44,7 @@ func spacePointsHourly(m *Manifest) {
 
 // newIndexedBackup returns a backup in indexFormatVersion, whose restore point i has i+1 records.
 func newIndexedBackup(t *testing.T, points int) (*fixture, *inMemoryBackupLocation) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r, p := newIndexFixture(t), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	for i := range points {
 		r.setLeaderClock(float64(60*i - 1))
@@ -97,7 +97,7 @@ func wantSameJSON(t *testing.T, name string, got, want any) {
 // A backup keeps an old format version while it is small. The run that outgrows that format keeps
 // the earlier restore points, and the exported API still returns all of them.
 func TestIndexReplacesLargeManifest(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r, p := newIndexFixture(t), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 100)
 	metadata := func(run int) string { return strings.Repeat(fmt.Sprint(run), commitMetadataBytesMax) }
 
@@ -121,14 +121,14 @@ func TestIndexReplacesLargeManifest(t *testing.T) {
 		}
 	}
 
-	to := newFixture(t)
+	to := newIndexFixture(t)
 	to.restoreFrom(p, time.Time{})
 	to.wantOffsets(6, 100, metadata(2))
 }
 
 // A manifest of an earlier release can be as large as manifestBytesMax.
 func TestIndexContinuesFullManifest(t *testing.T) {
-	r, p := newFixture(t), newInMemoryBackupLocation()
+	r, p := newIndexFixture(t), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 1)
 	r.setOffsets(100, 1, strings.Repeat("x", commitMetadataBytesMax))
 	m := r.backupWithRestorePoints(p, KeepAll).Manifest
@@ -221,7 +221,7 @@ func TestIndexRunUsesFewPointFiles(t *testing.T) {
 	}
 
 	got = nil
-	to := newFixture(t)
+	to := newIndexFixture(t)
 	to.restoreFrom(p, baseTime.Add(5*time.Hour+time.Minute))
 	if n := len(to.storedRecords("a", 0)); n != 6 || fmt.Sprint(got) != "[get get]" {
 		t.Errorf("Restore(until) stored %d records after %v on point files, want 6 and [get get]", n, got)
@@ -230,7 +230,7 @@ func TestIndexRunUsesFewPointFiles(t *testing.T) {
 
 // Pruning reads only the oldest restore point, but must keep what the others need.
 func TestIndexPrunesLikeSingleManifest(t *testing.T) {
-	r := newFixture(t)
+	r := newIndexFixture(t)
 	single, indexed := newInMemoryBackupLocation(), newInMemoryBackupLocation()
 	r.cluster.CreateTopic("a", 2)
 	describe := func(m *Manifest) (s string) {
@@ -392,7 +392,7 @@ func TestManyLargeRestorePoints(t *testing.T) {
 		runs = 10 // 200 runs take five minutes of CPU time even without the race detector
 	}
 
-	r, p := newFixture(t), Folder(newBackupDir(t))
+	r, p := newIndexFixture(t), Folder(newBackupDir(t))
 	r.cluster.CreateTopic("a", partitions)
 	r.setLeaderClock(0)
 	for run := 1; run <= runs; run++ {
@@ -418,9 +418,23 @@ func TestManyLargeRestorePoints(t *testing.T) {
 	}
 
 	for run, until := range map[int]time.Time{1: reader.Points[0].Ended, runs: {}} {
-		to := newFixture(t)
+		to := newIndexFixture(t)
 		_, err := Restore(t.Context(), to.client, RestoreOptions{Place: p, Until: until})
 		r.must(err)
 		to.wantOffsets(groups, partitions, fmt.Sprint(run))
+	}
+}
+
+func newIndexFixture(t *testing.T) *fixture {
+	r := newFixture(t)
+	r.cluster.SetVersion(indexMinClusterVersion)
+	return r
+}
+
+func TestIndexWaitsForFinalizedUpgrade(t *testing.T) {
+	m := &Manifest{Topics: []Topic{{Name: strings.Repeat("x", inlinePointsBytesMax)}}}
+	b := &backupRun{hasRestorePoints: true, clusterVersion: indexMinClusterVersion - 1}
+	if content, err := b.encodeManifest(t.Context(), m); err != nil || len(content) < inlinePointsBytesMax {
+		t.Errorf("encodeManifest() = %d bytes, %v, want the whole manifest", len(content), err)
 	}
 }

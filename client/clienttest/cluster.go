@@ -161,6 +161,8 @@ func (c *Cluster) StartNode(id uint64) error {
 	multiraftv1.RegisterLogServiceServer(n.server, &logService{cluster: c, nodeID: n.id})
 	multiraftv1.RegisterAdminServiceServer(n.server, &adminService{cluster: c, nodeID: n.id})
 	multiraftv1.RegisterConsumerServiceServer(n.server, &consumerService{cluster: c, nodeID: n.id})
+	multiraftv1.RegisterQueueServiceServer(n.server, &queueService{cluster: c})
+	multiraftv1.RegisterAccessServiceServer(n.server, &accessService{cluster: c})
 	healthv1.RegisterHealthServer(n.server, health.NewServer())
 	n.serverStopped = make(chan struct{})
 	go serveGRPC(n.server, lis, n.serverStopped)
