@@ -24,6 +24,7 @@ func (mon *Monitor) MeasureLocalReplicas(req *multiraftv1.MeasureLagRequest) (*m
 		tracer:          mon.tracer,
 		routingTable:    mon.localNode.Table(),
 		now:             time.Now(),
+		partitions:      map[raftcore.GroupID]*storedPartition{},
 		searchBytesLeft: searchBytesPerCallMax,
 	}
 
@@ -54,6 +55,8 @@ type lagQueryEvaluator struct {
 	routingTable *dispatch.Table
 	now          time.Time
 	storeView    store.View
+	// partitions saves two lookups per query. Thousands of finished groups can lag in one partition.
+	partitions map[raftcore.GroupID]*storedPartition
 
 	// searchBytesLeft is how many more bytes of Raft entries the queries may read while they skip
 	// transaction markers and aborted records. It starts at searchBytesPerCallMax.
@@ -154,6 +157,9 @@ func (m *lagQueryEvaluator) measureLagFromOffset(
 // openPartition returns the stored partition of Raft group g, or nil if the partition has just been
 // deleted.
 func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartition, err error) {
+	if p := m.partitions[g]; p != nil {
+		return p, nil
+	}
 	if m.storeView == nil {
 		m.storeView, err = store.BackgroundView(m.localNode, diskbudget.Consumer)
 		if err != nil {
@@ -169,11 +175,13 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 		return nil, err
 	}
 
-	return &storedPartition{
-		m.storeView,
-		store.StateMachineKeyPrefix(g, generation),
-		partition.NewRaftEntrySource(m.storeView, g, generation),
-	}, nil
+	p = &storedPartition{
+		view:      m.storeView,
+		keyPrefix: store.StateMachineKeyPrefix(g, generation),
+		entries:   partition.NewRaftEntrySource(m.storeView, g, generation),
+	}
+	m.partitions[g] = p
+	return p, nil
 }
 
 // logAppendTime returns the log append time of the first record at or after offset o, in Unix

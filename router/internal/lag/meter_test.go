@@ -34,7 +34,10 @@ func TestAppendTimeOfCorruptDataIsUnknown(t *testing.T) {
 
 	v, err := kv.View()
 	testkit.Must(t, err)
-	m := &lagQueryEvaluator{storeView: corruptView{v, store.StateMachineKeyPrefix(group, 1)}}
+	m := &lagQueryEvaluator{
+		storeView:  corruptView{v, store.StateMachineKeyPrefix(group, 1)},
+		partitions: map[raftcore.GroupID]*storedPartition{},
+	}
 	a := new(multiraftv1.LagAnswer)
 	if err := m.measureLagFromOffset(&dispatch.Hosted{Group: group}, &actors.Status{LastStable: 1, HighWatermark: 1}, 0,
 		new(multiraftv1.LagQuestion), a); a.GetTimeMs() != 0 || a.GetEnd() != 1 || err != nil {

@@ -65,6 +65,8 @@ type storedPartition struct {
 	view      store.View
 	keyPrefix []byte
 	entries   partition.RaftEntrySource
+	// hasNoTransactions is set once a lookup has shown that.
+	hasNoTransactions bool
 }
 
 // firstConsumableOffset returns the offset of the first record in [from, end) that a consumer would
@@ -76,7 +78,11 @@ type storedPartition struct {
 func (p *storedPartition) firstConsumableOffset(
 	from, end raftcore.Offset, committedOnly bool, bytesLeft *int,
 ) (raftcore.Offset, error) {
+	if p.hasNoTransactions {
+		return from, nil
+	}
 	if has, err := partition.HasTransactions(p.view, p.keyPrefix); !has || err != nil {
+		p.hasNoTransactions = err == nil
 		return from, err
 	}
 
