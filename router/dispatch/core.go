@@ -35,6 +35,7 @@ func StartCore(cfg Config) *Core {
 
 	cfg.Replica.Backlog, cfg.Writer.Backlog = backlog, backlog
 	cfg.Replica.Searches = new(actors.SearchQueue)
+	cfg.Replica.Capacity = &cfg.Tables.capacity
 	if cfg.Replica.CatchUp == nil {
 		cfg.Replica.CatchUp = new(actors.CatchUpBudget)
 	}

@@ -35,7 +35,6 @@ type Router struct {
 }
 
 func newRouter(cfg Config) *Router {
-	cfg.Replica.Capacity = &cfg.Tables.capacity
 	r := &Router{inboundByGroup: map[raftcore.GroupID]*actors.InboundMessages{}}
 	r.routerState = routerState{
 		cfg:                     cfg,

@@ -57,8 +57,16 @@ func (c *cluster) withSteadyApplications(ctx context.Context, f func(context.Con
 		return finished
 	})
 
-	if err := group.Wait(); !errors.Is(err, finished) {
-		return err
+	stopped := make(chan error, 1)
+	go func() { stopped <- group.Wait() }()
+	<-ctx.Done()
+	select {
+	case err := <-stopped:
+		if !errors.Is(err, finished) {
+			return err
+		}
+	case <-time.After(stepTimeout): // returning stops the nodes
+		return fmt.Errorf("a client did not stop within %v after: %w", stepTimeout, context.Cause(ctx))
 	}
 	fmt.Printf("The steady applications saw no error, and read %d records once and in order.\n", s.consumed.Load())
 	return nil
