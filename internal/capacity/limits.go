@@ -12,13 +12,14 @@ type Limit struct {
 }
 
 const (
-	moreMemory   = "raise --memory on all nodes"
-	deleteGroups = "make the application reuse its group ID, and delete finished groups with mrctl consumer delete, " +
-		"or lower offsets.retention.minutes with mrctl cluster defaults"
+	moreMemory   = "raise --memory"
+	deleteGroups = "make the application reuse its group ID, and delete finished groups with mrctl consumer delete. " +
+		"Or lower offsets.retention.minutes with mrctl cluster defaults, which also affects stopped applications"
 	deleteTopics = "delete unused topics with mrctl topic delete --now"
 	deleteQueues = "delete unused queues with mrctl queue delete"
-	purgeTopics  = "list them with mrctl topic list --deleted, and purge those that nobody needs with " +
-		"mrctl topic delete --now, or shorten the period with mrctl cluster keep-deleted"
+	// A name would select the live topic, if it has been created again.
+	purgeTopics = "list them with mrctl topic list --deleted, and purge unneeded ones with " +
+		"mrctl topic delete --now --id ID"
 
 	refusesGroups  = "new consumer groups are refused"
 	purgesEarly    = "deleted topics are purged before their undelete period ends, small and old ones first"
@@ -28,7 +29,7 @@ const (
 // The limits of each coordinator.
 var (
 	OffsetMemory = &Limit{"offset_memory", "a coordinator's memory for committed offsets", true,
-		refusesGroups, deleteGroups + "; or " + moreMemory}
+		refusesGroups, deleteGroups + ". Or " + moreMemory}
 	GroupCount  = &Limit{"consumer_groups", "consumer groups per coordinator", false, refusesGroups, deleteGroups}
 	OffsetCount = &Limit{"committed_offsets", "committed offsets per coordinator", false, refusesGroups, deleteGroups}
 
@@ -38,9 +39,10 @@ var (
 		"new members are refused", "stop unneeded consumers"}
 
 	TransactionalIDCount = &Limit{"transactional_ids", "transactional IDs per coordinator", false,
-		"new transactional IDs are refused, and from 90% those that were unused for 7 hours expire",
-		"make the application reuse its transactional IDs, or lower transactional.id.expiration.ms with " +
-			"mrctl cluster defaults; if the limit is below 100,000, " + moreMemory}
+		"new transactional IDs are refused",
+		"make the application reuse its transactional IDs. Or lower transactional.id.expiration.ms with " +
+			"mrctl cluster defaults, which also affects idle applications. If the limit is below 100,000, " +
+			moreMemory}
 )
 
 // ProducerMemory is a limit of each node.
@@ -79,6 +81,11 @@ var Limits = []*Limit{
 	OffsetMemory, GroupCount, OffsetCount, MemberMemory, MemberCount, TransactionalIDCount, ProducerMemory,
 	ReplicaCount, PartitionCount, DeletedTopicCount, DeletedPartitionCount, QueueCount, QueueSubscriptionCount,
 	QueueStartOffsetCount, UserCount, ACLCount, BlockedNameCount, SchemaBytes,
+}
+
+// FollowsMemory reports whether the smallest node's memory can set l.
+func (l *Limit) FollowsMemory() bool {
+	return slices.Contains([]*Limit{OffsetMemory, MemberMemory, TransactionalIDCount, ProducerMemory, ReplicaCount}, l)
 }
 
 // LimitNamed returns the limit with the given name, or nil if this build has none.

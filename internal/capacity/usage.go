@@ -23,7 +23,9 @@ func (l *Limit) Measure(used, limit int64, rank func(*Ranking)) Usage {
 	if rank != nil && u.IsNearlyReached() {
 		var r Ranking
 		rank(&r)
-		u.Cause = r.describeLargest()
+		if pattern, percent := r.Largest(); percent > 0 {
+			u.Cause = fmt.Sprintf("%.80q accounts for %d%%", pattern, percent)
+		}
 	}
 	return u
 }
@@ -67,27 +69,23 @@ func (r *Ranking) Add(name string, amount int64) {
 	if r.byPattern == nil {
 		r.byPattern = map[string]int64{}
 	}
-	r.byPattern[namePattern(name)] += amount
+	r.byPattern[NamePattern(name)] += amount
 	r.total += amount
 }
 
-func (r *Ranking) describeLargest() string {
-	if r.total <= 0 {
-		return ""
-	}
-
-	var largest string
+// Largest returns the NamePattern with the largest amount, and its part of the total.
+func (r *Ranking) Largest() (largest string, percent int64) {
 	var amount int64
 	for pattern, n := range r.byPattern { // ties are broken by name, so order does not matter
 		if n > amount || n == amount && pattern < largest {
 			largest, amount = pattern, n
 		}
 	}
-	return fmt.Sprintf("%.80q accounts for %d%%", largest, 100*amount/r.total)
+	return largest, 100 * amount / max(1, r.total)
 }
 
-// namePattern replaces the rest of a name with "*", from the first word that contains a digit.
-func namePattern(name string) string {
+// NamePattern replaces the rest of a name with "*", from the first word that contains a digit.
+func NamePattern(name string) string {
 	digit := strings.IndexFunc(name, unicode.IsDigit)
 	if digit < 0 {
 		return name

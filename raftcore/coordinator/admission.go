@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"slices"
+
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
@@ -53,32 +55,60 @@ func (c *Coordinator) hasMembers(group string) bool {
 // memberRecountMillis limits how long admitMember overlooks the growth of existing members.
 const memberRecountMillis = 1000
 
-// admitMember reserves the memory of a new member. A new consumer group also needs room for offsets,
-// because its commits cannot be refused once it runs.
-func (c *Coordinator) admitMember(group string, hasMembers bool, bytes int64) error {
-	isExisting := hasMembers || c.hasOffsets(group)
-	if !isExisting {
-		if err := c.checkGrowth(group, offsetGrowth{1, groupMemoryBytes(group)}, false); err != nil {
+// newMember describes a consumer that asks to join a group.
+type newMember struct {
+	group string
+	bytes int64
+	// commitsOffsets is false for the members of Kafka Connect and other users of the group protocol.
+	commitsOffsets bool
+	topics         []string
+}
+
+// admitMember reserves the memory of a new member. For a new consumer group, it also reserves the offsets of
+// the subscribed topics, because a group with members is not refused later.
+func (c *Coordinator) admitMember(m newMember) error {
+	age := c.nowMillis - c.membersCountedAtMillis
+	isLimited := c.memberMemory.bytesMax+c.offsetMemory.bytesMax > 0
+	if isLimited && (age >= memberRecountMillis || age > 0 && c.checkMember(m) != nil) {
+		c.countMemberBytes()
+	}
+	if err := c.checkMember(m); err != nil || !isLimited {
+		return err
+	}
+
+	c.memberBytes += m.bytes
+	if m.commitsOffsets && !c.hasMembers(m.group) && !c.hasOffsets(m.group) {
+		count := c.countPartitions(m.topics)
+		c.expectedOffsets[m.group] = count
+		c.expectedBytes += int64(count) * offsetBytes
+	}
+	return nil
+}
+
+func (c *Coordinator) checkMember(m newMember) error {
+	isExisting := c.hasMembers(m.group) || c.hasOffsets(m.group) || c.stateMachine.groups[m.group] != nil
+	if !isExisting && m.commitsOffsets {
+		count := max(1, c.countPartitions(m.topics))
+		growth := offsetGrowth{count, groupMemoryBytes(m.group) + int64(count)*offsetBytes}
+		if err := c.checkGrowth(m.group, growth, false); err != nil {
 			return err
 		}
 	}
-	if c.memberMemory.bytesMax == 0 {
-		return nil
-	}
 
-	if !hasMembers {
-		bytes += activeGroupBytes
-	}
-	age := c.nowMillis - c.membersCountedAtMillis
-	if age >= memberRecountMillis || age > 0 && !c.memberMemory.allows(c.memberBytes+bytes, isExisting) {
-		c.countMemberBytes()
-	}
-	if !c.memberMemory.allows(c.memberBytes+bytes, isExisting) {
+	if !c.memberMemory.allows(c.memberBytes+m.bytes, isExisting) {
 		return ErrMemberMemoryFull
 	}
-
-	c.memberBytes += bytes
 	return nil
+}
+
+func (c *Coordinator) countPartitions(topics []string) (count int) {
+	existing := c.currentTopics()
+	for _, name := range topics {
+		if t, ok := existing.ByName(name); ok {
+			count += t.Partitions
+		}
+	}
+	return count
 }
 
 // offsetGrowth is what an offset commit adds to the state.
@@ -91,36 +121,56 @@ type offsetGrowth struct {
 // coordinator, unless it replaces as much. Kafka Streams stores a few dozen bytes.
 const ordinaryMetadataBytesMax = 256
 
-// admitOffsets returns the growth that committing the offsets causes, or an error if there is no room.
-func (c *Coordinator) admitOffsets(group string, offsets []*coordinatorv1.Committed) (offsetGrowth, error) {
-	var growth offsetGrowth
+// growthOf returns what committing the offsets adds to the state.
+func (c *Coordinator) growthOf(group string, offsets []*coordinatorv1.Committed) (growth offsetGrowth) {
 	if c.stateMachine.groups[group] == nil {
 		growth.bytes = groupMemoryBytes(group)
 	}
 
-	hasMembers := c.hasMembers(group)
-	mustFit := false
 	for _, o := range offsets {
 		old := c.stateMachine.committedOffset(group, partitionOf(o))
-		added := max(0, offsetMemoryBytes(o)-offsetMemoryBytes(old))
-		growth.bytes += added
+		growth.bytes += max(0, offsetMemoryBytes(o)-offsetMemoryBytes(old))
 		if old == nil {
 			growth.count++
 		}
-		mustFit = mustFit || old == nil && !hasMembers || added > 0 && len(o.GetMetadata()) > ordinaryMetadataBytesMax
+	}
+	return growth
+}
+
+// needsRoom reports whether a full coordinator may refuse o.
+func (c *Coordinator) needsRoom(group string, o *coordinatorv1.Committed) bool {
+	old := c.stateMachine.committedOffset(group, partitionOf(o))
+	return old == nil || len(o.GetMetadata()) > max(len(old.GetMetadata()), ordinaryMetadataBytesMax)
+}
+
+// admitOffsets returns an error if those of the offsets that need room do not fit.
+func (c *Coordinator) admitOffsets(group string, offsets []*coordinatorv1.Committed) error {
+	if !slices.ContainsFunc(offsets, func(o *coordinatorv1.Committed) bool { return c.needsRoom(group, o) }) {
+		return nil
 	}
 
-	if !mustFit {
-		return growth, nil
+	growth := c.growthOf(group, offsets)
+	if !c.hasMembers(group) {
+		return c.checkGrowth(group, growth, c.hasOffsets(group))
 	}
-	return growth, c.checkGrowth(group, growth, hasMembers || c.hasOffsets(group))
+
+	// The join has reserved these offsets. This bound is for groups that commit far more than they read, and
+	// for reservations that an earlier leader made.
+	const overshoot = 2
+	switch {
+	case c.usedOffsetCount()+growth.count > overshoot*c.limits.Offsets:
+		return ErrLimitReached
+	case !c.offsetMemory.allows((c.usedOffsetBytes()+growth.bytes)/overshoot, true):
+		return ErrOffsetMemoryFull
+	}
+	return nil
 }
 
 func (c *Coordinator) checkGrowth(group string, growth offsetGrowth, isExistingGroup bool) error {
 	switch {
 	case growth.count > 0 && c.usedOffsetCount()+growth.count > c.limits.Offsets, c.wouldExceedGroupLimit(group):
 		return ErrLimitReached
-	case !c.offsetMemory.allows(c.usedOffsetBytes()+growth.bytes, isExistingGroup):
+	case !c.offsetMemory.allows(c.usedOffsetBytes()+c.expectedBytes+growth.bytes, isExistingGroup):
 		return ErrOffsetMemoryFull
 	}
 	return nil
@@ -137,8 +187,9 @@ func (c *Coordinator) wouldExceedGroupLimit(id string) bool {
 
 // proposeCommit proposes a command that stores offsets, and reserves their memory until it is applied.
 func (c *Coordinator) proposeCommit(
-	group string, growth offsetGrowth, command *coordinatorv1.Command, onDone func(error),
+	group string, offsets []*coordinatorv1.Committed, command *coordinatorv1.Command, onDone func(error),
 ) {
+	growth := c.growthOf(group, offsets)
 	c.commitsInFlight[group]++
 	c.growthInFlight.count += growth.count
 	c.growthInFlight.bytes += growth.bytes

@@ -111,14 +111,65 @@ func TestFullCoordinatorServesRunningGroups(t *testing.T) {
 
 			_, err = r.startGroup(strings.Repeat("n", 100))
 			r.wantError(err, want)
-			r.wantError(r.commit(member, 1, 1000, "kafka streams"), nil)
-			r.wantError(r.commit(nonMemberOf("flink"), 1, 10, "longer"), nil)
-			r.wantError(r.commit(member, 2, 10, strings.Repeat("x", OffsetMetadataBytesMax)), want)
+			r.wantError(r.commit(member, 1, 90, "kafka streams"), nil)
+			r.wantError(r.commit(member, 2, 1000, ""), want)
+
+			// Only the offsets that need room are refused.
+			flink, refused := nonMemberOf("flink"), 0
+			flink.OnOffsetRejected = func(_ int, err error) { r.wantError(err, want); refused++ }
+			r.wantError(r.commit(flink, 1, 500, "longer"), nil)
+			if stored := r.machine.committedOffset("flink", Partition{1, 9}); refused != 490 ||
+				stored.GetMetadata() != "longer" {
+				t.Errorf("%d offsets were refused, and %v is stored, want 490 and the new commit", refused, stored)
+			}
 
 			r.leave(member)
 			_, err = r.startGroup("running")
 			r.wantError(err, nil)
 		})
+	}
+}
+
+func TestJoinReservesOffsets(t *testing.T) {
+	const share = 50_000
+	r := newFixtureWithTopics(t)
+	r.coordinator.SetMemory(share, 0)
+
+	var members []OffsetCommitRequest
+	for i := range 100 {
+		if m, err := r.startGroup(fmt.Sprint("pod-", i)); err == nil {
+			members = append(members, m)
+		}
+	}
+	for _, m := range members {
+		r.wantError(r.commit(m, 1, 10, ""), nil)
+	}
+	if bytes := r.machine.storedBytes; bytes > share || bytes < share/2 {
+		t.Errorf("%d groups take %d bytes, want most of %d", len(members), bytes, share)
+	}
+}
+
+func TestFullCoordinatorKeepsGroupsWithoutOffsets(t *testing.T) {
+	r := newFixtureWithTopics(t)
+	r.coordinator.SetMemory(10_000, 0)
+	cache, err := r.startGroup("cache")
+	r.wantError(err, nil)
+	for i := 0; err == nil; i++ {
+		err = r.commit(nonMemberOf(fmt.Sprint(i)), 1, 1, "")
+	}
+
+	r.leave(cache)
+	r.expire(restartMillisMax / 2)
+	_, err = r.startGroup("cache")
+	r.wantError(err, nil)
+
+	r.coordinator.Serve(&JoinRequest{
+		Group: "connect-cluster", GeneratedMemberID: "m", SessionTimeoutMillis: SessionTimeoutMillisMin,
+		ProtocolType: "connect", Protocols: protocolsWithMetadataSize(1),
+		Reply: func(_ JoinResponse, e error) { err = e },
+	})
+	if err != nil || !r.coordinator.hasMembers("connect-cluster") {
+		t.Errorf("the join of a Kafka Connect worker = %v, want a member", err)
 	}
 }
 

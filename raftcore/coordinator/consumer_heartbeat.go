@@ -134,7 +134,9 @@ func (g *serverAssignedGroup) checkMemberLimits(id string, topics []string) erro
 	case g.coordinator.memberCount >= g.coordinator.limits.Members:
 		return ErrLimitReached
 	}
-	return g.coordinator.admitMember(g.id, len(g.members) > 0, memberBytes+int64(len(id))+topicNameBytes(topics))
+	return g.coordinator.admitMember(newMember{
+		group: g.id, bytes: memberBytes + int64(len(id)) + topicNameBytes(topics), commitsOffsets: true, topics: topics,
+	})
 }
 
 // updateFromHeartbeat copies the metadata and subscription in a heartbeat to the member.

@@ -14,6 +14,10 @@ import (
 // Raft term. It holds the live members, the pending requests and their timers. None of this is
 // replicated: the next leader rebuilds it from the StateMachine.
 type Coordinator struct {
+	// ExpiresUnreadTopics lets ExpireOffsets delete offsets of groups with members. It requires
+	// raftcore.FeatureIdleExpiry, because a rollback could not bring them back.
+	ExpiresUnreadTopics bool
+
 	timerQueue
 	stateMachine  *StateMachine
 	term          uint64
@@ -37,6 +41,10 @@ type Coordinator struct {
 	growthInFlight  offsetGrowth
 
 	offsetMemory, memberMemory memoryLimit
+	// expectedOffsets holds, for each new consumer group that has members, the number of partitions to which
+	// it subscribed. expectedBytes is the memory of those that had no offset at the last count.
+	expectedOffsets map[string]int
+	expectedBytes   int64
 	// memberBytes is the result of countMemberBytes at membersCountedAtMillis, plus the members that
 	// have joined since.
 	memberBytes, membersCountedAtMillis int64
@@ -64,6 +72,7 @@ func NewCoordinator(m *StateMachine, term uint64, l Limits, topics func() Topics
 		classicGroups:        map[string]*classicGroup{},
 		serverAssignedGroups: map[string]*serverAssignedGroup{},
 		commitsInFlight:      map[string]int{},
+		expectedOffsets:      map[string]int{},
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {

@@ -55,14 +55,14 @@ func (r *CopyOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 		}
 	}
 
-	switch growth, err := c.admitOffsets(r.Group, stored); {
+	switch err := c.admitOffsets(r.Group, stored); {
 	case len(commit.Entries) == 0:
 		r.Reply(hasMoved, nil)
 	case err != nil:
 		r.Refuse(err)
 	default:
 		command := &coordinatorv1.Command{Command: &coordinatorv1.Command_CopiedCommit{CopiedCommit: commit}}
-		c.proposeCommit(r.Group, growth, command, func(err error) { r.Reply(hasMoved, err) })
+		c.proposeCommit(r.Group, stored, command, func(err error) { r.Reply(hasMoved, err) })
 	}
 }
 

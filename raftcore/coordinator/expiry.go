@@ -2,17 +2,21 @@ package coordinator
 
 import (
 	"maps"
+	"math"
 	"slices"
 )
 
 // expiryBatchGroupsMax limits how many consumer groups one call of ExpireOffsets changes.
 const expiryBatchGroupsMax = 1000
 
+// restartMillisMax is how long a half-full coordinator keeps a group without members and offsets.
+const restartMillisMax = 30 * 60_000
+
 // ExpireOffsets deletes the following, and reports whether it has left some for the next call:
 //
 //   - Consumer groups without members that have no offsets, or have been unused for retentionMillis.
 //   - The committed offsets of deleted topics.
-//   - The offsets of a topic that a group no longer reads, retentionMillis after the last commit.
+//   - The offsets of a topic to which no member subscribes, retentionMillis after the last commit.
 //
 // nowMillis is the current time according to a majority of the replicas.
 //
@@ -29,6 +33,12 @@ func (c *Coordinator) ExpireOffsets(
 	lastUseByTopic := map[uint64]int64{}
 	proposed := 0
 
+	// A full coordinator would refuse a restarting application whose group it has just removed.
+	emptyCutoffMillis := int64(math.MaxInt64)
+	if !c.offsetMemory.allows(2*c.usedOffsetBytes(), false) {
+		emptyCutoffMillis = nowMillis - restartMillisMax
+	}
+
 	for _, id := range slices.Sorted(maps.Keys(c.stateMachine.groups)) {
 		if proposed == expiryBatchGroupsMax {
 			return true
@@ -39,7 +49,7 @@ func (c *Coordinator) ExpireOffsets(
 		// A deletion would follow a commit in flight in the log, and so delete its offsets.
 		isCommitting := c.commitsInFlight[id] > 0 || len(c.stateMachine.pendingOffsets.byGroup[id]) > 0
 		if c.classicGroups[id] == nil && c.serverAssignedGroups[id] == nil && !isCommitting &&
-			(len(s.offsets) == 0 || lastUse < cutoffMillis) {
+			(len(s.offsets) == 0 && lastUse < emptyCutoffMillis || lastUse < cutoffMillis) {
 			c.deleteGroup(id, ignoreResult)
 			proposed++
 			continue
@@ -76,10 +86,11 @@ func (s *storedGroup) findLastUse(byTopic map[uint64]int64, undeletedAt func(top
 }
 
 // hasStoppedReading reports whether no member of a consumer group subscribes to a topic. The result is
-// false if that is uncertain, or if the group's members have left and may return.
+// false if that is uncertain, or if the group has no members. Consumers that assign their partitions
+// themselves may commit only the topics that get records.
 func (c *Coordinator) hasStoppedReading(group string, topicID uint64) bool {
 	topic, exists := c.currentTopics().ByID(topicID)
-	if !exists {
+	if !exists || !c.ExpiresUnreadTopics {
 		return false
 	}
 
@@ -92,16 +103,12 @@ func (c *Coordinator) hasStoppedReading(group string, topicID uint64) bool {
 		return len(g.members) > 0
 	}
 
-	if g := c.classicGroups[group]; g != nil {
-		return g.state == Stable && g.protocolType == consumerProtocolType &&
-			!slices.ContainsFunc(g.members, func(m *classicMember) bool {
-				subscription, err := parseSubscription(m.GetProtocols())
-				return err != nil || slices.Contains(subscription.Topics, topic.Name)
-			})
-	}
-
-	// The group's consumers assign their partitions themselves, and never join.
-	return c.stateMachine.groups[group].generation == nil
+	g := c.classicGroups[group]
+	return g != nil && g.state == Stable && g.protocolType == consumerProtocolType &&
+		!slices.ContainsFunc(g.members, func(m *classicMember) bool {
+			subscription, err := parseSubscription(m.GetProtocols())
+			return err != nil || slices.Contains(subscription.Topics, topic.Name)
+		})
 }
 
 func mayMatch(pattern, topic string) bool {

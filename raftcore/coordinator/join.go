@@ -111,7 +111,15 @@ func (g *classicGroup) allMembersSupport(protocol string) bool {
 
 func (g *classicGroup) addNewMember(r *JoinRequest, id string) {
 	m := &classicMember{Member: r.toMember(id, nil), joinGroupCallback: r.Reply}
-	if err := g.coordinator.admitMember(g.id, len(g.members) > 0, m.memoryBytes()); err != nil {
+	candidate := newMember{group: g.id, bytes: m.memoryBytes(), commitsOffsets: r.ProtocolType == consumerProtocolType}
+	if candidate.commitsOffsets && len(g.members) == 0 {
+		// The classic protocol does not require a valid subscription.
+		if subscription, err := parseSubscription(r.Protocols); err == nil {
+			candidate.topics = subscription.Topics
+		}
+	}
+
+	if err := g.coordinator.admitMember(candidate); err != nil {
 		r.Refuse(err)
 		g.maybeCompleteJoin() // the rebalance may have waited for this member
 		return

@@ -72,9 +72,21 @@ func (c *Coordinator) forEachActiveGroup(f func(id string, bytes int64)) {
 	}
 }
 
+// countMemberBytes sets memberBytes and expectedBytes.
 func (c *Coordinator) countMemberBytes() {
-	c.memberBytes, c.membersCountedAtMillis = 0, c.nowMillis
+	c.memberBytes, c.expectedBytes, c.membersCountedAtMillis = 0, 0, c.nowMillis
 	c.forEachActiveGroup(func(_ string, bytes int64) { c.memberBytes += bytes })
+
+	for id, missing := range c.expectedOffsets { // adds up, so order does not matter
+		if g := c.stateMachine.groups[id]; g != nil {
+			missing -= len(g.offsets)
+		}
+		if missing <= 0 || !c.hasMembers(id) {
+			delete(c.expectedOffsets, id)
+			continue
+		}
+		c.expectedBytes += int64(missing) * offsetBytes
+	}
 }
 
 func (c *Coordinator) usedOffsetBytes() int64 {
@@ -100,7 +112,7 @@ func (c *Coordinator) Usage() []capacity.Usage {
 
 	c.countMemberBytes()
 	return []capacity.Usage{
-		capacity.OffsetMemory.Measure(c.usedOffsetBytes(), c.offsetMemory.bytesMax, bySize),
+		capacity.OffsetMemory.Measure(c.usedOffsetBytes()+c.expectedBytes, c.offsetMemory.bytesMax, bySize),
 		capacity.GroupCount.Measure(int64(len(c.stateMachine.groups)), int64(c.limits.Groups), byCount),
 		capacity.OffsetCount.Measure(int64(c.usedOffsetCount()), int64(c.limits.Offsets), bySize),
 		capacity.MemberMemory.Measure(c.memberBytes, c.memberMemory.bytesMax, byMembers),

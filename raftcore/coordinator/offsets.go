@@ -16,12 +16,6 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 		return
 	}
 
-	growth, err := c.admitOffsets(r.Group, offsets)
-	if err != nil {
-		r.Refuse(err)
-		return
-	}
-
 	commit := &coordinatorv1.Commit{Group: r.Group, Offsets: offsets}
 	command := &coordinatorv1.Command{Command: &coordinatorv1.Command_Commit{Commit: commit}}
 	if r.Producer != nil {
@@ -29,7 +23,7 @@ func (r *OffsetCommitRequest) serveOnCoordinator(c *Coordinator) {
 			TransactionalCommit: &coordinatorv1.TransactionalCommit{Producer: r.Producer.Proto(), Commit: commit},
 		}
 	}
-	c.proposeCommit(r.Group, growth, command, r.Reply)
+	c.proposeCommit(r.Group, offsets, command, r.Reply)
 }
 
 // selectOffsetsToCommit returns the offsets of r that may be stored, or an error if the whole
@@ -51,11 +45,14 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 		g = c.serverAssignedGroups[r.Group]
 	}
 
+	refusal := c.admitOffsets(r.Group, r.Offsets)
 	accepted := make([]*coordinatorv1.Committed, 0, len(r.Offsets))
 	for i, o := range r.Offsets {
 		var err error
 		if len(o.GetMetadata()) > OffsetMetadataBytesMax {
 			err = ErrOffsetMetadataTooLarge
+		} else if refusal != nil && c.needsRoom(r.Group, o) {
+			err = refusal
 		} else if g != nil && len(g.members) > 0 {
 			err = g.validatePartitionCommit(g.members[r.MemberID], r.Generation, partitionOf(o))
 		}

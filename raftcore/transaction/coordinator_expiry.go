@@ -3,6 +3,7 @@ package transaction
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
@@ -36,28 +37,47 @@ func (c *Coordinator) idsMax() int {
 
 // Usage returns the state of the limit on transactional IDs.
 func (c *Coordinator) Usage() capacity.Usage {
-	return capacity.TransactionalIDCount.Measure(int64(len(c.state.byID)), int64(c.idsMax()),
-		func(r *capacity.Ranking) {
-			for id := range c.state.byID { // adds up, so order does not matter
-				r.Add(id, 1)
-			}
-		})
+	return capacity.TransactionalIDCount.Measure(int64(len(c.state.byID)), int64(c.idsMax()), c.rankIDs)
+}
+
+func (c *Coordinator) rankIDs(r *capacity.Ranking) {
+	for id := range c.state.byID { // adds up, so order does not matter
+		r.Add(id, 1)
+	}
+}
+
+// findThrowawayPattern returns the capacity.NamePattern of the generated IDs that crowd the coordinator,
+// or "" if there are none.
+func (c *Coordinator) findThrowawayPattern() string {
+	const percentMin = 10
+	if len(c.state.byID) <= c.idsMax()/2 {
+		return ""
+	}
+
+	var r capacity.Ranking
+	c.rankIDs(&r)
+	if pattern, percent := r.Largest(); percent >= percentMin && strings.HasSuffix(pattern, "*") {
+		return pattern
+	}
+	return ""
 }
 
 // idleMillisWith returns how long an unused transactional ID is kept while the coordinator has count IDs.
-// By default, that is a week, a day above half of the limit, and 7 hours above 90%. An idle Go
-// client renews its ID every 6 hours.
-func (c *Coordinator) idleMillisWith(count int) int64 {
+// An operator's setting always holds. Otherwise the time is a week, or a day above half of Limits.IDs. A
+// throwaway ID gets a day above half of what fits, and 7 hours above 90%. An idle Go client renews its ID
+// every 6 hours.
+func (c *Coordinator) idleMillisWith(count int, isThrowaway bool) int64 {
 	const halfFullDivisor, nearlyFullDivisor = 7, 24
 
-	configured, builtIn := c.IDIdleMillis(), c.cfg.Limits.IDIdleMillis
 	switch limit := c.idsMax(); {
-	case count > limit-limit/10:
-		return min(configured, builtIn/nearlyFullDivisor)
-	case count > limit/2:
-		return min(configured, max(configured, builtIn)/halfFullDivisor)
+	case c.idIdleMillis != 0:
+		return c.idIdleMillis
+	case isThrowaway && count > limit-limit/10:
+		return c.cfg.Limits.IDIdleMillis / nearlyFullDivisor
+	case isThrowaway && count > limit/2, count > c.cfg.Limits.IDs/2:
+		return c.cfg.Limits.IDIdleMillis / halfFullDivisor
 	}
-	return configured
+	return c.cfg.Limits.IDIdleMillis
 }
 
 // ExpireIDs deletes the transactional IDs that have been unused for too long, oldest first. It reports
@@ -65,10 +85,15 @@ func (c *Coordinator) idleMillisWith(count int) int64 {
 // the replicas' clocks.
 func (c *Coordinator) ExpireIDs(unixMillis int64) (hasMore bool) {
 	count := len(c.state.byID)
-	idleMillisMin := c.idleMillisWith(count)
+	throwawayPattern := c.findThrowawayPattern()
+	hasExpired := func(t *coordinatorv1.TransactionalState) bool {
+		isThrowaway := throwawayPattern != "" && capacity.NamePattern(t.GetId()) == throwawayPattern
+		return unixMillis-t.GetUpdatedMs() > c.idleMillisWith(count, isThrowaway)
+	}
+
 	var candidates []*coordinatorv1.TransactionalState
 	for _, t := range c.state.byID { // sorted below, so map order does not matter
-		if allTransactionsFinished(t) && unixMillis-t.GetUpdatedMs() > idleMillisMin {
+		if allTransactionsFinished(t) && hasExpired(t) {
 			candidates = append(candidates, t)
 		}
 	}
@@ -76,14 +101,17 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) (hasMore bool) {
 	slices.SortFunc(candidates, func(a, b *coordinatorv1.TransactionalState) int {
 		return cmp.Or(cmp.Compare(a.GetUpdatedMs(), b.GetUpdatedMs()), cmp.Compare(a.GetId(), b.GetId()))
 	})
-	for i, t := range candidates {
-		if unixMillis-t.GetUpdatedMs() <= c.idleMillisWith(count-i) {
-			break
+
+	countMin := count - expiredIDsPerCallMax
+	for _, t := range candidates {
+		if !hasExpired(t) {
+			continue // the earlier deletions have made room
 		}
-		if i == expiredIDsPerCallMax {
+		if count == countMin {
 			return true
 		}
 		c.expire(t.GetId(), t.GetUpdatedMs())
+		count--
 	}
 	return false
 }

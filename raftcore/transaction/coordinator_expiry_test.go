@@ -9,7 +9,9 @@ import (
 func TestFullCoordinatorExpiresIDsEarly(t *testing.T) {
 	f := newFixture(t, Limits{})
 	f.coordinator.SetMemory(100 * idMemoryBytes("id-000"))
-	for i := range 100 {
+	f.wantReplyError(f.initTransactionalID("cron-a", NoProducer), nil)
+	f.nowMillis++
+	for i := 1; i < 100; i++ {
 		f.wantReplyError(f.initTransactionalID(fmt.Sprintf("id-%03d", i), NoProducer), nil)
 	}
 	f.wantReplyError(f.initTransactionalID("id-new", NoProducer), ErrTooManyIDs)
@@ -19,8 +21,8 @@ func TestFullCoordinatorExpiresIDsEarly(t *testing.T) {
 		elapsed, setting time.Duration
 		want             int64
 	}{
-		{6 * time.Hour, 0, 100}, {2 * time.Hour, 0, 90}, {15 * time.Hour, 0, 90}, {2 * time.Hour, 0, 50},
-		{10 * 24 * time.Hour, 20 * 24 * time.Hour, 50}, {0, time.Minute, 0},
+		{6 * time.Hour, 0, 100}, {2 * time.Hour, 24 * time.Hour, 100}, {0, 0, 90}, {15 * time.Hour, 0, 90},
+		{2 * time.Hour, 0, 50}, {10 * 24 * time.Hour, 20 * 24 * time.Hour, 50}, {0, time.Minute, 0},
 	} {
 		f.nowMillis += step.elapsed.Milliseconds()
 		f.coordinator.SetIDIdleMillis(step.setting.Milliseconds())
@@ -28,6 +30,9 @@ func TestFullCoordinatorExpiresIDsEarly(t *testing.T) {
 		f.runPendingEvents()
 		if u := f.coordinator.Usage(); u.Used != step.want {
 			t.Fatalf("after another %v, %d IDs remain, want %d", step.elapsed, u.Used, step.want)
+		}
+		if step.want > 0 && f.coordinator.state.byID["cron-a"] == nil {
+			t.Fatalf("after another %v, the ID of another application has expired early", step.elapsed)
 		}
 	}
 

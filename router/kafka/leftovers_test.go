@@ -81,8 +81,9 @@ func TestFinishedGroupsFillAndFreeMemory(t *testing.T) {
 		must(c.t, commit(churn.Name("job", 0)))
 
 		c.advance(15 * time.Second)
-		if note := c.limitNote(subject); !strings.Contains(note.GetWhy(), `"job-*" accounts for 100%`) {
-			c.t.Fatalf("the health note is %v, want it to name the groups", note)
+		if note := c.limitNote(subject); !strings.Contains(note.GetWhy(), `"job-*" accounts for 100%`) ||
+			!strings.Contains(note.GetTry(), "--memory of node 3") {
+			c.t.Fatalf("the health note is %v, want it to name the groups and the smallest node", note)
 		}
 
 		c.alterDefaults(cl.Client, "offsets.retention.minutes=1")

@@ -2,9 +2,11 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	"github.com/multiraftd/multiraftd/internal/units"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -25,10 +27,23 @@ func (c *ClusterView) limitNotes() []*multiraftv1.HealthReason {
 	for _, u := range capacity.Fullest(all) {
 		if u.IsNearlyReached() {
 			notes.Add(fmt.Sprintf("the limit on %s is %d percent used", u.Limit.Subject, u.Percent()),
-				describeUsage(u), u.Limit.Remedy)
+				describeUsage(u), c.smallestNodeAdvice(u.Limit)+u.Limit.Remedy)
 		}
 	}
 	return notes.findingsWithOverflowSummary()
+}
+
+// smallestNodeAdvice names the node that sets a limit, if other nodes have more memory.
+func (c *ClusterView) smallestNodeAdvice(l *capacity.Limit) string {
+	bytes := uint64(c.meta.SmallestMemoryBytes())
+	isSmallest := func(n *metav1.Node) bool { return n.GetMemoryBytes() == bytes }
+	isLarger := func(n *metav1.Node) bool { return !isSmallest(n) }
+	if !l.FollowsMemory() || bytes == 0 || !slices.ContainsFunc(c.nodes, isLarger) {
+		return ""
+	}
+
+	return fmt.Sprintf("check the --memory of node %d, whose %s set this limit for the whole cluster. Otherwise, ",
+		c.nodes[slices.IndexFunc(c.nodes, isSmallest)].GetNodeId(), units.FormatRoundedSize(float64(bytes)))
 }
 
 func describeUsage(u capacity.Usage) string {
