@@ -77,7 +77,7 @@ func (c *Coordinator) admitMember(m newMember) error {
 	}
 
 	c.memberBytes += m.bytes
-	if m.commitsOffsets && !c.hasMembers(m.group) && !c.hasOffsets(m.group) {
+	if c.needsReservation(m) {
 		count := c.countPartitions(m.topics)
 		c.expectedOffsets[m.group] = count
 		c.expectedBytes += int64(count) * offsetBytes
@@ -85,12 +85,16 @@ func (c *Coordinator) admitMember(m newMember) error {
 	return nil
 }
 
+func (c *Coordinator) needsReservation(m newMember) bool {
+	return m.commitsOffsets && !c.hasMembers(m.group) && !c.hasOffsets(m.group)
+}
+
 func (c *Coordinator) checkMember(m newMember) error {
 	isExisting := c.hasMembers(m.group) || c.hasOffsets(m.group) || c.stateMachine.groups[m.group] != nil
-	if !isExisting && m.commitsOffsets {
+	if c.needsReservation(m) {
 		count := max(1, c.countPartitions(m.topics))
 		growth := offsetGrowth{count, groupMemoryBytes(m.group) + int64(count)*offsetBytes}
-		if err := c.checkGrowth(m.group, growth, false); err != nil {
+		if err := c.checkGrowth(m.group, growth, isExisting); err != nil {
 			return err
 		}
 	}

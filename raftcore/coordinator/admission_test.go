@@ -149,6 +149,44 @@ func TestJoinReservesOffsets(t *testing.T) {
 	}
 }
 
+// Pods in a crash loop leave their groups stored, but without offsets or a reservation.
+func TestRejoinReservesOffsets(t *testing.T) {
+	r := newFixtureWithTopics(t)
+	r.coordinator.SetMemory(50_000, 0)
+	for i := range 50 {
+		m, err := r.startGroup(fmt.Sprint("pod-", i))
+		r.wantError(err, nil)
+		r.leave(m)
+		r.coordinator.Usage() // releases the reservation
+	}
+
+	for i := range 50 {
+		if _, err := r.startGroup(fmt.Sprint("pod-", i)); err != nil {
+			r.wantError(err, ErrOffsetMemoryFull)
+		}
+	}
+	if u := r.coordinator.Usage()[0]; u.Used > 50_000 || u.Used < u.Max {
+		t.Errorf("Usage() = %+v, want the reserve for existing groups in use, and no more", u)
+	}
+}
+
+func TestUsageNamesReservations(t *testing.T) {
+	r := newFixtureWithTopics(t)
+	r.coordinator.SetMemory(50_000, 0)
+	for i := range 3 {
+		r.wantError(r.commit(nonMemberOf(fmt.Sprint("billing-", i)), 1, 10, ""), nil)
+	}
+
+	// The stored groups of the pods take less memory than those of billing.
+	for i := range 11 {
+		_, err := r.startGroup(fmt.Sprint("pod-", i))
+		r.wantError(err, nil)
+	}
+	if got := fmt.Sprintf("%+v", r.coordinator.Usage()[0]); !strings.Contains(got, "pod-*") {
+		t.Errorf("Usage() = %s, want it to name pod-*", got)
+	}
+}
+
 func TestFullCoordinatorKeepsGroupsWithoutOffsets(t *testing.T) {
 	r := newFixtureWithTopics(t)
 	r.coordinator.SetMemory(10_000, 0)

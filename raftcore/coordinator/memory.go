@@ -77,16 +77,23 @@ func (c *Coordinator) countMemberBytes() {
 	c.memberBytes, c.expectedBytes, c.membersCountedAtMillis = 0, 0, c.nowMillis
 	c.forEachActiveGroup(func(_ string, bytes int64) { c.memberBytes += bytes })
 
-	for id, missing := range c.expectedOffsets { // adds up, so order does not matter
-		if g := c.stateMachine.groups[id]; g != nil {
-			missing -= len(g.offsets)
-		}
-		if missing <= 0 || !c.hasMembers(id) {
+	for id := range c.expectedOffsets { // adds up, so order does not matter
+		bytes := c.reservedBytes(id)
+		if bytes <= 0 || !c.hasMembers(id) {
 			delete(c.expectedOffsets, id)
 			continue
 		}
-		c.expectedBytes += int64(missing) * offsetBytes
+		c.expectedBytes += bytes
 	}
+}
+
+// reservedBytes returns the memory of the offsets that a group has reserved, but not yet committed.
+func (c *Coordinator) reservedBytes(group string) int64 {
+	missing := c.expectedOffsets[group]
+	if g := c.stateMachine.groups[group]; g != nil {
+		missing -= len(g.offsets)
+	}
+	return int64(missing) * offsetBytes
 }
 
 func (c *Coordinator) usedOffsetBytes() int64 {
@@ -107,12 +114,18 @@ func (c *Coordinator) Usage() []capacity.Usage {
 		}
 	}
 	bySize := rankStored(func(g *storedGroup) int64 { return g.memoryBytes })
+	bySizeAndReservation := func(r *capacity.Ranking) {
+		bySize(r)
+		for id := range c.expectedOffsets { // adds up, so order does not matter
+			r.Add(id, c.reservedBytes(id))
+		}
+	}
 	byCount := rankStored(func(*storedGroup) int64 { return 1 })
 	byMembers := func(r *capacity.Ranking) { c.forEachActiveGroup(r.Add) }
 
 	c.countMemberBytes()
 	return []capacity.Usage{
-		capacity.OffsetMemory.Measure(c.usedOffsetBytes()+c.expectedBytes, c.offsetMemory.bytesMax, bySize),
+		capacity.OffsetMemory.Measure(c.usedOffsetBytes()+c.expectedBytes, c.offsetMemory.bytesMax, bySizeAndReservation),
 		capacity.GroupCount.Measure(int64(len(c.stateMachine.groups)), int64(c.limits.Groups), byCount),
 		capacity.OffsetCount.Measure(int64(c.usedOffsetCount()), int64(c.limits.Offsets), bySize),
 		capacity.MemberMemory.Measure(c.memberBytes, c.memberMemory.bytesMax, byMembers),

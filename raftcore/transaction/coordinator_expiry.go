@@ -62,6 +62,13 @@ func (c *Coordinator) findThrowawayPattern() string {
 	return ""
 }
 
+// looksGenerated reports whether id ends in a counter or could hold a UUID. A name such as "s3-export" has
+// the pattern of a UUID, but is not generated.
+func looksGenerated(id string) bool {
+	const uuidLength = 32
+	return len(id) >= uuidLength || strings.TrimRight(id, "0123456789") != id
+}
+
 // idleMillisWith returns how long an unused transactional ID is kept while the coordinator has count IDs.
 // An operator's setting always holds. Otherwise the time is a week, or a day above half of Limits.IDs. A
 // throwaway ID gets a day above half of what fits, and 7 hours above 90%. An idle Go client renews its ID
@@ -87,7 +94,7 @@ func (c *Coordinator) ExpireIDs(unixMillis int64) (hasMore bool) {
 	count := len(c.state.byID)
 	throwawayPattern := c.findThrowawayPattern()
 	hasExpired := func(t *coordinatorv1.TransactionalState) bool {
-		isThrowaway := throwawayPattern != "" && capacity.NamePattern(t.GetId()) == throwawayPattern
+		isThrowaway := looksGenerated(t.GetId()) && capacity.NamePattern(t.GetId()) == throwawayPattern
 		return unixMillis-t.GetUpdatedMs() > c.idleMillisWith(count, isThrowaway)
 	}
 

@@ -41,3 +41,13 @@ func TestFullCoordinatorExpiresIDsEarly(t *testing.T) {
 	}
 	f.wantReplyError(f.initTransactionalID("id-new", NoProducer), nil)
 }
+
+func TestLooksGenerated(t *testing.T) {
+	for id, want := range map[string]bool{
+		"s3-export": false, "k8s-billing": false, "s3-sink-0-17": true, "3f2b8c1e-5d4a-4b7e-9c0f-1a2b3c4d5e6f": true,
+	} {
+		if got := looksGenerated(id); got != want {
+			t.Errorf("looksGenerated(%q) = %v, want %v", id, got, want)
+		}
+	}
+}
