@@ -49,8 +49,7 @@ func (c *cluster) newThrowaways() []*throwaway {
 			func(ctx context.Context, cl churn.Client, name string, t churn.Topic) error {
 				return cl.Commit(ctx, name, t, "")
 			})}},
-		{kind: "console-consumers", perSecond: 2, steps: []step{
-			func(ctx context.Context, cl churn.Client, name string) error { return cl.Visit(ctx, name) }}},
+		{kind: "console-consumers", perSecond: 2, steps: []step{visitGroup}},
 		{kind: "producers", perSecond: 20, steps: []step{onScratch(
 			func(ctx context.Context, cl churn.Client, _ string, t churn.Topic) error {
 				return cl.ProduceOnce(ctx, t)
@@ -75,6 +74,15 @@ func (c *cluster) newThrowaways() []*throwaway {
 			func(ctx context.Context, _ churn.Client, name string) error { return c.registerSchema(ctx, name, 2000) },
 			deleteSubject(""), deleteSubject("?permanent=true")}},
 	}
+}
+
+// visitGroup joins again if the coordinator has moved during the join, as the protocol requires.
+func visitGroup(ctx context.Context, cl churn.Client, name string) error {
+	err := cl.Visit(ctx, name)
+	if errors.Is(err, kerr.UnknownMemberID) {
+		return cl.Visit(ctx, name)
+	}
+	return err
 }
 
 func (c *cluster) commitOneTransaction(ctx context.Context, _ churn.Client, name string) error {
