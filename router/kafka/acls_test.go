@@ -19,6 +19,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/churn"
 )
 
 // allowTopicReadACL returns an ACL that allows a user to read a topic.
@@ -348,6 +349,27 @@ func TestUserWithoutPasswordKeepsACLs(t *testing.T) {
 		})
 		if rules != "ada:t:LITERAL" {
 			t.Errorf("ACLs after adding and removing a password = %q, want ada:t:LITERAL", rules)
+		}
+	})
+}
+
+func TestDeletingLastCredentialDeletesUser(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		g := startAuthCluster(t)
+		root := churn.Client{Client: g.kafkaClient(saslPasswordOption("root", rootPassword))}
+		countUsers := func() int {
+			resp, err := g.accessClient.ListUsers(g.ctx, new(multiraftv1.ListUsersRequest))
+			must(t, err)
+			return len(resp.GetUsers())
+		}
+
+		before := countUsers()
+		must(t, root.CreateUsers(g.ctx, "ci-1", "ci-2"))
+		must(t, root.DeleteUser(g.ctx, "ci-1"))
+		if got := countUsers(); got != before+1 {
+			t.Errorf("the cluster has %d users, want %d", got, before+1)
 		}
 	})
 }

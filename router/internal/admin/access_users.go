@@ -263,12 +263,18 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 		}
 	}
 
-	if !ok && next.GetQuota() == nil && len(next.GetCredentials()) == 0 {
+	switch {
+	case isEmptyUser(next) && !ok:
 		// The user does not exist and the request only removes values, so nothing changes.
 		return &metav1.ChangeAccess{}, nil
+	case isEmptyUser(next) && !isEmptyUser(known) && len(a.Rules().Of(metadata.PrincipalOf(req.GetName()))) == 0:
+		// Kafka's admin API has no request for deleting a user either. A deletion would also remove the ACLs.
+		return &metav1.ChangeAccess{Gone: []string{req.GetName()}}, nil
 	}
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
 }
+
+func isEmptyUser(u *metav1.User) bool { return u.GetQuota() == nil && len(u.GetCredentials()) == 0 }
 
 // putCredential sets a user's credential for one SASL mechanism, or deletes it if c has no stored
 // key.
