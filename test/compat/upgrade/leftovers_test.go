@@ -106,7 +106,7 @@ func TestUpgradeKeepsStateAboveLimits(t *testing.T) {
 	if err := l.client.Commit(l.ctx, "new", l.topic, leftoverMetadata); !errors.Is(err, kerr.GroupMaxSizeReached) {
 		t.Errorf("the commit of a new group = %v, want %v", err, kerr.GroupMaxSizeReached)
 	}
-	if err := l.client.CreateTopic(l.ctx, "new", 1); !errors.Is(err, kerr.InvalidPartitions) {
-		t.Errorf("the creation of a topic = %v, want %v", err, kerr.InvalidPartitions)
+	if err := l.client.CreateTopic(l.ctx, "new", 1); !errors.Is(err, kerr.PolicyViolation) {
+		t.Errorf("the creation of a topic = %v, want %v", err, kerr.PolicyViolation)
 	}
 }
