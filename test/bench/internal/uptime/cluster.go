@@ -112,7 +112,8 @@ var (
 )
 
 func (c *cluster) callRegistry(ctx context.Context, method, path, body string) error {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.HTTPAddr(1)+path, strings.NewReader(body))
+	url := "http://" + c.HTTPAddr(1) + "/registry" + path
+	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -124,7 +125,7 @@ func (c *cluster) callRegistry(ctx context.Context, method, path, body string) e
 	}
 
 	text, err := io.ReadAll(resp.Body)
-	if resp.StatusCode == http.StatusNotFound {
+	if resp.StatusCode == http.StatusNotFound && method == http.MethodDelete {
 		err = errSubjectNotFound
 	} else if resp.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%w: %s", errRegistryRefused, text)

@@ -50,7 +50,7 @@ func (c *cluster) newFloods(scratch *churn.Topic) []flood {
 			_, err := cl.InitProducer(ctx, new(name+strings.Repeat("x", 900)))
 			return err
 		}},
-		{"producers", 12_000, 16, func(ctx context.Context, cl churn.Client, _ string) error {
+		{"producers", 30_000, 16, func(ctx context.Context, cl churn.Client, _ string) error {
 			return cl.ProduceOnce(ctx, *scratch)
 		}},
 		{"schemas", 7000, 2, func(ctx context.Context, _ churn.Client, name string) error {
