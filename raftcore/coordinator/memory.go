@@ -125,7 +125,8 @@ func (c *Coordinator) Usage() []capacity.Usage {
 
 	c.countMemberBytes()
 	return []capacity.Usage{
-		capacity.OffsetMemory.Measure(c.usedOffsetBytes()+c.expectedBytes, c.offsetMemory.bytesMax, bySizeAndReservation),
+		capacity.OffsetMemory.Measure(c.usedOffsetBytes()+c.expectedBytes, c.offsetMemory.bytesMax,
+			bySizeAndReservation),
 		capacity.GroupCount.Measure(int64(len(c.stateMachine.groups)), int64(c.limits.Groups), byCount),
 		capacity.OffsetCount.Measure(int64(c.usedOffsetCount()), int64(c.limits.Offsets), bySize),
 		capacity.MemberMemory.Measure(c.memberBytes, c.memberMemory.bytesMax, byMembers),
