@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -94,7 +95,8 @@ func provesNoEffect(kind requestKind, err error) bool {
 		return kind == singleProposal || !is(transaction.ErrPreviousTxnStillEnding)
 	case kind == singleProposal:
 		return hasType[*actors.NotLeaderError](err) || is(actors.ErrStopped, actors.ErrOverloaded,
-			actors.ErrDiskStalled, actors.ErrVoterClocksUnknown, actors.ErrPayloadTooLarge, actors.ErrReadTimeout)
+			actors.ErrDiskStalled, actors.ErrVoterClocksUnknown, actors.ErrPayloadTooLarge, actors.ErrReadTimeout,
+			partition.ErrProducerMemoryFull)
 	case kind == leaderTransfer:
 		return hasType[*actors.NotLeaderError](err) || is(actors.ErrNoEligibleNewLeader, actors.ErrTransferInProgress)
 	}

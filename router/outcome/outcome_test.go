@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -25,6 +26,7 @@ func TestOfReplyDefaultsToUnknown(t *testing.T) {
 	}{
 		{"append", &actors.Propose{}, nil, false},
 		{"append", &actors.Propose{}, notLeader, false},
+		{"append", &actors.Propose{}, partition.ErrProducerMemoryFull, false},
 		{"append", &actors.Propose{}, actors.ErrOutcomeUnknown, true},
 		{"append", &actors.Propose{}, errors.New("an unlisted error"), true},
 		{"unlisted request", struct{}{}, notLeader, true},
