@@ -353,8 +353,11 @@
 
 - reason: >-
     `advertised.listeners` labels each address `PLAINTEXT` or `SSL`, even if clients use SASL there.
-    `log.dirs` is the data directory. `transaction.max.timeout.ms` is 1 hour instead of 15 minutes.
+    `log.dirs` is the data directory. `transaction.max.timeout.ms` is 1 hour instead of 15 minutes, and
+    `producer.id.expiration.ms` is 7 days instead of 1.
   cases:
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[producer.id.expiration.ms].Value", kafka: "86400000", multiraftd: "604800000"}
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[producer.id.expiration.ms].ConfigSynonyms[0].Value", kafka: "86400000", multiraftd: "604800000"}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[advertised.listeners].Value", kafka: "PLAINTEXT://*", multiraftd: "PLAINTEXT://*"}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[advertised.listeners].ConfigSynonyms[0].Value", kafka: "PLAINTEXT://*", multiraftd: "PLAINTEXT://*"}
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[log.dirs].Value", kafka: "/*", multiraftd: "/*"}
