@@ -63,3 +63,6 @@ func (m *stateLoader) loadRaftGroupRanges() error {
 	m.state.raftGroupIDRanges = ranges
 	return nil
 }
+
+// NextGroupID returns the ID that the next Raft group gets. A lower ID that is not in use was deleted.
+func (s *State) NextGroupID() raftcore.GroupID { return s.idAllocators.Group }

@@ -33,6 +33,8 @@ type Leader struct {
 type Leaders struct {
 	mu      sync.RWMutex
 	byGroup map[raftcore.GroupID]announcedLeader
+	// sweepAt is the size at which the entries of deleted Raft groups are evicted.
+	sweepAt int
 }
 
 type announcedLeader struct {
@@ -44,7 +46,7 @@ type announcedLeader struct {
 // announcement with an older term, because announcements can arrive out of order.
 //
 // g need not be in the local metadata yet. When the cache is full, the entries for all such unknown
-// Raft groups are evicted.
+// Raft groups are evicted. Those of deleted Raft groups are evicted whenever the cache has doubled.
 func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata.State, outsideISR ...raftcore.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,11 +56,12 @@ func (l *Leaders) recordLeader(g raftcore.GroupID, leader Leader, meta *metadata
 	}
 
 	known, ok := l.byGroup[g]
-	if !ok && len(l.byGroup) >= metadata.ClusterPartitionsMax {
+	if isFull := len(l.byGroup) >= metadata.ClusterPartitionsMax; !ok && (isFull || len(l.byGroup) >= l.sweepAt) {
 		maps.DeleteFunc(l.byGroup, func(g raftcore.GroupID, _ announcedLeader) bool {
 			_, _, exists := meta.Partition(g)
-			return !exists
+			return !exists && (isFull || g != raftcore.MetadataGroup && g < meta.NextGroupID())
 		})
+		l.sweepAt = 2 * len(l.byGroup)
 	}
 
 	if leader.Term >= known.Term && (ok || len(l.byGroup) < metadata.ClusterPartitionsMax) {

@@ -124,6 +124,34 @@ func TestLeaderCacheEvictsUnknownGroups(t *testing.T) {
 	}
 }
 
+func TestLeaderCacheEvictsDeletedGroups(t *testing.T) {
+	r := newCoreFixture(t)
+	r.addSecondNode(t)
+	r.createTopic("kept", 1)
+	r.createTopic("scratch", 100)
+	meta := r.core.Table().Meta
+	kept, _ := meta.TopicByName("kept")
+	scratch, _ := meta.TopicByName("scratch")
+
+	var l Leaders
+	for g := range meta.NextGroupID() {
+		l.recordLeader(g+1, Leader{2, 1}, meta) // the last one is newer than the metadata
+	}
+
+	r.proposeCommand(&metav1.Command{
+		Command: &metav1.Command_DeleteTopic{DeleteTopic: &metav1.DeleteTopic{TopicId: scratch.GetTopicId()}},
+	})
+	for g := range raftcore.GroupID(200) {
+		l.recordLeader(1000+g, Leader{2, 1}, r.core.Table().Meta)
+	}
+
+	has := func(g uint64) bool { return l.byGroup[raftcore.GroupID(g)].Node != 0 }
+	if has(scratch.GetPartitions()[0].GetGroupId()) || !has(kept.GetPartitions()[0].GetGroupId()) ||
+		!has(uint64(meta.NextGroupID())) || !has(uint64(raftcore.MetadataGroup)) {
+		t.Errorf("the leader cache has %v, want only the deleted topic's Raft groups evicted", l.byGroup)
+	}
+}
+
 func TestNewLeaderAnnouncedBeforeISRChange(t *testing.T) {
 	var l leaderAnnouncer
 	leaders := []leaderReplica{{Hosted: &Hosted{Group: 2}, term: 1}, {Hosted: &Hosted{Group: 3}, term: 1}}
