@@ -54,8 +54,8 @@ func (h *chartHistory) record(s, previous *clusterSample, meta *metadata.State) 
 	h.queues.dropBefore(s.slot)
 
 	// A consumer group is missing from a sample both if it was deleted and if its coordinator is
-	// down, so its series stays until the last sample expires.
-	h.consumerGroups.dropBefore(s.slot - samplesPerSeriesMax + 1)
+	// down. Its series therefore stays for a while, but finished jobs must not fill the set.
+	h.consumerGroups.dropMissingLongerThanSeen(s.slot)
 	for name := range s.consumerGroups { // order does not matter: any of them may fill the set
 		lag, topics := s.consumerGroupLag(name, meta)
 		h.consumerGroups.add(name, s.slot, lag, topics)

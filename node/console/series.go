@@ -121,3 +121,12 @@ func (set seriesSet[Key]) isFull() bool { return len(set) >= seriesPerKindMax }
 func (set seriesSet[Key]) dropBefore(slot int32) {
 	maps.DeleteFunc(set, func(_ Key, s *series) bool { return s.lastSlot < slot })
 }
+
+// dropMissingLongerThanSeen removes the series that have had no sample for longer than their samples
+// span, or for an hour.
+func (set seriesSet[Key]) dropMissingLongerThanSeen(now int32) {
+	maps.DeleteFunc(set, func(_ Key, s *series) bool {
+		seen := s.lastSlot - s.points[0].slot + 1
+		return now-s.lastSlot > min(seen, samplesPerSeriesMax-1)
+	})
+}

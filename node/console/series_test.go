@@ -91,3 +91,29 @@ func TestChartLeavesGapsOpen(t *testing.T) {
 		t.Errorf("chart of 10, unknown and 0 = %+v, want two lines with a gap between them", c)
 	}
 }
+
+func TestSeriesOfFinishedJobsGoFirst(t *testing.T) {
+	set := seriesSet[string]{}
+	const last = 3 * samplesPerSeriesMax
+	for slot := range last + 1 {
+		set.add("service", slot, 1, nil)
+	}
+	set.add("job", last, 1, nil)
+
+	for _, step := range []struct {
+		now                  int32
+		wantJob, wantService bool
+	}{
+		{last + 1, true, true},
+		{last + 2, false, true},
+		{last + samplesPerSeriesMax - 1, false, true},
+		{last + samplesPerSeriesMax, false, false},
+	} {
+		set.dropMissingLongerThanSeen(step.now)
+		if job, service := set["job"] != nil, set["service"] != nil; job != step.wantJob ||
+			service != step.wantService {
+			t.Errorf("%d slots after the last sample, the set has the job: %v, and the service: %v, want %v and %v",
+				step.now-last, job, service, step.wantJob, step.wantService)
+		}
+	}
+}
