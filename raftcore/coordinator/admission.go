@@ -15,6 +15,7 @@ type memoryLimit struct {
 	// existingBytesMax is for existing consumer groups. It leaves room even if the state was too
 	// large from the start, after an upgrade or a cut in memory.
 	existingBytesMax int64
+	demand           userDemand
 }
 
 func (l *memoryLimit) reserveBytes() int64 { return l.bytesMax / 4 }
@@ -57,8 +58,8 @@ const memberRecountMillis = 1000
 
 // newMember describes a consumer that asks to join a group.
 type newMember struct {
-	group string
-	bytes int64
+	group, user string
+	bytes       int64
 	// commitsOffsets is false for the members of Kafka Connect and other users of the group protocol.
 	commitsOffsets bool
 	topics         []string
@@ -69,7 +70,7 @@ type newMember struct {
 func (c *Coordinator) admitMember(m newMember) error {
 	age := c.nowMillis - c.membersCountedAtMillis
 	isLimited := c.memberMemory.bytesMax+c.offsetMemory.bytesMax > 0
-	if isLimited && (age >= memberRecountMillis || age > 0 && c.checkMember(m) != nil) {
+	if isLimited && (age >= memberRecountMillis || age > 0 && !c.fitsWithoutAllowance(m)) {
 		c.countMemberBytes()
 	}
 	if err := c.checkMember(m); err != nil || !isLimited {
@@ -89,17 +90,24 @@ func (c *Coordinator) needsReservation(m newMember) bool {
 	return m.commitsOffsets && !c.hasMembers(m.group) && !c.hasOffsets(m.group)
 }
 
+// fitsWithoutAllowance reports whether m fits whichever user asks.
+func (c *Coordinator) fitsWithoutAllowance(m newMember) bool {
+	m.user = ""
+	return c.checkMember(m) == nil
+}
+
 func (c *Coordinator) checkMember(m newMember) error {
 	isExisting := c.hasMembers(m.group) || c.hasOffsets(m.group) || c.stateMachine.groups[m.group] != nil
+	who := claimant{m.group, m.user, isExisting}
 	if c.needsReservation(m) {
 		count := max(1, c.countPartitions(m.topics))
 		growth := offsetGrowth{count, groupMemoryBytes(m.group) + int64(count)*offsetBytes}
-		if err := c.checkGrowth(m.group, growth, isExisting); err != nil {
+		if err := c.checkGrowth(who, growth); err != nil {
 			return err
 		}
 	}
 
-	if !c.memberMemory.allows(c.memberBytes+m.bytes, isExisting) {
+	if !c.memberMemory.admit(who, c.memberBytes, m.bytes, c.nowMillis) {
 		return ErrMemberMemoryFull
 	}
 	return nil
@@ -148,14 +156,14 @@ func (c *Coordinator) needsRoom(group string, o *coordinatorv1.Committed) bool {
 }
 
 // admitOffsets returns an error if those of the offsets that need room do not fit.
-func (c *Coordinator) admitOffsets(group string, offsets []*coordinatorv1.Committed) error {
+func (c *Coordinator) admitOffsets(group, user string, offsets []*coordinatorv1.Committed) error {
 	if !slices.ContainsFunc(offsets, func(o *coordinatorv1.Committed) bool { return c.needsRoom(group, o) }) {
 		return nil
 	}
 
 	growth := c.growthOf(group, offsets)
 	if !c.hasMembers(group) {
-		return c.checkGrowth(group, growth, c.hasOffsets(group))
+		return c.checkGrowth(claimant{group, user, c.hasOffsets(group)}, growth)
 	}
 
 	// The join has reserved these offsets. This bound is for groups that commit far more than they read, and
@@ -170,11 +178,11 @@ func (c *Coordinator) admitOffsets(group string, offsets []*coordinatorv1.Commit
 	return nil
 }
 
-func (c *Coordinator) checkGrowth(group string, growth offsetGrowth, isExistingGroup bool) error {
+func (c *Coordinator) checkGrowth(who claimant, growth offsetGrowth) error {
 	switch {
-	case growth.count > 0 && c.usedOffsetCount()+growth.count > c.limits.Offsets, c.wouldExceedGroupLimit(group):
+	case growth.count > 0 && c.usedOffsetCount()+growth.count > c.limits.Offsets, c.wouldExceedGroupLimit(who.group):
 		return ErrLimitReached
-	case !c.offsetMemory.allows(c.usedOffsetBytes()+c.expectedBytes+growth.bytes, isExistingGroup):
+	case !c.offsetMemory.admit(who, c.usedOffsetBytes()+c.expectedBytes, growth.bytes, c.nowMillis):
 		return ErrOffsetMemoryFull
 	}
 	return nil

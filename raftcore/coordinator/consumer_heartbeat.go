@@ -94,7 +94,7 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 		before = m
 	}
 
-	if err := g.checkMemberLimits(r.MemberID, r.SubscribedTopics); err != nil {
+	if err := g.checkMemberLimits(r.MemberID, r.User, r.SubscribedTopics); err != nil {
 		return nil, err
 	}
 
@@ -127,7 +127,7 @@ func (g *serverAssignedGroup) handleJoin(r *ConsumerHeartbeatRequest) (*serverAs
 // key.
 const memberIDBytesMax = 1 << 16
 
-func (g *serverAssignedGroup) checkMemberLimits(id string, topics []string) error {
+func (g *serverAssignedGroup) checkMemberLimits(id, user string, topics []string) error {
 	switch {
 	case len(id) > memberIDBytesMax:
 		return ErrUnknownMember
@@ -135,7 +135,8 @@ func (g *serverAssignedGroup) checkMemberLimits(id string, topics []string) erro
 		return ErrLimitReached
 	}
 	return g.coordinator.admitMember(newMember{
-		group: g.id, bytes: memberBytes + int64(len(id)) + topicNameBytes(topics), commitsOffsets: true, topics: topics,
+		group: g.id, user: user, bytes: memberBytes + int64(len(id)) + topicNameBytes(topics),
+		commitsOffsets: true, topics: topics,
 	})
 }
 

@@ -55,7 +55,7 @@ func (r *CopyOffsetsRequest) serveOnCoordinator(c *Coordinator) {
 		}
 	}
 
-	switch err := c.admitOffsets(r.Group, stored); {
+	switch err := c.admitOffsets(r.Group, "", stored); {
 	case len(commit.Entries) == 0:
 		r.Reply(hasMoved, nil)
 	case err != nil:

@@ -111,7 +111,9 @@ func (g *classicGroup) allMembersSupport(protocol string) bool {
 
 func (g *classicGroup) addNewMember(r *JoinRequest, id string) {
 	m := &classicMember{Member: r.toMember(id, nil), joinGroupCallback: r.Reply}
-	candidate := newMember{group: g.id, bytes: m.memoryBytes(), commitsOffsets: r.ProtocolType == consumerProtocolType}
+	candidate := newMember{
+		group: g.id, user: r.User, bytes: m.memoryBytes(), commitsOffsets: r.ProtocolType == consumerProtocolType,
+	}
 	if candidate.commitsOffsets && len(g.members) == 0 {
 		// The classic protocol does not require a valid subscription.
 		if subscription, err := parseSubscription(r.Protocols); err == nil {

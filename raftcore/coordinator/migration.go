@@ -217,7 +217,7 @@ func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMemb
 
 	isNew := m == nil
 	if isNew {
-		if err := g.checkMemberLimits(id, subscription.Topics); err != nil {
+		if err := g.checkMemberLimits(id, r.User, subscription.Topics); err != nil {
 			return nil, err
 		}
 		m = newServerAssignedMember(&coordinatorv1.Consumer{Id: id})

@@ -45,7 +45,7 @@ func (c *Coordinator) selectOffsetsToCommit(r *OffsetCommitRequest) ([]*coordina
 		g = c.serverAssignedGroups[r.Group]
 	}
 
-	refusal := c.admitOffsets(r.Group, r.Offsets)
+	refusal := c.admitOffsets(r.Group, r.User, r.Offsets)
 	accepted := make([]*coordinatorv1.Committed, 0, len(r.Offsets))
 	for i, o := range r.Offsets {
 		var err error

@@ -16,6 +16,7 @@ type Request interface {
 // JoinRequest is Kafka's JoinGroup request. It is answered once all members have joined.
 type JoinRequest struct {
 	Group string
+	User  string // the authenticated user, or empty
 	// Member ID and group.instance.id; each is empty if the client has none.
 	MemberID, InstanceID string
 	// GeneratedMemberID is the member ID to assign if the client has none.
@@ -87,6 +88,7 @@ const (
 // join, keep its session alive, confirm released partitions and leave.
 type ConsumerHeartbeatRequest struct {
 	Group string
+	User  string // the authenticated user, or empty
 	// MemberID is the client-generated member ID. If it is empty, GeneratedMemberID is used.
 	MemberID, GeneratedMemberID, InstanceID string
 	// MemberEpoch is the last member epoch that the client received, or one of MemberEpochJoin,
@@ -141,6 +143,7 @@ type LeaveRequest struct {
 // Generation -1. Its commit is accepted only if the group is empty.
 type OffsetCommitRequest struct {
 	Group                string
+	User                 string // the authenticated user, or empty
 	Generation           int32
 	MemberID, InstanceID string
 	Offsets              []*coordinatorv1.Committed
