@@ -133,7 +133,19 @@ func (c *Client) SetQuota(ctx context.Context, name string, q *multiraftv1.UserQ
 		})
 }
 
-// DeleteUser deletes a user and all ACLs for that user. It returns the number of deleted ACLs.
+// AlterQuota sets the limits in q, and removes those whose value is 0. Other limits of the same user and
+// client ID keep their values. [Client.ListUsers] returns the quotas.
+//
+// Before cluster version 11, use [Client.SetQuota].
+func (c *Client) AlterQuota(ctx context.Context, q *multiraftv1.ClientQuota) error {
+	return c.rpcClient.callAccessService(ctx, "change a quota",
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+			_, err := s.AlterQuota(ctx, &multiraftv1.AlterQuotaRequest{Quota: q})
+			return err
+		})
+}
+
+// DeleteUser deletes a user with its ACLs and quotas. It returns the number of deleted ACLs.
 func (c *Client) DeleteUser(ctx context.Context, name string) (deletedACLs uint32, err error) {
 	err = c.rpcClient.callAccessService(ctx, "delete user "+name,
 		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {

@@ -75,7 +75,7 @@ const (
 	Overloaded Reason = "OVERLOADED"
 	// DiskFull means that the leader, or too many followers, lack the disk space for an append.
 	DiskFull Reason = "DISK_FULL"
-	// QuotaExceeded means that the user has exceeded its produce or consume quota.
+	// QuotaExceeded means that the client has exceeded a quota on bytes or on partition changes.
 	QuotaExceeded Reason = "QUOTA_EXCEEDED"
 	// OutcomeUnknown means that the request may or may not have taken effect. Retrying an append is
 	// safe only with the same producer ID and sequence number. A Producer retries that way, and

@@ -152,7 +152,9 @@ func contextWithConn(ctx context.Context, c net.Conn) context.Context {
 
 // requestCredentials returns the Authorization header, remote host and TLS state of a request.
 func requestCredentials(r *http.Request) api.Shown {
-	s := api.Shown{Login: r.Header.Get("Authorization")}
+	s := api.Shown{
+		Login: r.Header.Get("Authorization"), ClientID: r.Header.Get("Multiraft-Client-Id"), UserAgent: r.UserAgent(),
+	}
 	raw, ok := r.Context().Value(connContextKey{}).(net.Conn)
 	if !ok {
 		return s
@@ -192,7 +194,7 @@ func (p *httpHandlers) authenticateAPI(reject rejectFunc, page http.Handler) htt
 		}
 
 		err := crossOrigin.Check(r)
-		caller := access.Caller{Host: requestCredentials(r).Host}
+		caller := requestCredentials(r).Anonymous()
 		authEnabled := p.authorizer.On()
 		if err == nil && !authEnabled {
 			err = p.checkClientOnSameHost(r, caller)

@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -41,6 +42,8 @@ type scrapeSnapshot struct {
 	replicas     []scrapedReplica
 	remoteStatus *multiraftv1.RemoteStorageStatus // nil without remote storage
 	limits       []*multiraftv1.LimitUsage
+	busiestUsers []*multiraftv1.ClientUsage
+	throttled    []access.Slowed
 
 	leaderReplicaCount, leaderlessReplicaCount, failedReplicaCount, corruptReplicaCount, quiescedReplicaCount,
 	underReplicatedCount int
@@ -79,6 +82,7 @@ func (f *nodeMetrics) takeScrapeSnapshot() *scrapeSnapshot {
 	s.routingTable, s.liveness = f.core.Table(), f.core.Liveness()
 	s.mirrorStatus = f.broker.Mirrors.LocalStatus()
 	s.limits = f.broker.StatusReporter.LocalLimits()
+	s.busiestUsers, s.throttled = f.broker.Usage.BusiestUsers(busiestUsersMax), f.quotas.Slowed()
 	s.queueReport = f.broker.QueueAdmin.LocalReport()
 	if f.broker.RemoteMonitor != nil {
 		s.remoteStatus = f.broker.RemoteMonitor.Status()
@@ -475,7 +479,7 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 	{"group_mailbox_messages",
 		"Messages waiting to be processed in the input queue (mailbox) of this node's replica of the Raft group.",
 		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 { return float64(g.mailboxLen) })},
-}, mirrorGauges, queueGauges, tieringGauges, limitGauges)
+}, mirrorGauges, queueGauges, tieringGauges, limitGauges, clientGauges)
 
 func inFlightAppends(n *nodeMetrics) int64 {
 	items, _ := n.broker.Admission.InFlight()

@@ -24,6 +24,14 @@ var constantMetrics = []string{"build_info", "tls_certificate_expires_timestamp_
 // metricsTestedElsewhere maps a metric to the file and name of the test that covers it. It lists
 // the metrics that are too hard or slow to trigger in TestEveryMetricChangesInSomeScenario.
 var metricsTestedElsewhere = map[string]string{
+	"client_quota_owed_seconds":      "metrics_clients_test.go TestClientMetricsNameUser",
+	"user_connections":               "metrics_clients_test.go TestClientMetricsNameUser",
+	"user_errors_per_second":         "metrics_clients_test.go TestClientMetricsNameUser",
+	"user_received_bytes_per_second": "metrics_clients_test.go TestClientMetricsNameUser",
+	"user_request_time_ratio":        "metrics_clients_test.go TestClientMetricsNameUser",
+	"user_requests_per_second":       "metrics_clients_test.go TestClientMetricsNameUser",
+	"user_sent_bytes_per_second":     "metrics_clients_test.go TestClientMetricsNameUser",
+
 	"limit_used": "metrics_limits_test.go TestLimitMetricsFollowSmallestNode",
 	"limit_max":  "metrics_limits_test.go TestLimitMetricsFollowSmallestNode",
 	"consumer_lag_with_open_transactions_records": "../cmd/mrctl/consumer_transactions_test.go " +

@@ -24,14 +24,13 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 }
 
 func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {
-	serve := func(w http.ResponseWriter, r *http.Request) { p.schemaRegistry.ServeHTTP(w, r) }
 	reject := func(w http.ResponseWriter, r *http.Request, message string, status int) {
 		if status == http.StatusServiceUnavailable {
 			panic(http.ErrAbortHandler) // as below
 		}
 		registryapi.Reject(w, r, message, status)
 	}
-	authenticated := p.authenticateAPI(reject, http.HandlerFunc(serve))
+	authenticated := p.authenticateAPI(reject, http.HandlerFunc(p.serveMeteredRegistry))
 
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !p.actorsStarted.Load() || len(p.core.Table().Meta.Nodes()) == 0 {

@@ -212,6 +212,9 @@ const (
 	// writes, purges empty deleted topics first, and adds the defaults for the expiry of producers and
 	// transactional IDs. An earlier build would keep other state.
 	FeatureIdleExpiry = Feature(Version11)
+	// FeatureClientQuotas adds quotas by client ID, on request time and on partition changes. An
+	// earlier build would drop them.
+	FeatureClientQuotas = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

@@ -41,6 +41,8 @@ type Access struct {
 	Quota         *Quota `json:"quota,omitempty"` // default for users without their own quota
 	// AuthenticationRequired reports whether the cluster rejected unauthenticated clients.
 	AuthenticationRequired bool `json:"authentication_required,omitempty"`
+	// ClientQuotas holds all limits except the byte rates in Quota and in Users.
+	ClientQuotas []ClientQuota `json:"client_quotas,omitempty"`
 }
 
 // User is a backed-up user. Keys holds the user's SCRAM credentials. It is empty if the user has no
@@ -170,7 +172,8 @@ func (b *backupRun) readUsersAndACLs(ctx context.Context, m *Manifest) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("backup: %w; use --no-users to back up without users and ACLs", err)
-	case !users.GetAuthorization() && len(users.GetUsers())+len(rules) == 0 && users.Quota == nil:
+	case !users.GetAuthorization() && users.Quota == nil &&
+		len(users.GetUsers())+len(rules)+len(users.GetClientQuotas()) == 0:
 		return nil
 	}
 
@@ -194,6 +197,7 @@ func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.
 		Rules:                  []Rule{},
 		Quota:                  quotaFromProto(users.GetQuota()),
 		AuthenticationRequired: users.GetAuthenticationRequired(),
+		ClientQuotas:           clientQuotasFromProto(users.GetClientQuotas()),
 	}
 
 	for _, u := range users.GetUsers() {
@@ -314,10 +318,24 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 			client.UpgradeIncomplete, subjectACLMinClusterVersion)
 	}
 
+	if len(a.ClientQuotas) > 0 && existing.GetVersion() < clientQuotaMinClusterVersion {
+		return fmt.Errorf("cannot restore users and ACLs: %w: the backup's quotas require cluster version %d; "+
+			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
+			client.UpgradeIncomplete, clientQuotaMinClusterVersion)
+	}
+
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
 		return err
 	}
-	return r.addMissingUsersAndACLs(callCtx, a, existing)
+	if err := r.addMissingUsersAndACLs(callCtx, a, existing); err != nil {
+		return err
+	}
+
+	// These come last, because a request quota would slow down the steps above.
+	if err := r.addMissingClientQuotas(ctx, a, existing); err != nil {
+		return fmt.Errorf("cannot restore quotas: %w; repeat the restore with --users add", err)
+	}
+	return nil
 }
 
 // restoreAuthenticationSetting makes the target cluster require authentication if the backed-up

@@ -35,7 +35,8 @@ const (
 	//   - 7: queues
 	//   - 8: topics that only the Kafka consumers of a queue read, unapproved dead letters, chosen
 	//     delays, and reasons of failures
-	//   - 9: an index file, and a file for each restore point, for backups with much state
+	//   - 9: an index file, and a file for each restore point, for backups with much state or with
+	//     client quotas
 	latestFormatVersion = 9
 
 	topicDirPrefix     = "topic-"

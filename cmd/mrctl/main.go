@@ -26,6 +26,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/remote"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/schema"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/security"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/top"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/topic"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/trace"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/txn"
@@ -137,6 +138,8 @@ stderr.`,
 		cluster.NewRaftGroupCommand(o),
 		security.NewUserCommand(o),
 		security.NewACLCommand(o),
+		security.NewQuotaCommand(o),
+		top.NewCommand(o),
 		apply.NewCommand(o),
 		backup.NewCommand(o),
 		backup.NewRestoreCommand(o),

@@ -69,6 +69,8 @@ var (
 	UserCount = &Limit{"users", "users", false, refusesCreates, "delete unused users with mrctl user delete"}
 	ACLCount  = &Limit{"acls", "ACLs", false, refusesCreates,
 		"list them with mrctl acl list, and remove unused ones with mrctl acl remove"}
+	QuotaCount = &Limit{"client_quotas", "client quotas", false, refusesCreates,
+		"list them with mrctl quota list, and remove unused ones with mrctl quota delete"}
 
 	BlockedNameCount = &Limit{"blocked_topic_names", "topic names that are blocked from auto-creation", false,
 		"no topic is auto-created", "find the cause with mrctl topic list --blocked, and run mrctl topic unblock"}
@@ -80,7 +82,7 @@ var (
 var Limits = []*Limit{
 	OffsetMemory, GroupCount, OffsetCount, MemberMemory, MemberCount, TransactionalIDCount, ProducerMemory,
 	ReplicaCount, PartitionCount, DeletedTopicCount, DeletedPartitionCount, QueueCount, QueueSubscriptionCount,
-	QueueStartOffsetCount, UserCount, ACLCount, BlockedNameCount, SchemaBytes,
+	QueueStartOffsetCount, UserCount, ACLCount, QuotaCount, BlockedNameCount, SchemaBytes,
 }
 
 // FollowsMemory reports whether the smallest node's memory can set l.

@@ -34,6 +34,9 @@ var templateFuncs = template.FuncMap{
 	"message":  errorMessage,
 	"setting":  units.FormatSetting,
 	"upper":    capitalize,
+
+	"rounded":     units.FormatRounded,
+	"roundedSize": units.FormatRoundedSize,
 }
 
 // formatNumber formats an integer with thousands separators.

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -30,6 +31,8 @@ type Access struct {
 	settings *metav1.Access
 	users    []*metav1.User // sorted by name
 	rules    *acl.Rules
+	// clientQuotas is shared between revisions, so it must be copied before a change.
+	clientQuotas map[quotaspec.Entity]*metav1.ClientQuota
 }
 
 var emptyAccessControlState = &Access{settings: &metav1.Access{NextId: 1}, rules: new(acl.Rules)}
@@ -161,6 +164,7 @@ func (m *accessCommandHandler) applyUserAndACLChanges(
 		m.putACL(next, r, b)
 	}
 
+	m.putClientQuotas(next, c.GetClientQuotas(), b)
 	if c.Authorization != nil {
 		next.settings.Authorization = c.GetAuthorization()
 	}
@@ -178,6 +182,7 @@ func (m *accessCommandHandler) applyUserAndACLChanges(
 // copyWithNextRevision returns a copy of a with the next revision number, for the caller to modify.
 func (a *Access) copyWithNextRevision() *Access {
 	next := &Access{settings: proto.CloneOf(a.settings), users: slices.Clone(a.users), rules: a.rules}
+	next.clientQuotas = a.clientQuotas
 	next.settings.Revision++
 	return next
 }
@@ -187,7 +192,7 @@ func (m *accessCommandHandler) putAccessSettings(next *Access, b *store.Batch) {
 	putProtoMessage(b, m.storeKey(accessKeySpace, nil), next.settings)
 }
 
-// allocateUserOrACLID returns the next unused ID. Users and ACLs share one counter.
+// allocateUserOrACLID returns the next unused ID. Users, ACLs and quotas share one counter.
 func (a *Access) allocateUserOrACLID() uint64 {
 	a.settings.NextId++
 	return a.settings.GetNextId() - 1
@@ -289,5 +294,5 @@ func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Ve
 		return &LimitError{"rules", RulesMax}
 	}
 
-	return nil
+	return a.validateClientQuotas(c.GetClientQuotas(), entryVersion)
 }

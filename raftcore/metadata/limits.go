@@ -30,6 +30,7 @@ const (
 	DeletedPartitionsMax = 10_000 // partitions of all topics that can be undeleted
 	UsersMax             = 10_000
 	RulesMax             = 20_000
+	ClientQuotasMax      = 10_000 // not counting the byte rates of users
 	UserNameBytesMax     = 128
 
 	// AutoCreateBlocksMax limits the list of topic names that must not be auto-created. If the list

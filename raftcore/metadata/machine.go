@@ -44,6 +44,7 @@ const (
 	// remoteStorageKeySpace and purgedTopicKeySpace exist since Version10.
 	remoteStorageKeySpace = 16
 	purgedTopicKeySpace   = 17
+	clientQuotaKeySpace   = 18 // since Version11
 
 	formatVersion = 1
 )

@@ -39,6 +39,7 @@ func Open(v store.View, prefix []byte) (*StateMachine, error) {
 		{accessKeySpace, m.loadAccessSettings},
 		{userKeySpace, m.loadUser},
 		{aclKeySpace, m.loadACL},
+		{clientQuotaKeySpace, m.loadClientQuota},
 	} {
 		if part.space == partitionKeySpace {
 			// loadPartition looks up partitions by Raft group ID, so the ID ranges must be loaded

@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"cmp"
+
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -90,6 +92,11 @@ func (s *State) Usage() []capacity.Usage {
 		capacity.ACLCount.Measure(int64(s.Access().rules.Len()), RulesMax, func(r *capacity.Ranking) {
 			for _, rule := range s.Access().rules.List() {
 				r.Add(rule.Principal, 1)
+			}
+		}),
+		capacity.QuotaCount.Measure(int64(len(s.Access().clientQuotas)), ClientQuotasMax, func(r *capacity.Ranking) {
+			for _, q := range s.Access().ClientQuotas() {
+				r.Add(cmp.Or(q.GetClientId(), q.GetUser()), 1)
 			}
 		}),
 		capacity.BlockedNameCount.Measure(int64(len(s.autoCreateBlocks.Listed)), AutoCreateBlocksMax,

@@ -49,7 +49,7 @@ func (c *testMetadata) applyCommand(command *metav1.Command) {
 		c.t.Fatal(err)
 	}
 
-	o := c.machine.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version5, Payloads: [][]byte{b}},
+	o := c.machine.Apply(raftcore.Position{}, &raftcore.Entry{Version: raftcore.Version11, Payloads: [][]byte{b}},
 		new(store.Batch))
 	if o[0].Verdict != raftcore.Accepted {
 		c.t.Fatalf("Apply(metadata command) = %v: %v, want Accepted", o[0].Verdict, o[0].Value)

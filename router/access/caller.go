@@ -1,8 +1,11 @@
 package access
 
 import (
+	"cmp"
 	"context"
+	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -17,6 +20,9 @@ type Caller struct {
 	User string
 	// Host is the caller's IP address.
 	Host string
+	// ClientID names the application. Library is the name and version of its client library. The
+	// client chooses both, so they must pass through ClientText.
+	ClientID, Library string
 	// Node is the caller's node ID if it is a node of this cluster, and otherwise 0.
 	Node uint64
 	// Login is the user's metadata record at the time of the password login. It is nil for other
@@ -31,16 +37,23 @@ type Caller struct {
 	PassedOnPassword bool
 }
 
+// ClientText converts text from a client to valid UTF-8 of a bounded size. A shortened client ID is
+// longer than any that can have a quota of its own.
+func ClientText(s string) string {
+	if len(s) > quotaspec.ClientIDBytesMax {
+		s = s[:quotaspec.ClientIDBytesMax] + "..."
+	}
+	return strings.ToValidUTF8(s, "\uFFFD")
+}
+
+// Name returns the user name, or AnonymousUser.
+func (c Caller) Name() string { return cmp.Or(c.User, AnonymousUser) }
+
 // UsesPassword reports whether the caller logged in with a password, on this node or another.
 func (c Caller) UsesPassword() bool { return c.Login != nil || c.PassedOnPassword }
 
 // Principal returns the caller's name in ACLs.
-func (c Caller) Principal() string {
-	if c.User == "" {
-		return metadata.PrincipalOf(AnonymousUser)
-	}
-	return metadata.PrincipalOf(c.User)
-}
+func (c Caller) Principal() string { return metadata.PrincipalOf(c.Name()) }
 
 // IsAnonymous reports whether the caller is neither an authenticated user nor a node.
 func (c Caller) IsAnonymous() bool { return c.User == "" && c.Node == 0 }
@@ -58,6 +71,12 @@ func ContextWithCaller(ctx context.Context, c Caller) context.Context {
 // permissions. Use it when serving a request needs data that the caller is not allowed to see.
 func ContextWithoutCaller(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerContextKey{}, nil)
+}
+
+// UserFromContext returns the authenticated user in ctx, or "" if there is none.
+func UserFromContext(ctx context.Context) string {
+	c, _ := CallerFromContext(ctx)
+	return c.User
 }
 
 // CallerFromContext returns the caller in ctx. ok is false if there is none, which means that the

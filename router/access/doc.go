@@ -2,7 +2,7 @@
 //
 //	connection, call --> authenticate: Passwords or a certificate --> Caller
 //	Caller, request  --> authorize: Gate checks admins, then ACLs --> nil or *DeniedError
-//	Caller, bytes    --> throttle: Quotas                         --> a delay or *QuotaExceededError
+//	Caller, amount   --> throttle: Quotas                         --> a delay or *QuotaExceededError
 //
 // Users, ACLs and the switch that enables authorization are part of the cluster metadata
 // (metadata.Access). A change takes effect on a node as soon as the node applies it, including on

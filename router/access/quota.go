@@ -1,307 +1,265 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Limits of quota enforcement.
 const (
-	// burstAllowance limits how much unused quota an idle user can save up: 200 ms worth of its
-	// byte rate. The saved quota lets a client send its next request slightly late without losing
-	// throughput.
-	burstAllowance = 200 * time.Millisecond
 	// ThrottleWaitMax is the longest throttle delay. An append that would wait longer is rejected.
 	// The throttle delay plus the longest wait for the disk must stay below the client's request
 	// timeout.
 	ThrottleWaitMax = 4 * time.Second
-	// retrySpreadWindow keeps a throttled user's rejected requests from all retrying at once. Their
-	// suggested retry times are spread over a period of this length, and wrap around at its end.
-	// The period starts shortly before the throttling ends, so that no quota goes unused.
-	retrySpreadWindow = 3 * time.Second
-	// meterEvictionThresholdMin is how many per-user usage meters must exist before idle ones are
-	// evicted.
-	meterEvictionThresholdMin = 64
+	// RequestThrottleMax is the longest delay for request time, as in Kafka. It is short because it
+	// applies to every request, including heartbeats and the one that raises the quota.
+	RequestThrottleMax = time.Second
 )
 
-// Use is the kind of traffic that a quota limits.
+// Use is the resource that a quota limits.
 type Use uint8
 
-// The kinds of traffic that a quota can limit.
+// The resources that a quota can limit.
 const (
-	Appends Use = iota
-	Reads
-	trafficKindCount
+	Appends     = Use(quotaspec.ProducerByteRate)       // in bytes
+	Reads       = Use(quotaspec.ConsumerByteRate)       // in bytes
+	RequestTime = Use(quotaspec.RequestPercentage)      // in microseconds
+	Mutations   = Use(quotaspec.ControllerMutationRate) // in created or deleted partitions
+	useCount    = Use(quotaspec.KeyCount)
 )
 
-func (u Use) String() string { return [trafficKindCount]string{"append", "read"}[u] }
+func (u Use) String() string { return [useCount]string{"append", "read", "request", "mutation"}[u] }
 
-// rateLimitFromQuota returns the limit that quota q sets for this kind of traffic; 0 means no
-// limit.
-func (u Use) rateLimitFromQuota(q *metav1.Quota) uint64 {
-	if u == Appends {
-		return q.GetAppendBytes()
+func (u Use) key() quotaspec.Key { return quotaspec.Key(u) }
+
+// ratePerSecond converts a limit to the unit in which u is charged.
+func (u Use) ratePerSecond(limit float64) float64 {
+	if u == RequestTime {
+		return limit / 100 * float64(time.Second/time.Microsecond)
 	}
-	return q.GetReadBytes()
+	return limit
 }
 
-// QuotaExceededError is the error for an append that would be throttled for too long. Its bytes are
-// not counted against the quota.
+// QuotaExceededError is the error for a request that would be throttled for too long. The request
+// is not counted against the quota.
 type QuotaExceededError struct {
 	User           string
 	TrafficKind    Use
-	BytesPerSecond uint64        // the quota that was exceeded
+	BytesPerSecond uint64        // the quota that was exceeded, if it is a byte rate
 	RetryAfter     time.Duration // how long to wait before retrying
+
+	meter meterKey
+	rate  float64
 }
 
 func (e *QuotaExceededError) Error() string {
+	who := metadata.PrincipalOf(e.User)
+	if e.meter.HasClientID {
+		who += fmt.Sprintf(" with client ID %.80q", e.meter.ClientID)
+	}
+
+	if e.TrafficKind == Mutations {
+		return fmt.Sprintf("%s exceeded its quota of %g created or deleted partitions per second (%s)",
+			who, e.rate, e.TrafficKind.key())
+	}
 	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node",
-		metadata.PrincipalOf(e.User), e.TrafficKind, e.BytesPerSecond)
+		who, e.TrafficKind, e.BytesPerSecond)
 }
 
-// Quotas enforces each user's byte rate on this node, across all of the user's clients and
-// protocols.
+// Quotas enforces the quotas of users and client IDs on this node, across all protocols.
 //
-// Each user has a throttledUntil time, and its requests wait until then. Each request moves that
-// time forward by bytes / rate. For an idle user, the time can lie up to burstAllowance in the
+// The clients that share a quota have one throttledUntil time, and their requests wait until then.
+// Each request moves that time forward by amount / rate. For idle clients, the time can lie in the
 // past, which allows a short burst.
 //
-// A request is never cut short. A user within its quota may transfer any amount, and its next
+// A request is never cut short. A client within its quota may transfer any amount, and its next
 // request then waits longer. As in Kafka, the rate holds in the long run, and a batch larger than
 // one second's quota still gets through.
 //
-// Requests of users without a quota take no lock, and the check is nearly free while no user has a
-// quota.
+// Requests without a quota take no lock, and the check is nearly free while no quota exists.
 type Quotas struct {
 	clusterMetadata    func() *metadata.State
 	now                func() time.Time
 	counters           *QuotaCounters
+	onThrottle         func(context.Context, time.Duration)
 	quotaPresenceCache atomic.Pointer[quotaPresenceEntry]
 
-	mu                     sync.Mutex // guards the fields below
-	meters                 map[meterKey]*usageMeter
-	meterEvictionThreshold int // number of meters at which idle ones are evicted
+	mu     sync.Mutex
+	meters meterTable
 }
 
-// quotaPresenceEntry caches whether any user has a quota, for one revision of the metadata.
+// quotaPresenceEntry caches which kinds of quota exist, for one revision of the metadata.
 type quotaPresenceEntry struct {
-	accessMetadata  *metadata.Access
-	anyUserHasQuota bool
-}
-
-// meterKey identifies a meter by user and kind of traffic.
-type meterKey struct {
-	user        string
-	trafficKind Use
-}
-
-// usageMeter tracks how much of its quota one user has used. Deleting an idle user's meter loses
-// nothing, because a new meter has the same state.
-type usageMeter struct {
-	bytesPerSecond uint64
-	throttledUntil time.Time // when the user is within its quota again
-	nextRetryTime  time.Time // earliest retry time to suggest to the next rejected request
+	accessMetadata *metadata.Access
+	exists         [useCount]bool
 }
 
 // NewQuotas returns a Quotas for the users in the metadata, with now as its clock.
 func NewQuotas(meta func() *metadata.State, now func() time.Time, counters *QuotaCounters) *Quotas {
 	return &Quotas{
-		clusterMetadata:        meta,
-		now:                    now,
-		counters:               counters,
-		meters:                 map[meterKey]*usageMeter{},
-		meterEvictionThreshold: meterEvictionThresholdMin,
+		clusterMetadata: meta,
+		now:             now,
+		counters:        counters,
+		onThrottle:      func(context.Context, time.Duration) {},
+		meters:          meterTable{byKey: map[meterKey]*usageMeter{}},
 	}
 }
 
-// Bound reports whether the caller in ctx has a quota for the given kind of traffic.
+// OnThrottle makes q call f with the context and the delay of each throttled request. It must be
+// called before the first request.
+func (q *Quotas) OnThrottle(f func(context.Context, time.Duration)) { q.onThrottle = f }
+
+// Bound reports whether the caller in ctx has a quota for the given resource.
 func (q *Quotas) Bound(ctx context.Context, use Use) bool {
-	_, rate := q.callerRateLimit(ctx, use)
+	_, rate := q.callerRate(ctx, use)
 	return rate > 0
 }
 
-// Take charges bytes to the caller's quota, and returns how long the caller must wait before
-// transferring them. If the wait would exceed maxWait, Take charges nothing and returns a
+// Take charges an amount to the caller's quota, and returns how long the caller must wait before
+// using it. If the wait would exceed maxWait, Take charges nothing and returns a
 // *QuotaExceededError.
-func (q *Quotas) Take(ctx context.Context, use Use, bytes int, maxWait time.Duration) (wait time.Duration, err error) {
-	who, rate := q.callerRateLimit(ctx, use)
+func (q *Quotas) Take(ctx context.Context, use Use, amount int, maxWait time.Duration) (wait time.Duration, err error) {
+	key, rate := q.callerRate(ctx, use)
 	if rate == 0 {
 		return 0, nil
 	}
 
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	var retryAfter time.Duration
+	q.withMeter(key, rate, func(m *usageMeter, now time.Time) {
+		if wait = m.owed(now); wait > maxWait {
+			retryAfter = m.nextStaggeredRetryDelay(now, amount, maxWait)
+		} else {
+			m.charge(now, amount)
+		}
+	})
 
-	now := q.now()
-	m := q.meterFor(meterKey{who, use}, rate, now)
-	wait = max(0, m.throttledUntil.Sub(now))
 	if wait > maxWait {
-		return 0, &QuotaExceededError{who, use, rate, m.nextStaggeredRetryDelay(now, bytes, maxWait)}
+		q.onThrottle(ctx, wait)
+		caller, _ := CallerFromContext(ctx)
+		return 0, &QuotaExceededError{caller.Name(), use, uint64(rate), retryAfter, key, rate}
 	}
-
-	m.charge(bytes)
-	q.counters.recordThrottling(use, bytes, wait)
+	q.recordThrottling(ctx, use, amount, wait)
 	return wait, nil
 }
 
-// Count charges the caller's quota for bytes whose transfer has already started. It returns how
-// long the caller must wait before transferring more.
-func (q *Quotas) Count(ctx context.Context, use Use, bytes int) (wait time.Duration) {
-	who, rate := q.callerRateLimit(ctx, use)
+// Count charges the caller's quota for an amount that is already in use. It returns how long the
+// caller must wait before using more.
+func (q *Quotas) Count(ctx context.Context, use Use, amount int) (wait time.Duration) {
+	key, rate := q.callerRate(ctx, use)
 	if rate == 0 {
 		return 0
 	}
 
-	q.mu.Lock()
-	defer q.mu.Unlock()
-
-	now := q.now()
-	m := q.meterFor(meterKey{who, use}, rate, now)
-	m.charge(bytes)
-	wait = max(0, m.throttledUntil.Sub(now))
-	q.counters.recordThrottling(use, bytes, wait)
+	q.withMeter(key, rate, func(m *usageMeter, now time.Time) {
+		m.charge(now, amount)
+		wait = m.owed(now)
+	})
+	q.recordThrottling(ctx, use, amount, wait)
 	return wait
 }
 
-// Correct charges additional bytes to the caller's quota, or refunds them if bytes is negative.
-// Call it once the real size of a read is known, to correct the estimate that was passed to Take.
-func (q *Quotas) Correct(ctx context.Context, use Use, bytes int) {
-	who, rate := q.callerRateLimit(ctx, use)
-	if rate == 0 || bytes == 0 {
-		return
+// Correct charges an additional amount to the caller's quota, or refunds a negative one. Call it
+// once the real amount is known, to correct the estimate that was passed to Take.
+func (q *Quotas) Correct(ctx context.Context, use Use, amount int) {
+	if key, rate := q.callerRate(ctx, use); rate > 0 && amount != 0 {
+		q.withMeter(key, rate, func(m *usageMeter, now time.Time) { m.charge(now, amount) })
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.meterFor(meterKey{who, use}, rate, q.now()).charge(bytes)
 }
 
 // Owed returns the caller's remaining throttle time, or 0 if the caller is within its quota.
-func (q *Quotas) Owed(ctx context.Context, use Use) time.Duration {
-	who, rate := q.callerRateLimit(ctx, use)
-	if rate == 0 {
-		return 0
+func (q *Quotas) Owed(ctx context.Context, use Use) (wait time.Duration) {
+	if key, rate := q.callerRate(ctx, use); rate > 0 {
+		q.withMeter(key, rate, func(m *usageMeter, now time.Time) { wait = m.owed(now) })
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	now := q.now()
-	return max(0, q.meterFor(meterKey{who, use}, rate, now).throttledUntil.Sub(now))
+	return wait
 }
 
 // AtOnce returns the maximum size of one response for the caller, which is at most bytes. A caller
 // with a quota may get a lower limit, because small responses let the clients of one user share the
 // quota fairly.
 func (q *Quotas) AtOnce(ctx context.Context, use Use, bytes int) int {
-	_, rate := q.callerRateLimit(ctx, use)
-	if share := rate / uint64(time.Second/burstAllowance); rate > 0 && share < uint64(bytes) {
+	_, rate := q.callerRate(ctx, use)
+	if share := rate / float64(time.Second/burstAllowance); rate > 0 && share < float64(bytes) {
 		return int(share)
 	}
 	return bytes
 }
 
-// callerRateLimit returns the caller's user name and its quota in bytes per second; 0 means no
-// quota. Cluster nodes have no quota. All unauthenticated callers share one quota.
-func (q *Quotas) callerRateLimit(ctx context.Context, use Use) (user string, rate uint64) {
+func (q *Quotas) withMeter(key meterKey, rate float64, f func(*usageMeter, time.Time)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := q.now()
+	f(q.meters.get(key, rate, now), now)
+}
+
+func (q *Quotas) recordThrottling(ctx context.Context, use Use, amount int, wait time.Duration) {
+	if wait > 0 {
+		q.counters.recordThrottling(use, amount, wait)
+		q.onThrottle(ctx, wait)
+	}
+}
+
+// callerRate returns the caller's meter and its rate per second; 0 means no quota. Cluster nodes
+// have no quota. All unauthenticated callers count as one user.
+func (q *Quotas) callerRate(ctx context.Context, use Use) (meterKey, float64) {
 	a := q.clusterMetadata().Access()
-	if !q.anyUserHasQuota(a) {
-		return "", 0
+	if !q.presence(a).exists[use] {
+		return meterKey{}, 0
 	}
 
 	who, hasCaller := CallerFromContext(ctx)
 	if !hasCaller || who.Node != 0 {
-		return "", 0
+		return meterKey{}, 0
 	}
-
-	user = cmp.Or(who.User, AnonymousUser)
-	return user, use.rateLimitFromQuota(a.QuotaOf(user))
+	return meterOf(a, who.Name(), who.ClientID, use)
 }
 
-// anyUserHasQuota reports whether any user has a quota. It scans the users once per metadata
-// change.
-func (q *Quotas) anyUserHasQuota(a *metadata.Access) bool {
-	if k := q.quotaPresenceCache.Load(); k != nil && k.accessMetadata == a {
-		return k.anyUserHasQuota
+// meterOf returns the meter of a client and its rate. As in Kafka, the clients that share a meter
+// are those with the same values for the parts of the entity that sets the limit.
+func meterOf(a *metadata.Access, user, clientID string, use Use) (meterKey, float64) {
+	limit, e := a.EffectiveQuota(user, clientID, use.key())
+	if limit >= quotaspec.Unlimited {
+		return meterKey{}, 0
 	}
 
-	k := &quotaPresenceEntry{accessMetadata: a, anyUserHasQuota: hasRateLimit(a.QuotaOf(""))}
+	if e.HasUser {
+		e.User = user
+	}
+	if e.HasClientID {
+		e.ClientID = clientID
+	}
+	return meterKey{e, use}, use.ratePerSecond(limit)
+}
+
+// presence scans the quotas once per metadata change.
+func (q *Quotas) presence(a *metadata.Access) *quotaPresenceEntry {
+	if p := q.quotaPresenceCache.Load(); p != nil && p.accessMetadata == a {
+		return p
+	}
+
+	p := &quotaPresenceEntry{accessMetadata: a}
+	addByteRates := func(q *metav1.Quota) {
+		p.exists[Appends] = p.exists[Appends] || q.GetAppendBytes() > 0
+		p.exists[Reads] = p.exists[Reads] || q.GetReadBytes() > 0
+	}
+
+	addByteRates(a.QuotaOf(""))
 	for _, u := range a.Users() {
-		k.anyUserHasQuota = k.anyUserHasQuota || hasRateLimit(u.GetQuota())
+		addByteRates(u.GetQuota())
 	}
 
-	q.quotaPresenceCache.Store(k)
-	return k.anyUserHasQuota
-}
-
-func hasRateLimit(q *metav1.Quota) bool { return q.GetAppendBytes() > 0 || q.GetReadBytes() > 0 }
-
-// meterFor returns the meter for a key, creating it if needed. The caller must hold mu.
-func (q *Quotas) meterFor(key meterKey, rate uint64, now time.Time) *usageMeter {
-	m := q.meters[key]
-	if m == nil {
-		q.evictIdleMeters(now)
-		m = &usageMeter{bytesPerSecond: rate}
-		q.meters[key] = m
-	}
-
-	m.setRate(rate, now)
-	if idle := now.Add(-burstAllowance); m.throttledUntil.Before(idle) {
-		m.throttledUntil = idle
-	}
-	return m
-}
-
-// evictIdleMeters deletes idle meters once the number of meters has doubled since the last
-// eviction.
-func (q *Quotas) evictIdleMeters(now time.Time) {
-	if len(q.meters) < q.meterEvictionThreshold {
-		return
-	}
-
-	for key, m := range q.meters { // entries are independent, so order does not matter
-		if !m.throttledUntil.After(now.Add(-burstAllowance)) {
-			delete(q.meters, key)
+	for _, stored := range a.ClientQuotas() {
+		for k, limit := range metadata.LimitsOfQuota(stored) {
+			p.exists[k] = p.exists[k] || limit > 0
 		}
 	}
-	q.meterEvictionThreshold = max(meterEvictionThresholdMin, 2*len(q.meters))
-}
 
-// setRate changes the meter's quota, in bytes per second. It recomputes the remaining throttle time
-// for the new quota.
-func (m *usageMeter) setRate(rate uint64, now time.Time) {
-	if owed := m.throttledUntil.Sub(now); rate != m.bytesPerSecond && owed > 0 {
-		m.throttledUntil = now.Add(time.Duration(float64(owed) * float64(m.bytesPerSecond) / float64(rate)))
-	}
-	if rate != m.bytesPerSecond {
-		m.bytesPerSecond = rate
-		m.nextRetryTime = time.Time{}
-	}
-}
-
-func (m *usageMeter) charge(bytes int) {
-	m.throttledUntil = m.throttledUntil.Add(m.transferTimeAtQuota(bytes))
-}
-
-// transferTimeAtQuota returns how long transferring the given number of bytes takes at the meter's
-// quota.
-func (m *usageMeter) transferTimeAtQuota(bytes int) time.Duration {
-	return time.Duration(float64(bytes) / float64(m.bytesPerSecond) * float64(time.Second))
-}
-
-// nextStaggeredRetryDelay returns how long a request that was rejected for exceeding the quota
-// should wait before it retries. Each request gets a different retry time, because simultaneous
-// retries would exceed the quota again.
-func (m *usageMeter) nextStaggeredRetryDelay(now time.Time, bytes int, maxWait time.Duration) time.Duration {
-	first := m.throttledUntil.Add(-maxWait / 2)
-	if m.nextRetryTime.Before(first) || m.nextRetryTime.After(first.Add(retrySpreadWindow)) {
-		m.nextRetryTime = first
-	}
-	at := m.nextRetryTime
-	m.nextRetryTime = at.Add(m.transferTimeAtQuota(bytes))
-	return max(time.Millisecond, at.Sub(now))
+	q.quotaPresenceCache.Store(p)
+	return p
 }

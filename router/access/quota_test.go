@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -171,8 +172,10 @@ func TestQuotaListsThrottledUsers(t *testing.T) {
 	m.Count(contextAsUser(t, "idle"), Appends, 200)
 	m.Count(contextAsUser(t, "b"), Reads, 1200)
 	m.Count(contextAsUser(t, "a"), Appends, 2200)
-	if got, want := fmt.Sprint(m.Slowed()), "[{a append 2s} {b read 1s}]"; got != want {
-		t.Errorf("Slowed() = %s, want %s", got, want)
+	if got, want := m.Slowed(), []Slowed{
+		{User: "a", Use: Appends, Owed: 2 * time.Second}, {User: "b", Use: Reads, Owed: time.Second},
+	}; !slices.Equal(got, want) {
+		t.Errorf("Slowed() = %v, want %v", got, want)
 	}
 
 	for i := range 2 * throttledUsersMax {
@@ -193,7 +196,7 @@ func TestQuotaEvictsIdleMeters(t *testing.T) {
 		m.currentTime = m.currentTime.Add(100 * time.Millisecond)
 	}
 
-	if n := len(m.meters); n > meterEvictionThresholdMin {
+	if n := len(m.meters.byKey); n > meterEvictionThresholdMin {
 		t.Errorf("%d quota meters are kept for 10 active users, want at most %d", n, meterEvictionThresholdMin)
 	}
 }

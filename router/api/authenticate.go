@@ -20,6 +20,13 @@ type Shown struct {
 	Cert      *x509.Certificate // the client certificate, or nil
 	Login     string            // the value of the authorization header, or empty
 	Encrypted bool              // whether the connection uses TLS
+	// ClientID and UserAgent describe the application. They may be empty.
+	ClientID, UserAgent string
+}
+
+// Anonymous returns the caller without its credentials.
+func (s Shown) Anonymous() access.Caller {
+	return access.Caller{Host: s.Host, ClientID: access.ClientText(s.ClientID), Library: access.ClientText(s.UserAgent)}
 }
 
 // Caller authenticates a client as a node, or as a user by password or certificate. If the login
@@ -34,7 +41,8 @@ func (s *serviceDeps) Caller(credentials Shown) (access.Caller, error) {
 }
 
 func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, error) {
-	caller := access.Caller{Host: credentials.Host, Node: ai.nodeIDOfCert(credentials.Cert)}
+	caller := credentials.Anonymous()
+	caller.Node = ai.nodeIDOfCert(credentials.Cert)
 	if caller.Node != 0 {
 		return caller, nil
 	}
@@ -53,15 +61,30 @@ func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, e
 			Decision: access.Refused,
 			Why:      err,
 		})
+		ai.recordFailedLogin(caller, userName, err)
 	}
 
 	return caller, err
 }
 
+// recordFailedLogin makes a failed login show in health and in "mrctl top". Without authorization, the
+// call goes on as anonymous instead.
+func (ai authInterceptor) recordFailedLogin(caller access.Caller, userName string, err error) {
+	if !ai.deps.cfg.Gate.On() {
+		return
+	}
+
+	if rpcErrorFromStatus(err).message == access.ErrInvalidCredentials.Error() {
+		err = access.ErrInvalidCredentials
+	}
+	ai.deps.broker.Logins.RecordFailure(userName, caller.Host, err)
+	ai.deps.broker.RecordRequest(access.ContextWithCaller(context.Background(), caller), "Login", 0, 0, true)
+}
+
 // logIn verifies the user name and password in credentials. It returns the user name that the
 // client sent even if the login fails.
 func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userName string, err error) {
-	caller.Host = credentials.Host
+	caller = credentials.Anonymous()
 	userName, password, err := parseBasicAuth(credentials.Login)
 	if err != nil {
 		return caller, userName, err

@@ -27,6 +27,7 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		r.addWrongClusterCases()
 		r.addPreUpgradeTxnAdminCases()
 		r.addAccessCasesBeforeUpgrade()
+		r.addRequests(reason.UpgradeIncomplete, mutationQuota(1))
 		r.addUpgradeCases()
 		r.addConsumerGroupCases()
 		r.addUserAndACLCases()
@@ -46,6 +47,7 @@ func TestErrorReasonsOfEveryRPC(t *testing.T) {
 		r.addTieringCases()
 		r.addDeleteRecordsCases()
 		r.addDemotionCases()
+		r.addClientQuotaCases()
 		r.addCase("LogService.Append", reason.OutcomeUnknown, r.appendUntilDrainEnds)
 
 		seen := map[string][]string{}

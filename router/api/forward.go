@@ -100,6 +100,7 @@ func (r *Forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 	// because nodes have every permission.
 	if caller, outside := access.CallerFromContext(ctx); outside && caller.Node == 0 {
 		md.Set(originalCallerKey, caller.User+"\x00"+caller.Host)
+		md.Set(forwardedClientIDKey, caller.ClientID)
 		if caller.UsesPassword() {
 			md.Set(usedPasswordMetadataKey, "true")
 		}

@@ -190,6 +190,13 @@ func (s *Services) ClusterHealth(
 	return callBroker(ctx, req, s.broker.StatusReporter.ClusterHealth)
 }
 
+// ListClients implements AdminService.ListClients.
+func (s *Services) ListClients(
+	ctx context.Context, req *multiraftv1.ListClientsRequest,
+) (*multiraftv1.ListClientsResponse, error) {
+	return callBroker(ctx, req, s.broker.StatusReporter.ListClients)
+}
+
 // NodeStatus implements AdminService.NodeStatus.
 func (s *Services) NodeStatus(
 	ctx context.Context, req *multiraftv1.NodeStatusRequest,
@@ -370,6 +377,13 @@ func (s *Services) AlterUser(
 	ctx context.Context, req *multiraftv1.AlterUserRequest,
 ) (*multiraftv1.AlterUserResponse, error) {
 	return callBroker(ctx, req, s.broker.AccessAdmin.AlterUser)
+}
+
+// AlterQuota implements AccessService.AlterQuota.
+func (s *Services) AlterQuota(
+	ctx context.Context, req *multiraftv1.AlterQuotaRequest,
+) (*multiraftv1.AlterQuotaResponse, error) {
+	return callBroker(ctx, req, s.broker.AccessAdmin.AlterQuota)
 }
 
 // DeleteUser implements AccessService.DeleteUser.

@@ -67,7 +67,7 @@ func (c inProcessConn) Invoke(ctx context.Context, method string, args, reply an
 			resp, err := m.Handler(c.services, ctx, func(req any) error {
 				proto.Merge(req.(proto.Message), args.(proto.Message))
 				return nil
-			}, authInterceptor{c.services.serviceDeps}.auditUnary)
+			}, authInterceptor{c.services.serviceDeps}.meterUnary)
 			if err == nil {
 				proto.Merge(reply.(proto.Message), resp.(proto.Message))
 			}
@@ -92,7 +92,7 @@ func (c inProcessConn) NewStream(
 				continue
 			}
 			return &inProcessClientStream{ctx: ctx, handler: func(s grpc.ServerStream) error {
-				return authInterceptor{c.services.serviceDeps}.authorizeStream(c.services, s, method, desc.Handler)
+				return authInterceptor{c.services.serviceDeps}.meterStream(c.services, s, method, desc.Handler)
 			}, encodedResponses: make(chan []byte), handlerDone: make(chan struct{})}, nil
 		}
 	}

@@ -26,6 +26,10 @@ const (
 	// usedPasswordMetadataKey is a gRPC metadata key of forwarded calls. The forwarding node sets
 	// it if the original client logged in with a password.
 	usedPasswordMetadataKey = "multiraft-caller-uses-password"
+	// clientIDKey is the metadata key with which a client names its application. A forwarding node
+	// sends the ID under forwardedClientIDKey, because the ID of a Kafka client need not be ASCII.
+	clientIDKey          = "multiraft-client-id"
+	forwardedClientIDKey = "multiraft-client-id-bin"
 )
 
 // authInterceptor authenticates each call and checks its permissions.
@@ -38,7 +42,7 @@ func (ai authInterceptor) interceptUnary(
 	if err != nil {
 		return nil, err
 	}
-	return ai.auditUnary(ctx, req, info, handler)
+	return ai.meterUnary(ctx, req, info, handler)
 }
 
 // authorizeUnary checks the permissions of an authenticated call, runs its handler and filters the
@@ -65,7 +69,7 @@ func (ai authInterceptor) interceptStream(
 	if err != nil {
 		return err
 	}
-	return ai.authorizeStream(srv, &authenticatedStream{rpc, ctx}, info.FullMethod, handler)
+	return ai.meterStream(srv, &authenticatedStream{rpc, ctx}, info.FullMethod, handler)
 }
 
 func (ai authInterceptor) authorizeStream(
@@ -113,10 +117,8 @@ func (ai authInterceptor) authenticate(ctx context.Context) (context.Context, er
 // or a client with a password or certificate.
 func (ai authInterceptor) identifyCaller(ctx context.Context) (access.Caller, error) {
 	shown := Shown{Host: remoteIP(ctx), Cert: tlsfiles.CertOf(ctx), Encrypted: usesTLS(ctx)}
-	for _, v := range metadata.ValueFromIncomingContext(ctx, authorizationKey) {
-		shown.Login = v
-		break
-	}
+	shown.Login = firstMetadataValue(ctx, authorizationKey)
+	shown.ClientID, shown.UserAgent = firstMetadataValue(ctx, clientIDKey), firstMetadataValue(ctx, "user-agent")
 
 	caller, err := ai.verifyCredentials(shown)
 	// Trust the client identity in a forwarded call if a verified node sent it. While authorization
@@ -134,10 +136,20 @@ func callerOfForwardedRequest(ctx context.Context, node access.Caller) access.Ca
 	for _, v := range metadata.ValueFromIncomingContext(ctx, originalCallerKey) {
 		if user, host, ok := strings.Cut(v, "\x00"); ok {
 			usesPassword := len(metadata.ValueFromIncomingContext(ctx, usedPasswordMetadataKey)) > 0
-			return access.Caller{User: user, Host: host, PassedOn: true, PassedOnPassword: usesPassword}
+			return access.Caller{
+				User: user, Host: host, PassedOn: true, PassedOnPassword: usesPassword,
+				ClientID: access.ClientText(firstMetadataValue(ctx, forwardedClientIDKey)),
+			}
 		}
 	}
 	return node
+}
+
+func firstMetadataValue(ctx context.Context, key string) string {
+	if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
+		return values[0]
+	}
+	return ""
 }
 
 func usesTLS(ctx context.Context) bool {

@@ -43,7 +43,7 @@ func (s *Appender) applyTopicRules(
 			b.baseOffsetAsSent, int64(partition.BaseOffsetMax))
 	}
 
-	stored, err := s.validator.convertToTopicCodec(b, rules, it.GetKeepTimestamps())
+	stored, err := s.validator.convertToTopicCodec(ctx, b, rules, it.GetKeepTimestamps())
 	if err != nil || !rules.LogAppendTime || it.GetKeepTimestamps() {
 		return stored, err
 	}
@@ -85,16 +85,16 @@ func (s *Appender) validateWithRestoreExemption(
 	ctx context.Context, it *multiraftv1.AppendItem, rules *settings.AppendRules,
 ) (validatedBatch, error) {
 	if !it.GetKeepTimestamps() || !s.validator.allowsLargeBatches() {
-		return s.validator.validateAppendItem(it, rules)
+		return s.validator.validateAppendItem(ctx, it, rules)
 	}
 
 	t, _ := s.deps.Backend.Table().Meta.Topic(it.GetTopicId()) // an unknown topic is nil and has no name
 	if s.deps.Config.AccessGate.Allows(ctx, acl.AlterConfigs, acl.Resource{Kind: acl.Topic, Name: t.GetName()}) {
 		rules.BatchBytesMax = recordbatch.LargeBatchBytesMax
-		return s.validator.validateAppendItem(it, rules)
+		return s.validator.validateAppendItem(ctx, it, rules)
 	}
 
-	batch, err := s.validator.validateAppendItem(it, rules)
+	batch, err := s.validator.validateAppendItem(ctx, it, rules)
 	if f, ok := errors.AsType[*reason.Error](err); ok &&
 		(f.Reason == reason.BatchTooLarge || f.Reason == reason.RecordTooLarge) {
 		f.Message += "; a restore may exceed the topic's limit if its user has alter-configs on the topic"
@@ -194,7 +194,7 @@ func checkTimestampRange(batch []byte, earliest, latest int64) error {
 //   - The original is uncompressed, so compression only made it larger.
 //   - The batch is being restored from a backup, so the topic accepted it earlier.
 func (s *batchValidator) convertToTopicCodec(
-	b *validatedBatch, rules *settings.AppendRules, isRestored bool,
+	ctx context.Context, b *validatedBatch, rules *settings.AppendRules, isRestored bool,
 ) (converted []byte, err error) {
 	if !rules.RequiresCodec || rules.Codec == b.codec {
 		return b.bytesAsSent, nil
@@ -203,7 +203,7 @@ func (s *batchValidator) convertToTopicCodec(
 	converted = b.decompressedBytes
 	limits := s.sizeLimits(rules)
 	if rules.Codec != recordbatch.Plain && fitsCompressedBatchLimits(converted, rules, limits.decompressedBytesMax) {
-		converted, err = withCodecSlot(len(converted), func() ([]byte, error) {
+		converted, err = s.codecs.run(ctx, len(converted), func() ([]byte, error) {
 			return recordbatch.CompressUpTo(converted, rules.Codec, rules.CompressionLevel, limits.decompressedBytesMax)
 		})
 	}

@@ -10,12 +10,14 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/internal/logins"
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
 	"github.com/multiraftd/multiraftd/router/internal/queues"
 	"github.com/multiraftd/multiraftd/router/internal/remote"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/internal/sectioncache"
 	"github.com/multiraftd/multiraftd/router/internal/transactions"
+	"github.com/multiraftd/multiraftd/router/internal/usage"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
@@ -45,6 +47,8 @@ type Broker struct {
 	Admission      *flow.Admission     // appends in flight
 	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
 	LagMonitor     *lag.Monitor
+	Usage          *usage.Tracker
+	Logins         *logins.Limiter
 	RemoteMonitor  *remote.Monitor // nil if the node has no remote storage
 
 	largeResponseBuffer *flow.BufferLimiter
@@ -58,11 +62,12 @@ type Broker struct {
 // out, measure consumer lag, expire the reports about mirrors, and monitor queues and the bucket.
 func New(cfg Config) *Broker {
 	d := request.NewDeps(cfg)
-	validator := &batchValidator{cfg: d.Config, backend: d.Backend}
+	codecs := newCodecQueue(d.Usage)
+	validator := &batchValidator{cfg: d.Config, backend: d.Backend, codecs: codecs}
 	responseBuffer := flow.NewBufferLimiter(cfg.ResponseBufferBytesMax)
 	reader := &Reader{
 		deps: d, packLayouts: new(packLayoutCache), pausedDeferrals: new(pausedDeferrals),
-		responseBuffer: responseBuffer,
+		responseBuffer: responseBuffer, codecs: codecs,
 	}
 	var remoteMonitor *remote.Monitor
 	if cfg.RemoteStorage != nil {
@@ -105,6 +110,8 @@ func New(cfg Config) *Broker {
 		CallTracker:            d.CallTracker,
 		Admission:              d.Admission,
 		ResponseBuffer:         responseBuffer,
+		Usage:                  d.Usage,
+		Logins:                 d.Logins,
 		LagMonitor:             monitor,
 		RemoteMonitor:          remoteMonitor,
 		largeResponseBuffer:    flow.NewLargeBufferLimiter(flow.LargeMessageBytes(cfg.LargeBatchBytesMax)),

@@ -10,7 +10,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/admin"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/logins"
 	"github.com/multiraftd/multiraftd/router/internal/request"
+	"github.com/multiraftd/multiraftd/router/internal/usage"
 )
 
 // Direct is the broker's interface for protocols such as Kafka, whose clients connect directly to
@@ -51,6 +53,16 @@ func (d *Direct) Exit() { d.deps.CallTracker.EndCall() }
 // for records.
 func (d *Direct) Stopping() <-chan struct{} { return d.deps.CallTracker.DrainStartedCtx.Done() }
 
+// WithCancelOnStop returns a context that also ends when shutdown begins.
+func (d *Direct) WithCancelOnStop(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(d.deps.CallTracker.DrainStartedCtx, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
 // Cluster returns the cluster ID.
 func (d *Direct) Cluster() string { return d.deps.Config.ClusterID }
 
@@ -66,7 +78,13 @@ func (d *Direct) Table() *dispatch.Table { return d.deps.Backend.Table() }
 // Alive reports whether n is this node or has sent a message recently.
 func (d *Direct) Alive(n raftcore.NodeID) bool { return d.deps.Alive(n) }
 
-// Quotas returns the per-user quotas. The broker counts appends against the quota. The caller must
+// Usage returns the tracker of the clients' load. The caller must record its requests there.
+func (d *Direct) Usage() *usage.Tracker { return d.deps.Usage }
+
+// Logins returns the limiter through which the caller must check passwords.
+func (d *Direct) Logins() *logins.Limiter { return d.deps.Logins }
+
+// Quotas returns the client quotas. The broker counts appends against the quota. The caller must
 // count reads itself, and must throttle clients that exceed either quota.
 func (d *Direct) Quotas() *access.Quotas { return d.deps.Config.Quotas }
 

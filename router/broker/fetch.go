@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -39,6 +40,7 @@ type Reader struct {
 	packLayouts      *packLayoutCache // a pointer, so that Reader stays comparable
 	pausedDeferrals  *pausedDeferrals
 	responseBuffer   *flow.BufferLimiter
+	codecs           *codecQueue
 	sections         *sectioncache.Cache // nil without remote storage
 }
 
@@ -270,8 +272,8 @@ func (r *readCursor) withRaftEntrySource(
 }
 
 // timeLookupSemaphore limits the concurrent lookups that decompress stored batches. They wait for the
-// disk, so they must not hold decompressSemaphore, which appends need.
-var timeLookupSemaphore = make(chan struct{}, cap(decompressSemaphore))
+// disk, so they must not hold a slot of codecQueue, which appends need.
+var timeLookupSemaphore = make(chan struct{}, runtime.GOMAXPROCS(0))
 
 // withDecompressionLimit calls f with a snapshot of the store and its Raft log entries. It holds a
 // slot of timeLookupSemaphore meanwhile, so f may decompress batches.

@@ -7,6 +7,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
@@ -36,6 +38,8 @@ func (c emptyBackend) Table() *dispatch.Table { return c.table }
 func newBroker(t *testing.T, cfg Config) *Broker {
 	cfg.Backend = emptyBackend{table: dispatch.NewTables().Load()}
 	cfg.ElectionTimeout = testElectionTimeout
+	cfg.Quotas = access.NewQuotas(func() *metadata.State { return cfg.Backend.Table().Meta }, time.Now,
+		new(access.QuotaCounters))
 	b := New(cfg)
 	t.Cleanup(b.Close)
 	return b

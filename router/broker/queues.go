@@ -90,8 +90,8 @@ func (l *Led) readForQueue(ctx context.Context, from raftcore.Offset, bytesMax, 
 
 func (l queueLogs) ShouldEndRead(began time.Time) bool { return l.reader.shouldEndRead(began) }
 
-func (queueLogs) Inflate(batch []byte) ([]byte, error) {
-	return decompressBatch(batch, recordbatch.InflateUpTo, recordbatch.LargeBatchBytesMax)
+func (l queueLogs) Inflate(ctx context.Context, batch []byte) ([]byte, error) {
+	return l.reader.codecs.decompress(ctx, batch, recordbatch.InflateUpTo, recordbatch.LargeBatchBytesMax)
 }
 
 func (l queueLogs) AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error) {

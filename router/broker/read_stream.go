@@ -395,10 +395,11 @@ func (r *readCursor) fetchLeaderLogBounds() (request.LogBounds, error) {
 	return r.reader.fetchLeaderLogBounds(ctx, r.replica.Group, r.topic, r.partition)
 }
 
-// awaitReadQuota waits until the user's read quota allows another chunk of batches. It assumes that
+// awaitReadQuota waits until the client's quotas allow another chunk of batches. It assumes that
 // the chunk will be as large as the previous one. Pending responses are flushed before the wait.
 func (r *readCursor) awaitReadQuota() error {
 	wait, err := r.reader.deps.Config.Quotas.Take(r.ctx, access.Reads, r.prechargedQuotaBytes, readQuotaWaitMax)
+	wait = max(wait, r.reader.deps.Usage.Delay(r.ctx))
 	if err != nil || wait == 0 {
 		return err
 	}
@@ -431,7 +432,7 @@ func (r *readCursor) convertBatchesForClient(c *partition.Chunk, reservedBytes i
 			return errors.Join(partition.ErrCorrupt, err)
 		}
 		if info.Compression != 0 && (!r.acceptsCompressedBatches || info.LogAppendTime && !r.acceptsLogAppendTime) {
-			b, err = decompressBatch(b, recordbatch.InflateUpTo, r.entryBytesMax)
+			b, err = r.reader.codecs.decompress(r.ctx, b, recordbatch.InflateUpTo, r.entryBytesMax)
 		}
 
 		isTooLarge := errors.Is(err, recordbatch.ErrBatchTooLarge) && r.entryBytesMax < recordbatch.LargeBatchBytesMax

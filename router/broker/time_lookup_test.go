@@ -1,15 +1,17 @@
 package broker
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/internal/flow"
 )
 
-// The test is not parallel, because the semaphore is process-wide.
 func TestTimeLookupDoesNotBlockAppends(t *testing.T) {
 	withFixture(t, Config{}, func(t *testing.T, f *fixture) {
 		const group = 99
@@ -17,15 +19,18 @@ func TestTimeLookupDoesNotBlockAppends(t *testing.T) {
 		store.PutBirth(b, store.Birth{Group: group, Replica: 1, Members: map[raftcore.ReplicaID]raftcore.NodeID{1: 1}})
 		must(t, f.kv.Commit(b, true))
 
-		slotsInUse := -1
+		// With one slot, a lookup that held it would block the append below permanently.
+		codecs := f.broker.Reader.codecs
+		codecs.ordinary = flow.NewFairQueue(1)
 		r := &readCursor{reader: f.broker.Reader, replica: &dispatch.Hosted{Group: group}}
 		must(t, r.withDecompressionLimit(func(store.View, []byte, partition.RaftEntrySource) error {
-			slotsInUse = len(decompressSemaphore)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+
+			if _, err := codecs.ordinary.Run(ctx, func() {}); err != nil {
+				t.Errorf("an append could not decompress during a lookup: %v", err)
+			}
 			return nil
 		}))
-
-		if slotsInUse != 0 {
-			t.Errorf("a lookup held %d slots of the appends' semaphore while it read, want 0", slotsInUse)
-		}
 	})
 }

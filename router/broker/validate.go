@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -17,6 +18,7 @@ import (
 type batchValidator struct {
 	cfg     *Config
 	backend Backend
+	codecs  *codecQueue
 }
 
 // validatedBatch is a record batch that has passed validation, so consumers will be able to parse
@@ -35,7 +37,7 @@ type validatedBatch struct {
 // validateAppendItem returns the validated record batch of an append. If the item has a list of
 // records instead of a batch, it encodes them first.
 func (s *batchValidator) validateAppendItem(
-	it *multiraftv1.AppendItem, rules *settings.AppendRules,
+	ctx context.Context, it *multiraftv1.AppendItem, rules *settings.AppendRules,
 ) (b validatedBatch, err error) {
 	switch c := it.GetContent().(type) {
 	case *multiraftv1.AppendItem_Batch:
@@ -67,7 +69,7 @@ func (s *batchValidator) validateAppendItem(
 		b.decompressedBytes = b.bytesAsSent
 		err = b.validateRecords(s.sizeLimits(rules).Limits)
 	} else {
-		err = s.decompressAndValidate(&b, rules)
+		err = s.decompressAndValidate(ctx, &b, rules)
 	}
 
 	if err != nil {
@@ -132,7 +134,9 @@ func (b *validatedBatch) validateRecords(lim recordbatch.Limits) (err error) {
 //
 // Even a batch that will be stored compressed must be decompressed here, to verify the record count
 // in its header. Offsets are assigned from that count, and a wrong count would block every reader.
-func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *settings.AppendRules) (err error) {
+func (s *batchValidator) decompressAndValidate(
+	ctx context.Context, b *validatedBatch, rules *settings.AppendRules,
+) (err error) {
 	if !s.ClusterSupportsCompression() {
 		return reason.Errorf(reason.UpgradeIncomplete,
 			"compressed batches require cluster version %d, but the cluster is at version %d; finish the upgrade "+
@@ -144,7 +148,7 @@ func (s *batchValidator) decompressAndValidate(b *validatedBatch, rules *setting
 		return recordbatch.ErrBatchTooLarge
 	}
 
-	b.decompressedBytes, err = decompressBatch(b.bytesAsSent, recordbatch.InflateStrictUpTo,
+	b.decompressedBytes, err = s.codecs.decompress(ctx, b.bytesAsSent, recordbatch.InflateStrictUpTo,
 		limits.decompressedBytesMax)
 	if errors.Is(err, recordbatch.ErrBatchTooLarge) {
 		return decompressedSizeError{err}

@@ -468,11 +468,11 @@ func TestClientQuotasAlterAndDescribe(t *testing.T) {
 		shown("ada:c=3000")
 
 		of := quotaChange(ada, "producer_byte_rate", 1)
-		of.Entity[0].Type = "client-id"
+		of.Entity[0].Type = "ip"
 		refused := []kmsg.AlterClientQuotasRequestEntry{
 			of,
-			quotaChange(ada, "request_percentage", 1),
-			quotaChange(ada, "controller_mutation_rate", 1),
+			quotaChange(ada, "request_percentage", -1),
+			quotaChange(ada, "connection_creation_rate", 1),
 			quotaChange(ada, "consumer_byte_rate", -1),
 			quotaChange(ada, "consumer_byte_rate", 1.5),
 			quotaChange(ada, "consumer_byte_rate", math.NaN()),

@@ -21,7 +21,7 @@ var nonAdminRequests = map[string]string{
 	"gRPC": `InitProducer Append AppendOnce Read Describe ListDeletedTopics ListAutoCreateBlocks ListTopics ClusterStatus
 		InitTransactions CommitTransactionOffsets EndTransaction
 		ClusterHealth DescribeGroup NodeStatus CanStop GetTrace ListConsumerGroups DescribeConsumerGroup ConsumerHeartbeat
-		MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
+		ListClients MeasureLag ListUsers ListRules ExplainAccess ListTransactions DescribeTransaction DescribeRebalancing
 		DescribeClusterDefaults FindCorruptPack VerifyRemoteObjects FindRemoteObject
 		ListMirrors CopyOffsets ReportMirrors
 		ListQueues DescribeQueue DescribeQueuePartition Receive Acknowledge`,
@@ -204,6 +204,9 @@ func grpcAccessCases(c *auditedCluster) []auditCase {
 		{quota, "unchanged set-quota user:bob append_bytes=1048576 read_bytes=0"},
 		{&v1.AlterUserRequest{Quota: &v1.UserQuota{ReadBytes: 1 << 30}},
 			"done set-quota cluster append_bytes=0 read_bytes=1073741824"},
+		{&v1.AlterQuotaRequest{Quota: &v1.ClientQuota{
+			User: new("bob"), ClientId: new(""), Limits: map[string]float64{"request_percentage": 0.5},
+		}}, "done set-quota user:bob client-id=(default) request_percentage=0.5"},
 		{&v1.ChangeRulesRequest{Remove: []*v1.AccessRule{write}},
 			"unchanged remove-acl acl:allow User:bob write topic:t"},
 		{&v1.ChangeRulesRequest{Add: []*v1.AccessRule{read, write}},

@@ -65,6 +65,7 @@ type conn struct {
 	large                         largeMessages
 	authSession                   authSession
 	clientID                      string // client ID of the most recently decoded request
+	usage                         connUsage
 	stuckClientObserver           *stuckclient.Conn
 	identifiedLibrary             atomic.Uint32 // a clientLibrary
 	resendTracker                 resendTracker
@@ -86,8 +87,8 @@ type conn struct {
 	responderRunning       bool
 	// idle is true if the client has sent no request recently. The goroutine that writes responses
 	// then exits once pendingRequests is empty.
-	idle                bool
-	fetchThrottledUntil time.Time // no request is read before this time, to enforce the fetch quota
+	idle        bool
+	pausedUntil time.Time // no request is read before this time, to enforce the fetch and request quotas
 }
 
 // pendingRequest is a request that has started and is waiting for its response.
@@ -101,6 +102,7 @@ type pendingRequest struct {
 	buildResponse      buildResponseFunc
 	reservedBytes      int // memory reserved for the request in conn.requestBuffer
 	largeBytes         int // the same in largeMessages.requestBuffer
+	usage              requestUsage
 }
 
 // newConn returns the conn for c. peeked holds the bytes that were read from c to detect TLS.
@@ -132,7 +134,12 @@ func (c *conn) run(ctx context.Context, cancel context.CancelFunc) error {
 	defer c.closeShareSessions()
 	defer c.listener.server.logins.remove(&c.authSession)
 
+	c.authSession.connCtx = ctx
 	c.authSession.callerCtx = access.ContextWithCaller(ctx, c.authSession.caller)
+	c.authSession.connection = c.listener.broker.Usage().Open(c.authSession.callerCtx)
+	defer c.authSession.connection.Close()
+	defer c.recordConnect()
+
 	c.authSession.closeConn = cancel
 	c.stuckClientObserver = c.listener.stuckClientWatcher.Watch(guard.ClientHost(ctx), c)
 	err := c.readLoop(ctx)
@@ -272,12 +279,14 @@ func (c *conn) readRequest(ctx context.Context) (r rawRequest, err error) {
 	if err := c.readSizeAndAPIKey(prefix[:]); err != nil {
 		return r, err
 	}
-	if err := c.awaitProduceAndFetchQuotas(ctx); err != nil {
+
+	key := int16(binary.BigEndian.Uint16(prefix[4:]))
+	c.startUsage(kmsg.Key(key))
+	if err := c.awaitQuotas(ctx); err != nil {
 		return r, err
 	}
 
 	size := int(int32(binary.BigEndian.Uint32(prefix[:]))) - (requestPrefixBytes - 4)
-	key := int16(binary.BigEndian.Uint16(prefix[4:]))
 	r.version = int16(binary.BigEndian.Uint16(prefix[6:]))
 	if err := detectNonKafkaProtocol(prefix); err != nil {
 		return r, err
@@ -398,14 +407,17 @@ func (c *conn) readWithTimeout(b []byte, timeout time.Duration) (int, error) {
 // startRequest decodes a request and starts its handler, without blocking. The response is built
 // later, by the buildResponse function of the result.
 func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
-	p.callerCtx = c.authSession.callerCtx
 	p.reservedBytes = r.reservedBytes
 	p.headerlessSASL = r.headerlessSASL
 	p.version = r.version
-	defer func() { p.closeAfterResponse = c.authSession.sasl.err != nil }()
+	defer func() {
+		p.callerCtx = c.authSession.callerCtx
+		p.closeAfterResponse = c.authSession.sasl.err != nil
+		p.usage = c.beginRequestUsage(r.key, requestPrefixBytes+len(r.body))
+	}()
 
 	if r.headerlessSASL {
-		p.buildResponse = c.authSession.authenticate(c.authSession.callerCtx, r.body)
+		p.buildResponse = c.authSession.authenticate(r.body)
 		return p, nil
 	}
 
@@ -425,7 +437,7 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 	c.listener.server.Counters.countRequest(r.key)
 	req := kmsg.RequestForKey(r.key.Int16())
 	req.SetVersion(r.version)
-	c.clientID, err = decodeRequest(req, r.body[correlationIDBytes:])
+	clientID, err := decodeRequest(req, r.body[correlationIDBytes:])
 	if err != nil {
 		return p, fmt.Errorf("cannot decode %s request version %d: %w", r.key.Name(), r.version, err)
 	}
@@ -434,8 +446,8 @@ func (c *conn) startRequest(r rawRequest) (p pendingRequest, err error) {
 		p.reservedBytes = retained
 	}
 
+	c.identifyClient(clientID, req)
 	c.stuckClientObserver.ObserveRequest(req, c.clientID)
-	c.identifyClientLibrary(req)
 	p.flexibleHeader = req.IsFlexible() && r.key != kmsg.ApiVersions
 	p.buildResponse = r.apiSpec.startRequest(c.authSession.callerCtx, c, req)
 	return p, nil
@@ -511,7 +523,7 @@ func waitingRequestBytes(req kmsg.Request, encodedBytes int) (retained int, wait
 // readSASLMessage reads a size-prefixed SASL message that has no Kafka header, as clients send
 // after SaslHandshake version 0.
 func (c *conn) readSASLMessage(ctx context.Context) (r rawRequest, err error) {
-	r.headerlessSASL = true
+	r.headerlessSASL, r.key = true, kmsg.SASLAuthenticate
 	var prefix [4]byte
 	if _, err := c.readWithTimeout(prefix[:], saslMessageTimeout); err != nil {
 		return r, err

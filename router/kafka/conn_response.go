@@ -46,10 +46,12 @@ func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error
 	}()
 
 	if resp == nil || ctx.Err() != nil {
+		c.recordRequest(ctx, p.usage, 0, 0, 0)
 		return ctx.Err()
 	}
 
-	c.listener.server.Counters.countResponse(resp)
+	errorCount := c.listener.server.Counters.countResponse(resp)
+	raiseThrottleTime(resp, p.usage.throttledUntil)
 	c.stuckClientObserver.ObserveResponse(resp)
 	resp.SetVersion(p.version)
 	if p.closeAfterResponse {
@@ -58,12 +60,12 @@ func (c *conn) buildAndSendResponse(ctx context.Context, p pendingRequest) error
 	if p.headerlessSASL {
 		return c.sendSASLMessage(resp.(*kmsg.SASLAuthenticateResponse))
 	}
-	return c.sendResponse(ctx, p, resp)
+	return c.sendResponse(ctx, p, resp, errorCount)
 }
 
 // sendResponse writes a response. The records of a Fetch are written from their read buffers
 // without copying.
-func (c *conn) sendResponse(ctx context.Context, p pendingRequest, resp kmsg.Response) error {
+func (c *conn) sendResponse(ctx context.Context, p pendingRequest, resp kmsg.Response, errorCount int) error {
 	records, _ := resp.(*fetchResponse)
 	m := outgoing.NewMessage(records.batches())
 	defer m.Release()
@@ -80,7 +82,9 @@ func (c *conn) sendResponse(ctx context.Context, p pendingRequest, resp kmsg.Res
 		m.CopiedBytes = resp.AppendTo(m.CopiedBytes)
 	}
 
-	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(m.Len()-4+records.deferredBytes()))
+	size := m.Len() + records.deferredBytes()
+	binary.BigEndian.PutUint32(m.CopiedBytes, uint32(size-4))
+	c.recordRequest(ctx, p.usage, size, responseRecordBytes(resp), errorCount)
 	if large := c.large.batch; large != nil {
 		before, after, batchBytes := large.detach(m.NetBuffers())
 		records.releaseRecordBuffers()

@@ -93,59 +93,63 @@ func (c *Counters) countRequest(key kmsg.Key) {
 	c.requestsByAPI[len(countedAPIs)].Add(1)
 }
 
-func (c *Counters) countError(code int16) {
+// countError returns the number of errors that it has counted.
+func (c *Counters) countError(code int16) int {
 	if code == 0 {
-		return
+		return 0
 	}
 	if !slices.ContainsFunc(countedErrorCodes, func(e *kerr.Error) bool { return e.Code == code }) {
 		code = 0
 	}
 	c.errorsByCode[code].Add(1)
+	return 1
 }
 
-// countResponse counts the errors in a response. It handles the large and frequent response types
-// without reflection.
-func (c *Counters) countResponse(resp kmsg.Response) {
+// countResponse counts the errors in a response, and returns their number. It handles the large
+// and frequent response types without reflection.
+func (c *Counters) countResponse(resp kmsg.Response) (count int) {
 	switch r := resp.(type) {
 	case *kmsg.ProduceResponse:
 		for i := range r.Topics {
 			for j := range r.Topics[i].Partitions {
-				c.countError(r.Topics[i].Partitions[j].ErrorCode)
+				count += c.countError(r.Topics[i].Partitions[j].ErrorCode)
 			}
 		}
 	case *fetchResponse:
-		c.countResponse(r.FetchResponse)
+		count += c.countResponse(r.FetchResponse)
 	case *kmsg.FetchResponse:
-		c.countError(r.ErrorCode)
+		count += c.countError(r.ErrorCode)
 		for i := range r.Topics {
 			for j := range r.Topics[i].Partitions {
-				c.countError(r.Topics[i].Partitions[j].ErrorCode)
+				count += c.countError(r.Topics[i].Partitions[j].ErrorCode)
 			}
 		}
 	case *kmsg.MetadataResponse:
 		for i := range r.Topics {
-			c.countError(r.Topics[i].ErrorCode)
+			count += c.countError(r.Topics[i].ErrorCode)
 			for j := range r.Topics[i].Partitions {
-				c.countError(r.Topics[i].Partitions[j].ErrorCode)
+				count += c.countError(r.Topics[i].Partitions[j].ErrorCode)
 			}
 		}
 	default:
-		c.countErrorFields(reflect.ValueOf(resp).Elem())
+		count += c.countErrorFields(reflect.ValueOf(resp).Elem())
 	}
+	return count
 }
 
 // countErrorFields uses reflection to count the ErrorCode fields of a kmsg struct and of the
 // structs in its slices.
-func (c *Counters) countErrorFields(v reflect.Value) {
+func (c *Counters) countErrorFields(v reflect.Value) (count int) {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() {
-		c.countError(int16(code.Int()))
+		count += c.countError(int16(code.Int()))
 	}
 
 	for i := range v.NumField() {
 		if f := v.Field(i); f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct {
 			for j := range f.Len() {
-				c.countErrorFields(f.Index(j))
+				count += c.countErrorFields(f.Index(j))
 			}
 		}
 	}
+	return count
 }

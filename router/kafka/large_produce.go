@@ -37,6 +37,8 @@ type largeProduce struct {
 	topics                    []kmsg.ProduceRequestTopic
 	unusedBuffer              []byte
 	reservedBytes, largeBytes int
+	// unrecordedBytes is the part of the request that no started piece has counted as usage.
+	unrecordedBytes int
 
 	// Only the goroutine that writes responses uses these fields.
 	response kmsg.ProduceResponse
@@ -49,13 +51,12 @@ func (c *conn) serveLargeProduce(ctx context.Context, r rawRequest) error {
 	}
 
 	c.upload = upload{conn: c, lagMax: largeProduceLagMax}
-	l := &largeProduce{conn: c, ctx: ctx}
+	l := &largeProduce{conn: c, ctx: ctx, unrecordedBytes: r.unreadBytes}
 	l.stream = produceStream{source: &c.upload, bytesLeft: r.unreadBytes, version: r.version}
 	if l.header = l.stream.readHeader(); l.stream.err == nil {
-		c.clientID = l.header.clientID
+		c.identifyClient(l.header.clientID, &l.header.request)
 		c.listener.server.Counters.countRequest(r.key)
 		c.stuckClientObserver.ObserveRequest(&l.header.request, c.clientID)
-		c.identifyClientLibrary(&l.header.request)
 	}
 
 	l.stream.readTopics(l.readBatch)
@@ -154,9 +155,11 @@ func (l *largeProduce) startPiece(isLast bool) {
 
 	ctx := l.authSession.callerCtx
 	buildResponse := l.listener.recordHandler.produce(ctx, l.conn, &piece)
+	usage := l.beginRequestUsage(kmsg.Produce, l.unrecordedBytes-l.stream.bytesLeft)
+	usage.isPiece, l.unrecordedBytes = !isLast, l.stream.bytesLeft
 	l.submit(pendingRequest{
 		correlationID: l.header.correlationID, version: piece.Version, flexibleHeader: piece.IsFlexible(),
-		callerCtx: ctx, reservedBytes: l.reservedBytes, largeBytes: l.largeBytes,
+		callerCtx: ctx, reservedBytes: l.reservedBytes, largeBytes: l.largeBytes, usage: usage,
 		buildResponse: func(ctx context.Context) kmsg.Response {
 			l.mergeResponse(buildResponse(ctx).(*kmsg.ProduceResponse))
 			if !isLast {

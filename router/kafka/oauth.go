@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
@@ -43,7 +42,7 @@ func (s *authSession) authenticateBearer(message []byte) error {
 	s.sasl = saslState{}
 	s.tokenExpiry = h.ExpiresAt
 	s.caller.User = h.User
-	s.callerCtx = access.ContextWithCaller(s.callerCtx, s.caller)
+	s.publishCaller()
 	s.server.logins.add(s, activeLogin{tokenExpiry: h.ExpiresAt})
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/router/access"
 )
@@ -13,9 +15,9 @@ import (
 // throttle time during which it should send nothing. The node does not read the connection during
 // that time, so a client that ignores the throttle time is slowed down too.
 
-// throttleForFetchQuota stops reading requests from the connection for the given time, capped at
+// pauseReading stops reading requests from the connection for the given time, capped at
 // access.ThrottleWaitMax. It returns the time at which reading resumes.
-func (c *conn) throttleForFetchQuota(wait time.Duration) time.Time {
+func (c *conn) pauseReading(wait time.Duration) time.Time {
 	if wait <= 0 {
 		return time.Time{}
 	}
@@ -24,10 +26,29 @@ func (c *conn) throttleForFetchQuota(wait time.Duration) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if until.After(c.fetchThrottledUntil) {
-		c.fetchThrottledUntil = until
+	if until.After(c.pausedUntil) {
+		c.pausedUntil = until
 	}
 	return until
+}
+
+// throttleForRequestQuota stops reading requests from the connection while the client is over its
+// request quota. It returns the time at which reading resumes.
+func (c *conn) throttleForRequestQuota() time.Time {
+	return c.pauseReading(c.listener.broker.Usage().Delay(c.authSession.callerCtx))
+}
+
+// raiseThrottleTime makes the throttle time of a response last until the given time, if it is shorter.
+func raiseThrottleTime(resp kmsg.Response, until time.Time) {
+	type throttled interface {
+		kmsg.ThrottleResponse
+		kmsg.SetThrottleResponse
+	}
+
+	if r, ok := resp.(throttled); ok && !until.IsZero() {
+		millis, _ := r.Throttle()
+		r.SetThrottle(max(millis, millisUntil(until)))
+	}
 }
 
 // throttleForProduceQuota stops reading requests from the connection for the duration wait, which
@@ -63,17 +84,17 @@ func millisUntil(t time.Time) int32 {
 	return int32(min(max(0, time.Until(t).Milliseconds()), math.MaxInt32))
 }
 
-// awaitProduceAndFetchQuotas waits until both the produce quota and the fetch quota allow reading
-// the next request. During the wait the connection counts as idle: it reserves no memory, and the
-// goroutine that writes its responses may exit.
-func (c *conn) awaitProduceAndFetchQuotas(ctx context.Context) error {
+// awaitQuotas waits until the client's quotas allow reading the next request. During the wait the
+// connection counts as idle: it reserves no memory, and the goroutine that writes its responses may
+// exit.
+func (c *conn) awaitQuotas(ctx context.Context) error {
 	if !c.produceThrottledUntil.IsZero() {
 		c.awaitProduceQuota(ctx)
 	}
 
 	for {
 		c.mu.Lock()
-		left := time.Until(c.fetchThrottledUntil)
+		left := time.Until(c.pausedUntil)
 		c.mu.Unlock()
 
 		if left <= 0 {
@@ -96,5 +117,5 @@ func (f *activeFetch) chargeFetchQuota(ctx context.Context) int32 {
 	if f.recordBytes() > 0 {
 		wait = f.broker.Quotas().Count(ctx, access.Reads, f.recordBytes())
 	}
-	return millisUntil(f.conn.throttleForFetchQuota(wait))
+	return millisUntil(f.conn.pauseReading(wait))
 }

@@ -13,20 +13,20 @@ func TestFetchQuotaThrottleExpires(t *testing.T) {
 		c := new(conn)
 		began := time.Now()
 		c.pendingRequestsChanged.L = &c.mu
-		if c.throttleForFetchQuota(0) != (time.Time{}) {
-			t.Error("throttleForFetchQuota(0) returned a deadline, want the zero time")
+		if c.pauseReading(0) != (time.Time{}) {
+			t.Error("pauseReading(0) returned a deadline, want the zero time")
 		}
 
-		c.throttleForFetchQuota(2 * time.Second)
-		c.throttleForFetchQuota(time.Second)
+		c.pauseReading(2 * time.Second)
+		c.pauseReading(time.Second)
 		go func() {
 			<-time.After(1500 * time.Millisecond)
-			c.throttleForFetchQuota(time.Hour) // simulates a second Fetch that exceeds the quota
+			c.pauseReading(time.Hour) // simulates a second Fetch that exceeds the quota
 		}()
 
-		err := c.awaitProduceAndFetchQuotas(t.Context())
+		err := c.awaitQuotas(t.Context())
 		if err != nil || time.Since(began) != 1500*time.Millisecond+access.ThrottleWaitMax {
-			t.Errorf("awaitProduceAndFetchQuotas() = %v after %v, want nil after %v",
+			t.Errorf("awaitQuotas() = %v after %v, want nil after %v",
 				err, time.Since(began), 1500*time.Millisecond+access.ThrottleWaitMax)
 		}
 	})

@@ -21,8 +21,6 @@ import (
 // Connection limits. The request limits are in conn.go.
 const (
 	hostConnectsPerSecondMax = 100 // sustained rate of new connections per host
-	failedLoginBurstMax      = 128 // burst of failed logins per host
-	failedLoginsPerSecondMax = 4   // sustained rate of failed logins per host
 	handshakeTimeout         = 5 * time.Second
 	// writeTimeout is how long a write to a client may make no progress. It is long because a
 	// consumer reads from its socket only when it polls, and Kafka allows five minutes between
@@ -107,12 +105,10 @@ func (s *Server) Serve(lis net.Listener, addrIndex int) error {
 	l := newListener(s, addrIndex)
 	guarded := guard.Listen(lis, guard.Config{
 		Limits: guard.Limits{
-			ConnectionsMax:              s.ConnectionsMax,
-			ConnectionsPerHostMax:       s.ConnectionsMax,
-			ConnectsPerSecond:           hostConnectsPerSecondMax,
-			ProtocolViolationBurst:      failedLoginBurstMax,
-			ProtocolViolationsPerSecond: failedLoginsPerSecondMax,
-			WriteTimeout:                writeTimeout,
+			ConnectionsMax:        s.ConnectionsMax,
+			ConnectionsPerHostMax: s.ConnectionsMax,
+			ConnectsPerSecond:     hostConnectsPerSecondMax,
+			WriteTimeout:          writeTimeout,
 		},
 		Overflow: guard.OverflowConfig{
 			RejectErr: errors.New("too many Kafka connections, in total or from one client host; " +

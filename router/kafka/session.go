@@ -17,8 +17,9 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/scram"
 	"github.com/multiraftd/multiraftd/router/access"
+	"github.com/multiraftd/multiraftd/router/internal/logins"
+	"github.com/multiraftd/multiraftd/router/internal/usage"
 	"github.com/multiraftd/multiraftd/router/tokens"
-	"github.com/multiraftd/multiraftd/transport/guard"
 )
 
 // authSession holds the authentication state of one connection and runs its SASL exchange.
@@ -30,6 +31,8 @@ type authSession struct {
 	// the goroutine that reads requests changes them.
 	caller      access.Caller
 	callerCtx   context.Context
+	connCtx     context.Context // ends with the connection, and carries no caller
+	connection  *usage.Connection
 	sasl        saslState
 	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
 	closeConn   context.CancelFunc
@@ -61,6 +64,7 @@ type saslState struct {
 	user *metav1.User
 	// The user name that the client sent, before its credentials are checked.
 	unverifiedUserName string
+	checkedPassword    bool  // the login has been through the limit on failed logins
 	err                error // set when authentication fails; no more requests are read
 }
 
@@ -80,12 +84,16 @@ func callerFromConn(c net.Conn) access.Caller {
 	return who
 }
 
+func isLoginRequest(key kmsg.Key) bool {
+	return key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate
+}
+
 // admitRequest returns an error if a request is not part of logging in, and the client lacks the
 // authentication that the listener or the cluster requires. The connection is then closed, as on a
 // SASL listener of Kafka.
 func (s *authSession) admitRequest(key kmsg.Key) error {
 	switch {
-	case key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate:
+	case isLoginRequest(key):
 		return nil
 	case s.security.requiresSASL():
 		return s.checkSASLLogin(key)
@@ -157,17 +165,17 @@ func startSASLHandshake(_ context.Context, c *conn, r kmsg.Request) buildRespons
 	return c.authSession.handleSASLHandshake(r)
 }
 
-func startSASLAuthenticate(ctx context.Context, c *conn, r kmsg.Request) buildResponseFunc {
-	return c.authSession.authenticate(ctx, r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
+func startSASLAuthenticate(_ context.Context, c *conn, r kmsg.Request) buildResponseFunc {
+	return c.authSession.authenticate(r.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
 }
 
 // authenticate processes one SASL message. It runs before the next request is read. After a
 // failure, the client receives an error response and the connection is closed.
-func (s *authSession) authenticate(ctx context.Context, token []byte) buildResponseFunc {
+func (s *authSession) authenticate(token []byte) buildResponseFunc {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	var err error
 	resp.SASLAuthBytes, err = s.advanceSASL(token)
-	if errors.Is(err, tokens.ErrKeysNotLoaded) {
+	if errors.Is(err, tokens.ErrKeysNotLoaded) || errors.Is(err, logins.ErrTooManyFailures) {
 		// Close the connection without a response. Clients retry after a disconnect, but the Java
 		// client treats an authentication error as fatal.
 		s.sasl.err = err
@@ -181,13 +189,19 @@ func (s *authSession) authenticate(ctx context.Context, token []byte) buildRespo
 		}
 
 		s.sasl.err = fmt.Errorf("authentication failed: %w", err)
+		if name := s.sasl.unverifiedUserName; name != "" {
+			s.sasl.err = fmt.Errorf("authentication failed for user %.80q: %w", name, err)
+		}
 		s.server.AccessGate.Note(access.Event{
 			Who:      access.Caller{User: s.sasl.unverifiedUserName, Host: s.caller.Host},
 			Act:      "log in",
 			Decision: access.Refused,
 			Why:      err,
 		})
-		guard.RecordViolation(ctx)
+		if !s.sasl.checkedPassword {
+			// Only the delay matters. Without it, the client could use up its host's rate of connections.
+			_ = s.checkPassword(func() error { return err })
+		}
 	}
 
 	resp.SessionLifetimeMillis = s.remainingLifetimeMillis()
@@ -218,10 +232,13 @@ func (s *authSession) advanceSASL(token []byte) (reply []byte, err error) {
 		return p.scramExchange.Challenge(keys, rand.Text()), nil
 	}
 
-	reply, err = p.scramExchange.Finish(token)
-	if errors.Is(err, scram.ErrRefused) || err == nil && p.user == nil {
-		err = access.ErrInvalidCredentials
-	}
+	err = s.checkPassword(func() (err error) {
+		reply, err = p.scramExchange.Finish(token)
+		if errors.Is(err, scram.ErrRefused) || err == nil && p.user == nil {
+			return access.ErrInvalidCredentials
+		}
+		return err
+	})
 	if err == nil {
 		s.completeLogin(p.user)
 	}
@@ -238,11 +255,30 @@ func (s *authSession) authenticatePlain(token []byte) error {
 	}
 
 	s.sasl.unverifiedUserName = parts[1]
-	user, err := s.server.PasswordAuthenticator.Check(parts[1], parts[2])
+	var user *metav1.User
+	err := s.checkPassword(func() (err error) {
+		user, err = s.server.PasswordAuthenticator.Check(parts[1], parts[2])
+		return err
+	})
 	if err == nil {
 		s.completeLogin(user)
 	}
 	return err
+}
+
+// checkPassword calls check within the limit on failed logins, which may delay it.
+func (s *authSession) checkPassword(check func() error) error {
+	ctx, cancel := s.server.Broker.WithCancelOnStop(s.callerCtx)
+	defer cancel()
+
+	s.sasl.checkedPassword = true
+	return s.server.Broker.Logins().Attempt(ctx, s.sasl.unverifiedUserName, s.caller.Host, check)
+}
+
+// publishCaller makes s.caller the identity of all further requests on the connection.
+func (s *authSession) publishCaller() {
+	s.callerCtx = access.ContextWithCaller(s.connCtx, s.caller)
+	s.connection.Identify(s.callerCtx)
 }
 
 // completeLogin makes the user the identity of all further requests on the connection. The login
@@ -251,6 +287,6 @@ func (s *authSession) completeLogin(user *metav1.User) {
 	s.sasl = saslState{}
 	s.caller.User = user.GetName()
 	s.caller.Login = user
-	s.callerCtx = access.ContextWithCaller(s.callerCtx, s.caller)
+	s.publishCaller()
 	s.server.logins.add(s, activeLogin{userAtLogin: user})
 }

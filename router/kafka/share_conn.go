@@ -41,7 +41,7 @@ func (c *conn) ReserveResponse(ctx context.Context, bytes int) error {
 
 // ThrottleReads implements share.Conn.
 func (c *conn) ThrottleReads(wait time.Duration) int32 {
-	return millisUntil(c.throttleForFetchQuota(wait))
+	return millisUntil(c.pauseReading(wait))
 }
 
 // ReleasesOnClose implements share.Conn.

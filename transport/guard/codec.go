@@ -47,6 +47,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 
 	a.recordRead(grpcPrefixBytes + data.Len())
+	a.receivedBytes = data.Len()
 	v = a.destinationMessage
 	if u, ok := v.(*DeferredDecode); ok {
 		u.BeforeDecode()

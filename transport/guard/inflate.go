@@ -46,12 +46,22 @@ func isGzip(b []byte) bool { return len(b) > 1 && b[0] == 0x1f && b[1] == 0x8b }
 // sent it and can apply that host's limits.
 type messageReceiveState struct {
 	destinationMessage         any
+	receivedBytes              int    // size of the current message as it arrived
 	conn                       *conn  // nil if the connection is unknown
 	streamID                   uint32 // 0 unless the Listener counts unread data
 	reservedDecompressionBytes int    // bytes reserved for the decompressed message
 	// limitErr is set if the current message exceeded a limit and was not decoded. It is stored
 	// here because gRPC would turn an error returned by the codec into INTERNAL.
 	limitErr error
+}
+
+// ReceivedBytes returns the size of a message that RecvMsg has received into m, for a stream
+// interceptor. ok is false if the service was not registered through WrapServiceRegistrar.
+func ReceivedBytes(m any) (bytes int, ok bool) {
+	if a, ok := m.(*messageReceiveState); ok {
+		return a.receivedBytes, true
+	}
+	return 0, false
 }
 
 // prepareReceive prepares to receive the call's next message into m. Pass the result to gRPC's

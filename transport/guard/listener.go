@@ -359,15 +359,6 @@ func CloseConnection(ctx context.Context) bool {
 	return true
 }
 
-// RecordViolation counts a protocol violation against the client host of ctx. Use it for mistakes
-// that real clients make rarely and attackers often, such as a wrong password. If the host exceeds
-// its limit, the connection is closed and the host is temporarily blocked.
-func RecordViolation(ctx context.Context) {
-	if c := connOf(ctx); c != nil {
-		c.listener.recordProtocolViolations(c, 1)
-	}
-}
-
 // ClientHost returns the client host of the call that ctx belongs to, or "" if it is unknown. All
 // calls from one host share the per-host limits.
 func ClientHost(ctx context.Context) string {
@@ -378,7 +369,7 @@ func ClientHost(ctx context.Context) string {
 }
 
 // ContextWithConn returns a context that carries c, a connection from a Listener. It lets non-gRPC
-// servers use CloseConnection, RecordViolation and ClientHost.
+// servers use CloseConnection and ClientHost.
 func ContextWithConn(ctx context.Context, c net.Conn) context.Context {
 	return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr()})
 }
@@ -403,8 +394,20 @@ func HostOf(a net.Addr) string {
 	if err != nil {
 		return a.String()
 	}
+	return hostOfAddr(at.Addr())
+}
 
-	ip := at.Addr().Unmap()
+// HostOfIP is like HostOf, for an IP address without a port.
+func HostOfIP(text string) string {
+	ip, err := netip.ParseAddr(text)
+	if err != nil {
+		return text
+	}
+	return hostOfAddr(ip)
+}
+
+func hostOfAddr(ip netip.Addr) string {
+	ip = ip.Unmap()
 	if ip.Is4() {
 		return ip.String()
 	}

@@ -179,6 +179,71 @@ func (x *UserQuota) GetReadsAsAll() bool {
 	return false
 }
 
+// ClientQuota limits a user, a client ID or both, as a Kafka client quota does.
+type ClientQuota struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// User name, or empty for the default user. Absent if the quota is only for a client ID.
+	User *string `protobuf:"bytes,1,opt,name=user,proto3,oneof" json:"user,omitempty"`
+	// Client ID, or empty for the default client ID. Absent if the quota is only for a user.
+	ClientId *string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3,oneof" json:"client_id,omitempty"`
+	// The limits, by Kafka's names: producer_byte_rate, consumer_byte_rate, request_percentage and
+	// controller_mutation_rate.
+	Limits        map[string]float64 `protobuf:"bytes,3,rep,name=limits,proto3" json:"limits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientQuota) Reset() {
+	*x = ClientQuota{}
+	mi := &file_multiraft_v1_access_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientQuota) ProtoMessage() {}
+
+func (x *ClientQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_access_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientQuota.ProtoReflect.Descriptor instead.
+func (*ClientQuota) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ClientQuota) GetUser() string {
+	if x != nil && x.User != nil {
+		return *x.User
+	}
+	return ""
+}
+
+func (x *ClientQuota) GetClientId() string {
+	if x != nil && x.ClientId != nil {
+		return *x.ClientId
+	}
+	return ""
+}
+
+func (x *ClientQuota) GetLimits() map[string]float64 {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 // AccessRule is an ACL, which allows or denies a principal an operation on a set of resources.
 type AccessRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -216,7 +281,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[2]
+	mi := &file_multiraft_v1_access_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -228,7 +293,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[2]
+	mi := &file_multiraft_v1_access_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -241,7 +306,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AccessRule) GetPrincipal() string {
@@ -332,7 +397,7 @@ type CreateUserRequest struct {
 
 func (x *CreateUserRequest) Reset() {
 	*x = CreateUserRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[3]
+	mi := &file_multiraft_v1_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +409,7 @@ func (x *CreateUserRequest) String() string {
 func (*CreateUserRequest) ProtoMessage() {}
 
 func (x *CreateUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[3]
+	mi := &file_multiraft_v1_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +422,7 @@ func (x *CreateUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUserRequest.ProtoReflect.Descriptor instead.
 func (*CreateUserRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateUserRequest) GetName() string {
@@ -397,7 +462,7 @@ type CreateUserResponse struct {
 
 func (x *CreateUserResponse) Reset() {
 	*x = CreateUserResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[4]
+	mi := &file_multiraft_v1_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +474,7 @@ func (x *CreateUserResponse) String() string {
 func (*CreateUserResponse) ProtoMessage() {}
 
 func (x *CreateUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[4]
+	mi := &file_multiraft_v1_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +487,7 @@ func (x *CreateUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUserResponse.ProtoReflect.Descriptor instead.
 func (*CreateUserResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{4}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{5}
 }
 
 // AlterUserRequest describes changes to a user. Omitted properties keep their values.
@@ -446,7 +511,7 @@ type AlterUserRequest struct {
 
 func (x *AlterUserRequest) Reset() {
 	*x = AlterUserRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[5]
+	mi := &file_multiraft_v1_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +523,7 @@ func (x *AlterUserRequest) String() string {
 func (*AlterUserRequest) ProtoMessage() {}
 
 func (x *AlterUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[5]
+	mi := &file_multiraft_v1_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +536,7 @@ func (x *AlterUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterUserRequest.ProtoReflect.Descriptor instead.
 func (*AlterUserRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AlterUserRequest) GetName() string {
@@ -514,7 +579,7 @@ type AlterUserResponse struct {
 
 func (x *AlterUserResponse) Reset() {
 	*x = AlterUserResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[6]
+	mi := &file_multiraft_v1_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +591,7 @@ func (x *AlterUserResponse) String() string {
 func (*AlterUserResponse) ProtoMessage() {}
 
 func (x *AlterUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[6]
+	mi := &file_multiraft_v1_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,10 +604,102 @@ func (x *AlterUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterUserResponse.ProtoReflect.Descriptor instead.
 func (*AlterUserResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AlterUserResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// AlterQuotaRequest describes changes to one quota.
+type AlterQuotaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The limits to change. A limit of 0 is removed, and omitted limits keep their values.
+	Quota         *ClientQuota `protobuf:"bytes,1,opt,name=quota,proto3" json:"quota,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlterQuotaRequest) Reset() {
+	*x = AlterQuotaRequest{}
+	mi := &file_multiraft_v1_access_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlterQuotaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlterQuotaRequest) ProtoMessage() {}
+
+func (x *AlterQuotaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_access_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlterQuotaRequest.ProtoReflect.Descriptor instead.
+func (*AlterQuotaRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AlterQuotaRequest) GetQuota() *ClientQuota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+// AlterQuotaResponse identifies the change.
+type AlterQuotaResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Revision of the cluster's users and ACLs after this change.
+	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlterQuotaResponse) Reset() {
+	*x = AlterQuotaResponse{}
+	mi := &file_multiraft_v1_access_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlterQuotaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlterQuotaResponse) ProtoMessage() {}
+
+func (x *AlterQuotaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_access_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlterQuotaResponse.ProtoReflect.Descriptor instead.
+func (*AlterQuotaResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *AlterQuotaResponse) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
 	}
@@ -560,7 +717,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[7]
+	mi := &file_multiraft_v1_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -572,7 +729,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[7]
+	mi := &file_multiraft_v1_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -585,7 +742,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -606,7 +763,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[8]
+	mi := &file_multiraft_v1_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +775,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[8]
+	mi := &file_multiraft_v1_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +788,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteUserResponse) GetRules() uint32 {
@@ -654,7 +811,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[9]
+	mi := &file_multiraft_v1_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +823,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[9]
+	mi := &file_multiraft_v1_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +836,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListUsersRequest) GetWithKeys() bool {
@@ -711,7 +868,7 @@ type UserSummary struct {
 
 func (x *UserSummary) Reset() {
 	*x = UserSummary{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[10]
+	mi := &file_multiraft_v1_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +880,7 @@ func (x *UserSummary) String() string {
 func (*UserSummary) ProtoMessage() {}
 
 func (x *UserSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[10]
+	mi := &file_multiraft_v1_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +893,7 @@ func (x *UserSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSummary.ProtoReflect.Descriptor instead.
 func (*UserSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UserSummary) GetName() string {
@@ -793,14 +950,17 @@ type ListUsersResponse struct {
 	// True if the cluster rejects unauthenticated clients.
 	AuthenticationRequired bool `protobuf:"varint,4,opt,name=authentication_required,json=authenticationRequired,proto3" json:"authentication_required,omitempty"`
 	// Active cluster version. Builds that do not support version 8 leave it 0.
-	Version       uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	// All limits except the byte rates in the field quota and in UserSummary.quota, sorted by user and
+	// client ID. Empty before cluster version 11.
+	ClientQuotas  []*ClientQuota `protobuf:"bytes,6,rep,name=client_quotas,json=clientQuotas,proto3" json:"client_quotas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[11]
+	mi := &file_multiraft_v1_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +972,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[11]
+	mi := &file_multiraft_v1_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +985,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListUsersResponse) GetUsers() []*UserSummary {
@@ -863,6 +1023,13 @@ func (x *ListUsersResponse) GetVersion() uint32 {
 	return 0
 }
 
+func (x *ListUsersResponse) GetClientQuotas() []*ClientQuota {
+	if x != nil {
+		return x.ClientQuotas
+	}
+	return nil
+}
+
 // ChangeRulesRequest lists the ACLs to add and remove.
 type ChangeRulesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -876,7 +1043,7 @@ type ChangeRulesRequest struct {
 
 func (x *ChangeRulesRequest) Reset() {
 	*x = ChangeRulesRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[12]
+	mi := &file_multiraft_v1_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +1055,7 @@ func (x *ChangeRulesRequest) String() string {
 func (*ChangeRulesRequest) ProtoMessage() {}
 
 func (x *ChangeRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[12]
+	mi := &file_multiraft_v1_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +1068,7 @@ func (x *ChangeRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRulesRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRulesRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeRulesRequest) GetAdd() []*AccessRule {
@@ -936,7 +1103,7 @@ type ChangeRulesResponse struct {
 
 func (x *ChangeRulesResponse) Reset() {
 	*x = ChangeRulesResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[13]
+	mi := &file_multiraft_v1_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1115,7 @@ func (x *ChangeRulesResponse) String() string {
 func (*ChangeRulesResponse) ProtoMessage() {}
 
 func (x *ChangeRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[13]
+	mi := &file_multiraft_v1_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1128,7 @@ func (x *ChangeRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRulesResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRulesResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangeRulesResponse) GetAdded() uint32 {
@@ -1003,7 +1170,7 @@ type ListRulesRequest struct {
 
 func (x *ListRulesRequest) Reset() {
 	*x = ListRulesRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[14]
+	mi := &file_multiraft_v1_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1182,7 @@ func (x *ListRulesRequest) String() string {
 func (*ListRulesRequest) ProtoMessage() {}
 
 func (x *ListRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[14]
+	mi := &file_multiraft_v1_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1195,7 @@ func (x *ListRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRulesRequest.ProtoReflect.Descriptor instead.
 func (*ListRulesRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListRulesRequest) GetPrincipal() string {
@@ -1049,7 +1216,7 @@ type ListRulesResponse struct {
 
 func (x *ListRulesResponse) Reset() {
 	*x = ListRulesResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[15]
+	mi := &file_multiraft_v1_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1228,7 @@ func (x *ListRulesResponse) String() string {
 func (*ListRulesResponse) ProtoMessage() {}
 
 func (x *ListRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[15]
+	mi := &file_multiraft_v1_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1241,7 @@ func (x *ListRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRulesResponse.ProtoReflect.Descriptor instead.
 func (*ListRulesResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListRulesResponse) GetRules() []*AccessRule {
@@ -1103,7 +1270,7 @@ type ExplainAccessRequest struct {
 
 func (x *ExplainAccessRequest) Reset() {
 	*x = ExplainAccessRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[16]
+	mi := &file_multiraft_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1282,7 @@ func (x *ExplainAccessRequest) String() string {
 func (*ExplainAccessRequest) ProtoMessage() {}
 
 func (x *ExplainAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[16]
+	mi := &file_multiraft_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1295,7 @@ func (x *ExplainAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainAccessRequest.ProtoReflect.Descriptor instead.
 func (*ExplainAccessRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExplainAccessRequest) GetPrincipal() string {
@@ -1186,7 +1353,7 @@ type ExplainAccessResponse struct {
 
 func (x *ExplainAccessResponse) Reset() {
 	*x = ExplainAccessResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[17]
+	mi := &file_multiraft_v1_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1365,7 @@ func (x *ExplainAccessResponse) String() string {
 func (*ExplainAccessResponse) ProtoMessage() {}
 
 func (x *ExplainAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[17]
+	mi := &file_multiraft_v1_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1378,7 @@ func (x *ExplainAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainAccessResponse.ProtoReflect.Descriptor instead.
 func (*ExplainAccessResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainAccessResponse) GetAllowed() bool {
@@ -1267,7 +1434,7 @@ type SetAuthorizationRequest struct {
 
 func (x *SetAuthorizationRequest) Reset() {
 	*x = SetAuthorizationRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[18]
+	mi := &file_multiraft_v1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1446,7 @@ func (x *SetAuthorizationRequest) String() string {
 func (*SetAuthorizationRequest) ProtoMessage() {}
 
 func (x *SetAuthorizationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[18]
+	mi := &file_multiraft_v1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1459,7 @@ func (x *SetAuthorizationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthorizationRequest.ProtoReflect.Descriptor instead.
 func (*SetAuthorizationRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetAuthorizationRequest) GetOn() bool {
@@ -1325,7 +1492,7 @@ type SetAuthorizationResponse struct {
 
 func (x *SetAuthorizationResponse) Reset() {
 	*x = SetAuthorizationResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[19]
+	mi := &file_multiraft_v1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1337,7 +1504,7 @@ func (x *SetAuthorizationResponse) String() string {
 func (*SetAuthorizationResponse) ProtoMessage() {}
 
 func (x *SetAuthorizationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[19]
+	mi := &file_multiraft_v1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1350,7 +1517,7 @@ func (x *SetAuthorizationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthorizationResponse.ProtoReflect.Descriptor instead.
 func (*SetAuthorizationResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{22}
 }
 
 var File_multiraft_v1_access_proto protoreflect.FileDescriptor
@@ -1374,7 +1541,17 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"read_bytes\x18\x02 \x01(\x04R\treadBytes\x12$\n" +
 	"\x0eappends_as_all\x18\x03 \x01(\bR\fappendsAsAll\x12 \n" +
 	"\freads_as_all\x18\x04 \x01(\bR\n" +
-	"readsAsAll\"\x99\x02\n" +
+	"readsAsAll\"\xd9\x01\n" +
+	"\vClientQuota\x12\x17\n" +
+	"\x04user\x18\x01 \x01(\tH\x00R\x04user\x88\x01\x01\x12 \n" +
+	"\tclient_id\x18\x02 \x01(\tH\x01R\bclientId\x88\x01\x01\x12=\n" +
+	"\x06limits\x18\x03 \x03(\v2%.multiraft.v1.ClientQuota.LimitsEntryR\x06limits\x1a9\n" +
+	"\vLimitsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01B\a\n" +
+	"\x05_userB\f\n" +
+	"\n" +
+	"_client_id\"\x99\x02\n" +
 	"\n" +
 	"AccessRule\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x1c\n" +
@@ -1400,6 +1577,10 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x05quota\x18\x03 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\x12\x16\n" +
 	"\x06partly\x18\x04 \x01(\bR\x06partly\"/\n" +
 	"\x11AlterUserResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"D\n" +
+	"\x11AlterQuotaRequest\x12/\n" +
+	"\x05quota\x18\x01 \x01(\v2\x19.multiraft.v1.ClientQuotaR\x05quota\"0\n" +
+	"\x12AlterQuotaResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"'\n" +
 	"\x11DeleteUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"*\n" +
@@ -1417,13 +1598,14 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"iterations\x18\x05 \x03(\rR\n" +
 	"iterations\x12.\n" +
-	"\x04keys\x18\x06 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\"\xec\x01\n" +
+	"\x04keys\x18\x06 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\"\xac\x02\n" +
 	"\x11ListUsersResponse\x12/\n" +
 	"\x05users\x18\x01 \x03(\v2\x19.multiraft.v1.UserSummaryR\x05users\x12$\n" +
 	"\rauthorization\x18\x02 \x01(\bR\rauthorization\x12-\n" +
 	"\x05quota\x18\x03 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\x127\n" +
 	"\x17authentication_required\x18\x04 \x01(\bR\x16authenticationRequired\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\rR\aversion\"r\n" +
+	"\aversion\x18\x05 \x01(\rR\aversion\x12>\n" +
+	"\rclient_quotas\x18\x06 \x03(\v2\x19.multiraft.v1.ClientQuotaR\fclientQuotas\"r\n" +
 	"\x12ChangeRulesRequest\x12*\n" +
 	"\x03add\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x03add\x120\n" +
 	"\x06remove\x18\x02 \x03(\v2\x18.multiraft.v1.AccessRuleR\x06remove\"\xa0\x01\n" +
@@ -1453,11 +1635,13 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\v2\x1f.multiraft.v1.CreateUserRequestR\x05first\x12<\n" +
 	"\x17authentication_required\x18\x03 \x01(\bH\x00R\x16authenticationRequired\x88\x01\x01B\x1a\n" +
 	"\x18_authentication_required\"\x1a\n" +
-	"\x18SetAuthorizationResponse2\xac\x05\n" +
+	"\x18SetAuthorizationResponse2\xfd\x05\n" +
 	"\rAccessService\x12O\n" +
 	"\n" +
 	"CreateUser\x12\x1f.multiraft.v1.CreateUserRequest\x1a .multiraft.v1.CreateUserResponse\x12L\n" +
 	"\tAlterUser\x12\x1e.multiraft.v1.AlterUserRequest\x1a\x1f.multiraft.v1.AlterUserResponse\x12O\n" +
+	"\n" +
+	"AlterQuota\x12\x1f.multiraft.v1.AlterQuotaRequest\x1a .multiraft.v1.AlterQuotaResponse\x12O\n" +
 	"\n" +
 	"DeleteUser\x12\x1f.multiraft.v1.DeleteUserRequest\x1a .multiraft.v1.DeleteUserResponse\x12L\n" +
 	"\tListUsers\x12\x1e.multiraft.v1.ListUsersRequest\x1a\x1f.multiraft.v1.ListUsersResponse\x12R\n" +
@@ -1478,66 +1662,75 @@ func file_multiraft_v1_access_proto_rawDescGZIP() []byte {
 	return file_multiraft_v1_access_proto_rawDescData
 }
 
-var file_multiraft_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_multiraft_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_multiraft_v1_access_proto_goTypes = []any{
 	(*PasswordKeys)(nil),             // 0: multiraft.v1.PasswordKeys
 	(*UserQuota)(nil),                // 1: multiraft.v1.UserQuota
-	(*AccessRule)(nil),               // 2: multiraft.v1.AccessRule
-	(*CreateUserRequest)(nil),        // 3: multiraft.v1.CreateUserRequest
-	(*CreateUserResponse)(nil),       // 4: multiraft.v1.CreateUserResponse
-	(*AlterUserRequest)(nil),         // 5: multiraft.v1.AlterUserRequest
-	(*AlterUserResponse)(nil),        // 6: multiraft.v1.AlterUserResponse
-	(*DeleteUserRequest)(nil),        // 7: multiraft.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),       // 8: multiraft.v1.DeleteUserResponse
-	(*ListUsersRequest)(nil),         // 9: multiraft.v1.ListUsersRequest
-	(*UserSummary)(nil),              // 10: multiraft.v1.UserSummary
-	(*ListUsersResponse)(nil),        // 11: multiraft.v1.ListUsersResponse
-	(*ChangeRulesRequest)(nil),       // 12: multiraft.v1.ChangeRulesRequest
-	(*ChangeRulesResponse)(nil),      // 13: multiraft.v1.ChangeRulesResponse
-	(*ListRulesRequest)(nil),         // 14: multiraft.v1.ListRulesRequest
-	(*ListRulesResponse)(nil),        // 15: multiraft.v1.ListRulesResponse
-	(*ExplainAccessRequest)(nil),     // 16: multiraft.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),    // 17: multiraft.v1.ExplainAccessResponse
-	(*SetAuthorizationRequest)(nil),  // 18: multiraft.v1.SetAuthorizationRequest
-	(*SetAuthorizationResponse)(nil), // 19: multiraft.v1.SetAuthorizationResponse
+	(*ClientQuota)(nil),              // 2: multiraft.v1.ClientQuota
+	(*AccessRule)(nil),               // 3: multiraft.v1.AccessRule
+	(*CreateUserRequest)(nil),        // 4: multiraft.v1.CreateUserRequest
+	(*CreateUserResponse)(nil),       // 5: multiraft.v1.CreateUserResponse
+	(*AlterUserRequest)(nil),         // 6: multiraft.v1.AlterUserRequest
+	(*AlterUserResponse)(nil),        // 7: multiraft.v1.AlterUserResponse
+	(*AlterQuotaRequest)(nil),        // 8: multiraft.v1.AlterQuotaRequest
+	(*AlterQuotaResponse)(nil),       // 9: multiraft.v1.AlterQuotaResponse
+	(*DeleteUserRequest)(nil),        // 10: multiraft.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),       // 11: multiraft.v1.DeleteUserResponse
+	(*ListUsersRequest)(nil),         // 12: multiraft.v1.ListUsersRequest
+	(*UserSummary)(nil),              // 13: multiraft.v1.UserSummary
+	(*ListUsersResponse)(nil),        // 14: multiraft.v1.ListUsersResponse
+	(*ChangeRulesRequest)(nil),       // 15: multiraft.v1.ChangeRulesRequest
+	(*ChangeRulesResponse)(nil),      // 16: multiraft.v1.ChangeRulesResponse
+	(*ListRulesRequest)(nil),         // 17: multiraft.v1.ListRulesRequest
+	(*ListRulesResponse)(nil),        // 18: multiraft.v1.ListRulesResponse
+	(*ExplainAccessRequest)(nil),     // 19: multiraft.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),    // 20: multiraft.v1.ExplainAccessResponse
+	(*SetAuthorizationRequest)(nil),  // 21: multiraft.v1.SetAuthorizationRequest
+	(*SetAuthorizationResponse)(nil), // 22: multiraft.v1.SetAuthorizationResponse
+	nil,                              // 23: multiraft.v1.ClientQuota.LimitsEntry
 }
 var file_multiraft_v1_access_proto_depIdxs = []int32{
-	0,  // 0: multiraft.v1.CreateUserRequest.keys:type_name -> multiraft.v1.PasswordKeys
-	2,  // 1: multiraft.v1.CreateUserRequest.rules:type_name -> multiraft.v1.AccessRule
-	1,  // 2: multiraft.v1.CreateUserRequest.quota:type_name -> multiraft.v1.UserQuota
-	0,  // 3: multiraft.v1.AlterUserRequest.keys:type_name -> multiraft.v1.PasswordKeys
-	1,  // 4: multiraft.v1.AlterUserRequest.quota:type_name -> multiraft.v1.UserQuota
-	1,  // 5: multiraft.v1.UserSummary.quota:type_name -> multiraft.v1.UserQuota
-	0,  // 6: multiraft.v1.UserSummary.keys:type_name -> multiraft.v1.PasswordKeys
-	10, // 7: multiraft.v1.ListUsersResponse.users:type_name -> multiraft.v1.UserSummary
-	1,  // 8: multiraft.v1.ListUsersResponse.quota:type_name -> multiraft.v1.UserQuota
-	2,  // 9: multiraft.v1.ChangeRulesRequest.add:type_name -> multiraft.v1.AccessRule
-	2,  // 10: multiraft.v1.ChangeRulesRequest.remove:type_name -> multiraft.v1.AccessRule
-	2,  // 11: multiraft.v1.ChangeRulesResponse.removed_rules:type_name -> multiraft.v1.AccessRule
-	2,  // 12: multiraft.v1.ListRulesResponse.rules:type_name -> multiraft.v1.AccessRule
-	2,  // 13: multiraft.v1.ExplainAccessResponse.rule:type_name -> multiraft.v1.AccessRule
-	3,  // 14: multiraft.v1.SetAuthorizationRequest.first:type_name -> multiraft.v1.CreateUserRequest
-	3,  // 15: multiraft.v1.AccessService.CreateUser:input_type -> multiraft.v1.CreateUserRequest
-	5,  // 16: multiraft.v1.AccessService.AlterUser:input_type -> multiraft.v1.AlterUserRequest
-	7,  // 17: multiraft.v1.AccessService.DeleteUser:input_type -> multiraft.v1.DeleteUserRequest
-	9,  // 18: multiraft.v1.AccessService.ListUsers:input_type -> multiraft.v1.ListUsersRequest
-	12, // 19: multiraft.v1.AccessService.ChangeRules:input_type -> multiraft.v1.ChangeRulesRequest
-	14, // 20: multiraft.v1.AccessService.ListRules:input_type -> multiraft.v1.ListRulesRequest
-	16, // 21: multiraft.v1.AccessService.ExplainAccess:input_type -> multiraft.v1.ExplainAccessRequest
-	18, // 22: multiraft.v1.AccessService.SetAuthorization:input_type -> multiraft.v1.SetAuthorizationRequest
-	4,  // 23: multiraft.v1.AccessService.CreateUser:output_type -> multiraft.v1.CreateUserResponse
-	6,  // 24: multiraft.v1.AccessService.AlterUser:output_type -> multiraft.v1.AlterUserResponse
-	8,  // 25: multiraft.v1.AccessService.DeleteUser:output_type -> multiraft.v1.DeleteUserResponse
-	11, // 26: multiraft.v1.AccessService.ListUsers:output_type -> multiraft.v1.ListUsersResponse
-	13, // 27: multiraft.v1.AccessService.ChangeRules:output_type -> multiraft.v1.ChangeRulesResponse
-	15, // 28: multiraft.v1.AccessService.ListRules:output_type -> multiraft.v1.ListRulesResponse
-	17, // 29: multiraft.v1.AccessService.ExplainAccess:output_type -> multiraft.v1.ExplainAccessResponse
-	19, // 30: multiraft.v1.AccessService.SetAuthorization:output_type -> multiraft.v1.SetAuthorizationResponse
-	23, // [23:31] is the sub-list for method output_type
-	15, // [15:23] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	23, // 0: multiraft.v1.ClientQuota.limits:type_name -> multiraft.v1.ClientQuota.LimitsEntry
+	0,  // 1: multiraft.v1.CreateUserRequest.keys:type_name -> multiraft.v1.PasswordKeys
+	3,  // 2: multiraft.v1.CreateUserRequest.rules:type_name -> multiraft.v1.AccessRule
+	1,  // 3: multiraft.v1.CreateUserRequest.quota:type_name -> multiraft.v1.UserQuota
+	0,  // 4: multiraft.v1.AlterUserRequest.keys:type_name -> multiraft.v1.PasswordKeys
+	1,  // 5: multiraft.v1.AlterUserRequest.quota:type_name -> multiraft.v1.UserQuota
+	2,  // 6: multiraft.v1.AlterQuotaRequest.quota:type_name -> multiraft.v1.ClientQuota
+	1,  // 7: multiraft.v1.UserSummary.quota:type_name -> multiraft.v1.UserQuota
+	0,  // 8: multiraft.v1.UserSummary.keys:type_name -> multiraft.v1.PasswordKeys
+	13, // 9: multiraft.v1.ListUsersResponse.users:type_name -> multiraft.v1.UserSummary
+	1,  // 10: multiraft.v1.ListUsersResponse.quota:type_name -> multiraft.v1.UserQuota
+	2,  // 11: multiraft.v1.ListUsersResponse.client_quotas:type_name -> multiraft.v1.ClientQuota
+	3,  // 12: multiraft.v1.ChangeRulesRequest.add:type_name -> multiraft.v1.AccessRule
+	3,  // 13: multiraft.v1.ChangeRulesRequest.remove:type_name -> multiraft.v1.AccessRule
+	3,  // 14: multiraft.v1.ChangeRulesResponse.removed_rules:type_name -> multiraft.v1.AccessRule
+	3,  // 15: multiraft.v1.ListRulesResponse.rules:type_name -> multiraft.v1.AccessRule
+	3,  // 16: multiraft.v1.ExplainAccessResponse.rule:type_name -> multiraft.v1.AccessRule
+	4,  // 17: multiraft.v1.SetAuthorizationRequest.first:type_name -> multiraft.v1.CreateUserRequest
+	4,  // 18: multiraft.v1.AccessService.CreateUser:input_type -> multiraft.v1.CreateUserRequest
+	6,  // 19: multiraft.v1.AccessService.AlterUser:input_type -> multiraft.v1.AlterUserRequest
+	8,  // 20: multiraft.v1.AccessService.AlterQuota:input_type -> multiraft.v1.AlterQuotaRequest
+	10, // 21: multiraft.v1.AccessService.DeleteUser:input_type -> multiraft.v1.DeleteUserRequest
+	12, // 22: multiraft.v1.AccessService.ListUsers:input_type -> multiraft.v1.ListUsersRequest
+	15, // 23: multiraft.v1.AccessService.ChangeRules:input_type -> multiraft.v1.ChangeRulesRequest
+	17, // 24: multiraft.v1.AccessService.ListRules:input_type -> multiraft.v1.ListRulesRequest
+	19, // 25: multiraft.v1.AccessService.ExplainAccess:input_type -> multiraft.v1.ExplainAccessRequest
+	21, // 26: multiraft.v1.AccessService.SetAuthorization:input_type -> multiraft.v1.SetAuthorizationRequest
+	5,  // 27: multiraft.v1.AccessService.CreateUser:output_type -> multiraft.v1.CreateUserResponse
+	7,  // 28: multiraft.v1.AccessService.AlterUser:output_type -> multiraft.v1.AlterUserResponse
+	9,  // 29: multiraft.v1.AccessService.AlterQuota:output_type -> multiraft.v1.AlterQuotaResponse
+	11, // 30: multiraft.v1.AccessService.DeleteUser:output_type -> multiraft.v1.DeleteUserResponse
+	14, // 31: multiraft.v1.AccessService.ListUsers:output_type -> multiraft.v1.ListUsersResponse
+	16, // 32: multiraft.v1.AccessService.ChangeRules:output_type -> multiraft.v1.ChangeRulesResponse
+	18, // 33: multiraft.v1.AccessService.ListRules:output_type -> multiraft.v1.ListRulesResponse
+	20, // 34: multiraft.v1.AccessService.ExplainAccess:output_type -> multiraft.v1.ExplainAccessResponse
+	22, // 35: multiraft.v1.AccessService.SetAuthorization:output_type -> multiraft.v1.SetAuthorizationResponse
+	27, // [27:36] is the sub-list for method output_type
+	18, // [18:27] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_access_proto_init() }
@@ -1545,14 +1738,15 @@ func file_multiraft_v1_access_proto_init() {
 	if File_multiraft_v1_access_proto != nil {
 		return
 	}
-	file_multiraft_v1_access_proto_msgTypes[18].OneofWrappers = []any{}
+	file_multiraft_v1_access_proto_msgTypes[2].OneofWrappers = []any{}
+	file_multiraft_v1_access_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_access_proto_rawDesc), len(file_multiraft_v1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

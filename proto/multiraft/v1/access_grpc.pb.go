@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	AccessService_CreateUser_FullMethodName       = "/multiraft.v1.AccessService/CreateUser"
 	AccessService_AlterUser_FullMethodName        = "/multiraft.v1.AccessService/AlterUser"
+	AccessService_AlterQuota_FullMethodName       = "/multiraft.v1.AccessService/AlterQuota"
 	AccessService_DeleteUser_FullMethodName       = "/multiraft.v1.AccessService/DeleteUser"
 	AccessService_ListUsers_FullMethodName        = "/multiraft.v1.AccessService/ListUsers"
 	AccessService_ChangeRules_FullMethodName      = "/multiraft.v1.AccessService/ChangeRules"
@@ -48,7 +49,10 @@ type AccessServiceClient interface {
 	// request sets quota or partly. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
 	// exist.
 	AlterUser(ctx context.Context, in *AlterUserRequest, opts ...grpc.CallOption) (*AlterUserResponse, error)
-	// DeleteUser deletes a user and all ACLs for that user. The call fails with NOT_FOUND
+	// AlterQuota sets or removes limits of a user, a client ID or both. Before cluster version 11, it
+	// accepts only the byte rates of a user.
+	AlterQuota(ctx context.Context, in *AlterQuotaRequest, opts ...grpc.CallOption) (*AlterQuotaResponse, error)
+	// DeleteUser deletes a user and all ACLs and quotas for that user. The call fails with NOT_FOUND
 	// (UNKNOWN_USER) if the user does not exist.
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*DeleteUserResponse, error)
 	// ListUsers lists all users, sorted by name, and reports whether authorization is enabled.
@@ -89,6 +93,16 @@ func (c *accessServiceClient) AlterUser(ctx context.Context, in *AlterUserReques
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AlterUserResponse)
 	err := c.cc.Invoke(ctx, AccessService_AlterUser_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *accessServiceClient) AlterQuota(ctx context.Context, in *AlterQuotaRequest, opts ...grpc.CallOption) (*AlterQuotaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AlterQuotaResponse)
+	err := c.cc.Invoke(ctx, AccessService_AlterQuota_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +186,10 @@ type AccessServiceServer interface {
 	// request sets quota or partly. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
 	// exist.
 	AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error)
-	// DeleteUser deletes a user and all ACLs for that user. The call fails with NOT_FOUND
+	// AlterQuota sets or removes limits of a user, a client ID or both. Before cluster version 11, it
+	// accepts only the byte rates of a user.
+	AlterQuota(context.Context, *AlterQuotaRequest) (*AlterQuotaResponse, error)
+	// DeleteUser deletes a user and all ACLs and quotas for that user. The call fails with NOT_FOUND
 	// (UNKNOWN_USER) if the user does not exist.
 	DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error)
 	// ListUsers lists all users, sorted by name, and reports whether authorization is enabled.
@@ -204,6 +221,9 @@ func (UnimplementedAccessServiceServer) CreateUser(context.Context, *CreateUserR
 }
 func (UnimplementedAccessServiceServer) AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AlterUser not implemented")
+}
+func (UnimplementedAccessServiceServer) AlterQuota(context.Context, *AlterQuotaRequest) (*AlterQuotaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AlterQuota not implemented")
 }
 func (UnimplementedAccessServiceServer) DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteUser not implemented")
@@ -276,6 +296,24 @@ func _AccessService_AlterUser_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AccessServiceServer).AlterUser(ctx, req.(*AlterUserRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AccessService_AlterQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AlterQuotaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).AlterQuota(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_AlterQuota_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).AlterQuota(ctx, req.(*AlterQuotaRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -402,6 +440,10 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AlterUser",
 			Handler:    _AccessService_AlterUser_Handler,
+		},
+		{
+			MethodName: "AlterQuota",
+			Handler:    _AccessService_AlterQuota_Handler,
 		},
 		{
 			MethodName: "DeleteUser",

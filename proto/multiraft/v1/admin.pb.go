@@ -4537,7 +4537,9 @@ type NodeStatusRequest struct {
 	// If true, each replica also reports its internal state. Requires 1 to 16 group_ids.
 	Detail bool `protobuf:"varint,80,opt,name=detail,proto3" json:"detail,omitempty"`
 	// If true, the response includes the field activity. Older builds ignore this field.
-	Activity      bool `protobuf:"varint,81,opt,name=activity,proto3" json:"activity,omitempty"`
+	Activity bool `protobuf:"varint,81,opt,name=activity,proto3" json:"activity,omitempty"`
+	// If present, the response includes the field clients. Older builds ignore this field.
+	Clients       *ListClientsRequest `protobuf:"bytes,82,opt,name=clients,proto3" json:"clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4600,6 +4602,13 @@ func (x *NodeStatusRequest) GetActivity() bool {
 	return false
 }
 
+func (x *NodeStatusRequest) GetClients() *ListClientsRequest {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
 // NodeStatusResponse is the local state of one node.
 type NodeStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4655,7 +4664,12 @@ type NodeStatusResponse struct {
 	ImpairedLinks []*ImpairedLink `protobuf:"bytes,70,rep,name=impaired_links,json=impairedLinks,proto3" json:"impaired_links,omitempty"`
 	// The limits that fill up over time, as this node sees them. Set only if group_ids is empty.
 	// Empty before release 0.6.0.
-	Limits        []*LimitUsage `protobuf:"bytes,71,rep,name=limits,proto3" json:"limits,omitempty"`
+	Limits []*LimitUsage `protobuf:"bytes,71,rep,name=limits,proto3" json:"limits,omitempty"`
+	// The busiest clients of this node. Set only if the request set clients.
+	Clients *ListClientsResponse `protobuf:"bytes,72,opt,name=clients,proto3" json:"clients,omitempty"`
+	// The users whose logins have recently failed most often. Set only if group_ids is empty. Empty
+	// before release 0.6.0.
+	FailedLogins  []*FailedLogins `protobuf:"bytes,73,rep,name=failed_logins,json=failedLogins,proto3" json:"failed_logins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4858,6 +4872,93 @@ func (x *NodeStatusResponse) GetLimits() []*LimitUsage {
 	return nil
 }
 
+func (x *NodeStatusResponse) GetClients() *ListClientsResponse {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetFailedLogins() []*FailedLogins {
+	if x != nil {
+		return x.FailedLogins
+	}
+	return nil
+}
+
+// FailedLogins counts the recent failed logins of one user from one host.
+type FailedLogins struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// User name that the client sent. Empty if it sent none, as with a token.
+	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// IP address of the latest attempt.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Number of failed logins.
+	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// Why the latest login failed.
+	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedLogins) Reset() {
+	*x = FailedLogins{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedLogins) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedLogins) ProtoMessage() {}
+
+func (x *FailedLogins) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedLogins.ProtoReflect.Descriptor instead.
+func (*FailedLogins) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *FailedLogins) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *FailedLogins) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *FailedLogins) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *FailedLogins) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // LimitUsage is the state of a limit that fills up over time.
 type LimitUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4875,7 +4976,7 @@ type LimitUsage struct {
 
 func (x *LimitUsage) Reset() {
 	*x = LimitUsage{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4887,7 +4988,7 @@ func (x *LimitUsage) String() string {
 func (*LimitUsage) ProtoMessage() {}
 
 func (x *LimitUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4900,7 +5001,7 @@ func (x *LimitUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUsage.ProtoReflect.Descriptor instead.
 func (*LimitUsage) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LimitUsage) GetName() string {
@@ -4948,7 +5049,7 @@ type ImpairedLink struct {
 
 func (x *ImpairedLink) Reset() {
 	*x = ImpairedLink{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4960,7 +5061,7 @@ func (x *ImpairedLink) String() string {
 func (*ImpairedLink) ProtoMessage() {}
 
 func (x *ImpairedLink) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4973,7 +5074,7 @@ func (x *ImpairedLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImpairedLink.ProtoReflect.Descriptor instead.
 func (*ImpairedLink) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ImpairedLink) GetNodeId() uint64 {
@@ -5025,7 +5126,7 @@ type NodeActivity struct {
 
 func (x *NodeActivity) Reset() {
 	*x = NodeActivity{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5037,7 +5138,7 @@ func (x *NodeActivity) String() string {
 func (*NodeActivity) ProtoMessage() {}
 
 func (x *NodeActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5050,7 +5151,7 @@ func (x *NodeActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeActivity.ProtoReflect.Descriptor instead.
 func (*NodeActivity) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NodeActivity) GetGroupIds() []uint64 {
@@ -5103,7 +5204,7 @@ type Backlog struct {
 
 func (x *Backlog) Reset() {
 	*x = Backlog{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5216,7 @@ func (x *Backlog) String() string {
 func (*Backlog) ProtoMessage() {}
 
 func (x *Backlog) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5229,7 @@ func (x *Backlog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backlog.ProtoReflect.Descriptor instead.
 func (*Backlog) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Backlog) GetName() string {
@@ -5175,7 +5276,7 @@ type SealingStatus struct {
 
 func (x *SealingStatus) Reset() {
 	*x = SealingStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5187,7 +5288,7 @@ func (x *SealingStatus) String() string {
 func (*SealingStatus) ProtoMessage() {}
 
 func (x *SealingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5200,7 +5301,7 @@ func (x *SealingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingStatus.ProtoReflect.Descriptor instead.
 func (*SealingStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SealingStatus) GetPaused() bool {
@@ -5263,7 +5364,7 @@ type SetSealingRequest struct {
 
 func (x *SetSealingRequest) Reset() {
 	*x = SetSealingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5376,7 @@ func (x *SetSealingRequest) String() string {
 func (*SetSealingRequest) ProtoMessage() {}
 
 func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5389,7 @@ func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingRequest.ProtoReflect.Descriptor instead.
 func (*SetSealingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetSealingRequest) GetPaused() bool {
@@ -5307,7 +5408,7 @@ type SetSealingResponse struct {
 
 func (x *SetSealingResponse) Reset() {
 	*x = SetSealingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5319,7 +5420,7 @@ func (x *SetSealingResponse) String() string {
 func (*SetSealingResponse) ProtoMessage() {}
 
 func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5332,7 +5433,7 @@ func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingResponse.ProtoReflect.Descriptor instead.
 func (*SetSealingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 // RegisterNodeRequest describes a node that has started.
@@ -5385,7 +5486,7 @@ type RegisterNodeRequest struct {
 
 func (x *RegisterNodeRequest) Reset() {
 	*x = RegisterNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5397,7 +5498,7 @@ func (x *RegisterNodeRequest) String() string {
 func (*RegisterNodeRequest) ProtoMessage() {}
 
 func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5410,7 +5511,7 @@ func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*RegisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RegisterNodeRequest) GetNodeId() uint64 {
@@ -5534,7 +5635,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5546,7 +5647,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5559,7 +5660,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 // JoinNodeRequest describes a node that is joining the cluster.
@@ -5583,7 +5684,7 @@ type JoinNodeRequest struct {
 
 func (x *JoinNodeRequest) Reset() {
 	*x = JoinNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5595,7 +5696,7 @@ func (x *JoinNodeRequest) String() string {
 func (*JoinNodeRequest) ProtoMessage() {}
 
 func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5608,7 +5709,7 @@ func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeRequest.ProtoReflect.Descriptor instead.
 func (*JoinNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *JoinNodeRequest) GetStoreId() string {
@@ -5670,7 +5771,7 @@ type JoinNodeResponse struct {
 
 func (x *JoinNodeResponse) Reset() {
 	*x = JoinNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5682,7 +5783,7 @@ func (x *JoinNodeResponse) String() string {
 func (*JoinNodeResponse) ProtoMessage() {}
 
 func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5695,7 +5796,7 @@ func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeResponse.ProtoReflect.Descriptor instead.
 func (*JoinNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *JoinNodeResponse) GetClusterId() string {
@@ -5739,7 +5840,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5751,7 +5852,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5764,7 +5865,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -5794,7 +5895,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5806,7 +5907,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5819,7 +5920,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DemoteNodeRequest) GetNodeId() uint64 {
@@ -5845,7 +5946,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5857,7 +5958,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5870,7 +5971,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 // DrainNodeResponse reports the progress of a drain.
@@ -5896,7 +5997,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5908,7 +6009,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5921,7 +6022,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DrainNodeResponse) GetReplicasLeft() uint32 {
@@ -5987,7 +6088,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5999,7 +6100,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6012,7 +6113,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -6038,7 +6139,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6050,7 +6151,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6063,7 +6164,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 // FinalizeUpgradeRequest has no fields.
@@ -6075,7 +6176,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6188,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6201,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 // FinalizeUpgradeResponse contains the active cluster version.
@@ -6114,7 +6215,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6227,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6240,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
@@ -6163,7 +6264,7 @@ type CanStopRequest struct {
 
 func (x *CanStopRequest) Reset() {
 	*x = CanStopRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6175,7 +6276,7 @@ func (x *CanStopRequest) String() string {
 func (*CanStopRequest) ProtoMessage() {}
 
 func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6188,7 +6289,7 @@ func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopRequest.ProtoReflect.Descriptor instead.
 func (*CanStopRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CanStopRequest) GetNodeId() uint64 {
@@ -6222,7 +6323,7 @@ type CanStopResponse struct {
 
 func (x *CanStopResponse) Reset() {
 	*x = CanStopResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6234,7 +6335,7 @@ func (x *CanStopResponse) String() string {
 func (*CanStopResponse) ProtoMessage() {}
 
 func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6247,7 +6348,7 @@ func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopResponse.ProtoReflect.Descriptor instead.
 func (*CanStopResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CanStopResponse) GetCanStop() bool {
@@ -6303,7 +6404,7 @@ type MovePartitionRequest struct {
 
 func (x *MovePartitionRequest) Reset() {
 	*x = MovePartitionRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6416,7 @@ func (x *MovePartitionRequest) String() string {
 func (*MovePartitionRequest) ProtoMessage() {}
 
 func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6429,7 @@ func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionRequest.ProtoReflect.Descriptor instead.
 func (*MovePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *MovePartitionRequest) GetTopic() string {
@@ -6400,7 +6501,7 @@ type MovePartitionResponse struct {
 
 func (x *MovePartitionResponse) Reset() {
 	*x = MovePartitionResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6412,7 +6513,7 @@ func (x *MovePartitionResponse) String() string {
 func (*MovePartitionResponse) ProtoMessage() {}
 
 func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6425,7 +6526,7 @@ func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionResponse.ProtoReflect.Descriptor instead.
 func (*MovePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *MovePartitionResponse) GetTargetId() uint64 {
@@ -6499,7 +6600,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6511,7 +6612,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6524,7 +6625,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TransferLeaderRequest) GetTopic() string {
@@ -6559,7 +6660,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6571,7 +6672,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6584,7 +6685,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TransferLeaderResponse) GetLeader() uint64 {
@@ -6603,7 +6704,7 @@ type DescribeRebalancingRequest struct {
 
 func (x *DescribeRebalancingRequest) Reset() {
 	*x = DescribeRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6615,7 +6716,7 @@ func (x *DescribeRebalancingRequest) String() string {
 func (*DescribeRebalancingRequest) ProtoMessage() {}
 
 func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6628,7 +6729,7 @@ func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 // AutomaticMove moves one replica of a partition or consumer group coordinator to another node.
@@ -6652,7 +6753,7 @@ type AutomaticMove struct {
 
 func (x *AutomaticMove) Reset() {
 	*x = AutomaticMove{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +6765,7 @@ func (x *AutomaticMove) String() string {
 func (*AutomaticMove) ProtoMessage() {}
 
 func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +6778,7 @@ func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMove.ProtoReflect.Descriptor instead.
 func (*AutomaticMove) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AutomaticMove) GetTopic() string {
@@ -6737,7 +6838,7 @@ type AutomaticMoves struct {
 
 func (x *AutomaticMoves) Reset() {
 	*x = AutomaticMoves{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6749,7 +6850,7 @@ func (x *AutomaticMoves) String() string {
 func (*AutomaticMoves) ProtoMessage() {}
 
 func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6762,7 +6863,7 @@ func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMoves.ProtoReflect.Descriptor instead.
 func (*AutomaticMoves) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *AutomaticMoves) GetMoves() []*AutomaticMove {
@@ -6799,7 +6900,7 @@ type PinnedPartition struct {
 
 func (x *PinnedPartition) Reset() {
 	*x = PinnedPartition{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6811,7 +6912,7 @@ func (x *PinnedPartition) String() string {
 func (*PinnedPartition) ProtoMessage() {}
 
 func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6824,7 +6925,7 @@ func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedPartition.ProtoReflect.Descriptor instead.
 func (*PinnedPartition) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PinnedPartition) GetTopic() string {
@@ -6871,7 +6972,7 @@ type DescribeRebalancingResponse struct {
 
 func (x *DescribeRebalancingResponse) Reset() {
 	*x = DescribeRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6883,7 +6984,7 @@ func (x *DescribeRebalancingResponse) String() string {
 func (*DescribeRebalancingResponse) ProtoMessage() {}
 
 func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6896,7 +6997,7 @@ func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DescribeRebalancingResponse) GetEnabled() bool {
@@ -6973,7 +7074,7 @@ type SetRebalancingRequest struct {
 
 func (x *SetRebalancingRequest) Reset() {
 	*x = SetRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6985,7 +7086,7 @@ func (x *SetRebalancingRequest) String() string {
 func (*SetRebalancingRequest) ProtoMessage() {}
 
 func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6998,7 +7099,7 @@ func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SetRebalancingRequest) GetEnabled() bool {
@@ -7017,7 +7118,7 @@ type SetRebalancingResponse struct {
 
 func (x *SetRebalancingResponse) Reset() {
 	*x = SetRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7029,7 +7130,7 @@ func (x *SetRebalancingResponse) String() string {
 func (*SetRebalancingResponse) ProtoMessage() {}
 
 func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7042,7 +7143,7 @@ func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 // UnpinPartitionsRequest selects the partitions to unpin.
@@ -7058,7 +7159,7 @@ type UnpinPartitionsRequest struct {
 
 func (x *UnpinPartitionsRequest) Reset() {
 	*x = UnpinPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7070,7 +7171,7 @@ func (x *UnpinPartitionsRequest) String() string {
 func (*UnpinPartitionsRequest) ProtoMessage() {}
 
 func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7083,7 +7184,7 @@ func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *UnpinPartitionsRequest) GetTopic() string {
@@ -7111,7 +7212,7 @@ type UnpinPartitionsResponse struct {
 
 func (x *UnpinPartitionsResponse) Reset() {
 	*x = UnpinPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7224,7 @@ func (x *UnpinPartitionsResponse) String() string {
 func (*UnpinPartitionsResponse) ProtoMessage() {}
 
 func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7237,7 @@ func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
@@ -7163,7 +7264,7 @@ type FindCorruptPackRequest struct {
 
 func (x *FindCorruptPackRequest) Reset() {
 	*x = FindCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7175,7 +7276,7 @@ func (x *FindCorruptPackRequest) String() string {
 func (*FindCorruptPackRequest) ProtoMessage() {}
 
 func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7188,7 +7289,7 @@ func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FindCorruptPackRequest) GetTopic() string {
@@ -7234,7 +7335,7 @@ type FindCorruptPackResponse struct {
 
 func (x *FindCorruptPackResponse) Reset() {
 	*x = FindCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7246,7 +7347,7 @@ func (x *FindCorruptPackResponse) String() string {
 func (*FindCorruptPackResponse) ProtoMessage() {}
 
 func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7259,7 +7360,7 @@ func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
@@ -7306,7 +7407,7 @@ type CorruptPack struct {
 
 func (x *CorruptPack) Reset() {
 	*x = CorruptPack{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7419,7 @@ func (x *CorruptPack) String() string {
 func (*CorruptPack) ProtoMessage() {}
 
 func (x *CorruptPack) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7432,7 @@ func (x *CorruptPack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
 func (*CorruptPack) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CorruptPack) GetFirstOffset() int64 {
@@ -7402,7 +7503,7 @@ type DropCorruptPackRequest struct {
 
 func (x *DropCorruptPackRequest) Reset() {
 	*x = DropCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7414,7 +7515,7 @@ func (x *DropCorruptPackRequest) String() string {
 func (*DropCorruptPackRequest) ProtoMessage() {}
 
 func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7427,7 +7528,7 @@ func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DropCorruptPackRequest) GetTopic() string {
@@ -7476,7 +7577,7 @@ type DropCorruptPackResponse struct {
 
 func (x *DropCorruptPackResponse) Reset() {
 	*x = DropCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7488,7 +7589,7 @@ func (x *DropCorruptPackResponse) String() string {
 func (*DropCorruptPackResponse) ProtoMessage() {}
 
 func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7501,7 +7602,7 @@ func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
@@ -7530,7 +7631,7 @@ type PartitionTiering struct {
 
 func (x *PartitionTiering) Reset() {
 	*x = PartitionTiering{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7542,7 +7643,7 @@ func (x *PartitionTiering) String() string {
 func (*PartitionTiering) ProtoMessage() {}
 
 func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7555,7 +7656,7 @@ func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTiering.ProtoReflect.Descriptor instead.
 func (*PartitionTiering) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PartitionTiering) GetRemoteEnd() int64 {
@@ -7613,7 +7714,7 @@ type RemoteStorageStatus struct {
 
 func (x *RemoteStorageStatus) Reset() {
 	*x = RemoteStorageStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7625,7 +7726,7 @@ func (x *RemoteStorageStatus) String() string {
 func (*RemoteStorageStatus) ProtoMessage() {}
 
 func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7638,7 +7739,7 @@ func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteStorageStatus.ProtoReflect.Descriptor instead.
 func (*RemoteStorageStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RemoteStorageStatus) GetLocation() string {
@@ -7695,7 +7796,7 @@ type RemoteObject struct {
 
 func (x *RemoteObject) Reset() {
 	*x = RemoteObject{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7707,7 +7808,7 @@ func (x *RemoteObject) String() string {
 func (*RemoteObject) ProtoMessage() {}
 
 func (x *RemoteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7720,7 +7821,7 @@ func (x *RemoteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteObject.ProtoReflect.Descriptor instead.
 func (*RemoteObject) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RemoteObject) GetName() string {
@@ -7773,7 +7874,7 @@ type VerifyRemoteObjectsRequest struct {
 
 func (x *VerifyRemoteObjectsRequest) Reset() {
 	*x = VerifyRemoteObjectsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7785,7 +7886,7 @@ func (x *VerifyRemoteObjectsRequest) String() string {
 func (*VerifyRemoteObjectsRequest) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7798,7 +7899,7 @@ func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *VerifyRemoteObjectsRequest) GetTopic() string {
@@ -7840,7 +7941,7 @@ type VerifyRemoteObjectsResponse struct {
 
 func (x *VerifyRemoteObjectsResponse) Reset() {
 	*x = VerifyRemoteObjectsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7852,7 +7953,7 @@ func (x *VerifyRemoteObjectsResponse) String() string {
 func (*VerifyRemoteObjectsResponse) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7865,7 +7966,7 @@ func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsResponse.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *VerifyRemoteObjectsResponse) GetNextOffset() int64 {
@@ -7907,7 +8008,7 @@ type ClaimRemoteStorageRequest struct {
 
 func (x *ClaimRemoteStorageRequest) Reset() {
 	*x = ClaimRemoteStorageRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7919,7 +8020,7 @@ func (x *ClaimRemoteStorageRequest) String() string {
 func (*ClaimRemoteStorageRequest) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7932,7 +8033,7 @@ func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ClaimRemoteStorageRequest) GetForce() bool {
@@ -7953,7 +8054,7 @@ type ClaimRemoteStorageResponse struct {
 
 func (x *ClaimRemoteStorageResponse) Reset() {
 	*x = ClaimRemoteStorageResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8066,7 @@ func (x *ClaimRemoteStorageResponse) String() string {
 func (*ClaimRemoteStorageResponse) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8079,7 @@ func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageResponse.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ClaimRemoteStorageResponse) GetLocation() string {
@@ -7999,7 +8100,7 @@ type FindRemoteObjectRequest struct {
 
 func (x *FindRemoteObjectRequest) Reset() {
 	*x = FindRemoteObjectRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8011,7 +8112,7 @@ func (x *FindRemoteObjectRequest) String() string {
 func (*FindRemoteObjectRequest) ProtoMessage() {}
 
 func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8024,7 +8125,7 @@ func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectRequest.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *FindRemoteObjectRequest) GetName() string {
@@ -8051,7 +8152,7 @@ type FindRemoteObjectResponse struct {
 
 func (x *FindRemoteObjectResponse) Reset() {
 	*x = FindRemoteObjectResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8063,7 +8164,7 @@ func (x *FindRemoteObjectResponse) String() string {
 func (*FindRemoteObjectResponse) ProtoMessage() {}
 
 func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8076,7 +8177,7 @@ func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectResponse.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *FindRemoteObjectResponse) GetNodeId() uint64 {
@@ -8105,6 +8206,289 @@ func (x *FindRemoteObjectResponse) GetMissing() bool {
 		return x.Missing
 	}
 	return false
+}
+
+// ListClientsRequest selects the ranking.
+type ListClientsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The measure to rank by: time, requests, bytes, connections, errors or throttle. Empty means
+	// time.
+	Sort string `protobuf:"bytes,1,opt,name=sort,proto3" json:"sort,omitempty"`
+	// Maximum number of users, and of clients, up to 1000. 0 means 20.
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClientsRequest) Reset() {
+	*x = ListClientsRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClientsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClientsRequest) ProtoMessage() {}
+
+func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
+func (*ListClientsRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *ListClientsRequest) GetSort() string {
+	if x != nil {
+		return x.Sort
+	}
+	return ""
+}
+
+func (x *ListClientsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// ListClientsResponse ranks users and clients, busiest first.
+type ListClientsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The totals of each user.
+	Users []*ClientUsage `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
+	// One entry for each combination of user and client ID.
+	Clients []*ClientUsage `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
+	// Nodes that are not included, because they did not respond or run an earlier release.
+	MissingNodes  []uint64 `protobuf:"varint,3,rep,packed,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListClientsResponse) Reset() {
+	*x = ListClientsResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListClientsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListClientsResponse) ProtoMessage() {}
+
+func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
+func (*ListClientsResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *ListClientsResponse) GetUsers() []*ClientUsage {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+func (x *ListClientsResponse) GetClients() []*ClientUsage {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *ListClientsResponse) GetMissingNodes() []uint64 {
+	if x != nil {
+		return x.MissingNodes
+	}
+	return nil
+}
+
+// ClientUsage is the load of a user or a client over the last 5 to 10 seconds.
+type ClientUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// User name, or ANONYMOUS. Empty for the sum of the users that a node had no room to track.
+	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// Client ID. Empty if the client sends none.
+	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// If true, the entry is the sum of the client IDs that a node had no room to track.
+	OtherClients bool `protobuf:"varint,3,opt,name=other_clients,json=otherClients,proto3" json:"other_clients,omitempty"`
+	// Request time as a percentage of one CPU, in the unit of the quota request_percentage.
+	RequestPercentage float64 `protobuf:"fixed64,4,opt,name=request_percentage,json=requestPercentage,proto3" json:"request_percentage,omitempty"`
+	// Requests per second.
+	RequestRate float64 `protobuf:"fixed64,5,opt,name=request_rate,json=requestRate,proto3" json:"request_rate,omitempty"`
+	// Bytes per second received from the client.
+	BytesInRate float64 `protobuf:"fixed64,6,opt,name=bytes_in_rate,json=bytesInRate,proto3" json:"bytes_in_rate,omitempty"`
+	// Bytes per second sent to the client.
+	BytesOutRate float64 `protobuf:"fixed64,7,opt,name=bytes_out_rate,json=bytesOutRate,proto3" json:"bytes_out_rate,omitempty"`
+	// Open Kafka connections and gRPC streams.
+	Connections uint32 `protobuf:"varint,8,opt,name=connections,proto3" json:"connections,omitempty"`
+	// Errors per second. Each failed partition, topic or consumer group of a request counts.
+	ErrorRate float64 `protobuf:"fixed64,9,opt,name=error_rate,json=errorRate,proto3" json:"error_rate,omitempty"`
+	// Longest throttle time, in milliseconds.
+	ThrottleMs uint64 `protobuf:"varint,10,opt,name=throttle_ms,json=throttleMs,proto3" json:"throttle_ms,omitempty"`
+	// Up to four of the client's IP addresses, sorted.
+	Hosts []string `protobuf:"bytes,11,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	// Up to four of the client libraries, with their versions, sorted.
+	Libraries []string `protobuf:"bytes,12,rep,name=libraries,proto3" json:"libraries,omitempty"`
+	// Requests per second, by the name of the request.
+	RequestRates map[string]float64 `protobuf:"bytes,13,rep,name=request_rates,json=requestRates,proto3" json:"request_rates,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	// Name of the most frequent request.
+	TopRequest    string `protobuf:"bytes,14,opt,name=top_request,json=topRequest,proto3" json:"top_request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientUsage) Reset() {
+	*x = ClientUsage{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientUsage) ProtoMessage() {}
+
+func (x *ClientUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientUsage.ProtoReflect.Descriptor instead.
+func (*ClientUsage) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *ClientUsage) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ClientUsage) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *ClientUsage) GetOtherClients() bool {
+	if x != nil {
+		return x.OtherClients
+	}
+	return false
+}
+
+func (x *ClientUsage) GetRequestPercentage() float64 {
+	if x != nil {
+		return x.RequestPercentage
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetRequestRate() float64 {
+	if x != nil {
+		return x.RequestRate
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetBytesInRate() float64 {
+	if x != nil {
+		return x.BytesInRate
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetBytesOutRate() float64 {
+	if x != nil {
+		return x.BytesOutRate
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetConnections() uint32 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetErrorRate() float64 {
+	if x != nil {
+		return x.ErrorRate
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetThrottleMs() uint64 {
+	if x != nil {
+		return x.ThrottleMs
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *ClientUsage) GetLibraries() []string {
+	if x != nil {
+		return x.Libraries
+	}
+	return nil
+}
+
+func (x *ClientUsage) GetRequestRates() map[string]float64 {
+	if x != nil {
+		return x.RequestRates
+	}
+	return nil
+}
+
+func (x *ClientUsage) GetTopRequest() string {
+	if x != nil {
+		return x.TopRequest
+	}
+	return ""
 }
 
 var File_multiraft_v1_admin_proto protoreflect.FileDescriptor
@@ -8464,12 +8848,13 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"sureOffset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12#\n" +
-	"\rproven_offset\x18\x04 \x01(\x03R\fprovenOffset\"}\n" +
+	"\rproven_offset\x18\x04 \x01(\x03R\fprovenOffset\"\xb9\x01\n" +
 	"\x11NodeStatusRequest\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\x04R\bgroupIds\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06detail\x18P \x01(\bR\x06detail\x12\x1a\n" +
-	"\bactivity\x18Q \x01(\bR\bactivity\"\xd4\b\n" +
+	"\bactivity\x18Q \x01(\bR\bactivity\x12:\n" +
+	"\aclients\x18R \x01(\v2 .multiraft.v1.ListClientsRequestR\aclients\"\xd2\t\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +
@@ -8498,7 +8883,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0eremote_storage\x18D \x01(\v2!.multiraft.v1.RemoteStorageStatusR\rremoteStorage\x12(\n" +
 	"\x10super_users_hash\x18E \x01(\fR\x0esuperUsersHash\x12A\n" +
 	"\x0eimpaired_links\x18F \x03(\v2\x1a.multiraft.v1.ImpairedLinkR\rimpairedLinks\x120\n" +
-	"\x06limits\x18G \x03(\v2\x18.multiraft.v1.LimitUsageR\x06limits\"\\\n" +
+	"\x06limits\x18G \x03(\v2\x18.multiraft.v1.LimitUsageR\x06limits\x12;\n" +
+	"\aclients\x18H \x01(\v2!.multiraft.v1.ListClientsResponseR\aclients\x12?\n" +
+	"\rfailed_logins\x18I \x03(\v2\x1a.multiraft.v1.FailedLoginsR\ffailedLogins\"b\n" +
+	"\fFailedLogins\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\"\\\n" +
 	"\n" +
 	"LimitUsage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -8728,7 +9120,36 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05found\x18\x02 \x01(\bR\x05found\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x18\n" +
-	"\amissing\x18\x04 \x01(\bR\amissing*\xce\x01\n" +
+	"\amissing\x18\x04 \x01(\bR\amissing\">\n" +
+	"\x12ListClientsRequest\x12\x12\n" +
+	"\x04sort\x18\x01 \x01(\tR\x04sort\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xa0\x01\n" +
+	"\x13ListClientsResponse\x12/\n" +
+	"\x05users\x18\x01 \x03(\v2\x19.multiraft.v1.ClientUsageR\x05users\x123\n" +
+	"\aclients\x18\x02 \x03(\v2\x19.multiraft.v1.ClientUsageR\aclients\x12#\n" +
+	"\rmissing_nodes\x18\x03 \x03(\x04R\fmissingNodes\"\xc9\x04\n" +
+	"\vClientUsage\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1b\n" +
+	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12#\n" +
+	"\rother_clients\x18\x03 \x01(\bR\fotherClients\x12-\n" +
+	"\x12request_percentage\x18\x04 \x01(\x01R\x11requestPercentage\x12!\n" +
+	"\frequest_rate\x18\x05 \x01(\x01R\vrequestRate\x12\"\n" +
+	"\rbytes_in_rate\x18\x06 \x01(\x01R\vbytesInRate\x12$\n" +
+	"\x0ebytes_out_rate\x18\a \x01(\x01R\fbytesOutRate\x12 \n" +
+	"\vconnections\x18\b \x01(\rR\vconnections\x12\x1d\n" +
+	"\n" +
+	"error_rate\x18\t \x01(\x01R\terrorRate\x12\x1f\n" +
+	"\vthrottle_ms\x18\n" +
+	" \x01(\x04R\n" +
+	"throttleMs\x12\x14\n" +
+	"\x05hosts\x18\v \x03(\tR\x05hosts\x12\x1c\n" +
+	"\tlibraries\x18\f \x03(\tR\tlibraries\x12P\n" +
+	"\rrequest_rates\x18\r \x03(\v2+.multiraft.v1.ClientUsage.RequestRatesEntryR\frequestRates\x12\x1f\n" +
+	"\vtop_request\x18\x0e \x01(\tR\n" +
+	"topRequest\x1a?\n" +
+	"\x11RequestRatesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01*\xce\x01\n" +
 	"\vReplicaRole\x12\x1c\n" +
 	"\x18REPLICA_ROLE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REPLICA_ROLE_FOLLOWER\x10\x01\x12\x1e\n" +
@@ -8751,7 +9172,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"!AUTOMATIC_MOVE_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_RACK\x10\x01\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
-	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\xdb\x1a\n" +
+	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\xaf\x1b\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -8795,7 +9216,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0fFindCorruptPack\x12$.multiraft.v1.FindCorruptPackRequest\x1a%.multiraft.v1.FindCorruptPackResponse\x12^\n" +
 	"\x0fDropCorruptPack\x12$.multiraft.v1.DropCorruptPackRequest\x1a%.multiraft.v1.DropCorruptPackResponse\x12X\n" +
 	"\rDeleteRecords\x12\".multiraft.v1.DeleteRecordsRequest\x1a#.multiraft.v1.DeleteRecordsResponse\x12I\n" +
-	"\bGetTrace\x12\x1d.multiraft.v1.GetTraceRequest\x1a\x1e.multiraft.v1.GetTraceResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
+	"\bGetTrace\x12\x1d.multiraft.v1.GetTraceRequest\x1a\x1e.multiraft.v1.GetTraceResponse\x12R\n" +
+	"\vListClients\x12 .multiraft.v1.ListClientsRequest\x1a!.multiraft.v1.ListClientsResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
 	file_multiraft_v1_admin_proto_rawDescOnce sync.Once
@@ -8810,7 +9232,7 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                        // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                        // 1: multiraft.v1.MemberState
@@ -8874,57 +9296,62 @@ var file_multiraft_v1_admin_proto_goTypes = []any{
 	(*LostRange)(nil),                       // 59: multiraft.v1.LostRange
 	(*NodeStatusRequest)(nil),               // 60: multiraft.v1.NodeStatusRequest
 	(*NodeStatusResponse)(nil),              // 61: multiraft.v1.NodeStatusResponse
-	(*LimitUsage)(nil),                      // 62: multiraft.v1.LimitUsage
-	(*ImpairedLink)(nil),                    // 63: multiraft.v1.ImpairedLink
-	(*NodeActivity)(nil),                    // 64: multiraft.v1.NodeActivity
-	(*Backlog)(nil),                         // 65: multiraft.v1.Backlog
-	(*SealingStatus)(nil),                   // 66: multiraft.v1.SealingStatus
-	(*SetSealingRequest)(nil),               // 67: multiraft.v1.SetSealingRequest
-	(*SetSealingResponse)(nil),              // 68: multiraft.v1.SetSealingResponse
-	(*RegisterNodeRequest)(nil),             // 69: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),            // 70: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),                 // 71: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),                // 72: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),                // 73: multiraft.v1.DrainNodeRequest
-	(*DemoteNodeRequest)(nil),               // 74: multiraft.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),              // 75: multiraft.v1.DemoteNodeResponse
-	(*DrainNodeResponse)(nil),               // 76: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),               // 77: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),              // 78: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),          // 79: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),         // 80: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),                  // 81: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),                 // 82: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),            // 83: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),           // 84: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),           // 85: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),          // 86: multiraft.v1.TransferLeaderResponse
-	(*DescribeRebalancingRequest)(nil),      // 87: multiraft.v1.DescribeRebalancingRequest
-	(*AutomaticMove)(nil),                   // 88: multiraft.v1.AutomaticMove
-	(*AutomaticMoves)(nil),                  // 89: multiraft.v1.AutomaticMoves
-	(*PinnedPartition)(nil),                 // 90: multiraft.v1.PinnedPartition
-	(*DescribeRebalancingResponse)(nil),     // 91: multiraft.v1.DescribeRebalancingResponse
-	(*SetRebalancingRequest)(nil),           // 92: multiraft.v1.SetRebalancingRequest
-	(*SetRebalancingResponse)(nil),          // 93: multiraft.v1.SetRebalancingResponse
-	(*UnpinPartitionsRequest)(nil),          // 94: multiraft.v1.UnpinPartitionsRequest
-	(*UnpinPartitionsResponse)(nil),         // 95: multiraft.v1.UnpinPartitionsResponse
-	(*FindCorruptPackRequest)(nil),          // 96: multiraft.v1.FindCorruptPackRequest
-	(*FindCorruptPackResponse)(nil),         // 97: multiraft.v1.FindCorruptPackResponse
-	(*CorruptPack)(nil),                     // 98: multiraft.v1.CorruptPack
-	(*DropCorruptPackRequest)(nil),          // 99: multiraft.v1.DropCorruptPackRequest
-	(*DropCorruptPackResponse)(nil),         // 100: multiraft.v1.DropCorruptPackResponse
-	(*PartitionTiering)(nil),                // 101: multiraft.v1.PartitionTiering
-	(*RemoteStorageStatus)(nil),             // 102: multiraft.v1.RemoteStorageStatus
-	(*RemoteObject)(nil),                    // 103: multiraft.v1.RemoteObject
-	(*VerifyRemoteObjectsRequest)(nil),      // 104: multiraft.v1.VerifyRemoteObjectsRequest
-	(*VerifyRemoteObjectsResponse)(nil),     // 105: multiraft.v1.VerifyRemoteObjectsResponse
-	(*ClaimRemoteStorageRequest)(nil),       // 106: multiraft.v1.ClaimRemoteStorageRequest
-	(*ClaimRemoteStorageResponse)(nil),      // 107: multiraft.v1.ClaimRemoteStorageResponse
-	(*FindRemoteObjectRequest)(nil),         // 108: multiraft.v1.FindRemoteObjectRequest
-	(*FindRemoteObjectResponse)(nil),        // 109: multiraft.v1.FindRemoteObjectResponse
-	nil,                                     // 110: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 111: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 112: multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	(*FailedLogins)(nil),                    // 62: multiraft.v1.FailedLogins
+	(*LimitUsage)(nil),                      // 63: multiraft.v1.LimitUsage
+	(*ImpairedLink)(nil),                    // 64: multiraft.v1.ImpairedLink
+	(*NodeActivity)(nil),                    // 65: multiraft.v1.NodeActivity
+	(*Backlog)(nil),                         // 66: multiraft.v1.Backlog
+	(*SealingStatus)(nil),                   // 67: multiraft.v1.SealingStatus
+	(*SetSealingRequest)(nil),               // 68: multiraft.v1.SetSealingRequest
+	(*SetSealingResponse)(nil),              // 69: multiraft.v1.SetSealingResponse
+	(*RegisterNodeRequest)(nil),             // 70: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),            // 71: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),                 // 72: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),                // 73: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),                // 74: multiraft.v1.DrainNodeRequest
+	(*DemoteNodeRequest)(nil),               // 75: multiraft.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),              // 76: multiraft.v1.DemoteNodeResponse
+	(*DrainNodeResponse)(nil),               // 77: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),               // 78: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),              // 79: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),          // 80: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),         // 81: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),                  // 82: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),                 // 83: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),            // 84: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),           // 85: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),           // 86: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),          // 87: multiraft.v1.TransferLeaderResponse
+	(*DescribeRebalancingRequest)(nil),      // 88: multiraft.v1.DescribeRebalancingRequest
+	(*AutomaticMove)(nil),                   // 89: multiraft.v1.AutomaticMove
+	(*AutomaticMoves)(nil),                  // 90: multiraft.v1.AutomaticMoves
+	(*PinnedPartition)(nil),                 // 91: multiraft.v1.PinnedPartition
+	(*DescribeRebalancingResponse)(nil),     // 92: multiraft.v1.DescribeRebalancingResponse
+	(*SetRebalancingRequest)(nil),           // 93: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),          // 94: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),          // 95: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),         // 96: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),          // 97: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),         // 98: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                     // 99: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),          // 100: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),         // 101: multiraft.v1.DropCorruptPackResponse
+	(*PartitionTiering)(nil),                // 102: multiraft.v1.PartitionTiering
+	(*RemoteStorageStatus)(nil),             // 103: multiraft.v1.RemoteStorageStatus
+	(*RemoteObject)(nil),                    // 104: multiraft.v1.RemoteObject
+	(*VerifyRemoteObjectsRequest)(nil),      // 105: multiraft.v1.VerifyRemoteObjectsRequest
+	(*VerifyRemoteObjectsResponse)(nil),     // 106: multiraft.v1.VerifyRemoteObjectsResponse
+	(*ClaimRemoteStorageRequest)(nil),       // 107: multiraft.v1.ClaimRemoteStorageRequest
+	(*ClaimRemoteStorageResponse)(nil),      // 108: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),         // 109: multiraft.v1.FindRemoteObjectRequest
+	(*FindRemoteObjectResponse)(nil),        // 110: multiraft.v1.FindRemoteObjectResponse
+	(*ListClientsRequest)(nil),              // 111: multiraft.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),             // 112: multiraft.v1.ListClientsResponse
+	(*ClientUsage)(nil),                     // 113: multiraft.v1.ClientUsage
+	nil,                                     // 114: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 115: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 116: multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	nil,                                     // 117: multiraft.v1.ClientUsage.RequestRatesEntry
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	8,   // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
@@ -8941,14 +9368,14 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	15,  // 11: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
 	14,  // 12: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
 	26,  // 13: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	110, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	114, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
 	15,  // 15: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
-	111, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	115, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
 	34,  // 17: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	34,  // 18: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
 	16,  // 19: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
 	15,  // 20: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	112, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	116, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
 	43,  // 22: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
 	46,  // 23: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
 	49,  // 24: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
@@ -8958,120 +9385,128 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	55,  // 28: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
 	54,  // 29: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
 	53,  // 30: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
-	101, // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
+	102, // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
 	56,  // 32: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
 	57,  // 33: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
 	1,   // 34: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
 	52,  // 35: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
 	59,  // 36: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	52,  // 37: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	49,  // 38: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
-	2,   // 39: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	49,  // 40: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	49,  // 41: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
-	66,  // 42: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
-	64,  // 43: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
-	102, // 44: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
-	63,  // 45: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
-	62,  // 46: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
-	65,  // 47: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
-	65,  // 48: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
-	46,  // 49: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	53,  // 50: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
-	49,  // 51: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	49,  // 52: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	49,  // 53: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	53,  // 54: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
-	3,   // 55: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	88,  // 56: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	89,  // 57: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	89,  // 58: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	89,  // 59: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	90,  // 60: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	98,  // 61: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	98,  // 62: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	103, // 63: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	103, // 64: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	103, // 65: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	10,  // 66: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	17,  // 67: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	19,  // 68: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	21,  // 69: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	23,  // 70: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	25,  // 71: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	28,  // 72: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	30,  // 73: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	32,  // 74: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	35,  // 75: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	37,  // 76: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	39,  // 77: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	42,  // 78: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	45,  // 79: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	48,  // 80: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	51,  // 81: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	60,  // 82: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	69,  // 83: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	71,  // 84: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	73,  // 85: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	74,  // 86: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
-	77,  // 87: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	79,  // 88: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	81,  // 89: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	83,  // 90: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	85,  // 91: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	87,  // 92: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	92,  // 93: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	67,  // 94: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	94,  // 95: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	104, // 96: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	108, // 97: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	106, // 98: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	96,  // 99: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	99,  // 100: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,   // 101: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	6,   // 102: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	41,  // 103: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	18,  // 104: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	20,  // 105: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	22,  // 106: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	24,  // 107: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	27,  // 108: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	29,  // 109: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	31,  // 110: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	33,  // 111: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	36,  // 112: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	38,  // 113: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	40,  // 114: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	44,  // 115: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	47,  // 116: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	50,  // 117: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	58,  // 118: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	61,  // 119: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	70,  // 120: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	72,  // 121: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	76,  // 122: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	75,  // 123: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
-	78,  // 124: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	80,  // 125: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	82,  // 126: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	84,  // 127: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	86,  // 128: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	91,  // 129: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	93,  // 130: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	68,  // 131: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	95,  // 132: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	105, // 133: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	109, // 134: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	107, // 135: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	97,  // 136: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	100, // 137: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	5,   // 138: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	9,   // 139: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	103, // [103:140] is the sub-list for method output_type
-	66,  // [66:103] is the sub-list for method input_type
-	66,  // [66:66] is the sub-list for extension type_name
-	66,  // [66:66] is the sub-list for extension extendee
-	0,   // [0:66] is the sub-list for field type_name
+	111, // 37: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
+	52,  // 38: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	49,  // 39: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	2,   // 40: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
+	49,  // 41: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	49,  // 42: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
+	67,  // 43: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
+	65,  // 44: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
+	103, // 45: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
+	64,  // 46: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
+	63,  // 47: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
+	112, // 48: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
+	62,  // 49: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
+	66,  // 50: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
+	66,  // 51: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
+	46,  // 52: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	53,  // 53: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
+	49,  // 54: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	49,  // 55: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	49,  // 56: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	53,  // 57: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
+	3,   // 58: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	89,  // 59: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	90,  // 60: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	90,  // 61: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	90,  // 62: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	91,  // 63: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	99,  // 64: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	99,  // 65: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	104, // 66: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	104, // 67: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	104, // 68: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	113, // 69: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
+	113, // 70: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
+	117, // 71: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
+	10,  // 72: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	17,  // 73: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	19,  // 74: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	21,  // 75: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	23,  // 76: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	25,  // 77: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	28,  // 78: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	30,  // 79: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	32,  // 80: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	35,  // 81: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	37,  // 82: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	39,  // 83: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	42,  // 84: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	45,  // 85: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	48,  // 86: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	51,  // 87: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	60,  // 88: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	70,  // 89: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	72,  // 90: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	74,  // 91: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	75,  // 92: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	78,  // 93: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	80,  // 94: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	82,  // 95: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	84,  // 96: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	86,  // 97: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	88,  // 98: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	93,  // 99: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	68,  // 100: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	95,  // 101: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	105, // 102: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	109, // 103: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	107, // 104: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	97,  // 105: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	100, // 106: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,   // 107: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	6,   // 108: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	111, // 109: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
+	41,  // 110: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	18,  // 111: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	20,  // 112: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	22,  // 113: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	24,  // 114: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	27,  // 115: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	29,  // 116: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	31,  // 117: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	33,  // 118: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	36,  // 119: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	38,  // 120: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	40,  // 121: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	44,  // 122: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	47,  // 123: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	50,  // 124: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	58,  // 125: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	61,  // 126: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	71,  // 127: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	73,  // 128: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	77,  // 129: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	76,  // 130: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	79,  // 131: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	81,  // 132: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	83,  // 133: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	85,  // 134: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	87,  // 135: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	92,  // 136: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	94,  // 137: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	69,  // 138: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	96,  // 139: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	106, // 140: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	110, // 141: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	108, // 142: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	98,  // 143: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	101, // 144: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	5,   // 145: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	9,   // 146: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	112, // 147: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
+	110, // [110:148] is the sub-list for method output_type
+	72,  // [72:110] is the sub-list for method input_type
+	72,  // [72:72] is the sub-list for extension type_name
+	72,  // [72:72] is the sub-list for extension extendee
+	0,   // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }
@@ -9101,14 +9536,14 @@ func file_multiraft_v1_admin_proto_init() {
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[90].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[91].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   109,
+			NumMessages:   114,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

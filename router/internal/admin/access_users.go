@@ -108,7 +108,7 @@ func errLastAdmin() error {
 			"or make the change as an administrator who logs in with a client certificate or a token")
 }
 
-// DeleteUser deletes a user and its ACLs.
+// DeleteUser deletes a user with its ACLs and quotas.
 func (s *AccessAdmin) DeleteUser(
 	ctx context.Context, req *multiraftv1.DeleteUserRequest,
 ) (*multiraftv1.DeleteUserResponse, error) {
@@ -118,7 +118,9 @@ func (s *AccessAdmin) DeleteUser(
 				if _, ok := a.User(req.GetName()); !ok {
 					return nil, errUnknownUser(req.GetName())
 				}
-				return &metav1.ChangeAccess{Gone: []string{req.GetName()}}, nil
+				return &metav1.ChangeAccess{
+					Gone: []string{req.GetName()}, ClientQuotas: quotaDeletions(a, req.GetName()),
+				}, nil
 			})
 			if err != nil {
 				return nil, err
@@ -146,6 +148,7 @@ func (s *AccessAdmin) ListUsers(
 			Quota:                  toAPIQuota(a.QuotaOf("")),
 			AuthenticationRequired: a.AuthenticationRequired(),
 			Version:                uint32(s.deps.Backend.Version()),
+			ClientQuotas:           toAPIClientQuotas(a),
 		}
 		for _, u := range a.Users() {
 			one := &multiraftv1.UserSummary{

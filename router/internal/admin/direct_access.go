@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -47,6 +48,19 @@ func (d *Direct) ChangeRules(ctx context.Context, add, remove []acl.Rule) error 
 func (d *Direct) AlterUser(ctx context.Context, req *multiraftv1.AlterUserRequest) error {
 	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
 		resp, err := d.admin.Access.AlterUser(ctx, req)
+		return resp.GetRevision(), err
+	})
+}
+
+// CheckQuotaChange returns an error if AlterQuota would reject the change.
+func (d *Direct) CheckQuotaChange(c quotaspec.Change) error {
+	return d.admin.Access.checkQuotaChange(c)
+}
+
+// AlterQuota sets or removes limits of a user, a client ID or both.
+func (d *Direct) AlterQuota(ctx context.Context, c quotaspec.Change) error {
+	return d.admin.Access.changeAccessAndWait(ctx, func() (uint64, error) {
+		resp, err := d.admin.Access.AlterQuota(ctx, &multiraftv1.AlterQuotaRequest{Quota: c.ToAPI()})
 		return resp.GetRevision(), err
 	})
 }

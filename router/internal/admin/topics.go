@@ -88,7 +88,13 @@ func (s *TopicAdmin) createTopicAsLeader(
 			raftcore.FeatureNonzeroFirstOffset)
 	}
 
-	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
+	// As in Kafka, an application that ensures that its topic exists needs no quota.
+	added := int(req.GetPartitions())
+	if _, exists := s.deps.Backend.Table().Meta.TopicByName(req.GetName()); exists {
+		added = 0
+	}
+
+	o, err := s.proposeMutation(ctx, h, added, &metav1.Command{
 		Command: &metav1.Command_CreateTopic{CreateTopic: &metav1.CreateTopic{
 			Name:         req.GetName(),
 			Partitions:   req.GetPartitions(),
@@ -332,7 +338,7 @@ func (s *TopicAdmin) addPartitionsAsLeader(
 		return nil, err
 	}
 
-	o, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
+	o, err := s.proposeMutation(ctx, h, int(req.GetPartitions())-len(current.GetPartitions()), &metav1.Command{
 		Command: &metav1.Command_AddPartitions{AddPartitions: &metav1.AddPartitions{
 			TopicId: id, Partitions: req.GetPartitions(), Away: s.nodesToAvoid(current.GetReplicas()),
 			Assignments: toMetadataAssignments(req.GetAssignments())}},

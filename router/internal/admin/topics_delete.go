@@ -59,7 +59,8 @@ func (s *TopicAdmin) deleteTopicAsLeader(
 		resp.KeptMs = meta.KeepDeletedMillis()
 	}
 
-	o, err := s.deps.Proposer.ProposeCommand(ctx, h, c)
+	live, _ := meta.Topic(id) // a deleted topic is nil, and has no partitions
+	o, err := s.proposeMutation(ctx, h, len(live.GetPartitions()), c)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/internal/request"
@@ -138,6 +139,7 @@ func (s *ConsumerGroups) CommitOffsets(
 			if req.GetMemberId() == "" {
 				return &coordinator.OffsetCommitRequest{
 					Group:      req.GetGroup(),
+					User:       access.UserFromContext(ctx),
 					Generation: -1,
 					Offsets:    offsets,
 					Reply:      reply,
@@ -146,6 +148,7 @@ func (s *ConsumerGroups) CommitOffsets(
 
 			return &coordinator.OffsetCommitRequest{
 				Group:      req.GetGroup(),
+				User:       access.UserFromContext(ctx),
 				Generation: req.GetMemberEpoch(),
 				MemberID:   req.GetMemberId(),
 				Offsets:    offsets,

@@ -8,6 +8,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/reason"
@@ -87,6 +88,7 @@ func (s *ConsumerGroups) handleHeartbeatAsCoordinator(
 		func(reply func(coordinator.ConsumerHeartbeatResponse, error)) coordinator.Request {
 			return &coordinator.ConsumerHeartbeatRequest{
 				Group:       req.GetGroup(),
+				User:        access.UserFromContext(ctx),
 				MemberID:    req.GetMemberId(),
 				MemberEpoch: req.GetMemberEpoch(),
 				// Kafka's tools expect a member's host to start with a slash.

@@ -9,7 +9,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
+	"github.com/multiraftd/multiraftd/router/internal/logins"
 	"github.com/multiraftd/multiraftd/router/internal/request"
+	"github.com/multiraftd/multiraftd/router/internal/usage"
 )
 
 // Collector collects the status of replicas on this node and on other nodes.
@@ -19,6 +21,8 @@ type Collector struct {
 	routeFinder *request.RouteFinder
 	proposer    *request.Proposer
 	lagTracker  *lag.Tracker
+	logins      *logins.Limiter
+	usage       *usage.Tracker
 
 	// QueueReport checks the queue partitions that this node leads. It must be set before the first
 	// query.
@@ -35,6 +39,8 @@ func NewCollector(d *request.Deps, lagTracker *lag.Tracker) *Collector {
 		routeFinder: d.Routes,
 		proposer:    d.Proposer,
 		lagTracker:  lagTracker,
+		logins:      d.Logins,
+		usage:       d.Usage,
 	}
 }
 
@@ -70,6 +76,7 @@ func (s *Collector) nodeStatus(
 	if s.RemoteStorageStatus != nil {
 		resp.RemoteStorage = s.RemoteStorageStatus()
 	}
+	resp.Clients = s.localClients(req.GetClients())
 	resp.SuperUsersHash = s.cfg.AccessGate.AdminsHash()
 	resp.TakesPlaintext = s.cfg.AcceptsPlaintext
 	resp.Proven = s.cfg.HasNodeCert != nil && s.cfg.HasNodeCert()
@@ -90,6 +97,7 @@ func (s *Collector) nodeStatus(
 		resp.ConsumerNotesMore = uint32(more)
 		resp.QueueNotes = s.QueueReport().Notes
 		resp.Limits = s.localLimits()
+		resp.FailedLogins = s.logins.Failures()
 		for _, g := range t.Groups() {
 			groups = append(groups, uint64(g))
 		}

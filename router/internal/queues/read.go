@@ -44,7 +44,8 @@ func (s *Service) collect(
 		return c.Batches, c.Next, err
 	}
 
-	src.Inflate = func(batch []byte) ([]byte, error) { return s.inflated.get(h.Group, batch, s.logs.Inflate) }
+	inflate := func(batch []byte) ([]byte, error) { return s.logs.Inflate(ctx, batch) }
+	src.Inflate = func(batch []byte) ([]byte, error) { return s.inflated.get(h.Group, batch, inflate) }
 	return share.Collect(src, wanted, bytesMax)
 }
 

@@ -31,7 +31,7 @@ type Logs interface {
 	// ShouldEndRead reports whether a fetch that has been reading since the given time should respond.
 	ShouldEndRead(began time.Time) bool
 	// Inflate decompresses a batch, within the node's limit on concurrent decompressions.
-	Inflate(batch []byte) ([]byte, error)
+	Inflate(ctx context.Context, batch []byte) ([]byte, error)
 	// AppendTime returns when the first record at or after an offset was appended, or 0 if there is
 	// none.
 	AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error)

@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -8,11 +9,14 @@ import (
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/logins"
+	"github.com/multiraftd/multiraftd/router/internal/usage"
 )
 
 // Backend is the part of dispatch.Core that the broker uses.
@@ -93,6 +97,8 @@ type Deps struct {
 	Admission   *flow.Admission
 	Routes      *RouteFinder
 	Proposer    *Proposer
+	Usage       *usage.Tracker
+	Logins      *logins.Limiter
 }
 
 // NewDeps creates the shared components of a node. The caller must run
@@ -114,7 +120,13 @@ func NewDeps(cfg Config) *Deps {
 		CallTracker: callTracker,
 		Admission:   admission,
 		Routes:      NewRouteFinder(cfg.Backend, cfg.RemoteCaller, cfg.AccessGate),
-		Proposer:    &Proposer{cfg: &cfg, backend: cfg.Backend, callTracker: callTracker, admission: admission},
+		Proposer: &Proposer{
+			cfg: &cfg, backend: cfg.Backend, callTracker: callTracker, admission: admission,
+			metadataChanges: flow.NewFairQueue(concurrentMetadataChangesMax),
+		},
+		Usage: usage.NewTracker(cfg.Quotas),
+		Logins: logins.NewLimiter(func() *metadata.State { return cfg.Backend.Table().Meta },
+			cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))),
 	}
 }
 

@@ -10,11 +10,16 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
+
+// concurrentMetadataChangesMax limits the clients' metadata commands in flight. They share fsyncs, so a
+// higher limit would only lengthen the queue in which the leader cannot choose between users.
+const concurrentMetadataChangesMax = 32
 
 // Proposer sends proposals and ReadIndex requests to the replicas on this node and waits for the
 // results.
@@ -23,6 +28,8 @@ type Proposer struct {
 	backend     Backend
 	callTracker *flow.CallTracker
 	admission   *flow.Admission
+
+	metadataChanges *flow.FairQueue
 }
 
 // Propose sends a payload to a local replica and waits for the result. If ctx ends first, the
@@ -85,7 +92,7 @@ func (s *Proposer) ProposeCommand(
 		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
 	}
 
-	res, err := s.Propose(ctx, h, actors.Propose{Payload: payload})
+	res, err := s.proposeInTurn(ctx, h, actors.Propose{Payload: payload})
 	if err != nil {
 		return raftcore.Outcome{}, err
 	}
@@ -95,6 +102,20 @@ func (s *Proposer) ProposeCommand(
 
 	audit.SetChangedNothing(ctx, res.Outcome.Verdict == raftcore.Duplicate || res.Outcome.Unchanged)
 	return res.Outcome, nil
+}
+
+// proposeInTurn proposes a metadata command once it is the client's turn. Nodes do not wait.
+func (s *Proposer) proposeInTurn(
+	ctx context.Context, h *dispatch.Hosted, m actors.Propose,
+) (res actors.ProposeResult, err error) {
+	if caller, hasCaller := access.CallerFromContext(ctx); !hasCaller || caller.Node != 0 {
+		return s.Propose(ctx, h, m)
+	}
+
+	if _, waitErr := s.metadataChanges.Run(ctx, func() { res, err = s.Propose(ctx, h, m) }); waitErr != nil {
+		return res, reason.Errorf(reason.Overloaded, "too many metadata changes are in progress: %v", waitErr)
+	}
+	return res, err
 }
 
 // StartDispatchSpan starts the span that measures the time until a proposal reaches its replica. It

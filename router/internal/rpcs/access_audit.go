@@ -3,7 +3,9 @@ package rpcs
 import (
 	"cmp"
 	"iter"
+	"strconv"
 
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -32,6 +34,28 @@ func alterUserActions(_ *metadata.State, r *multiraftv1.AlterUserRequest) iter.S
 	}
 
 	return singleAction(withQuota(a, r.GetQuota(), r.GetPartly()))
+}
+
+func alterQuotaActions(_ *metadata.State, r *multiraftv1.AlterQuotaRequest) iter.Seq[audit.Action] {
+	q := cmp.Or(r.GetQuota(), new(multiraftv1.ClientQuota))
+	a := audit.NewAction(audit.SetQuota, audit.ClusterTarget)
+	if q.GetUser() != "" {
+		a.Target = audit.UserTarget(q.GetUser())
+	} else if q.User != nil {
+		a = a.WithDetail("user", "(default)")
+	}
+	if q.ClientId != nil {
+		a = a.WithDetail("client-id", cmp.Or(q.GetClientId(), "(default)"))
+	}
+
+	for k := range quotaspec.KeyCount {
+		if value, ok := q.GetLimits()[k.String()]; ok && value == 0 {
+			a = a.WithDetail(k.String(), "(default)")
+		} else if ok {
+			a = a.WithDetail(k.String(), strconv.FormatFloat(value, 'f', -1, 64))
+		}
+	}
+	return singleAction(a)
 }
 
 func changeRulesActions(_ *metadata.State, r *multiraftv1.ChangeRulesRequest) iter.Seq[audit.Action] {

@@ -28,8 +28,16 @@ var accessService = newService("AccessService", []*RPC{
 			audit.SetPassword, audit.SetQuota),
 	},
 	{
+		Name:      "AlterQuota",
+		Purpose:   "Sets or removes limits of a user, a client ID or both.",
+		HandledBy: "AccessAdmin",
+		Requires:  []Permission{onCluster(acl.AlterConfigs)},
+		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument),
+		Audit:     auditWith(alterQuotaActions, "user, or cluster for the other quotas", audit.SetQuota),
+	},
+	{
 		Name:      "DeleteUser",
-		Purpose:   "Deletes a user and the user's ACLs.",
+		Purpose:   "Deletes a user and the user's ACLs and quotas.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.UnknownUser),

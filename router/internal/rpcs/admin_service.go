@@ -21,7 +21,8 @@ var adminService = newService("AdminService", []*RPC{
 				onCluster(acl.Alter)),
 			toCreateTopic((*multiraftv1.CreateTopicRequest).GetName),
 		},
-		Reasons: leaderReasons(reason.TopicExists, reason.NotEnoughNodes, reason.UpgradeIncomplete,
+		Reasons: leaderReasons(reason.QuotaExceeded,
+			reason.TopicExists, reason.NotEnoughNodes, reason.UpgradeIncomplete,
 			reason.InvalidArgument),
 		Audit: auditWith(createTopicActions, "topic", audit.CreateTopic, audit.AutoCreateTopic),
 	},
@@ -44,7 +45,8 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Increases a topic's partition count.",
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onTopic(acl.Alter)},
-		Reasons: leaderReasons(reason.UnknownTopic, reason.NotEnoughNodes, reason.UpgradeIncomplete,
+		Reasons: leaderReasons(reason.QuotaExceeded,
+			reason.UnknownTopic, reason.NotEnoughNodes, reason.UpgradeIncomplete,
 			reason.InvalidArgument),
 		Audit: auditAs(audit.AddPartitions, "topic",
 			func(meta *metadata.State, r *multiraftv1.AddPartitionsRequest) audit.Action {
@@ -57,7 +59,8 @@ var adminService = newService("AdminService", []*RPC{
 		Purpose:   "Deletes a topic. If the request sets the `now` field, the deletion is permanent.",
 		HandledBy: "TopicAdmin",
 		Requires:  []Permission{onTopic(acl.Delete)},
-		Reasons:   leaderReasons(reason.UnknownTopic, reason.InvalidArgument),
+		Reasons: leaderReasons(reason.QuotaExceeded,
+			reason.UnknownTopic, reason.InvalidArgument),
 		Audit: auditAs(audit.DeleteTopic, "topic",
 			func(meta *metadata.State, r *multiraftv1.DeleteTopicRequest) audit.Action {
 				return actionOn(requestedTopicTarget(meta, r)).WithFlag("now", r.GetNow())
@@ -184,6 +187,13 @@ var adminService = newService("AdminService", []*RPC{
 		HandledBy: "StatusReporter",
 		Requires:  []Permission{describeAll},
 		Reasons:   nodeReasons(),
+	},
+	{
+		Name:      "ListClients",
+		Purpose:   "Ranks the users and client IDs by their recent load on all nodes.",
+		HandledBy: "StatusReporter",
+		Requires:  []Permission{onCluster(acl.Describe)},
+		Reasons:   nodeReasons(reason.InvalidArgument),
 	},
 	{
 		Name:      "NodeStatus",

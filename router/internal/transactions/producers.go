@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/consumergroups"
 	"github.com/multiraftd/multiraftd/router/internal/request"
@@ -85,6 +86,7 @@ func (s *TransactionalProducers) CommitTransactionOffsets(
 						ProducerTrace: request.SpanFromContext(ctx).At(),
 						Request: &coordinator.OffsetCommitRequest{
 							Group:      commit.GetGroup(),
+							User:       access.UserFromContext(ctx),
 							Generation: commit.GetMemberEpoch(),
 							MemberID:   commit.GetMemberId(),
 							Offsets:    offsets,

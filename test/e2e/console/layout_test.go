@@ -82,6 +82,7 @@ func TestLayoutOfEveryPage(t *testing.T) {
 		{"set-password", "/users", "Change password"},
 		{"delete-user", "/users", "Delete"},
 		{"acls", "/acls", ""},
+		{"clients", "/clients", ""},
 		{"remove-acl", "/acls", "Remove"},
 		{"delete-group", "/delete-group?name=billing", ""},
 		{"reset", "/reset?group=billing&topic=orders&to=latest", ""},

@@ -501,10 +501,9 @@
        when: "Principal:Group:|ResourceType:GROUP .*Operation:WRITE|ResourceType:TOPIC .*Operation:CLUSTER_ACTION"}
     - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: "ResourceType:(DELEGATION_TOKEN|USER) |ResourceType:TRANSACTIONAL_ID .*Operation:READ"}
 
-- reason: Only users have quotas, not client IDs or IP addresses, and only `producer_byte_rate` and `consumer_byte_rate` are supported.
+- reason: IP addresses have no quotas.
   cases:
-    - {request: AlterClientQuotas, versions: 0+, field: "Entries[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST,
-       when: "Type:(client-id|ip) |Key:(request_percentage|controller_mutation_rate) "}
+    - {request: AlterClientQuotas, versions: 0+, field: "Entries[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: "Type:ip "}
 
 - reason: >-
     SCRAM sends a challenge to an unknown user too, and fails at the next message, so that a client

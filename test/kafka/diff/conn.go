@@ -26,6 +26,7 @@ var (
 // conn is a connection to one broker. It sends requests exactly as given, and never retries.
 type conn struct {
 	socket        net.Conn
+	formatter     *kmsg.RequestFormatter
 	correlationID int32 // the correlation ID of the last request sent
 	// stopCloseOnCancel cancels the callback that closes the socket when the dial context is done.
 	stopCloseOnCancel func() bool
@@ -37,7 +38,7 @@ func dial(ctx context.Context, addr string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{socket: socket}
+	c := &conn{socket: socket, formatter: requestFormatter}
 	c.stopCloseOnCancel = context.AfterFunc(ctx, c.closeSocket)
 	return c, nil
 }
@@ -57,7 +58,7 @@ func (c *conn) write(req kmsg.Request) (int32, error) {
 		return 0, err
 	}
 	c.correlationID++
-	_, err := c.socket.Write(requestFormatter.AppendRequest(nil, req, c.correlationID))
+	_, err := c.socket.Write(c.formatter.AppendRequest(nil, req, c.correlationID))
 	return c.correlationID, err
 }
 

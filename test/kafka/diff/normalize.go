@@ -361,6 +361,8 @@ func (n *normalizer) scalarText(sc valueContext, name string, v reflect.Value) s
 	}
 
 	switch {
+	case name == "ThrottleMillis" && v.Int() > 0:
+		return "a delay" // its length depends on how the cluster measures rates
 	case v.CanInt():
 		return cmp.Or(n.placeholderFor(sc, name, v.Int()), strconv.FormatInt(v.Int(), 10))
 	case name == "Port":

@@ -11,6 +11,8 @@ import (
 // a time. The final one kills a broker.
 var clusterScenarios = []scriptSpec{
 	{name: "scenario/default-quota", run: defaultQuotaScenario, runsAlone: true},
+	{name: "scenario/client-quotas", run: clientQuotasScenario, runsAlone: true, hasIndependentRequests: true},
+	{name: "scenario/throttling", run: throttlingScenario, runsAlone: true, hasIndependentRequests: true},
 	{name: "scenario/cluster-defaults", run: clusterDefaultsScenario, runsAlone: true},
 	{name: "scenario/empty-group-id", run: emptyGroupIDScenario, runsAlone: true, hasIndependentRequests: true},
 	{name: "scenario/internal-topics", run: internalTopicsScenario, runsAlone: true, hasIndependentRequests: true},

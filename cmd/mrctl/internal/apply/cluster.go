@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -23,14 +24,15 @@ type clusterState struct {
 
 	topics   map[string]*multiraftv1.TopicSummary
 	users    map[string]liveUser
+	quotas   quotaspec.Table
 	defaults settings.ClusterDefaults
 }
 
 // liveUser describes a principal, which can have ACLs even if no such user exists.
 type liveUser struct {
-	exists, hasQuota bool
-	permissions      []permission // sorted
-	otherACLCount    int          // ACLs that a file cannot express
+	exists        bool
+	permissions   []permission // sorted
+	otherACLCount int          // ACLs that a file cannot express
 }
 
 // readTopics reads the topics, their defaults and the number of nodes.
@@ -82,25 +84,27 @@ func (s *clusterState) readStatus(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-func readUsers(ctx context.Context, c *client.Client) (map[string]liveUser, error) {
+// readUsers reads the users, their ACLs and the quotas.
+func (s *clusterState) readUsers(ctx context.Context, c *client.Client) error {
 	list, err := c.ListUsers(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	acls, err := c.ListRules(ctx, "")
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	users := groupACLsByUser(acls)
 	for _, summary := range list.GetUsers() {
 		u := users[summary.GetName()]
 		u.exists = true
-		u.hasQuota = summary.GetQuota() != nil
 		users[summary.GetName()] = u
 	}
-	return users, nil
+
+	s.users, s.quotas = users, quotaspec.NewTable(list)
+	return nil
 }
 
 func groupACLsByUser(acls []*multiraftv1.AccessRule) map[string]liveUser {

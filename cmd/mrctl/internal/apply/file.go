@@ -31,6 +31,7 @@ const (
 type File struct {
 	topics          []*topicSpec
 	users           []*userSpec
+	quotas          []quotaSpec
 	defaults        settings.ClusterDefaults // with normalized values
 	defaultReplicas uint32                   // 0 if absent
 	isBlank         bool                     // the file has no YAML document
@@ -117,7 +118,7 @@ func parseFile(data []byte) (*File, error) {
 	}
 
 	r := &fileReader{lineByItem: map[string]int{}}
-	fields := r.mapping(root, "the file", "topics", "users", "defaults", "defaultReplicas")
+	fields := r.mapping(root, "the file", "topics", "users", "quotas", "defaults", "defaultReplicas")
 	f := &File{isBlank: root == nil, defaultReplicas: r.count(fields["defaultReplicas"], "defaultReplicas")}
 	if f.defaultReplicas > metadata.ReplicasMax {
 		r.failf(fields["defaultReplicas"], "defaultReplicas is %d, but must be 1 to %d", f.defaultReplicas,
@@ -130,6 +131,10 @@ func parseFile(data []byte) (*File, error) {
 	}
 	for _, n := range r.list(fields["users"], "users", metadata.UsersMax) {
 		f.users = append(f.users, r.readUser(n))
+	}
+
+	for _, n := range r.list(fields["quotas"], "quotas", metadata.ClientQuotasMax) {
+		f.quotas = append(f.quotas, r.readQuota(n))
 	}
 
 	if r.err != nil {

@@ -100,8 +100,7 @@ func (f *fixture) state() *clusterState {
 	f.Helper()
 	state, err := readTopics(f.Context(), f.client)
 	testkit.Must(f.T, err)
-	state.users, err = readUsers(f.Context(), f.client)
-	testkit.Must(f.T, err)
+	testkit.Must(f.T, state.readUsers(f.Context(), f.client))
 	return state
 }
 

@@ -58,10 +58,11 @@ type planner struct {
 	defaults settings.ClusterDefaults
 }
 
-// plan returns the defaults, the topics and then the users. Items that have left the file follow the
-// others of their kind.
+// plan returns the defaults, the topics, the users and then the quotas. Items that have left the file
+// follow the others of their kind.
 func (p *planner) plan() (items []*item, err error) {
-	if p.file.isBlank && (len(p.record.topics)+len(p.record.users) > 0 || p.record.defaults != nil) {
+	if p.file.isBlank && (len(p.record.topics)+len(p.record.users)+len(p.record.quotas) > 0 ||
+		p.record.defaults != nil) {
 		// A blank file is more likely the output of a failed command than a request to revoke all.
 		return nil, refusedError{errors.New(
 			`the file is blank, but an earlier file was not; to apply a file without topics and users, write "{}"`)}
@@ -88,5 +89,5 @@ func (p *planner) plan() (items []*item, err error) {
 	for _, name := range slices.Sorted(maps.Keys(removedUsers)) {
 		items = append(items, p.planRemovedUser(name))
 	}
-	return items, nil
+	return append(items, p.planQuotas()...), nil
 }

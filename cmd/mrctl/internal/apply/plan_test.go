@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -172,8 +173,11 @@ func clusterWithUser(topics string) *clusterState {
 
 	user := groupACLsByUser(acls)["x"]
 	user.exists = true
-	user.hasQuota = strings.Contains(topics, "+quota")
-	return &clusterState{users: map[string]liveUser{"x": user}}
+	state := &clusterState{users: map[string]liveUser{"x": user}}
+	if strings.Contains(topics, "+quota") {
+		state.quotas = quotaspec.Table{{HasUser: true, User: "x"}: {quotaspec.ProducerByteRate: 1}}
+	}
+	return state
 }
 
 func TestPlanUser(t *testing.T) {

@@ -130,7 +130,7 @@ func (p *planner) planRemovedUser(name string) *item {
 		it.notef(keptBecause + "mrctl is logged in as this user")
 	case !entry.Created:
 		it.notef(keptBecause + "mrctl apply did not create it")
-	case live.hasQuota || !live.hasOnly(entry.Owned):
+	case p.hasForeignQuota(name) || !live.hasOnly(entry.Owned):
 		it.notef(keptBecause + "it has a quota or ACLs that mrctl apply did not create")
 	default:
 		it.steps = []step{deleteUser(name, live.permissions)}

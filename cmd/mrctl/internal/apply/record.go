@@ -20,6 +20,7 @@ const recordFormat = 1
 const (
 	kindTopic = "topic"
 	kindUser  = "user"
+	kindQuota = "quota"
 	// kindCluster has one item, defaultsItem, which stands for the cluster-wide defaults.
 	kindCluster  = "cluster"
 	defaultsItem = "defaults"
@@ -32,6 +33,7 @@ type record struct {
 	exists bool
 	topics map[string]*topicEntry
 	users  map[string]*userEntry
+	quotas map[string]*quotaEntry
 	// defaults has the form of a topic's entry. It is nil if the last file had no defaults.
 	defaults *topicEntry
 }
@@ -68,12 +70,19 @@ type userEntry struct {
 	AwaitsFirstRun bool `json:"awaits_first_run,omitempty"`
 }
 
+// quotaEntry is the record of one quota. An empty name stands for the default.
+type quotaEntry struct {
+	User     *string `json:"user,omitempty"`
+	ClientID *string `json:"client_id,omitempty"`
+	topicEntry
+}
+
 func headerKey(recordName string) string { return recordName + "/header" }
 
 func entryKey(recordName, kind, name string) string { return recordName + "/" + kind + "/" + name }
 
 // encodeEntry returns the stored form of an entry. A nil entry gives nil, which is a tombstone.
-func encodeEntry[T topicEntry | userEntry | recordHeader](entry *T) []byte {
+func encodeEntry[T topicEntry | userEntry | quotaEntry | recordHeader](entry *T) []byte {
 	if entry == nil {
 		return nil
 	}
@@ -83,7 +92,7 @@ func encodeEntry[T topicEntry | userEntry | recordHeader](entry *T) []byte {
 
 // decodeRecord returns the record with the given name from the contents of RecordTopic.
 func decodeRecord(name string, values map[string]logValue) (*record, error) {
-	r := &record{topics: map[string]*topicEntry{}, users: map[string]*userEntry{}}
+	r := &record{topics: map[string]*topicEntry{}, users: map[string]*userEntry{}, quotas: map[string]*quotaEntry{}}
 	for key, value := range values { // order does not matter: each key is a separate entry
 		var err error
 		if topic, ok := strings.CutPrefix(key, entryKey(name, kindTopic, "")); ok {
@@ -91,6 +100,9 @@ func decodeRecord(name string, values map[string]logValue) (*record, error) {
 			err = json.Unmarshal(value.data, r.topics[topic])
 		} else if user, ok := strings.CutPrefix(key, entryKey(name, kindUser, "")); ok {
 			r.users[user], err = decodeUserEntry(value.data)
+		} else if entity, ok := strings.CutPrefix(key, entryKey(name, kindQuota, "")); ok {
+			r.quotas[entity] = &quotaEntry{}
+			err = json.Unmarshal(value.data, r.quotas[entity])
 		} else if key == entryKey(name, kindCluster, defaultsItem) {
 			r.defaults = &topicEntry{}
 			err = json.Unmarshal(value.data, r.defaults)

@@ -89,8 +89,8 @@ func (r *runner) newPlanner(ctx context.Context) (*planner, error) {
 		return nil, err
 	}
 
-	if len(r.file.users)+len(record.users) > 0 {
-		cluster.users, err = readUsers(ctx, r.client)
+	if len(r.file.users)+len(record.users)+len(r.file.quotas)+len(record.quotas) > 0 {
+		err = cluster.readUsers(ctx, r.client)
 	}
 
 	// Releases before cluster version 9 had no "mrctl apply". Their Helm chart created topics and

@@ -149,7 +149,12 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 		Tracer:             tracer,
 	}
 
-	cfg.DialOptions = o.DialOptions
+	clientID, err := client.WithClientID("mrctl")
+	if err != nil {
+		return nil, err
+	}
+
+	cfg.DialOptions = append([]grpc.DialOption{clientID}, o.DialOptions...)
 	c, err := client.OpenInRack(cfg, o.Rack)
 	if err != nil {
 		return nil, UsageError(err)

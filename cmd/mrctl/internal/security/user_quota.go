@@ -27,9 +27,9 @@ type rateLimit struct {
 
 func (p rateLimit) String() string {
 	if p.OverridesDefault || p.BytesPerSecond == 0 {
-		return formatRate(p.BytesPerSecond)
+		return flagvalue.FormatRate(p.BytesPerSecond)
 	}
-	return formatRate(p.BytesPerSecond) + " (" + defaultQuotaKeyword + ")"
+	return flagvalue.FormatRate(p.BytesPerSecond) + " (" + defaultQuotaKeyword + ")"
 }
 
 // quota limits the combined throughput of a user's clients on each node.
@@ -51,31 +51,10 @@ func effectiveQuota(userQuota, defaultQuota *multiraftv1.UserQuota) quota {
 	return q
 }
 
-// rateUnits lists the units for printing a rate. They are powers of 1000, as is usual for network
-// throughput.
-var rateUnits = []struct {
-	suffix string
-	factor uint64
-}{{"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}}
-
 // parseRate parses a rate such as "10MB/s" into bytes per second.
 func parseRate(s string) (uint64, error) {
 	n, err := flagvalue.ParseSize(strings.TrimSuffix(s, "/s"))
 	return uint64(n), err
-}
-
-// formatRate formats bytes per second so that parseRate accepts the result.
-func formatRate(bytesPerSecond uint64) string {
-	for _, u := range rateUnits {
-		if bytesPerSecond > 0 && bytesPerSecond%u.factor == 0 {
-			return fmt.Sprintf("%d%s/s", bytesPerSecond/u.factor, u.suffix)
-		}
-	}
-
-	if bytesPerSecond == 0 {
-		return flagvalue.Unlimited
-	}
-	return flagvalue.FormatSize(int64(bytesPerSecond)) + "/s"
 }
 
 // quotaFlags holds the values of --append and --read. An empty value leaves that limit unchanged.
@@ -119,7 +98,9 @@ that quota is unchanged.
 
 Use --all to show or change the default quota, which applies to each user that has no
 individual quota. All unauthenticated clients share one default quota, as if they were
-one user.`,
+one user.
+
+"mrctl quota" also has quotas by client ID, on request time and on topic changes.`,
 		Example: cli.FormatExamples(
 			"mrctl user quota billing",
 			"mrctl user quota billing --append 10MB/s --read unlimited",

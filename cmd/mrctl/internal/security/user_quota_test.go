@@ -3,6 +3,8 @@ package security
 import (
 	"math"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 )
 
 func TestParseRateRoundTrip(t *testing.T) {
@@ -22,8 +24,8 @@ func TestParseRateRoundTrip(t *testing.T) {
 		if err != nil || got != want {
 			t.Errorf("parseRate(%q) = %d, %v, want %d", in, got, err, want)
 		}
-		if back, err := parseRate(formatRate(got)); err != nil || back != got {
-			t.Errorf("round trip of %q: parseRate(%q) = %d, %v, want %d", in, formatRate(got), back, err, got)
+		if back, err := parseRate(flagvalue.FormatRate(got)); err != nil || back != got {
+			t.Errorf("round trip of %q: parseRate(%q) = %d, %v, want %d", in, flagvalue.FormatRate(got), back, err, got)
 		}
 	}
 

@@ -3006,8 +3006,11 @@ type ChangeAccess struct {
 	Quota *Quota `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
 	// New value of Access.authentication_required. Absent means unchanged. Since version 8.
 	AuthenticationRequired *bool `protobuf:"varint,8,opt,name=authentication_required,json=authenticationRequired,proto3,oneof" json:"authentication_required,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// Quotas to create, or to replace by user and client ID. One without limits is deleted. Since
+	// version 11.
+	ClientQuotas  []*ClientQuota `protobuf:"bytes,9,rep,name=client_quotas,json=clientQuotas,proto3" json:"client_quotas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeAccess) Reset() {
@@ -3094,6 +3097,13 @@ func (x *ChangeAccess) GetAuthenticationRequired() bool {
 		return *x.AuthenticationRequired
 	}
 	return false
+}
+
+func (x *ChangeAccess) GetClientQuotas() []*ClientQuota {
+	if x != nil {
+		return x.ClientQuotas
+	}
+	return nil
 }
 
 // Access holds the access control state other than users and ACLs. Stored in the state machine
@@ -3409,6 +3419,107 @@ func (x *Quota) GetReadsAsAll() bool {
 	return false
 }
 
+// ClientQuota limits a user, a client ID or both. A limit of 0 is not set. The byte rates of a user
+// without a client ID are in Quota instead. Stored in the state machine since version 11.
+type ClientQuota struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Quota ID, which the state machine assigns.
+	QuotaId uint64 `protobuf:"varint,1,opt,name=quota_id,json=quotaId,proto3" json:"quota_id,omitempty"`
+	// User name, or empty for the default user. Absent if the quota is only for a client ID.
+	User *string `protobuf:"bytes,2,opt,name=user,proto3,oneof" json:"user,omitempty"`
+	// Client ID, or empty for the default client ID. Absent if the quota is only for a user.
+	ClientId *string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3,oneof" json:"client_id,omitempty"`
+	// Bytes per second that the clients may produce to each node.
+	ProducerByteRate float64 `protobuf:"fixed64,4,opt,name=producer_byte_rate,json=producerByteRate,proto3" json:"producer_byte_rate,omitempty"`
+	// Bytes per second that the clients may consume from each node.
+	ConsumerByteRate float64 `protobuf:"fixed64,5,opt,name=consumer_byte_rate,json=consumerByteRate,proto3" json:"consumer_byte_rate,omitempty"`
+	// Request time on each node, as a percentage of one CPU.
+	RequestPercentage float64 `protobuf:"fixed64,6,opt,name=request_percentage,json=requestPercentage,proto3" json:"request_percentage,omitempty"`
+	// Partitions per second that the clients may create or delete.
+	ControllerMutationRate float64 `protobuf:"fixed64,7,opt,name=controller_mutation_rate,json=controllerMutationRate,proto3" json:"controller_mutation_rate,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *ClientQuota) Reset() {
+	*x = ClientQuota{}
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientQuota) ProtoMessage() {}
+
+func (x *ClientQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientQuota.ProtoReflect.Descriptor instead.
+func (*ClientQuota) Descriptor() ([]byte, []int) {
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *ClientQuota) GetQuotaId() uint64 {
+	if x != nil {
+		return x.QuotaId
+	}
+	return 0
+}
+
+func (x *ClientQuota) GetUser() string {
+	if x != nil && x.User != nil {
+		return *x.User
+	}
+	return ""
+}
+
+func (x *ClientQuota) GetClientId() string {
+	if x != nil && x.ClientId != nil {
+		return *x.ClientId
+	}
+	return ""
+}
+
+func (x *ClientQuota) GetProducerByteRate() float64 {
+	if x != nil {
+		return x.ProducerByteRate
+	}
+	return 0
+}
+
+func (x *ClientQuota) GetConsumerByteRate() float64 {
+	if x != nil {
+		return x.ConsumerByteRate
+	}
+	return 0
+}
+
+func (x *ClientQuota) GetRequestPercentage() float64 {
+	if x != nil {
+		return x.RequestPercentage
+	}
+	return 0
+}
+
+func (x *ClientQuota) GetControllerMutationRate() float64 {
+	if x != nil {
+		return x.ControllerMutationRate
+	}
+	return 0
+}
+
 // Rule is an ACL, which allows or denies a principal an operation. Stored in the state machine.
 // Package raftcore/acl evaluates ACLs.
 type Rule struct {
@@ -3438,7 +3549,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3561,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[34]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3574,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Rule) GetRuleId() uint64 {
@@ -3546,7 +3657,7 @@ type ReplaceReplica struct {
 
 func (x *ReplaceReplica) Reset() {
 	*x = ReplaceReplica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3669,7 @@ func (x *ReplaceReplica) String() string {
 func (*ReplaceReplica) ProtoMessage() {}
 
 func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[35]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3682,7 @@ func (x *ReplaceReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceReplica.ProtoReflect.Descriptor instead.
 func (*ReplaceReplica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReplaceReplica) GetGroupId() uint64 {
@@ -3610,7 +3721,7 @@ type CreateCoordinators struct {
 
 func (x *CreateCoordinators) Reset() {
 	*x = CreateCoordinators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +3733,7 @@ func (x *CreateCoordinators) String() string {
 func (*CreateCoordinators) ProtoMessage() {}
 
 func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[36]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +3746,7 @@ func (x *CreateCoordinators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCoordinators.ProtoReflect.Descriptor instead.
 func (*CreateCoordinators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CreateCoordinators) GetGroups() uint32 {
@@ -3669,7 +3780,7 @@ type AddPartitions struct {
 
 func (x *AddPartitions) Reset() {
 	*x = AddPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3681,7 +3792,7 @@ func (x *AddPartitions) String() string {
 func (*AddPartitions) ProtoMessage() {}
 
 func (x *AddPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[37]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +3805,7 @@ func (x *AddPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitions.ProtoReflect.Descriptor instead.
 func (*AddPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AddPartitions) GetTopicId() uint64 {
@@ -3741,7 +3852,7 @@ type RaiseVersion struct {
 
 func (x *RaiseVersion) Reset() {
 	*x = RaiseVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3864,7 @@ func (x *RaiseVersion) String() string {
 func (*RaiseVersion) ProtoMessage() {}
 
 func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[38]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3877,7 @@ func (x *RaiseVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersion.ProtoReflect.Descriptor instead.
 func (*RaiseVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RaiseVersion) GetVersion() uint32 {
@@ -3794,7 +3905,7 @@ type ClusterVersion struct {
 
 func (x *ClusterVersion) Reset() {
 	*x = ClusterVersion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +3917,7 @@ func (x *ClusterVersion) String() string {
 func (*ClusterVersion) ProtoMessage() {}
 
 func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[39]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +3930,7 @@ func (x *ClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersion.ProtoReflect.Descriptor instead.
 func (*ClusterVersion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClusterVersion) GetVersion() uint32 {
@@ -3844,7 +3955,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3856,7 +3967,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[40]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3869,7 +3980,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RegisterNode) GetNode() *Node {
@@ -3919,7 +4030,7 @@ type CreateTopic struct {
 
 func (x *CreateTopic) Reset() {
 	*x = CreateTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3931,7 +4042,7 @@ func (x *CreateTopic) String() string {
 func (*CreateTopic) ProtoMessage() {}
 
 func (x *CreateTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[41]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3944,7 +4055,7 @@ func (x *CreateTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopic.ProtoReflect.Descriptor instead.
 func (*CreateTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateTopic) GetName() string {
@@ -4028,7 +4139,7 @@ type ReplicaAssignment struct {
 
 func (x *ReplicaAssignment) Reset() {
 	*x = ReplicaAssignment{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4040,7 +4151,7 @@ func (x *ReplicaAssignment) String() string {
 func (*ReplicaAssignment) ProtoMessage() {}
 
 func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[42]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4053,7 +4164,7 @@ func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReplicaAssignment) GetNodes() []uint64 {
@@ -4089,7 +4200,7 @@ type TopicConfig struct {
 
 func (x *TopicConfig) Reset() {
 	*x = TopicConfig{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +4212,7 @@ func (x *TopicConfig) String() string {
 func (*TopicConfig) ProtoMessage() {}
 
 func (x *TopicConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[43]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +4225,7 @@ func (x *TopicConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicConfig.ProtoReflect.Descriptor instead.
 func (*TopicConfig) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TopicConfig) GetRetentionMs() int64 {
@@ -4172,7 +4283,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4184,7 +4295,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[44]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4197,7 +4308,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -4238,7 +4349,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +4361,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[45]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +4374,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AlterTopic) GetTopicId() uint64 {
@@ -4329,7 +4440,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4341,7 +4452,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[46]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4354,7 +4465,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteTopic) GetTopicId() uint64 {
@@ -4405,7 +4516,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4417,7 +4528,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[47]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4430,7 +4541,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *JoinNode) GetNode() *Node {
@@ -4453,7 +4564,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4465,7 +4576,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[48]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4478,7 +4589,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetNodeState) GetNodeId() uint64 {
@@ -4513,7 +4624,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4525,7 +4636,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[49]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4538,7 +4649,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemoveNode) GetNodeId() uint64 {
@@ -4590,7 +4701,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4713,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[50]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4726,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetTarget) GetGroupId() uint64 {
@@ -4674,7 +4785,7 @@ type GroupSettled struct {
 
 func (x *GroupSettled) Reset() {
 	*x = GroupSettled{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4686,7 +4797,7 @@ func (x *GroupSettled) String() string {
 func (*GroupSettled) ProtoMessage() {}
 
 func (x *GroupSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[51]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4699,7 +4810,7 @@ func (x *GroupSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSettled.ProtoReflect.Descriptor instead.
 func (*GroupSettled) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GroupSettled) GetGroupId() uint64 {
@@ -4731,7 +4842,7 @@ type ReplicaGone struct {
 
 func (x *ReplicaGone) Reset() {
 	*x = ReplicaGone{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4743,7 +4854,7 @@ func (x *ReplicaGone) String() string {
 func (*ReplicaGone) ProtoMessage() {}
 
 func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[52]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4756,7 +4867,7 @@ func (x *ReplicaGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaGone.ProtoReflect.Descriptor instead.
 func (*ReplicaGone) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReplicaGone) GetNodeId() uint64 {
@@ -4795,7 +4906,7 @@ type AllocateProducers struct {
 
 func (x *AllocateProducers) Reset() {
 	*x = AllocateProducers{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4807,7 +4918,7 @@ func (x *AllocateProducers) String() string {
 func (*AllocateProducers) ProtoMessage() {}
 
 func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[53]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4820,7 +4931,7 @@ func (x *AllocateProducers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducers.ProtoReflect.Descriptor instead.
 func (*AllocateProducers) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AllocateProducers) GetCount() uint32 {
@@ -4883,7 +4994,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4895,7 +5006,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[54]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4908,7 +5019,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -5045,7 +5156,7 @@ type SetDemotion struct {
 
 func (x *SetDemotion) Reset() {
 	*x = SetDemotion{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5057,7 +5168,7 @@ func (x *SetDemotion) String() string {
 func (*SetDemotion) ProtoMessage() {}
 
 func (x *SetDemotion) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[55]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5070,7 +5181,7 @@ func (x *SetDemotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDemotion.ProtoReflect.Descriptor instead.
 func (*SetDemotion) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetDemotion) GetNodeId() uint64 {
@@ -5111,7 +5222,7 @@ type RemovedNode struct {
 
 func (x *RemovedNode) Reset() {
 	*x = RemovedNode{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5123,7 +5234,7 @@ func (x *RemovedNode) String() string {
 func (*RemovedNode) ProtoMessage() {}
 
 func (x *RemovedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[56]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5136,7 +5247,7 @@ func (x *RemovedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedNode.ProtoReflect.Descriptor instead.
 func (*RemovedNode) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RemovedNode) GetNodeId() uint64 {
@@ -5176,7 +5287,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5188,7 +5299,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[57]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5201,7 +5312,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Removal) GetNodeId() uint64 {
@@ -5238,7 +5349,7 @@ type MetadataVoters struct {
 
 func (x *MetadataVoters) Reset() {
 	*x = MetadataVoters{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5361,7 @@ func (x *MetadataVoters) String() string {
 func (*MetadataVoters) ProtoMessage() {}
 
 func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[58]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5374,7 @@ func (x *MetadataVoters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataVoters.ProtoReflect.Descriptor instead.
 func (*MetadataVoters) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MetadataVoters) GetNodeIds() []uint64 {
@@ -5293,7 +5404,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5305,7 +5416,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[59]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5318,7 +5429,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -5353,7 +5464,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5476,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[60]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5489,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Target) GetTargetId() uint64 {
@@ -5420,7 +5531,7 @@ type SetRebalancing struct {
 
 func (x *SetRebalancing) Reset() {
 	*x = SetRebalancing{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5432,7 +5543,7 @@ func (x *SetRebalancing) String() string {
 func (*SetRebalancing) ProtoMessage() {}
 
 func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[61]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5445,7 +5556,7 @@ func (x *SetRebalancing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancing.ProtoReflect.Descriptor instead.
 func (*SetRebalancing) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetRebalancing) GetEnabled() bool {
@@ -5468,7 +5579,7 @@ type UnpinPartitions struct {
 
 func (x *UnpinPartitions) Reset() {
 	*x = UnpinPartitions{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5480,7 +5591,7 @@ func (x *UnpinPartitions) String() string {
 func (*UnpinPartitions) ProtoMessage() {}
 
 func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[62]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5493,7 +5604,7 @@ func (x *UnpinPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitions.ProtoReflect.Descriptor instead.
 func (*UnpinPartitions) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *UnpinPartitions) GetTopicId() uint64 {
@@ -5547,7 +5658,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5559,7 +5670,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[63]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5572,7 +5683,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Partition) GetGroupId() uint64 {
@@ -5679,7 +5790,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5691,7 +5802,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[64]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5704,7 +5815,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Topic) GetTopicId() uint64 {
@@ -5805,7 +5916,7 @@ type Allocators struct {
 
 func (x *Allocators) Reset() {
 	*x = Allocators{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +5928,7 @@ func (x *Allocators) String() string {
 func (*Allocators) ProtoMessage() {}
 
 func (x *Allocators) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[65]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +5941,7 @@ func (x *Allocators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocators.ProtoReflect.Descriptor instead.
 func (*Allocators) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Allocators) GetTopicId() uint64 {
@@ -5883,7 +5994,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5895,7 +6006,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[66]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5908,7 +6019,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{66}
+	return file_multiraft_meta_v1_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Membership) GetReplicas() []*Replica {
@@ -5938,7 +6049,7 @@ type PromoteMirrors_Entry struct {
 
 func (x *PromoteMirrors_Entry) Reset() {
 	*x = PromoteMirrors_Entry{}
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[69]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5950,7 +6061,7 @@ func (x *PromoteMirrors_Entry) String() string {
 func (*PromoteMirrors_Entry) ProtoMessage() {}
 
 func (x *PromoteMirrors_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[69]
+	mi := &file_multiraft_meta_v1_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6207,7 +6318,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x03R\x03end\x12\x16\n" +
 	"\x06proven\x18\x04 \x01(\x03R\x06proven\x12(\n" +
 	"\rfirst_aborted\x18\x05 \x01(\x03H\x00R\ffirstAborted\x88\x01\x01B\x10\n" +
-	"\x0e_first_aborted\"\xa6\x03\n" +
+	"\x0e_first_aborted\"\xeb\x03\n" +
 	"\fChangeAccess\x12\x1f\n" +
 	"\brevision\x18\x01 \x01(\x04H\x00R\brevision\x88\x01\x01\x12-\n" +
 	"\x05users\x18\x02 \x03(\v2\x17.multiraft.meta.v1.UserR\x05users\x12\x12\n" +
@@ -6216,7 +6327,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06lifted\x18\x05 \x03(\v2\x17.multiraft.meta.v1.RuleR\x06lifted\x12)\n" +
 	"\rauthorization\x18\x06 \x01(\bH\x01R\rauthorization\x88\x01\x01\x12.\n" +
 	"\x05quota\x18\a \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quota\x12<\n" +
-	"\x17authentication_required\x18\b \x01(\bH\x02R\x16authenticationRequired\x88\x01\x01B\v\n" +
+	"\x17authentication_required\x18\b \x01(\bH\x02R\x16authenticationRequired\x88\x01\x01\x12C\n" +
+	"\rclient_quotas\x18\t \x03(\v2\x1e.multiraft.meta.v1.ClientQuotaR\fclientQuotasB\v\n" +
 	"\t_revisionB\x10\n" +
 	"\x0e_authorizationB\x1a\n" +
 	"\x18_authentication_required\"\xcc\x01\n" +
@@ -6248,7 +6360,18 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"read_bytes\x18\x02 \x01(\x04R\treadBytes\x12$\n" +
 	"\x0eappends_as_all\x18\x03 \x01(\bR\fappendsAsAll\x12 \n" +
 	"\freads_as_all\x18\x04 \x01(\bR\n" +
-	"readsAsAll\"\xeb\x01\n" +
+	"readsAsAll\"\xbf\x02\n" +
+	"\vClientQuota\x12\x19\n" +
+	"\bquota_id\x18\x01 \x01(\x04R\aquotaId\x12\x17\n" +
+	"\x04user\x18\x02 \x01(\tH\x00R\x04user\x88\x01\x01\x12 \n" +
+	"\tclient_id\x18\x03 \x01(\tH\x01R\bclientId\x88\x01\x01\x12,\n" +
+	"\x12producer_byte_rate\x18\x04 \x01(\x01R\x10producerByteRate\x12,\n" +
+	"\x12consumer_byte_rate\x18\x05 \x01(\x01R\x10consumerByteRate\x12-\n" +
+	"\x12request_percentage\x18\x06 \x01(\x01R\x11requestPercentage\x128\n" +
+	"\x18controller_mutation_rate\x18\a \x01(\x01R\x16controllerMutationRateB\a\n" +
+	"\x05_userB\f\n" +
+	"\n" +
+	"_client_id\"\xeb\x01\n" +
 	"\x04Rule\x12\x17\n" +
 	"\arule_id\x18\x01 \x01(\x04R\x06ruleId\x12\x1c\n" +
 	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12\x12\n" +
@@ -6484,7 +6607,7 @@ func file_multiraft_meta_v1_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_meta_v1_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_multiraft_meta_v1_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(Demotion)(0),                // 0: multiraft.meta.v1.Demotion
 	(NodeState)(0),               // 1: multiraft.meta.v1.NodeState
@@ -6523,61 +6646,62 @@ var file_multiraft_meta_v1_meta_proto_goTypes = []any{
 	(*User)(nil),                 // 34: multiraft.meta.v1.User
 	(*Credential)(nil),           // 35: multiraft.meta.v1.Credential
 	(*Quota)(nil),                // 36: multiraft.meta.v1.Quota
-	(*Rule)(nil),                 // 37: multiraft.meta.v1.Rule
-	(*ReplaceReplica)(nil),       // 38: multiraft.meta.v1.ReplaceReplica
-	(*CreateCoordinators)(nil),   // 39: multiraft.meta.v1.CreateCoordinators
-	(*AddPartitions)(nil),        // 40: multiraft.meta.v1.AddPartitions
-	(*RaiseVersion)(nil),         // 41: multiraft.meta.v1.RaiseVersion
-	(*ClusterVersion)(nil),       // 42: multiraft.meta.v1.ClusterVersion
-	(*RegisterNode)(nil),         // 43: multiraft.meta.v1.RegisterNode
-	(*CreateTopic)(nil),          // 44: multiraft.meta.v1.CreateTopic
-	(*ReplicaAssignment)(nil),    // 45: multiraft.meta.v1.ReplicaAssignment
-	(*TopicConfig)(nil),          // 46: multiraft.meta.v1.TopicConfig
-	(*TopicSetting)(nil),         // 47: multiraft.meta.v1.TopicSetting
-	(*AlterTopic)(nil),           // 48: multiraft.meta.v1.AlterTopic
-	(*DeleteTopic)(nil),          // 49: multiraft.meta.v1.DeleteTopic
-	(*JoinNode)(nil),             // 50: multiraft.meta.v1.JoinNode
-	(*SetNodeState)(nil),         // 51: multiraft.meta.v1.SetNodeState
-	(*RemoveNode)(nil),           // 52: multiraft.meta.v1.RemoveNode
-	(*SetTarget)(nil),            // 53: multiraft.meta.v1.SetTarget
-	(*GroupSettled)(nil),         // 54: multiraft.meta.v1.GroupSettled
-	(*ReplicaGone)(nil),          // 55: multiraft.meta.v1.ReplicaGone
-	(*AllocateProducers)(nil),    // 56: multiraft.meta.v1.AllocateProducers
-	(*Node)(nil),                 // 57: multiraft.meta.v1.Node
-	(*SetDemotion)(nil),          // 58: multiraft.meta.v1.SetDemotion
-	(*RemovedNode)(nil),          // 59: multiraft.meta.v1.RemovedNode
-	(*Removal)(nil),              // 60: multiraft.meta.v1.Removal
-	(*MetadataVoters)(nil),       // 61: multiraft.meta.v1.MetadataVoters
-	(*Replica)(nil),              // 62: multiraft.meta.v1.Replica
-	(*Target)(nil),               // 63: multiraft.meta.v1.Target
-	(*SetRebalancing)(nil),       // 64: multiraft.meta.v1.SetRebalancing
-	(*UnpinPartitions)(nil),      // 65: multiraft.meta.v1.UnpinPartitions
-	(*Partition)(nil),            // 66: multiraft.meta.v1.Partition
-	(*Topic)(nil),                // 67: multiraft.meta.v1.Topic
-	(*Allocators)(nil),           // 68: multiraft.meta.v1.Allocators
-	(*Membership)(nil),           // 69: multiraft.meta.v1.Membership
-	nil,                          // 70: multiraft.meta.v1.ShareGroup.SettingsEntry
-	nil,                          // 71: multiraft.meta.v1.AlterShareGroup.SettingsEntry
-	(*PromoteMirrors_Entry)(nil), // 72: multiraft.meta.v1.PromoteMirrors.Entry
-	nil,                          // 73: multiraft.meta.v1.ClusterSettings.DefaultsEntry
-	nil,                          // 74: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	(*ClientQuota)(nil),          // 37: multiraft.meta.v1.ClientQuota
+	(*Rule)(nil),                 // 38: multiraft.meta.v1.Rule
+	(*ReplaceReplica)(nil),       // 39: multiraft.meta.v1.ReplaceReplica
+	(*CreateCoordinators)(nil),   // 40: multiraft.meta.v1.CreateCoordinators
+	(*AddPartitions)(nil),        // 41: multiraft.meta.v1.AddPartitions
+	(*RaiseVersion)(nil),         // 42: multiraft.meta.v1.RaiseVersion
+	(*ClusterVersion)(nil),       // 43: multiraft.meta.v1.ClusterVersion
+	(*RegisterNode)(nil),         // 44: multiraft.meta.v1.RegisterNode
+	(*CreateTopic)(nil),          // 45: multiraft.meta.v1.CreateTopic
+	(*ReplicaAssignment)(nil),    // 46: multiraft.meta.v1.ReplicaAssignment
+	(*TopicConfig)(nil),          // 47: multiraft.meta.v1.TopicConfig
+	(*TopicSetting)(nil),         // 48: multiraft.meta.v1.TopicSetting
+	(*AlterTopic)(nil),           // 49: multiraft.meta.v1.AlterTopic
+	(*DeleteTopic)(nil),          // 50: multiraft.meta.v1.DeleteTopic
+	(*JoinNode)(nil),             // 51: multiraft.meta.v1.JoinNode
+	(*SetNodeState)(nil),         // 52: multiraft.meta.v1.SetNodeState
+	(*RemoveNode)(nil),           // 53: multiraft.meta.v1.RemoveNode
+	(*SetTarget)(nil),            // 54: multiraft.meta.v1.SetTarget
+	(*GroupSettled)(nil),         // 55: multiraft.meta.v1.GroupSettled
+	(*ReplicaGone)(nil),          // 56: multiraft.meta.v1.ReplicaGone
+	(*AllocateProducers)(nil),    // 57: multiraft.meta.v1.AllocateProducers
+	(*Node)(nil),                 // 58: multiraft.meta.v1.Node
+	(*SetDemotion)(nil),          // 59: multiraft.meta.v1.SetDemotion
+	(*RemovedNode)(nil),          // 60: multiraft.meta.v1.RemovedNode
+	(*Removal)(nil),              // 61: multiraft.meta.v1.Removal
+	(*MetadataVoters)(nil),       // 62: multiraft.meta.v1.MetadataVoters
+	(*Replica)(nil),              // 63: multiraft.meta.v1.Replica
+	(*Target)(nil),               // 64: multiraft.meta.v1.Target
+	(*SetRebalancing)(nil),       // 65: multiraft.meta.v1.SetRebalancing
+	(*UnpinPartitions)(nil),      // 66: multiraft.meta.v1.UnpinPartitions
+	(*Partition)(nil),            // 67: multiraft.meta.v1.Partition
+	(*Topic)(nil),                // 68: multiraft.meta.v1.Topic
+	(*Allocators)(nil),           // 69: multiraft.meta.v1.Allocators
+	(*Membership)(nil),           // 70: multiraft.meta.v1.Membership
+	nil,                          // 71: multiraft.meta.v1.ShareGroup.SettingsEntry
+	nil,                          // 72: multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	(*PromoteMirrors_Entry)(nil), // 73: multiraft.meta.v1.PromoteMirrors.Entry
+	nil,                          // 74: multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	nil,                          // 75: multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
 }
 var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
-	43, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
-	44, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
-	56, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
-	50, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
-	51, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
-	52, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
-	53, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
-	54, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
-	55, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
-	48, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
-	49, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
-	41, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
-	39, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
-	40, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
-	38, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
+	44, // 0: multiraft.meta.v1.Command.register_node:type_name -> multiraft.meta.v1.RegisterNode
+	45, // 1: multiraft.meta.v1.Command.create_topic:type_name -> multiraft.meta.v1.CreateTopic
+	57, // 2: multiraft.meta.v1.Command.allocate_producers:type_name -> multiraft.meta.v1.AllocateProducers
+	51, // 3: multiraft.meta.v1.Command.join_node:type_name -> multiraft.meta.v1.JoinNode
+	52, // 4: multiraft.meta.v1.Command.set_node_state:type_name -> multiraft.meta.v1.SetNodeState
+	53, // 5: multiraft.meta.v1.Command.remove_node:type_name -> multiraft.meta.v1.RemoveNode
+	54, // 6: multiraft.meta.v1.Command.set_target:type_name -> multiraft.meta.v1.SetTarget
+	55, // 7: multiraft.meta.v1.Command.group_settled:type_name -> multiraft.meta.v1.GroupSettled
+	56, // 8: multiraft.meta.v1.Command.replica_gone:type_name -> multiraft.meta.v1.ReplicaGone
+	49, // 9: multiraft.meta.v1.Command.alter_topic:type_name -> multiraft.meta.v1.AlterTopic
+	50, // 10: multiraft.meta.v1.Command.delete_topic:type_name -> multiraft.meta.v1.DeleteTopic
+	42, // 11: multiraft.meta.v1.Command.raise_version:type_name -> multiraft.meta.v1.RaiseVersion
+	40, // 12: multiraft.meta.v1.Command.create_coordinators:type_name -> multiraft.meta.v1.CreateCoordinators
+	41, // 13: multiraft.meta.v1.Command.add_partitions:type_name -> multiraft.meta.v1.AddPartitions
+	39, // 14: multiraft.meta.v1.Command.replace_replica:type_name -> multiraft.meta.v1.ReplaceReplica
 	32, // 15: multiraft.meta.v1.Command.change_access:type_name -> multiraft.meta.v1.ChangeAccess
 	26, // 16: multiraft.meta.v1.Command.undelete_topic:type_name -> multiraft.meta.v1.UndeleteTopic
 	27, // 17: multiraft.meta.v1.Command.drop_deleted:type_name -> multiraft.meta.v1.DropDeleted
@@ -6586,8 +6710,8 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	29, // 20: multiraft.meta.v1.Command.recover:type_name -> multiraft.meta.v1.Recover
 	21, // 21: multiraft.meta.v1.Command.block_auto_create:type_name -> multiraft.meta.v1.BlockAutoCreate
 	22, // 22: multiraft.meta.v1.Command.unblock_auto_create:type_name -> multiraft.meta.v1.UnblockAutoCreate
-	64, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
-	65, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
+	65, // 23: multiraft.meta.v1.Command.set_rebalancing:type_name -> multiraft.meta.v1.SetRebalancing
+	66, // 24: multiraft.meta.v1.Command.unpin_partitions:type_name -> multiraft.meta.v1.UnpinPartitions
 	17, // 25: multiraft.meta.v1.Command.start_mirror:type_name -> multiraft.meta.v1.StartMirror
 	18, // 26: multiraft.meta.v1.Command.promote_mirrors:type_name -> multiraft.meta.v1.PromoteMirrors
 	19, // 27: multiraft.meta.v1.Command.record_mirror_fault:type_name -> multiraft.meta.v1.RecordMirrorFault
@@ -6596,11 +6720,11 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	12, // 30: multiraft.meta.v1.Command.delete_share_group:type_name -> multiraft.meta.v1.DeleteShareGroup
 	4,  // 31: multiraft.meta.v1.Command.set_remote_storage:type_name -> multiraft.meta.v1.RemoteStorage
 	5,  // 32: multiraft.meta.v1.Command.date_purged_topic:type_name -> multiraft.meta.v1.PurgedTopic
-	58, // 33: multiraft.meta.v1.Command.set_demotion:type_name -> multiraft.meta.v1.SetDemotion
-	70, // 34: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
+	59, // 33: multiraft.meta.v1.Command.set_demotion:type_name -> multiraft.meta.v1.SetDemotion
+	71, // 34: multiraft.meta.v1.ShareGroup.settings:type_name -> multiraft.meta.v1.ShareGroup.SettingsEntry
 	7,  // 35: multiraft.meta.v1.ShareGroup.subscriptions:type_name -> multiraft.meta.v1.ShareSubscription
 	8,  // 36: multiraft.meta.v1.ShareSubscription.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
-	71, // 37: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
+	72, // 37: multiraft.meta.v1.AlterShareGroup.settings:type_name -> multiraft.meta.v1.AlterShareGroup.SettingsEntry
 	7,  // 38: multiraft.meta.v1.AlterShareGroup.subscribe:type_name -> multiraft.meta.v1.ShareSubscription
 	10, // 39: multiraft.meta.v1.AlterShareGroup.approval:type_name -> multiraft.meta.v1.DeadLetterApproval
 	8,  // 40: multiraft.meta.v1.ResetShareGroup.start_offsets:type_name -> multiraft.meta.v1.ShareStartOffset
@@ -6610,53 +6734,54 @@ var file_multiraft_meta_v1_meta_proto_depIdxs = []int32{
 	15, // 44: multiraft.meta.v1.MirrorSelection.topics:type_name -> multiraft.meta.v1.NameFilter
 	15, // 45: multiraft.meta.v1.MirrorSelection.groups:type_name -> multiraft.meta.v1.NameFilter
 	13, // 46: multiraft.meta.v1.StartMirror.mirror:type_name -> multiraft.meta.v1.Mirror
-	72, // 47: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
+	73, // 47: multiraft.meta.v1.PromoteMirrors.topics:type_name -> multiraft.meta.v1.PromoteMirrors.Entry
 	16, // 48: multiraft.meta.v1.RecordMirrorFault.fault:type_name -> multiraft.meta.v1.MirrorFault
 	20, // 49: multiraft.meta.v1.BlockAutoCreate.blocks:type_name -> multiraft.meta.v1.AutoCreateBlock
-	47, // 50: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
-	73, // 51: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
-	67, // 52: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
+	48, // 50: multiraft.meta.v1.AlterCluster.defaults:type_name -> multiraft.meta.v1.TopicSetting
+	74, // 51: multiraft.meta.v1.ClusterSettings.defaults:type_name -> multiraft.meta.v1.ClusterSettings.DefaultsEntry
+	68, // 52: multiraft.meta.v1.DeletedTopic.topic:type_name -> multiraft.meta.v1.Topic
 	30, // 53: multiraft.meta.v1.Recover.groups:type_name -> multiraft.meta.v1.Recovered
 	30, // 54: multiraft.meta.v1.Recover.deleted_groups:type_name -> multiraft.meta.v1.Recovered
-	62, // 55: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
+	63, // 55: multiraft.meta.v1.Recovered.replica:type_name -> multiraft.meta.v1.Replica
 	31, // 56: multiraft.meta.v1.Recovered.cut:type_name -> multiraft.meta.v1.Cut
 	34, // 57: multiraft.meta.v1.ChangeAccess.users:type_name -> multiraft.meta.v1.User
-	37, // 58: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
-	37, // 59: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
+	38, // 58: multiraft.meta.v1.ChangeAccess.rules:type_name -> multiraft.meta.v1.Rule
+	38, // 59: multiraft.meta.v1.ChangeAccess.lifted:type_name -> multiraft.meta.v1.Rule
 	36, // 60: multiraft.meta.v1.ChangeAccess.quota:type_name -> multiraft.meta.v1.Quota
-	36, // 61: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
-	35, // 62: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
-	36, // 63: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
-	45, // 64: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	57, // 65: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
-	46, // 66: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
-	45, // 67: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
-	13, // 68: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
-	47, // 69: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
-	74, // 70: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
-	47, // 71: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
-	57, // 72: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
-	1,  // 73: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
-	2,  // 74: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
-	1,  // 75: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
-	0,  // 76: multiraft.meta.v1.Node.demotion:type_name -> multiraft.meta.v1.Demotion
-	0,  // 77: multiraft.meta.v1.SetDemotion.demotion:type_name -> multiraft.meta.v1.Demotion
-	62, // 78: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
-	2,  // 79: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
-	62, // 80: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
-	63, // 81: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
-	62, // 82: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
-	62, // 83: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
-	31, // 84: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
-	66, // 85: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
-	46, // 86: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
-	13, // 87: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
-	62, // 88: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
-	89, // [89:89] is the sub-list for method output_type
-	89, // [89:89] is the sub-list for method input_type
-	89, // [89:89] is the sub-list for extension type_name
-	89, // [89:89] is the sub-list for extension extendee
-	0,  // [0:89] is the sub-list for field type_name
+	37, // 61: multiraft.meta.v1.ChangeAccess.client_quotas:type_name -> multiraft.meta.v1.ClientQuota
+	36, // 62: multiraft.meta.v1.Access.quota:type_name -> multiraft.meta.v1.Quota
+	35, // 63: multiraft.meta.v1.User.credentials:type_name -> multiraft.meta.v1.Credential
+	36, // 64: multiraft.meta.v1.User.quota:type_name -> multiraft.meta.v1.Quota
+	46, // 65: multiraft.meta.v1.AddPartitions.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	58, // 66: multiraft.meta.v1.RegisterNode.node:type_name -> multiraft.meta.v1.Node
+	47, // 67: multiraft.meta.v1.CreateTopic.config:type_name -> multiraft.meta.v1.TopicConfig
+	46, // 68: multiraft.meta.v1.CreateTopic.assignments:type_name -> multiraft.meta.v1.ReplicaAssignment
+	13, // 69: multiraft.meta.v1.CreateTopic.mirror:type_name -> multiraft.meta.v1.Mirror
+	48, // 70: multiraft.meta.v1.TopicConfig.settings:type_name -> multiraft.meta.v1.TopicSetting
+	75, // 71: multiraft.meta.v1.TopicConfig.retention_defaults:type_name -> multiraft.meta.v1.TopicConfig.RetentionDefaultsEntry
+	48, // 72: multiraft.meta.v1.AlterTopic.settings:type_name -> multiraft.meta.v1.TopicSetting
+	58, // 73: multiraft.meta.v1.JoinNode.node:type_name -> multiraft.meta.v1.Node
+	1,  // 74: multiraft.meta.v1.SetNodeState.state:type_name -> multiraft.meta.v1.NodeState
+	2,  // 75: multiraft.meta.v1.SetTarget.reason:type_name -> multiraft.meta.v1.MoveReason
+	1,  // 76: multiraft.meta.v1.Node.state:type_name -> multiraft.meta.v1.NodeState
+	0,  // 77: multiraft.meta.v1.Node.demotion:type_name -> multiraft.meta.v1.Demotion
+	0,  // 78: multiraft.meta.v1.SetDemotion.demotion:type_name -> multiraft.meta.v1.Demotion
+	63, // 79: multiraft.meta.v1.Target.voters:type_name -> multiraft.meta.v1.Replica
+	2,  // 80: multiraft.meta.v1.Target.reason:type_name -> multiraft.meta.v1.MoveReason
+	63, // 81: multiraft.meta.v1.Partition.replicas:type_name -> multiraft.meta.v1.Replica
+	64, // 82: multiraft.meta.v1.Partition.target:type_name -> multiraft.meta.v1.Target
+	63, // 83: multiraft.meta.v1.Partition.leaving:type_name -> multiraft.meta.v1.Replica
+	63, // 84: multiraft.meta.v1.Partition.members:type_name -> multiraft.meta.v1.Replica
+	31, // 85: multiraft.meta.v1.Partition.cuts:type_name -> multiraft.meta.v1.Cut
+	67, // 86: multiraft.meta.v1.Topic.partitions:type_name -> multiraft.meta.v1.Partition
+	47, // 87: multiraft.meta.v1.Topic.config:type_name -> multiraft.meta.v1.TopicConfig
+	13, // 88: multiraft.meta.v1.Topic.mirror:type_name -> multiraft.meta.v1.Mirror
+	63, // 89: multiraft.meta.v1.Membership.replicas:type_name -> multiraft.meta.v1.Replica
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_meta_v1_meta_proto_init() }
@@ -6707,16 +6832,17 @@ func file_multiraft_meta_v1_meta_proto_init() {
 	file_multiraft_meta_v1_meta_proto_msgTypes[24].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[28].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[29].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[44].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[34].OneofWrappers = []any{}
 	file_multiraft_meta_v1_meta_proto_msgTypes[45].OneofWrappers = []any{}
-	file_multiraft_meta_v1_meta_proto_msgTypes[62].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[46].OneofWrappers = []any{}
+	file_multiraft_meta_v1_meta_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_meta_v1_meta_proto_rawDesc), len(file_multiraft_meta_v1_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

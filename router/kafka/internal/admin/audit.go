@@ -193,6 +193,8 @@ func logAlterClientQuotas(
 				action = action.WithDetail(e.Type, valueOr(e.Name, "(default)"))
 			} else if e.Name != nil {
 				action.Target = audit.UserTarget(*e.Name)
+			} else if len(got.Entity) > 1 {
+				action = action.WithDetail(e.Type, "(default)")
 			}
 		}
 

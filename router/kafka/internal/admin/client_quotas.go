@@ -1,27 +1,24 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
-// Kafka's names for quota entity types and quota keys.
+// Kafka's names for quota entity types.
 const (
-	userEntity          = "user"
-	ipEntity            = "ip"
-	producerByteRateKey = "producer_byte_rate"
-	consumerByteRateKey = "consumer_byte_rate"
+	userEntity     = "user"
+	clientIDEntity = "client-id"
+	ipEntity       = "ip"
 )
 
 // DescribeClientQuotas serves the DescribeClientQuotas request.
@@ -46,20 +43,43 @@ func (h *SecurityHandler) DescribeClientQuotas(
 
 	// Entries must not be nil, because the Java client fails on a null array.
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
-	add := func(name *string, q *multiraftv1.UserQuota) {
-		if values := quotaValues(q, name == nil); len(values) > 0 && matchesQuotaFilter(req, name) {
-			resp.Entries = append(resp.Entries, kmsg.DescribeClientQuotasResponseEntry{
-				Entity: []kmsg.DescribeClientQuotasResponseEntryEntity{{Type: userEntity, Name: name}},
-				Values: values,
-			})
+	table := quotaspec.NewTable(all)
+	for _, e := range table.Entities() {
+		if matchesQuotaFilter(req, e) {
+			resp.Entries = append(resp.Entries, describeQuota(e, table[e]))
+		}
+	}
+	return resp
+}
+
+func describeQuota(e quotaspec.Entity, limits quotaspec.Limits) (entry kmsg.DescribeClientQuotasResponseEntry) {
+	for _, entityType := range []string{userEntity, clientIDEntity} {
+		if name, ok := entityName(e, entityType); ok && name == "" {
+			entry.Entity = append(entry.Entity, kmsg.DescribeClientQuotasResponseEntryEntity{Type: entityType})
+		} else if ok {
+			entry.Entity = append(entry.Entity,
+				kmsg.DescribeClientQuotasResponseEntryEntity{Type: entityType, Name: &name})
 		}
 	}
 
-	add(nil, all.GetQuota())
-	for _, u := range all.GetUsers() {
-		add(&u.Name, u.GetQuota())
+	for k := range quotaspec.KeyCount {
+		if limits[k] != 0 {
+			entry.Values = append(entry.Values,
+				kmsg.DescribeClientQuotasResponseEntryValue{Key: k.String(), Value: limits[k]})
+		}
 	}
-	return resp
+	return entry
+}
+
+// entityName returns the part of e that has the given Kafka entity type. An empty name is the default.
+func entityName(e quotaspec.Entity, entityType string) (name string, ok bool) {
+	switch entityType {
+	case userEntity:
+		return e.User, e.HasUser
+	case clientIDEntity:
+		return e.ClientID, e.HasClientID
+	}
+	return "", false
 }
 
 // validateQuotaFilter checks the filter of a DescribeClientQuotas request. Each entity type must be
@@ -69,7 +89,7 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 		switch {
 		case c.EntityType == "":
 			return handler.NewError(kerr.InvalidRequest.Code, "the quota filter has an empty entity type")
-		case !slices.Contains([]string{userEntity, "client-id", ipEntity}, c.EntityType):
+		case !slices.Contains([]string{userEntity, clientIDEntity, ipEntity}, c.EntityType):
 			return handler.NewError(kerr.UnsupportedVersion.Code,
 				fmt.Sprintf("unknown quota entity type %.40q", c.EntityType))
 		case slices.ContainsFunc(all[:i], func(o kmsg.DescribeClientQuotasRequestComponent) bool {
@@ -96,38 +116,25 @@ func validateQuotaFilter(all []kmsg.DescribeClientQuotasRequestComponent) error 
 	return nil
 }
 
-// matchesQuotaFilter reports whether the request selects the quota of the named user, or the
-// default quota if name is nil. Only users have quotas, so a filter that includes another entity
-// type, such as client-id, matches nothing.
-func matchesQuotaFilter(req *kmsg.DescribeClientQuotasRequest, name *string) bool {
+// matchesQuotaFilter reports whether the request selects the quota of e. A strict request does not
+// select an entity that has more parts than the filter.
+func matchesQuotaFilter(req *kmsg.DescribeClientQuotasRequest, e quotaspec.Entity) bool {
 	for _, c := range req.Components {
-		if c.EntityType != userEntity || c.MatchType == kmsg.QuotasMatchTypeDefault && name != nil ||
-			c.MatchType == kmsg.QuotasMatchTypeExact && (name == nil || *name != *c.Match) {
+		name, ok := entityName(e, c.EntityType)
+		if !ok || c.MatchType == kmsg.QuotasMatchTypeDefault && name != "" ||
+			c.MatchType == kmsg.QuotasMatchTypeExact && (name == "" || name != *c.Match) {
 			return false
 		}
 	}
-	return len(req.Components) > 0 || !req.Strict
-}
 
-// quotaValues returns the limits that are set explicitly in q, and omits those inherited from the
-// default quota. A user's explicit "no limit" is reported as math.MaxInt64.
-func quotaValues(q *multiraftv1.UserQuota, isDefault bool) (values []kmsg.DescribeClientQuotasResponseEntryValue) {
-	add := func(key string, bytes uint64, inherited bool) {
-		value := float64(bytes)
-		if bytes == 0 {
-			value = math.MaxInt64
-		}
-		if q != nil && !inherited && (bytes > 0 || !isDefault) {
-			values = append(values, kmsg.DescribeClientQuotasResponseEntryValue{Key: key, Value: value})
-		}
+	parts := 1
+	if e.HasUser && e.HasClientID {
+		parts = 2
 	}
-
-	add(producerByteRateKey, q.GetAppendBytes(), q.GetAppendsAsAll())
-	add(consumerByteRateKey, q.GetReadBytes(), q.GetReadsAsAll())
-	return values
+	return !req.Strict || len(req.Components) == parts
 }
 
-// AlterClientQuotas changes user quotas. An entity that is named more than once is left unchanged,
+// AlterClientQuotas changes client quotas. An entity that is named more than once is left unchanged,
 // and gets one result with an error.
 func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterClientQuotasResponse()
@@ -144,7 +151,10 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 			continue
 		}
 
-		change, err := parseQuotaChange(e, h.broker.Table().Meta.Version())
+		change, err := parseQuotaChange(e)
+		if err == nil {
+			err = h.broker.CheckQuotaChange(change)
+		}
 		if mentions[key] > 1 {
 			err = handler.NewError(kerr.InvalidRequest.Code,
 				"the request changes the quota of this entity more than once")
@@ -155,7 +165,7 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 			err = denied
 		}
 		if err == nil && !req.ValidateOnly && len(e.Ops) > 0 {
-			err = h.broker.AlterUser(ctx, change)
+			err = h.broker.AlterQuota(ctx, change)
 		}
 
 		got := kmsg.NewAlterClientQuotasResponseEntry()
@@ -171,77 +181,68 @@ func (h *SecurityHandler) AlterClientQuotas(ctx context.Context, req *kmsg.Alter
 
 // quotaEntityKey returns a string that identifies the entity of an AlterClientQuotas entry.
 func quotaEntityKey(e kmsg.AlterClientQuotasRequestEntry) string {
-	var key []byte
+	var parts []string
 	for _, part := range e.Entity {
-		key = fmt.Appendf(key, "%q %t %q ", part.Type, part.Name == nil, handler.StringOrEmpty(part.Name))
+		parts = append(parts, fmt.Sprintf("%q %t %q", part.Type, part.Name == nil, handler.StringOrEmpty(part.Name)))
 	}
-	return string(key)
+	slices.Sort(parts)
+	return strings.Join(parts, " ")
 }
 
-// parseQuotaChange validates one entry of an AlterClientQuotas request and converts it to a user
-// update.
-func parseQuotaChange(
-	e kmsg.AlterClientQuotasRequestEntry, clusterVersion raftcore.Version,
-) (*multiraftv1.AlterUserRequest, error) {
-	refused := func(format string, args ...any) (*multiraftv1.AlterUserRequest, error) {
-		return nil, handler.NewError(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
-	}
-	if len(e.Entity) != 1 || e.Entity[0].Type != userEntity {
-		return refused("only user quotas are supported, not client-id or ip quotas")
+func invalidQuotaError(format string, args ...any) error {
+	return handler.NewError(kerr.InvalidRequest.Code, fmt.Sprintf(format, args...))
+}
+
+// parseQuotaChange validates one entry of an AlterClientQuotas request.
+func parseQuotaChange(e kmsg.AlterClientQuotasRequestEntry) (c quotaspec.Change, err error) {
+	if c.Entity, err = parseQuotaEntity(e.Entity); err != nil {
+		return c, err
 	}
 
-	change := &multiraftv1.AlterUserRequest{Quota: &multiraftv1.UserQuota{}, Partly: true}
-	if name := e.Entity[0].Name; name != nil {
-		err := cmp.Or(metadata.ValidatePrincipalName(*name),
-			metadata.CheckPrincipalSupported(metadata.PrincipalOf(*name), clusterVersion))
-		if err != nil {
-			return refused("%v", err)
-		}
-		change.Name = *name
-	}
-
+	c.Values = map[quotaspec.Key]float64{}
 	seen := map[string]bool{}
 	for _, op := range e.Ops {
 		if seen[op.Key] {
-			return refused("the request sets quota %.60q more than once", op.Key)
+			return c, invalidQuotaError("the request sets quota %.60q more than once", op.Key)
 		}
 		seen[op.Key] = true
-		if err := setQuotaLimit(change.GetQuota(), op); err != nil {
-			return nil, err
+
+		k, err := quotaspec.ParseKey(op.Key)
+		switch {
+		case op.Remove && err != nil:
+			continue // as in Kafka, removing a quota that is not set succeeds
+		case op.Remove:
+			c.Values[k] = 0
+		case err == nil:
+			c.Values[k], err = op.Value, k.Validate(op.Value)
+		}
+		if err != nil {
+			return c, invalidQuotaError("%v", err)
 		}
 	}
-
-	return change, nil
+	return c, nil
 }
 
-// setQuotaLimit sets or removes one limit. A removed limit falls back to the default quota.
-func setQuotaLimit(q *multiraftv1.UserQuota, op kmsg.AlterClientQuotasRequestEntryOp) error {
-	if !op.Remove && (!(op.Value >= 1) || op.Value > math.MaxInt64 || op.Value != math.Trunc(op.Value)) {
-		return handler.NewError(kerr.InvalidRequest.Code,
-			fmt.Sprintf(
-				"%.40s must be a positive whole number of bytes per second; delete the quota to remove the limit",
-				op.Key))
-	}
-
-	bytes := uint64(op.Value)
-	if op.Remove {
-		bytes = 0
-	}
-
-	switch op.Key {
-	case producerByteRateKey:
-		q.AppendBytes = bytes
-		q.AppendsAsAll = op.Remove
-	case consumerByteRateKey:
-		q.ReadBytes = bytes
-		q.ReadsAsAll = op.Remove
-	default:
-		if op.Remove {
-			return nil // as in Kafka, removing a quota that is not set succeeds
+func parseQuotaEntity(parts []kmsg.AlterClientQuotasRequestEntryEntity) (e quotaspec.Entity, err error) {
+	for _, part := range parts {
+		var name string
+		if part.Name != nil {
+			name = *part.Name
 		}
-		return handler.NewError(kerr.InvalidRequest.Code,
-			fmt.Sprintf("quota %.60q is not supported: use %s or %s", op.Key, producerByteRateKey, consumerByteRateKey))
-	}
 
-	return nil
+		switch _, isRepeated := entityName(e, part.Type); {
+		case isRepeated:
+			return e, invalidQuotaError("the quota names entity type %s more than once", part.Type)
+		case part.Name != nil && name == "":
+			return e, invalidQuotaError("the quota has an empty name for entity type %.40q", part.Type)
+		case part.Type == userEntity:
+			e.HasUser, e.User = true, name
+		case part.Type == clientIDEntity:
+			e.HasClientID, e.ClientID = true, name
+		default:
+			return e, invalidQuotaError("quotas for entity type %.40q are not supported: use %s, %s or both",
+				part.Type, userEntity, clientIDEntity)
+		}
+	}
+	return e, nil
 }

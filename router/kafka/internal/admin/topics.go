@@ -52,7 +52,8 @@ var (
 // The change must still be made, because librdkafka reports that response to the application as a
 // success.
 func changeTopics(
-	ctx context.Context, timeoutMillis int32, errs []error, change func(ctx context.Context, i int) error,
+	ctx context.Context, throttle *mutationThrottle, timeoutMillis int32, errs []error,
+	change func(ctx context.Context, i int) error,
 ) {
 	var onSuccess error
 	if timeoutMillis <= 0 {
@@ -68,7 +69,7 @@ func changeTopics(
 			errs[i] = mapAdminError(ctx.Err())
 		}
 		if errs[i] == nil {
-			errs[i] = cmp.Or(change(ctx, i), onSuccess)
+			errs[i] = cmp.Or(throttle.run(ctx, func() error { return change(ctx, i) }), onSuccess)
 		}
 	})
 }
@@ -119,8 +120,9 @@ func (h *TopicHandler) CreateTopics(ctx context.Context, req *kmsg.CreateTopicsR
 		}
 	}
 
+	throttle := newMutationThrottle(req)
 	if !req.ValidateOnly {
-		changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
+		changeTopics(ctx, throttle, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 			id, err := h.broker.CreateTopicFromSpec(ctx, topics[i].spec)
 			topics[i].id = h.metadataLookup.TopicUUID(id)
 			return mapCreateTopicError(err)
@@ -129,6 +131,7 @@ func (h *TopicHandler) CreateTopics(ctx context.Context, req *kmsg.CreateTopicsR
 	}
 
 	resp := kmsg.NewPtrCreateTopicsResponse()
+	resp.ThrottleMillis = throttle.millis()
 	for i, t := range topics {
 		if req.ValidateOnly {
 			t.id = uuid.New() // as in Kafka, return a random ID that belongs to no topic

@@ -107,7 +107,7 @@ func (h *TopicHandler) autoCreateTopic(ctx context.Context, name string) (*metav
 		if err == nil {
 			h.logger.Info("auto-created topic for a Kafka client", "topic", name, "partitions", spec.Partitions,
 				"replicas", spec.ReplicationFactor, "retention_ms", cmp.Or(spec.Retention.GetRetentionMs(), -1))
-		} else if reason.FromError(err) != reason.TopicExists {
+		} else if r := reason.FromError(err); r != reason.TopicExists && r != reason.QuotaExceeded {
 			h.logger.Warn("cannot auto-create topic for a Kafka client", "topic", name, "why", err)
 		}
 

@@ -48,7 +48,8 @@ func (h *TopicHandler) DeleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 		}
 	}
 
-	changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
+	throttle := newMutationThrottle(req)
+	changeTopics(ctx, throttle, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 		err := h.broker.DeleteTopic(ctx, h.metadataLookup.TopicIDFromUUID(results[i].TopicID))
 		if reason.FromError(err) == reason.UnknownTopic && wanted[i].Topic == nil {
 			return handler.NewError(kerr.UnknownTopicID.Code, err.Error())
@@ -57,6 +58,7 @@ func (h *TopicHandler) DeleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 	})
 
 	resp := kmsg.NewPtrDeleteTopicsResponse()
+	resp.ThrottleMillis = throttle.millis()
 	for i, got := range results {
 		// As in Kafka, a topic that is listed by name and by ID gets a single result.
 		if ref := topicRefOf(wanted[i]); ref.hasName || repeated[ref] || !foundByName[ref.id] {

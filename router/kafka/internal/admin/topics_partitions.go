@@ -28,14 +28,16 @@ func (h *TopicHandler) CreatePartitions(ctx context.Context, req *kmsg.CreatePar
 		}
 	}
 
+	throttle := newMutationThrottle(req)
 	if !req.ValidateOnly {
-		changeTopics(ctx, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
+		changeTopics(ctx, throttle, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
 			nodes := assignmentsOfAddedPartitions(wanted[i])
 			return mapAddPartitionsError(h.broker.AddAssignedPartitions(ctx, topics[i], uint32(wanted[i].Count), nodes))
 		})
 	}
 
 	resp := kmsg.NewPtrCreatePartitionsResponse()
+	resp.ThrottleMillis = throttle.millis()
 	for i, want := range wanted {
 		got := kmsg.NewCreatePartitionsResponseTopic()
 		got.Topic = want.Topic

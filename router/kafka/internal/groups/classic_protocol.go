@@ -11,6 +11,7 @@ import (
 
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 	"github.com/multiraftd/multiraftd/transport/guard"
 )
@@ -23,6 +24,7 @@ const rebalanceTimeoutMargin = time.Minute
 // JoinGroup serves JoinGroup. It responds when the other members have joined too.
 func (h *Handler) JoinGroup(ctx context.Context, req *kmsg.JoinGroupRequest, clientID string) kmsg.Response {
 	join := newJoinRequest(req, clientID, guard.ClientHost(ctx))
+	join.User = access.UserFromContext(ctx)
 	ctx, cancel := context.WithTimeout(ctx,
 		rebalanceTimeoutMargin+
 			time.Duration(min(coordinator.RebalanceTimeoutMillisMax,

@@ -54,6 +54,7 @@ func (h *Handler) ConsumerHeartbeat(
 	defer cancel()
 
 	beat := h.newConsumerHeartbeat(req, clientID, guard.ClientHost(ctx))
+	beat.User = access.UserFromContext(ctx)
 	if caller, ok := access.CallerFromContext(ctx); ok && h.authorizer.AccessGate.On() {
 		beat.TopicFilter = describableTopicFilter{
 			h.authorizer.AccessGate,

@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
@@ -52,6 +53,7 @@ func (h *Handler) findTopicForOffsets(
 func (h *Handler) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	commit := &coordinator.OffsetCommitRequest{
 		Group:      req.Group,
+		User:       access.UserFromContext(ctx),
 		Generation: req.Generation,
 		MemberID:   handler.ValidUTF8(req.MemberID),
 		InstanceID: handler.StringOrEmpty(req.InstanceID),

@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
+	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
 )
 
@@ -213,6 +214,7 @@ func (h *Handler) CommitOffsets(
 		},
 		Request: &coordinator.OffsetCommitRequest{
 			Group:      req.Group,
+			User:       access.UserFromContext(ctx),
 			Generation: req.Generation,
 			MemberID:   handler.ValidUTF8(req.MemberID),
 			InstanceID: handler.StringOrEmpty(req.InstanceID),

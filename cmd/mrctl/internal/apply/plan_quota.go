@@ -1,0 +1,89 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
+)
+
+// planQuotas plans the quotas in the file, and then those that have left it.
+func (p *planner) planQuotas() (items []*item) {
+	removed := maps.Clone(p.record.quotas)
+	for _, q := range p.file.quotas {
+		items = append(items, p.planQuota(q))
+		delete(removed, q.entity.String())
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(removed)) {
+		entry := removed[name]
+		items = append(items, p.planQuota(quotaSpec{entity: quotaspec.NewEntity(entry.User, entry.ClientID)}))
+	}
+	return items
+}
+
+// planQuota changes the limits that have changed in the file. A limit that an operator has changed or
+// removed since then stays as it is.
+func (p *planner) planQuota(q quotaSpec) *item {
+	name, values := q.entity.String(), q.values()
+	user, clientID := q.entity.Names()
+	entry := cmp.Or(p.record.quotas[name], &quotaEntry{})
+	changed := entry.changedKeys(values)
+
+	it := &item{kind: kindQuota, name: name, previous: encodeEntry(p.record.quotas[name])}
+	it.intent = encodeEntry(&quotaEntry{user, clientID, topicEntry{Values: entry.Values, Unconfirmed: changed}})
+	if len(values) > 0 {
+		it.final = encodeEntry(&quotaEntry{user, clientID, topicEntry{Values: values}})
+	}
+
+	change := quotaspec.Change{Entity: q.entity, Values: map[quotaspec.Key]float64{}}
+	var descriptions []string
+	for k := range quotaspec.KeyCount {
+		wanted, current := q.limits[k], p.cluster.quotas[q.entity][k]
+		switch {
+		case wanted == current:
+		case slices.Contains(changed, k.String()) && wanted == 0:
+			change.Values[k] = 0
+			descriptions = append(descriptions, "remove "+k.String())
+		case slices.Contains(changed, k.String()):
+			change.Values[k] = wanted
+			descriptions = append(descriptions, fmt.Sprintf("set %s to %s", k, flagvalue.FormatQuotaLimit(k, wanted)))
+		case wanted != 0 && current == 0:
+			it.notef("%s is in the file but not in the cluster, and is not set again", k)
+		case wanted != 0:
+			it.notef("%s is %s in the cluster and %s in the file, and is left unchanged", k,
+				flagvalue.FormatQuotaLimit(k, current), flagvalue.FormatQuotaLimit(k, wanted))
+		}
+	}
+
+	if len(descriptions) > 0 {
+		it.steps = []step{{
+			changes: descriptions,
+			run:     func(ctx context.Context, c *client.Client) error { return c.AlterQuota(ctx, change.ToAPI()) },
+		}}
+	}
+	return it
+}
+
+// hasForeignQuota reports whether deleting a user would delete a limit that apply does not remove anyway.
+func (p *planner) hasForeignQuota(user string) bool {
+	for e, limits := range p.cluster.quotas { // any match decides, so order does not matter
+		if e.User != user {
+			continue
+		}
+
+		entry := cmp.Or(p.record.quotas[e.String()], &quotaEntry{})
+		isInFile := slices.ContainsFunc(p.file.quotas, func(q quotaSpec) bool { return q.entity == e })
+		for k := range quotaspec.KeyCount {
+			if _, isRecorded := entry.Values[k.String()]; limits[k] != 0 && (isInFile || !isRecorded) {
+				return true
+			}
+		}
+	}
+	return false
+}

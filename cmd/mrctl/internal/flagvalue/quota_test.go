@@ -1,0 +1,26 @@
+package flagvalue
+
+import (
+	"testing"
+
+	"github.com/multiraftd/multiraftd/internal/quotaspec"
+)
+
+func FuzzParseQuotaLimit(f *testing.F) {
+	for i, text := range []string{"10MB/s", " 1.5 MiB ", "12.5 %", "0.1/s", "Unlimited", "1e3", "NaN", "-1", "0"} {
+		f.Add(uint8(i), text)
+	}
+
+	f.Fuzz(func(t *testing.T, key uint8, text string) {
+		k := quotaspec.Key(key) % quotaspec.KeyCount
+		limit, err := ParseQuotaLimit(k, text)
+		if err != nil {
+			return
+		}
+
+		formatted := FormatQuotaLimit(k, limit)
+		if again, err := ParseQuotaLimit(k, formatted); err != nil || again != min(limit, quotaspec.Unlimited) {
+			t.Errorf("ParseQuotaLimit(%s, %q) = %v, %v, want %v", k, formatted, again, err, limit)
+		}
+	})
+}
