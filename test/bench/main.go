@@ -27,6 +27,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/sealing"
 	"github.com/multiraftd/multiraftd/test/bench/internal/soak"
 	"github.com/multiraftd/multiraftd/test/bench/internal/startup"
+	"github.com/multiraftd/multiraftd/test/bench/internal/tenants"
 	"github.com/multiraftd/multiraftd/test/bench/internal/tiering"
 	"github.com/multiraftd/multiraftd/test/bench/internal/transactions"
 	"github.com/multiraftd/multiraftd/test/bench/internal/uptime"
@@ -57,7 +58,8 @@ var cases = []struct {
 	{"startup", startup.Run, "the time to the first consumed record, compared with Kafka and kfake (3 minutes)"},
 	{"soak", soak.Run, "checks that memory, disk use and p99 stay flat under a mixed workload (30 minutes)"},
 	{"year", uptime.RunYear, "checks that a year of throwaway applications leaves nothing growing (18 minutes)"},
-	{"memory", uptime.RunMemory, "fills every limit on nodes with a real limit of 512 MiB (root; 8 minutes)"},
+	{"memory", uptime.RunMemory, "fills every limit on nodes with a real limit of 512 MiB (root; 10 minutes)"},
+	{"tenants", tenants.Run, "a steady tenant beside careless ones, compared with Kafka (14 minutes)"},
 	{"idle", idle.Run, "the cost of idle Kafka connections and consumer groups (2 minutes)"},
 }
 

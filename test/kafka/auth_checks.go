@@ -41,7 +41,8 @@ func authChecks() (all clientCheckSuite) {
 			name:          "KafkaConfigsChangesQuotas",
 			skipWhenShort: true,
 			run:           checkKafkaQuotas,
-		})
+		}, clientCheck{name: "KcatSlowsDownForQuotas", skipWhenShort: true, run: checkKcatQuotas},
+		clientCheck{name: "JavaSlowsDownForQuotas", skipWhenShort: true, run: checkJavaQuotas})
 }
 
 // kcatFlags returns the flags that make kcat log in.
@@ -272,9 +273,14 @@ func checkKafkaQuotas(ctx context.Context, r *fixture) error {
 		return fmt.Errorf("after it was deleted there is %s, %w", out, err)
 	}
 
-	_, err := r.runKafkaConfigs(ctx, "dave", "--alter", "--add-config", "request_percentage=50")
-	if err == nil || !strings.Contains(err.Error(), "is not supported: use producer_byte_rate") {
-		return fmt.Errorf("a quota of processor time: %w", err)
+	client := []string{"--entity-type", "clients", "--entity-name", "export"}
+	if _, err := r.runKafkaConfigs(ctx, "dave",
+		append(client, "--alter", "--add-config", "request_percentage=50")...); err != nil {
+		return err
 	}
-	return nil
+	out, err := r.runKafkaConfigs(ctx, "dave", append(client, "--describe")...)
+	if err == nil && !strings.Contains(out, "request_percentage=50") {
+		err = fmt.Errorf("the quota of the client ID is missing from %q", out)
+	}
+	return err
 }

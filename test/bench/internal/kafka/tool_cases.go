@@ -2,18 +2,13 @@ package kafka
 
 import (
 	"context"
-	"crypto/pbkdf2"
 	"crypto/rand"
-	"crypto/sha256"
 	"fmt"
 	"log"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/test/bench/internal/harness"
 	"github.com/multiraftd/multiraftd/test/testkit/apachekafka"
@@ -24,9 +19,7 @@ const (
 	latencyToolRecords  = 2500
 	tlsRecords          = 250_000
 
-	scramUser       = "benchmark"
-	scramSHA256     = 1 // the mechanism's number in AlterUserSCRAMCredentials
-	scramIterations = 4096
+	scramUser = "benchmark"
 
 	toolLogBytesMax = 2000
 )
@@ -183,24 +176,8 @@ func (c *cluster) clientPropertiesFile() string {
 // createSCRAMUser creates a user, and writes the settings with which a Java client logs in.
 func (c *cluster) createSCRAMUser(ctx context.Context) error {
 	password := rand.Text()
-	salt := []byte(rand.Text())
-	salted, err := pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
-	if err != nil {
+	if err := harness.CreateSCRAMUser(ctx, c.admin, scramUser, password); err != nil {
 		return err
-	}
-
-	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
-		{Name: scramUser, Mechanism: scramSHA256, Iterations: scramIterations, Salt: salt, SaltedPassword: salted}}
-	resp, err := req.RequestWith(ctx, c.admin)
-	if err != nil {
-		return err
-	}
-
-	for _, result := range resp.Results {
-		if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-			return err
-		}
 	}
 
 	return os.WriteFile(c.clientPropertiesFile(), fmt.Appendf(nil, `security.protocol=SASL_SSL
