@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,8 +66,9 @@ func (e *QuotaExceededError) Error() string {
 	}
 
 	if e.TrafficKind == Mutations {
-		return fmt.Sprintf("%s exceeded its quota of %g created or deleted partitions per second (%s)",
-			who, e.rate, e.TrafficKind.key())
+		return fmt.Sprintf("%s exceeded its quota of %g created or deleted partitions per second (%s); "+
+			"the next change is allowed in %v", who, e.rate, e.TrafficKind.key(),
+			max(time.Second, e.RetryAfter.Round(time.Second)))
 	}
 	return fmt.Sprintf("%s exceeded its %s quota of %d bytes per second on this node",
 		who, e.TrafficKind, e.BytesPerSecond)
@@ -260,6 +262,17 @@ func (q *Quotas) presence(a *metadata.Access) *quotaPresenceEntry {
 		}
 	}
 
-	q.quotaPresenceCache.Store(p)
+	if before := q.quotaPresenceCache.Swap(p); before != nil && before.exists != [useCount]bool{} {
+		q.dropMetersOfDeletedQuotas()
+	}
 	return p
+}
+
+// dropMetersOfDeletedQuotas lets an operator cancel a debt by deleting the quota.
+func (q *Quotas) dropMetersOfDeletedQuotas() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	a := q.clusterMetadata().Access()
+	maps.DeleteFunc(q.meters.byKey, func(key meterKey, _ *usageMeter) bool { return !isStillLimited(a, key) })
 }

@@ -130,6 +130,10 @@ func TestQuotaChangeAdjustsThrottleTime(t *testing.T) {
 	m.wantThrottleDelay(ctx, 4000, 500*time.Millisecond)
 	m.applyAccessChange(&metav1.ChangeAccess{Users: []*metav1.User{{Name: "a"}}})
 	m.wantThrottleDelay(ctx, 1<<30, 0)
+
+	// The debt has gone with the quota.
+	m.applyAccessChange(&metav1.ChangeAccess{Users: []*metav1.User{userWithQuota("a", 4000, 0)}})
+	m.wantThrottleDelay(ctx, 1, 0)
 }
 
 func TestQuotaDependsOnCallerIdentity(t *testing.T) {

@@ -160,5 +160,14 @@ func TestMutationQuotaRejectsOrDelays(t *testing.T) {
 		if elapsed := time.Since(start); elapsed < 3*time.Second {
 			t.Errorf("an old client's topic was created after %v, want it to wait for the quota", elapsed)
 		}
+
+		// librdkafka would report REQUEST_TIMED_OUT as a success if the request has no timeout.
+		old := g.kafkaClient(saslLoginAs("ada"), kgo.MaxVersions(kversion.V2_6_0()))
+		want(old, "larger", 30, 0)
+		resp := sendRequestToNode[*kmsg.DeleteTopicsResponse](g.cluster, old, 1,
+			&kmsg.DeleteTopicsRequest{TopicNames: []string{"larger"}})
+		if got := resp.Topics[0].ErrorCode; got != kerr.ThrottlingQuotaExceeded.Code {
+			t.Errorf("DeleteTopics(no timeout, far over the quota) = code %d, want THROTTLING_QUOTA_EXCEEDED", got)
+		}
 	})
 }

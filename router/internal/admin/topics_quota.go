@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/usage"
@@ -17,7 +18,7 @@ import (
 func (s *TopicAdmin) proposeMutation(
 	ctx context.Context, h *dispatch.Hosted, partitions int, c *metav1.Command,
 ) (raftcore.Outcome, error) {
-	if partitions <= 0 {
+	if partitions <= 0 || partitions > metadata.PartitionsMax { // the command changes nothing
 		return s.deps.Proposer.ProposeCommand(ctx, h, c)
 	}
 

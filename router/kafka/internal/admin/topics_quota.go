@@ -15,6 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
+const changeTimeMin = time.Second
+
 // firstVersionWithQuotaError holds the request versions that know THROTTLING_QUOTA_EXCEEDED (KIP-599).
 var firstVersionWithQuotaError = map[kmsg.Key]int16{
 	kmsg.CreateTopics: 6, kmsg.CreatePartitions: 3, kmsg.DeleteTopics: 5,
@@ -22,7 +24,8 @@ var firstVersionWithQuotaError = map[kmsg.Key]int16{
 
 // mutationThrottle applies controller_mutation_rate to the topics of one request. A client that knows
 // THROTTLING_QUOTA_EXCEEDED gets that error, and retries after the throttle time. For an older client,
-// the node waits.
+// the node waits, unless that would leave less than changeTimeMin of the request's timeout. It must not
+// return REQUEST_TIMED_OUT then, which librdkafka can report as a success.
 type mutationThrottle struct {
 	rejects bool
 
@@ -43,16 +46,21 @@ func (t *mutationThrottle) run(ctx context.Context, change func() error) error {
 			return err
 		}
 
-		if t.rejects {
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.retryAt = time.Now().Add(max(e.RetryAfter, time.Until(t.retryAt)))
+		deadline, hasDeadline := ctx.Deadline()
+		if t.rejects || hasDeadline && time.Until(deadline) < e.RetryAfter+changeTimeMin ||
+			!sleep.For(ctx, e.RetryAfter) {
+			t.postponeRetry(e.RetryAfter)
 			return handler.NewError(kerr.ThrottlingQuotaExceeded.Code, e.Message)
 		}
+	}
+}
 
-		if sleep.For(ctx, e.RetryAfter); ctx.Err() != nil {
-			return handler.NewError(kerr.RequestTimedOut.Code, e.Message)
-		}
+// postponeRetry sets no throttle time for an older client, which would pause its whole connection.
+func (t *mutationThrottle) postponeRetry(delay time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.rejects {
+		t.retryAt = time.Now().Add(max(delay, time.Until(t.retryAt)))
 	}
 }
 
