@@ -21,6 +21,8 @@ const (
 
 	// delayMax is below the connection timeouts of Kafka clients.
 	delayMax = 5 * time.Second
+	// yieldDelay is how long a failing user waits while another one goes first.
+	yieldDelay = failureInterval / 10
 	// hostEvictionThresholdMin is how many hosts must exist before idle ones are evicted.
 	hostEvictionThresholdMin = 1024
 )
@@ -41,10 +43,12 @@ type Limiter struct {
 }
 
 type host struct {
-	// checking makes the host's logins take turns, so that concurrent guesses cannot exceed a budget.
+	// checking serializes the host's logins, so that concurrent guesses cannot exceed a budget.
 	checking        sync.Mutex
 	attempts        int // in progress
 	failing, others budget
+	// waiting counts the delayed attempts of each user.
+	waiting map[historyKey]int
 }
 
 // budget is a token bucket that is full at the given time.
@@ -74,18 +78,42 @@ func (l *Limiter) Attempt(ctx context.Context, user, ip string, check func() err
 	defer l.exit(h)
 
 	deadline := time.Now().Add(delayMax)
-	for {
-		delay, err := l.try(h, key, ip, check)
-		if delay <= 0 {
-			return err
-		}
+	delay, err := l.try(h, key, ip, check)
+	if delay > 0 {
+		l.countWaiting(h, key, 1)
+		defer l.countWaiting(h, key, -1)
+	}
 
+	for delay > 0 {
 		left := time.Until(deadline)
-		if left <= 0 || ctx.Err() != nil {
+		if left <= 0 || !sleep.For(ctx, min(delay, left)) {
 			return ErrTooManyFailures
 		}
-		sleep.For(ctx, min(delay, left))
+		delay, err = l.try(h, key, ip, check)
 	}
+	return err
+}
+
+func (l *Limiter) countWaiting(h *host, key historyKey, change int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	h.waiting[key] += change
+	if h.waiting[key] == 0 {
+		delete(h.waiting, key)
+	}
+}
+
+// mustYield reports whether a waiting user has failed less recently than the given failing one. A user
+// who has corrected the password then does not compete with many clients that keep failing. The caller
+// must hold l.mu.
+func (l *Limiter) mustYield(h *host, key historyKey, now time.Time) bool {
+	for waiting := range h.waiting { // any match gives the same result, so order does not matter
+		if other := l.histories[waiting]; other.keepsFailing(now) && other.failedAt.Before(l.histories[key].failedAt) {
+			return true
+		}
+	}
+	return false
 }
 
 // try calls check unless the user has to wait.
@@ -96,6 +124,9 @@ func (l *Limiter) try(h *host, key historyKey, ip string, check func() error) (d
 	l.mu.Lock()
 	b, burst := h.budgetFor(l.histories[key])
 	delay = b.delay(burst, time.Now())
+	if delay <= 0 && b == &h.failing && l.mustYield(h, key, time.Now()) {
+		delay = yieldDelay
+	}
 	l.mu.Unlock()
 	if delay > 0 {
 		return delay, nil
@@ -130,7 +161,7 @@ func (l *Limiter) enter(name string) *host {
 	h := l.hosts[name]
 	if h == nil {
 		l.evictIdleHosts(time.Now())
-		h = new(host)
+		h = &host{waiting: map[historyKey]int{}}
 		l.hosts[name] = h
 	}
 	h.attempts++

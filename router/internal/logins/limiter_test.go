@@ -95,6 +95,25 @@ func TestWrongPasswordSlowsOnlyItsUser(t *testing.T) {
 	})
 }
 
+func TestCorrectedPasswordGoesFirst(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		for range 2 * typosMax {
+			f.RecordFailure("corrected", sharedHost, access.ErrInvalidCredentials)
+		}
+
+		defer f.guess(func(int) string { return "stale" })()
+		for range 10 {
+			testkit.AdvanceClock(f.t, 700*time.Millisecond)
+			start := time.Now()
+			err := f.Attempt(f.t.Context(), "corrected", sharedHost, func() error { return nil })
+			if err != nil || time.Since(start) > failureInterval {
+				f.t.Fatalf("Attempt(correct password) = %v after %v, want nil within %v", err, time.Since(start),
+					failureInterval)
+			}
+		}
+	})
+}
+
 func TestGuessingKeepsItsRate(t *testing.T) {
 	var attempt atomic.Int64
 	for name, user := range map[string]func(int) string{
