@@ -501,6 +501,17 @@
        when: "Principal:Group:|ResourceType:GROUP .*Operation:WRITE|ResourceType:TOPIC .*Operation:CLUSTER_ACTION"}
     - {request: CreateACLs, versions: 1+, field: "Results[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: "ResourceType:(DELEGATION_TOKEN|USER) |ResourceType:TRANSACTIONAL_ID .*Operation:READ"}
 
+- reason: >-
+    The fetch that exceeds `consumer_byte_rate` gets its records with the throttle time, and later ones get none.
+    Kafka omits the topics from both.
+  cases:
+    - {request: Fetch, versions: 4+, field: "Topics[*]", kafka: absent, multiraftd: present, when: with consumer_byte_rate}
+
+- reason: "`controller_mutation_rate` does not apply to a request that only validates."
+  cases:
+    - {request: CreateTopics, versions: 6+, field: "Topics[*].ErrorCode", kafka: THROTTLING_QUOTA_EXCEEDED, multiraftd: NONE, when: "ValidateOnly:true"}
+    - {request: CreateTopics, versions: 6+, field: ThrottleMillis, kafka: a delay, multiraftd: "0", when: "ValidateOnly:true"}
+
 - reason: IP addresses have no quotas.
   cases:
     - {request: AlterClientQuotas, versions: 0+, field: "Entries[*].ErrorCode", kafka: NONE, multiraftd: INVALID_REQUEST, when: "Type:ip "}

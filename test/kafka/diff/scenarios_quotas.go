@@ -92,6 +92,9 @@ func throttlingScenario(s *script) {
 		for _, req := range requests {
 			throttled := s.withNewConn(to, s.cluster.addrs)
 			throttled.conn.formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID))
+			_, err := throttled.conn.roundTrip(&kmsg.ApiVersionsRequest{}) // as every client begins
+			s.must(err)
+
 			s.annotateNextRequest("with " + key)
 			s.send(throttled, req)
 		}
