@@ -59,6 +59,8 @@ func TestQuotaSetListDeleteAndRestore(t *testing.T) {
 		for args, want := range map[string]int{ // the cases are independent, so their order does not matter
 			"set request_percentage=1":                            cli.ExitUsage,
 			"set --for-user= --each-client request_percentage=1":  cli.ExitUsage,
+			"set --for-user User:ada request_percentage=1":        cli.ExitUsage,
+			"set --for-user <default> request_percentage=1":       cli.ExitUsage,
 			"set --each-user request_percentage=0":                cli.ExitUsage,
 			"set --each-user request_percentage=NaN":              cli.ExitUsage,
 			"set --each-user request_percentage=0,5":              cli.ExitUsage,

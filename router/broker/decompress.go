@@ -12,7 +12,7 @@ import (
 )
 
 // codecQueue limits concurrent compression and decompression, because each batch can use a CPU and several
-// megabytes. Large batches take turns, so that others need not wait for them.
+// megabytes. Large batches are serialized, so that others need not wait for them.
 type codecQueue struct {
 	ordinary, large *flow.FairQueue
 	usage           *usage.Tracker

@@ -14,7 +14,7 @@ func (b *Broker) AwaitRequestQuota(ctx context.Context) error {
 	return nil
 }
 
-// RecordRequest records a request without records, for a protocol that has no adapter in this folder.
+// RecordRequest records a request without records, for a protocol that has no adapter in this package.
 func (b *Broker) RecordRequest(ctx context.Context, name string, bytesIn, bytesOut int, hasFailed bool) {
 	s := usage.Sample{Request: name, BytesIn: bytesIn, BytesOut: bytesOut}
 	s.Time = usage.EstimateTime(0, bytesIn+bytesOut)

@@ -8331,11 +8331,11 @@ func (x *ListClientsResponse) GetMissingNodes() []uint64 {
 // ClientUsage is the load of a user or a client over the last 5 to 10 seconds.
 type ClientUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// User name, or ANONYMOUS. Empty for the sum of the users that a node had no room to track.
+	// User name, or ANONYMOUS. Empty for the sum of the users beyond a node's tracking limit.
 	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	// Client ID. Empty if the client sends none.
 	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// If true, the entry is the sum of the client IDs that a node had no room to track.
+	// If true, the entry is the sum of the client IDs beyond a node's tracking limit.
 	OtherClients bool `protobuf:"varint,3,opt,name=other_clients,json=otherClients,proto3" json:"other_clients,omitempty"`
 	// Request time as a percentage of one CPU, in the unit of the quota request_percentage.
 	RequestPercentage float64 `protobuf:"fixed64,4,opt,name=request_percentage,json=requestPercentage,proto3" json:"request_percentage,omitempty"`

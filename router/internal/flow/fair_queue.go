@@ -144,7 +144,7 @@ func (q *FairQueue) grant(t *tenant) {
 	q.held++
 	t.held++
 	q.virtualTime = max(q.virtualTime, t.used)
-	t.used++ // tenants take turns even if their work takes no measurable time
+	t.used++ // tenants alternate even if their work takes no measurable time
 }
 
 func (q *FairQueue) release(t *tenant, elapsed time.Duration) {

@@ -27,7 +27,7 @@ func (c *ClusterView) failedLoginNotes() []*multiraftv1.HealthReason {
 
 	var notes FindingList
 	for _, f := range failures {
-		user, host := quote.Word(cmp.Or(f.GetUser(), "(none)")), f.GetHost()
+		user, host := quote.Printable(cmp.Or(f.GetUser(), "(none)")), f.GetHost()
 		notes.Add(fmt.Sprintf("logins of user %s from %s keep failing", user, host),
 			fmt.Sprintf("%s (%d failed logins)", quote.Printable(f.GetCause()), counts[source{f.GetUser(), host}]),
 			"correct the credentials of the application on that host, or stop it")

@@ -92,7 +92,7 @@ func (s *Proposer) ProposeCommand(
 		return raftcore.Outcome{}, reason.InvalidField("request", "%v", err)
 	}
 
-	res, err := s.proposeInTurn(ctx, h, actors.Propose{Payload: payload})
+	res, err := s.proposeWithSlot(ctx, h, actors.Propose{Payload: payload})
 	if err != nil {
 		return raftcore.Outcome{}, err
 	}
@@ -104,8 +104,8 @@ func (s *Proposer) ProposeCommand(
 	return res.Outcome, nil
 }
 
-// proposeInTurn proposes a metadata command once it is the client's turn. Nodes do not wait.
-func (s *Proposer) proposeInTurn(
+// proposeWithSlot proposes a metadata command once the client has a slot. Nodes do not wait.
+func (s *Proposer) proposeWithSlot(
 	ctx context.Context, h *dispatch.Hosted, m actors.Propose,
 ) (res actors.ProposeResult, err error) {
 	if caller, hasCaller := access.CallerFromContext(ctx); !hasCaller || caller.Node != 0 {

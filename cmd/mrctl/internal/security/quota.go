@@ -39,6 +39,9 @@ which precedes a quota for only a client ID.`,
 	return cmd
 }
 
+// kafkaDefaultName is how Kafka's tools print the entity of a default quota.
+const kafkaDefaultName = "<default>"
+
 // entityFlags selects the clients of a quota. The global flag --user is the login, so these have
 // other names.
 type entityFlags struct {
@@ -64,6 +67,10 @@ func (f *entityFlags) entity(cmd *cobra.Command) (quotaspec.Entity, error) {
 		return e, cli.UsageError(errors.New("--for-user and --for-client must not be empty"))
 	case f.user != "" && f.defaultUser, f.clientID != "" && f.defaultClientID:
 		return e, cli.UsageError(errors.New("a quota is either for one name or for each, not both"))
+	case f.user == kafkaDefaultName, f.clientID == kafkaDefaultName:
+		return e, cli.UsageError(errors.New("to select a default quota, use --each-user or --each-client"))
+	case strings.HasPrefix(f.user, "User:"):
+		return e, cli.UsageError(errors.New(`--for-user takes a user name without the prefix "User:"`))
 	case e == quotaspec.Entity{}:
 		return e, cli.UsageError(errors.New(
 			"select the clients with --for-user or --each-user, with --for-client or --each-client, or with both"))
