@@ -2,12 +2,18 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 )
+
+//go:embed CreateTopics.java
+var javaTopicCreatorSource []byte
 
 const (
 	quotaRecords = 600
@@ -108,17 +114,17 @@ func checkJavaQuotas(ctx context.Context, r *fixture) error {
 			return r.runJavaTool(ctx, "", "consumer.ConsoleConsumer", "--topic", name, "--partition", "0",
 				"--offset", "earliest", "--max-messages", fmt.Sprint(quotaRecords), "--command-config", file)
 		})
-	if err = errors.Join(err, r.addAllowACL(ctx, name, "all topic:"+name+"-*")); err != nil {
+	err = errors.Join(err, r.addAllowACL(ctx, name, "all topic:"+name+"-*"),
+		os.WriteFile(filepath.Join(r.dir, "CreateTopics.java"), javaTopicCreatorSource, 0o644))
+	if err != nil {
 		return err
 	}
 
 	// The first topic leaves a debt of 10 s.
-	return r.runThrottled(ctx, name, "controller_mutation_rate=0.5", func() (err error) {
-		for i, partitions := range []string{"11", "1"} {
-			_, createErr := r.runJavaTool(ctx, "", "TopicCommand", "--create", "--topic", fmt.Sprint(name, "-", i),
-				"--partitions", partitions, "--command-config", file)
-			err = errors.Join(err, createErr)
-		}
+	return r.runThrottled(ctx, name, "controller_mutation_rate=0.5", func() error {
+		_, err := r.runProgram(ctx, "", "java", "-Xmx256m", "-XX:TieredStopAtLevel=1",
+			"-cp", filepath.Join(r.binDir, "kafka", "java", "*"), "CreateTopics.java",
+			seedBrokers(), file, name+"-", "11", "1")
 		return err
 	})
 }
