@@ -215,6 +215,14 @@ const (
 	// FeatureClientQuotas adds quotas by client ID, on request time and on partition changes. An
 	// earlier build would drop them.
 	FeatureClientQuotas = Feature(Version11)
+	// FeatureTopicSpreading places and moves replicas so that each topic is even. An earlier build
+	// would place new partitions on other nodes.
+	FeatureTopicSpreading = Feature(Version11)
+	// FeatureLeaderPreference keeps leaders in preferred racks. An earlier build would move them away.
+	FeatureLeaderPreference = Feature(Version11)
+	// FeatureTransferReasons sends the reason for a leadership transfer to the other voters. An earlier
+	// build does not know that message.
+	FeatureTransferReasons = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

@@ -97,10 +97,10 @@ func (m *topicCommandHandler) validatePlacement(t *metav1.Topic, c newPartitions
 // createPartitions appends the new partitions of a validated command to t, and returns them.
 // Assigned partitions are stored as pinWithoutMoving would leave them.
 func (m *topicCommandHandler) createPartitions(
-	t *metav1.Topic, c newPartitionsCommand, b *store.Batch,
+	t *metav1.Topic, c newPartitionsCommand, entryVersion raftcore.Version, b *store.Batch,
 ) []*metav1.Partition {
 	if len(c.GetAssignments()) == 0 {
-		return m.placePartitions(t, c.GetPartitions()-uint32(len(t.GetPartitions())), c.GetAway())
+		return m.placePartitions(t, c.GetPartitions()-uint32(len(t.GetPartitions())), c.GetAway(), entryVersion)
 	}
 
 	ids := m.state.idAllocators

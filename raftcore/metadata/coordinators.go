@@ -112,7 +112,7 @@ func (m *topicCommandHandler) createCoordinatorTopic(
 		Name:     CoordinatorTopicName,
 		Replicas: uint32(min(m.state.CoordinatorReplicationFactor(), m.nodeLoads.countNonDrainingNodes())),
 	}
-	m.placePartitions(t, c.GetGroups(), c.GetAway())
+	m.placePartitions(t, c.GetGroups(), c.GetAway(), entryVersion)
 	m.state = withCoordinatorTopic(m.state, t)
 	m.state = withRaftGroupRange(m.state, raftGroupRangesOf(t)[0])
 	putProtoMessage(b, m.storeKey(coordinatorKeySpace, nil), t)
@@ -122,10 +122,15 @@ func (m *topicCommandHandler) createCoordinatorTopic(
 // placePartitions appends new partitions to t, allocates a Raft group for each, places their
 // replicas, and returns the new partitions.
 func (m *topicCommandHandler) placePartitions(
-	t *metav1.Topic, partitions uint32, unreachableNodes []uint64,
+	t *metav1.Topic, partitions uint32, unreachableNodes []uint64, entryVersion raftcore.Version,
 ) []*metav1.Partition {
+	placer := m.nodeLoads.newPlacer(unreachableNodes)
+	if entryVersion.Has(raftcore.FeatureTopicSpreading) {
+		placer.spreadTopic(t, m.state.LeaderPreference(t))
+	}
+
 	a := m.state.idAllocators
-	more := m.nodeLoads.placeReplicas(a.Group, int(partitions), int(t.GetReplicas()), unreachableNodes)
+	more := placer.placeReplicas(a.Group, int(partitions), int(t.GetReplicas()))
 	for _, p := range more {
 		p.ReplicasWish = t.GetReplicasWish()
 	}

@@ -217,7 +217,7 @@ func (m *StateMachine) applyCommandSinceVersion8(
 	case *metav1.Command_UnblockAutoCreate:
 		return m.unblockAutoCreate(c.UnblockAutoCreate, b)
 	case *metav1.Command_SetRebalancing:
-		return m.setRebalancing(c.SetRebalancing.GetEnabled(), b)
+		return m.setRebalancing(c.SetRebalancing, entryVersion, b)
 	case *metav1.Command_UnpinPartitions:
 		return m.unpinPartitions(c.UnpinPartitions, b)
 	case *metav1.Command_AlterShareGroup, *metav1.Command_ResetShareGroup, *metav1.Command_DeleteShareGroup:

@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
 // nodeLoad holds the properties of a node that replica placement depends on.
@@ -63,38 +64,69 @@ func (h nodeLoads) adjustLoadForPartition(p *metav1.Partition, sign int) {
 	}
 }
 
+// replicaPlacer chooses the nodes for the new partitions of one topic.
+type replicaPlacer struct {
+	loads            nodeLoads
+	unreachableNodes []uint64
+	// inTopic has the same nodes as loads, but counts only the topic's partitions. It stays at zero
+	// unless spreadsTopic is true.
+	inTopic      nodeLoads
+	spreadsTopic bool
+	preference   leadership.Preference
+}
+
+func (h nodeLoads) newPlacer(unreachableNodes []uint64) *replicaPlacer {
+	p := &replicaPlacer{loads: h, unreachableNodes: unreachableNodes, inTopic: make(nodeLoads, len(h))}
+	for i := range h {
+		p.inTopic[i].node = h[i].node
+	}
+	return p
+}
+
+// spreadTopic makes p even out topic t first, and the nodes' totals second.
+func (p *replicaPlacer) spreadTopic(t *metav1.Topic, preference leadership.Preference) {
+	p.spreadsTopic, p.preference = true, preference
+	for _, existing := range t.GetPartitions() {
+		p.inTopic.adjustLoadForPartition(existing, 1)
+	}
+}
+
 // placeReplicas chooses the nodes for new partitions and adds the replicas to the nodes' load. The
 // caller must ensure that enough nodes are available. Unreachable nodes are chosen last. An
 // unreachable node becomes the preferred leader only if all chosen nodes are unreachable.
-func (h nodeLoads) placeReplicas(
-	first raftcore.GroupID, partitions, replicas int, unreachableNodes []uint64,
-) []*metav1.Partition {
+func (p *replicaPlacer) placeReplicas(first raftcore.GroupID, partitions, replicas int) []*metav1.Partition {
 	placed := make([]*metav1.Partition, partitions)
 	for i := range placed {
-		p := &metav1.Partition{GroupId: uint64(first) + uint64(i)}
-		for k, chosen := range h.chooseNodes(replicas, unreachableNodes) {
-			p.Replicas = append(p.Replicas, &metav1.Replica{ReplicaId: uint64(k + 1), NodeId: h[chosen].node})
+		next := &metav1.Partition{GroupId: uint64(first) + uint64(i)}
+		for k, n := range p.chooseNodes(replicas) {
+			next.Replicas = append(next.Replicas, &metav1.Replica{ReplicaId: uint64(k + 1), NodeId: p.loads[n].node})
 		}
-		placed[i] = p
+
+		if p.spreadsTopic {
+			p.inTopic.adjustLoadForPartition(next, 1)
+		}
+		placed[i] = next
 	}
 	return placed
 }
 
 // chooseNodes picks the nodes for one partition and increases their load. It returns their indexes
-// in h, with the preferred leader first.
-func (h nodeLoads) chooseNodes(replicas int, unreachableNodes []uint64) []int {
+// in p.loads, with the preferred leader first.
+func (p *replicaPlacer) chooseNodes(replicas int) []int {
+	h := p.loads
 	chosen := make([]int, 0, replicas)
 	// racks counts the chosen replicas per rack. It is never iterated, so map order has no effect.
 	racks := make(map[string]int, replicas)
 	for range replicas {
-		best := h.bestNodeForReplica(chosen, racks, unreachableNodes)
+		best := p.bestNodeForReplica(chosen, racks)
 		racks[h[best].rack]++
 		h[best].replicaCount++
 		chosen = append(chosen, best)
 	}
 
 	leader := slices.MinFunc(chosen, func(a, b int) int {
-		return cmp.Or(h.compareReachability(a, b, unreachableNodes),
+		return cmp.Or(p.compareReachability(a, b), p.comparePreference(a, b),
+			cmp.Compare(p.inTopic[a].preferredLeaderCount, p.inTopic[b].preferredLeaderCount),
 			cmp.Compare(h[a].preferredLeaderCount, h[b].preferredLeaderCount), cmp.Compare(a, b))
 	})
 	h[leader].preferredLeaderCount++
@@ -103,9 +135,9 @@ func (h nodeLoads) chooseNodes(replicas int, unreachableNodes []uint64) []int {
 }
 
 // compareReachability compares the nodes at indexes a and b so that unreachable nodes sort last.
-func (h nodeLoads) compareReachability(a, b int, unreachableNodes []uint64) int {
-	switch aUnreachable := slices.Contains(unreachableNodes, h[a].node); {
-	case aUnreachable == slices.Contains(unreachableNodes, h[b].node):
+func (p *replicaPlacer) compareReachability(a, b int) int {
+	switch aUnreachable := slices.Contains(p.unreachableNodes, p.loads[a].node); {
+	case aUnreachable == slices.Contains(p.unreachableNodes, p.loads[b].node):
 		return 0
 	case aUnreachable:
 		return 1
@@ -114,20 +146,29 @@ func (h nodeLoads) compareReachability(a, b int, unreachableNodes []uint64) int 
 	}
 }
 
+func (p *replicaPlacer) comparePreference(a, b int) int {
+	return cmp.Compare(p.preference.Rank(p.loads[a].rack), p.preference.Rank(p.loads[b].rack))
+}
+
 // bestNodeForReplica returns the index of the best node for a partition's next replica. It skips
 // draining nodes and nodes that are already chosen. It prefers, in this order: a reachable node,
-// the rack with the fewest replicas of this partition, the lowest load, and the lowest node ID.
-func (h nodeLoads) bestNodeForReplica(chosen []int, replicasPerRack map[string]int, unreachableNodes []uint64) int {
+// the rack with the fewest replicas of this partition, the fewest replicas of the topic, the lowest
+// load, and the lowest node ID. The first replica goes to a preferred rack.
+func (p *replicaPlacer) bestNodeForReplica(chosen []int, replicasPerRack map[string]int) int {
+	h := p.loads
+	compare := func(a, b int) int {
+		byRack := cmp.Compare(replicasPerRack[h[a].rack], replicasPerRack[h[b].rack])
+		if len(chosen) == 0 {
+			byRack = p.comparePreference(a, b)
+		}
+		return cmp.Or(p.compareReachability(a, b), byRack,
+			cmp.Compare(p.inTopic[a].replicaCount, p.inTopic[b].replicaCount),
+			cmp.Compare(h[a].replicaCount, h[b].replicaCount))
+	}
+
 	best := -1
 	for i := range h {
-		if h[i].draining || slices.Contains(chosen, i) {
-			continue
-		}
-
-		if best < 0 ||
-			cmp.Or(h.compareReachability(i, best, unreachableNodes),
-				cmp.Compare(replicasPerRack[h[i].rack], replicasPerRack[h[best].rack]),
-				cmp.Compare(h[i].replicaCount, h[best].replicaCount)) < 0 {
+		if !h[i].draining && !slices.Contains(chosen, i) && (best < 0 || compare(i, best) < 0) {
 			best = i
 		}
 	}

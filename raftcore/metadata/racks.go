@@ -1,10 +1,12 @@
 package metadata
 
 import (
+	"math"
 	"slices"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
 // RackLayout describes which nodes are in which rack. Health checks, the controller and the
@@ -81,6 +83,27 @@ func (l RackLayout) RackSpreadGain(voters []raftcore.NodeID, from, to raftcore.N
 		return 0
 	}
 	return l.CountInRack(voters, l.rackByNode[from]) - l.CountInRack(voters, l.rackByNode[to]) - 1
+}
+
+// BestRank returns the lowest rank that p gives to a rack of the nodes.
+func (l RackLayout) BestRank(nodes []raftcore.NodeID, p leadership.Preference) int {
+	best := math.MaxInt
+	for _, n := range nodes {
+		best = min(best, p.Rank(l.rackByNode[n]))
+	}
+	return best
+}
+
+// PreferenceGain returns how much the BestRank of the voters improves if one of them moves between
+// the two given nodes.
+func (l RackLayout) PreferenceGain(voters []raftcore.NodeID, from, to raftcore.NodeID, p leadership.Preference) int {
+	after := p.Rank(l.rackByNode[to])
+	for _, n := range voters {
+		if n != from {
+			after = min(after, p.Rank(l.rackByNode[n]))
+		}
+	}
+	return l.BestRank(voters, p) - after
 }
 
 // CanImproveRackTolerance reports whether the voters would lose their majority if one rack failed,

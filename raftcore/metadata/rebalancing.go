@@ -23,11 +23,21 @@ func (s *State) RebalancingWasConfigured() bool {
 	return s.clusterSettings != nil && s.clusterSettings.Rebalancing != nil
 }
 
-func (m *placementCommandHandler) setRebalancing(enabled bool, b *store.Batch) raftcore.Outcome {
-	if m.state.RebalancingEnabled() == enabled {
+// SpreadsTopics reports whether rebalancing may move replicas only to even out a topic. In an upgraded
+// cluster it may not until an operator allows it, because the moves can copy terabytes.
+func (s *State) SpreadsTopics() bool { return s.clusterSettings.GetSpreadsTopics() }
+
+func (m *placementCommandHandler) setRebalancing(
+	c *metav1.SetRebalancing, entryVersion raftcore.Version, b *store.Batch,
+) raftcore.Outcome {
+	spreadsTopics := m.state.SpreadsTopics() || c.GetSpreadTopics() && entryVersion.Has(raftcore.FeatureTopicSpreading)
+	if m.state.RebalancingEnabled() == c.GetEnabled() && m.state.SpreadsTopics() == spreadsTopics {
 		return raftcore.Outcome{Verdict: raftcore.Duplicate}
 	}
-	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) { s.Rebalancing = &enabled })
+
+	m.updateClusterSettings(b, func(s *metav1.ClusterSettings) {
+		s.Rebalancing, s.SpreadsTopics = new(c.GetEnabled()), spreadsTopics
+	})
 	return raftcore.Outcome{}
 }
 

@@ -161,6 +161,19 @@ func (s *State) Groups(f func(Group) bool) {
 	}
 }
 
+// TopicsAndCoordinators yields the coordinators' topic if it exists, and then all other topics by ID.
+func (s *State) TopicsAndCoordinators(yield func(*metav1.Topic) bool) {
+	if s.coordinatorTopic != nil && !yield(s.coordinatorTopic) {
+		return
+	}
+	slices.Values(s.topics)(yield)
+}
+
+// GroupOf returns the Raft group of a partition of t, which must be a topic of s.
+func (s *State) GroupOf(t *metav1.Topic, partition int) Group {
+	return s.raftGroupOfPartition(t, uint32(partition))
+}
+
 // partition returns the partition of a Raft group, or nil if there is none.
 func (s *State) partition(id raftcore.GroupID) *metav1.Partition {
 	t, n, ok := s.Partition(id)

@@ -42,7 +42,7 @@ func (m *topicCommandHandler) createTopic(
 		return refusedOutcome(err)
 	}
 
-	m.createPartitions(t, c, b)
+	m.createPartitions(t, c, entryVersion, b)
 	a := m.state.idAllocators
 	a.Topic++
 	m.state = withTopic(m.state, t)
@@ -168,7 +168,7 @@ func (m *topicCommandHandler) addPartitions(
 	}
 
 	next := shallowCopyTopic(t)
-	more := m.createPartitions(next, c, b)
+	more := m.createPartitions(next, c, entryVersion, b)
 	m.state = withTopicReplaced(m.state, next)
 	m.state = withRaftGroupRange(m.state, raftGroupRange{
 		raftcore.GroupID(more[0].GetGroupId()), len(more), t.GetTopicId(), uint32(len(t.GetPartitions())),

@@ -72,7 +72,7 @@ func (m *StateMachine) raiseClusterVersion(
 	a := m.state.idAllocators
 	isNewCluster := m.state.clusterVersion == 0 && a.Group == initialIDAllocators.Group
 	if isNewCluster && v.Has(raftcore.FeatureRebalancing) {
-		m.setRebalancing(true, b)
+		m.setRebalancing(&metav1.SetRebalancing{Enabled: true, SpreadTopics: true}, v, b)
 	}
 
 	a.Topic = max(a.Topic, c.GetFirstTopicId())

@@ -7,6 +7,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -16,8 +17,8 @@ const (
 	// fullDiskUsageGapMin emptier.
 	fullDiskUsageMin    = 0.70
 	fullDiskUsageGapMin = 0.20
-	// These constants limit how full a disk may get through a move that only balances replica
-	// counts. The limit is the higher of two values: replicaCountMoveUsageMax, and the usage of the
+	// These constants limit how full a disk may get through a move that neither racks nor disks
+	// need. The limit is the higher of two values: replicaCountMoveUsageMax, and the usage of the
 	// emptiest disk plus replicaCountMoveUsageGapMax.
 	replicaCountMoveUsageMax    = 0.60
 	replicaCountMoveUsageGapMax = 0.10
@@ -49,6 +50,14 @@ type Group struct {
 	// Immovable is true if the Raft group's replicas must not move. They still count toward their
 	// nodes' load.
 	Immovable bool
+
+	Topic      uint64                 // topic ID; 0 for a coordinator
+	Preference *leadership.Preference // nil if the topic prefers no rack
+
+	topic *plannedTopic
+	// movedReplicas has a bit for each index in Nodes that the plan has changed. A plan never moves the
+	// same replica twice.
+	movedReplicas uint32
 }
 
 // Move replaces a Raft group's replica on node From with a new one on node To.
@@ -61,11 +70,12 @@ type Move struct {
 
 // Plan returns the moves that balance the cluster, in the order in which they should start. It
 // updates the Nodes field of each Raft group to the planned placement. If a Raft group has a
-// replica on a node that the nodes argument does not list, none of its replicas move.
+// replica on a node that the nodes argument does not list, none of its replicas move. The Raft groups
+// of a topic must be adjacent.
 func Plan(racks metadata.RackLayout, nodes []Node, groups []Group) []Move {
 	p := &planner{racks: racks, nodeByID: make(map[raftcore.NodeID]*plannedNode, len(nodes))}
-	for _, n := range nodes {
-		p.nodeByID[n.ID] = &plannedNode{Node: n}
+	for i, n := range nodes {
+		p.nodeByID[n.ID] = &plannedNode{Node: n, index: i}
 		p.nodes = append(p.nodes, p.nodeByID[n.ID])
 	}
 
@@ -76,13 +86,17 @@ func Plan(racks metadata.RackLayout, nodes []Node, groups []Group) []Move {
 		}
 	}
 
+	p.groupByTopic(groups)
 	for _, g := range movable {
 		for p.planRackMove(g) {
 		}
 	}
 
 	p.planDiskMoves()
-	p.planReplicaCountMoves()
+	for _, g := range movable {
+		p.planPreferenceMove(g)
+	}
+	p.planBalancingMoves()
 	return p.moves
 }
 
@@ -91,14 +105,16 @@ type planner struct {
 	racks    metadata.RackLayout
 	nodes    []*plannedNode
 	nodeByID map[raftcore.NodeID]*plannedNode
+	topics   []*plannedTopic // those with several partitions
 	moves    []Move
 }
 
 type plannedNode struct {
 	Node
+	index        int // in the argument of Plan
 	replicaCount int
 	// movableGroups lists the Raft groups whose replica may move off this node. Planned moves do
-	// not update it, so a plan never moves the same replica twice.
+	// not update it.
 	movableGroups []*Group
 }
 
@@ -121,15 +137,12 @@ func (n *plannedNode) fractionOfDisk(bytes uint64) float64 {
 	return float64(bytes) / float64(n.DiskBytes)
 }
 
-func compareReplicaCounts(a, b *plannedNode) int {
-	return cmp.Or(cmp.Compare(a.replicaCount, b.replicaCount), cmp.Compare(a.ID, b.ID))
-}
-
 // addGroup counts a Raft group's replicas toward their nodes' load, and reports whether those
 // replicas may be moved.
 func (p *planner) addGroup(g *Group) bool {
-	movable := !g.Immovable &&
-		!slices.ContainsFunc(g.Nodes, func(id raftcore.NodeID) bool { return p.nodeByID[id] == nil })
+	g.Immovable = g.Immovable ||
+		slices.ContainsFunc(g.Nodes, func(id raftcore.NodeID) bool { return p.nodeByID[id] == nil })
+	movable := !g.Immovable
 	for _, id := range g.Nodes {
 		if n := p.nodeByID[id]; n != nil {
 			n.replicaCount++
@@ -149,7 +162,14 @@ func (p *planner) canMove(g *Group, from, to *plannedNode) bool {
 }
 
 func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveReason) {
-	g.Nodes[slices.Index(g.Nodes, from.ID)] = to.ID
+	at := slices.Index(g.Nodes, from.ID)
+	g.Nodes[at] = to.ID
+	g.movedReplicas |= 1 << at
+	if g.topic != nil {
+		g.topic.replicaCounts[from.index]--
+		g.topic.replicaCounts[to.index]++
+	}
+
 	from.replicaCount = from.replicaCount - 1
 	from.BytesToBeFreed = from.BytesToBeFreed + g.ReplicaBytes
 	to.replicaCount = to.replicaCount + 1
@@ -235,51 +255,51 @@ func (p *planner) emptiestDiskFor(g *Group, from *plannedNode) (best *plannedNod
 	return best
 }
 
-// planReplicaCountMoves evens out the number of replicas per node. It picks the replicas to move in
-// a fixed pseudo-random order, so that the moves are spread over all topics.
-func (p *planner) planReplicaCountMoves() {
-	for _, n := range p.nodes {
-		slices.SortFunc(n.movableGroups, func(a, b *Group) int {
-			return cmp.Compare(shuffleKey(a.ID, n.ID), shuffleKey(b.ID, n.ID))
-		})
+// planPreferenceMove gives g a replica in its preferred rack, if it has none there. The replica comes
+// from the node that has the most of the topic, and goes to the node that has the fewest.
+func (p *planner) planPreferenceMove(g *Group) {
+	if g.Preference == nil {
+		return
 	}
 
-	// examined maps each (source, destination) pair of nodes to the number of the source's replicas
-	// that were already considered for that move. No replica is considered twice for the same pair,
-	// which bounds the cost of planning.
-	examined := map[[2]raftcore.NodeID]int{}
-	for p.planOneReplicaCountMove(examined) {
+	rankNow := p.racks.BestRank(g.Nodes, *g.Preference)
+	if rankNow == 0 {
+		return
 	}
-}
 
-// planOneReplicaCountMove plans one replica move that evens out the number of replicas per node. It
-// reports whether it found such a move.
-func (p *planner) planOneReplicaCountMove(examined map[[2]raftcore.NodeID]int) bool {
-	slices.SortFunc(p.nodes, compareReplicaCounts)
+	var from, to *plannedNode
+	rank := func(n *plannedNode) int { return g.Preference.Rank(p.racks.Rack(n.ID)) }
 	emptiest := p.lowestDiskUsage()
-	for _, from := range slices.Backward(p.nodes) {
-		for _, to := range p.nodes {
-			if from.replicaCount-to.replicaCount < 2 {
-				break
-			}
-
-			pair := [2]raftcore.NodeID{from.ID, to.ID}
-			i := slices.IndexFunc(from.movableGroups[examined[pair]:], func(g *Group) bool {
-				limit := max(replicaCountMoveUsageMax,
-					min(emptiest, from.diskUsageAfterFreeing(g.ReplicaBytes))+replicaCountMoveUsageGapMax)
-				return to.diskUsageAfterAdding(g.ReplicaBytes) <= limit && p.canMove(g, from, to)
-			})
-			if i < 0 {
-				examined[pair] = len(from.movableGroups)
+	for _, destination := range p.nodes {
+		for _, id := range g.Nodes {
+			source := p.nodeByID[id]
+			if rank(destination) >= rankNow || !p.mayMoveForBalance(g, source, destination, emptiest) {
 				continue
 			}
 
-			examined[pair] += i + 1
-			p.addMove(from.movableGroups[examined[pair]-1], from, to, metav1.MoveReason_MOVE_REASON_REPLICA_COUNT)
-			return true
+			if to == nil || cmp.Or(rank(destination)-rank(to), g.topic.compareLoad(destination, to),
+				g.topic.compareLoad(from, source)) < 0 {
+				from, to = source, destination
+			}
 		}
 	}
-	return false
+
+	if to != nil {
+		p.addMove(g, from, to, metav1.MoveReason_MOVE_REASON_LEADER_PREFERENCE)
+	}
+}
+
+// mayMoveForBalance is like canMove, for a move that neither racks nor disks need. emptiest is the
+// result of lowestDiskUsage.
+func (p *planner) mayMoveForBalance(g *Group, from, to *plannedNode, emptiest float64) bool {
+	if at := slices.Index(g.Nodes, from.ID); at < 0 || g.movedReplicas&(1<<at) != 0 {
+		return false
+	}
+
+	limit := max(replicaCountMoveUsageMax,
+		min(emptiest, from.diskUsageAfterFreeing(g.ReplicaBytes))+replicaCountMoveUsageGapMax)
+	return to.diskUsageAfterAdding(g.ReplicaBytes) <= limit && p.canMove(g, from, to) &&
+		(g.Preference == nil || p.racks.PreferenceGain(g.Nodes, from.ID, to.ID, *g.Preference) >= 0)
 }
 
 // lowestDiskUsage returns the usage of the emptiest disk of known size, or 1 if there is none.
@@ -291,12 +311,4 @@ func (p *planner) lowestDiskUsage() float64 {
 		}
 	}
 	return lowest
-}
-
-// shuffleKey returns a pseudo-random sort key for Raft group g on node n. Different Raft groups on
-// the same node get different keys.
-func shuffleKey(g raftcore.GroupID, n raftcore.NodeID) uint64 {
-	const odd = 0x9e3779b97f4a7c15 // multiplying by an odd number permutes the 64-bit integers
-	x := (uint64(g) + uint64(n)<<32) * odd
-	return (x ^ x>>32) * odd
 }

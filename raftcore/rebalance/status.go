@@ -13,6 +13,8 @@ type Status struct {
 	WaitingFor []raftcore.NodeID
 	Running    []Move
 	Planned    []Move // in the order in which they will start
+	// Suggested lists the topic moves of a cluster whose operator has not allowed them yet.
+	Suggested []Move
 	// CompletedMoves and CompletedBytes report the progress of the current rebalancing: the number
 	// and total size of the moves that this controller has completed. Once the cluster is balanced,
 	// they keep their values until the next move starts.

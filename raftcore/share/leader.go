@@ -121,6 +121,16 @@ func (l *Leader) ExpireLocks() {
 	}
 }
 
+// HasLocks reports whether a worker holds records of any subscription.
+func (l *Leader) HasLocks() bool {
+	for _, g := range l.groups { // order: any match gives the same result
+		if slices.ContainsFunc(g.holds.holdList, func(h hold) bool { return h.kind == locked }) {
+			return true
+		}
+	}
+	return false
+}
+
 // Drop deletes the state of a subscription. If that fails, the subscription stays in the State.
 func (l *Leader) Drop(id uint64) {
 	l.writer.add(id, []change{{op: opDrop}}, func(err error) {

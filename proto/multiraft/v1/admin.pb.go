@@ -219,6 +219,10 @@ const (
 	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_DISK AutomaticMoveReason = 2
 	// The source node has more replicas than the destination.
 	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_REPLICA_COUNT AutomaticMoveReason = 3
+	// The source node has more replicas of the topic than the destination.
+	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_TOPIC AutomaticMoveReason = 4
+	// The partition has no replica in the rack that leaders.preference names.
+	AutomaticMoveReason_AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE AutomaticMoveReason = 5
 )
 
 // Enum value maps for AutomaticMoveReason.
@@ -228,12 +232,16 @@ var (
 		1: "AUTOMATIC_MOVE_REASON_RACK",
 		2: "AUTOMATIC_MOVE_REASON_DISK",
 		3: "AUTOMATIC_MOVE_REASON_REPLICA_COUNT",
+		4: "AUTOMATIC_MOVE_REASON_TOPIC",
+		5: "AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE",
 	}
 	AutomaticMoveReason_value = map[string]int32{
-		"AUTOMATIC_MOVE_REASON_UNSPECIFIED":   0,
-		"AUTOMATIC_MOVE_REASON_RACK":          1,
-		"AUTOMATIC_MOVE_REASON_DISK":          2,
-		"AUTOMATIC_MOVE_REASON_REPLICA_COUNT": 3,
+		"AUTOMATIC_MOVE_REASON_UNSPECIFIED":       0,
+		"AUTOMATIC_MOVE_REASON_RACK":              1,
+		"AUTOMATIC_MOVE_REASON_DISK":              2,
+		"AUTOMATIC_MOVE_REASON_REPLICA_COUNT":     3,
+		"AUTOMATIC_MOVE_REASON_TOPIC":             4,
+		"AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE": 5,
 	}
 )
 
@@ -6965,7 +6973,10 @@ type DescribeRebalancingResponse struct {
 	// The first pinned partitions, sorted by topic and partition. At most 1000.
 	Pinned []*PinnedPartition `protobuf:"bytes,8,rep,name=pinned,proto3" json:"pinned,omitempty"`
 	// Number of all pinned partitions.
-	PinnedCount   uint32 `protobuf:"varint,9,opt,name=pinned_count,json=pinnedCount,proto3" json:"pinned_count,omitempty"`
+	PinnedCount uint32 `protobuf:"varint,9,opt,name=pinned_count,json=pinnedCount,proto3" json:"pinned_count,omitempty"`
+	// Moves that would even out topics, but need SetRebalancingRequest.spread_topics. Only an upgraded
+	// cluster has any.
+	Suggested     *AutomaticMoves `protobuf:"bytes,10,opt,name=suggested,proto3" json:"suggested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7063,11 +7074,21 @@ func (x *DescribeRebalancingResponse) GetPinnedCount() uint32 {
 	return 0
 }
 
+func (x *DescribeRebalancingResponse) GetSuggested() *AutomaticMoves {
+	if x != nil {
+		return x.Suggested
+	}
+	return nil
+}
+
 // SetRebalancingRequest turns automatic replica moves on or off.
 type SetRebalancingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True to allow automatic moves.
-	Enabled       bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	Enabled bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	// True to allow, from now on, the moves that only even out a topic. False changes nothing. A new
+	// cluster allows them from the start. Requires cluster version 11.
+	SpreadTopics  bool `protobuf:"varint,2,opt,name=spread_topics,json=spreadTopics,proto3" json:"spread_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7105,6 +7126,13 @@ func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
 func (x *SetRebalancingRequest) GetEnabled() bool {
 	if x != nil {
 		return x.Enabled
+	}
+	return false
+}
+
+func (x *SetRebalancingRequest) GetSpreadTopics() bool {
+	if x != nil {
+		return x.SpreadTopics
 	}
 	return false
 }
@@ -9027,7 +9055,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"E\n" +
 	"\x0fPinnedPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\"\x9d\x03\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\"\xd9\x03\n" +
 	"\x1bDescribeRebalancingResponse\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x19\n" +
 	"\bhas_plan\x18\x02 \x01(\bR\ahasPlan\x12\x17\n" +
@@ -9037,9 +9065,12 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\aplanned\x18\x06 \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\aplanned\x12:\n" +
 	"\tcompleted\x18\a \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\tcompleted\x125\n" +
 	"\x06pinned\x18\b \x03(\v2\x1d.multiraft.v1.PinnedPartitionR\x06pinned\x12!\n" +
-	"\fpinned_count\x18\t \x01(\rR\vpinnedCount\"1\n" +
+	"\fpinned_count\x18\t \x01(\rR\vpinnedCount\x12:\n" +
+	"\tsuggested\x18\n" +
+	" \x01(\v2\x1c.multiraft.v1.AutomaticMovesR\tsuggested\"V\n" +
 	"\x15SetRebalancingRequest\x12\x18\n" +
-	"\aenabled\x18\x01 \x01(\bR\aenabled\"\x18\n" +
+	"\aenabled\x18\x01 \x01(\bR\aenabled\x12#\n" +
+	"\rspread_topics\x18\x02 \x01(\bR\fspreadTopics\"\x18\n" +
 	"\x16SetRebalancingResponse\"_\n" +
 	"\x16UnpinPartitionsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
@@ -9167,12 +9198,14 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x16DISK_SPACE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11DISK_SPACE_ENOUGH\x10\x01\x12\x12\n" +
 	"\x0eDISK_SPACE_LOW\x10\x02\x12\x14\n" +
-	"\x10DISK_SPACE_SHORT\x10\x03*\xa5\x01\n" +
+	"\x10DISK_SPACE_SHORT\x10\x03*\xf3\x01\n" +
 	"\x13AutomaticMoveReason\x12%\n" +
 	"!AUTOMATIC_MOVE_REASON_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_RACK\x10\x01\x12\x1e\n" +
 	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
-	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x032\xaf\x1b\n" +
+	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x03\x12\x1f\n" +
+	"\x1bAUTOMATIC_MOVE_REASON_TOPIC\x10\x04\x12+\n" +
+	"'AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE\x10\x052\xaf\x1b\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -9418,95 +9451,96 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	90,  // 61: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
 	90,  // 62: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
 	91,  // 63: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	99,  // 64: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	99,  // 65: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	104, // 66: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	104, // 67: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	104, // 68: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	113, // 69: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
-	113, // 70: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
-	117, // 71: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
-	10,  // 72: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	17,  // 73: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	19,  // 74: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	21,  // 75: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	23,  // 76: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	25,  // 77: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	28,  // 78: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	30,  // 79: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	32,  // 80: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	35,  // 81: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	37,  // 82: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	39,  // 83: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	42,  // 84: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	45,  // 85: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	48,  // 86: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	51,  // 87: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	60,  // 88: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	70,  // 89: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	72,  // 90: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	74,  // 91: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	75,  // 92: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
-	78,  // 93: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	80,  // 94: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	82,  // 95: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	84,  // 96: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	86,  // 97: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	88,  // 98: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	93,  // 99: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	68,  // 100: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	95,  // 101: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	105, // 102: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	109, // 103: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	107, // 104: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	97,  // 105: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	100, // 106: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,   // 107: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	6,   // 108: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	111, // 109: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
-	41,  // 110: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	18,  // 111: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	20,  // 112: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	22,  // 113: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	24,  // 114: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	27,  // 115: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	29,  // 116: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	31,  // 117: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	33,  // 118: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	36,  // 119: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	38,  // 120: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	40,  // 121: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	44,  // 122: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	47,  // 123: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	50,  // 124: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	58,  // 125: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	61,  // 126: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	71,  // 127: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	73,  // 128: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	77,  // 129: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	76,  // 130: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
-	79,  // 131: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	81,  // 132: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	83,  // 133: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	85,  // 134: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	87,  // 135: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	92,  // 136: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	94,  // 137: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	69,  // 138: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	96,  // 139: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	106, // 140: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	110, // 141: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	108, // 142: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	98,  // 143: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	101, // 144: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	5,   // 145: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	9,   // 146: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	112, // 147: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
-	110, // [110:148] is the sub-list for method output_type
-	72,  // [72:110] is the sub-list for method input_type
-	72,  // [72:72] is the sub-list for extension type_name
-	72,  // [72:72] is the sub-list for extension extendee
-	0,   // [0:72] is the sub-list for field type_name
+	90,  // 64: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
+	99,  // 65: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	99,  // 66: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	104, // 67: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	104, // 68: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	104, // 69: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	113, // 70: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
+	113, // 71: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
+	117, // 72: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
+	10,  // 73: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	17,  // 74: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	19,  // 75: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	21,  // 76: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	23,  // 77: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	25,  // 78: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	28,  // 79: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	30,  // 80: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	32,  // 81: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	35,  // 82: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	37,  // 83: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	39,  // 84: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	42,  // 85: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	45,  // 86: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	48,  // 87: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	51,  // 88: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	60,  // 89: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	70,  // 90: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	72,  // 91: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	74,  // 92: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	75,  // 93: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	78,  // 94: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	80,  // 95: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	82,  // 96: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	84,  // 97: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	86,  // 98: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	88,  // 99: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	93,  // 100: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	68,  // 101: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	95,  // 102: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	105, // 103: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	109, // 104: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	107, // 105: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	97,  // 106: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	100, // 107: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	4,   // 108: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	6,   // 109: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	111, // 110: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
+	41,  // 111: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	18,  // 112: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	20,  // 113: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	22,  // 114: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	24,  // 115: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	27,  // 116: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	29,  // 117: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	31,  // 118: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	33,  // 119: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	36,  // 120: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	38,  // 121: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	40,  // 122: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	44,  // 123: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	47,  // 124: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	50,  // 125: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	58,  // 126: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	61,  // 127: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	71,  // 128: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	73,  // 129: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	77,  // 130: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	76,  // 131: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	79,  // 132: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	81,  // 133: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	83,  // 134: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	85,  // 135: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	87,  // 136: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	92,  // 137: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	94,  // 138: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	69,  // 139: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	96,  // 140: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	106, // 141: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	110, // 142: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	108, // 143: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	98,  // 144: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	101, // 145: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	5,   // 146: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	9,   // 147: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	112, // 148: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
+	111, // [111:149] is the sub-list for method output_type
+	73,  // [73:111] is the sub-list for method input_type
+	73,  // [73:73] is the sub-list for extension type_name
+	73,  // [73:73] is the sub-list for extension extendee
+	0,   // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }

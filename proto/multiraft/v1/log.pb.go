@@ -1842,9 +1842,12 @@ type DescribeResponse struct {
 	// topic's own limit can be lower.
 	BatchBytesMax uint32 `protobuf:"varint,93,opt,name=batch_bytes_max,json=batchBytesMax,proto3" json:"batch_bytes_max,omitempty"`
 	// True if tiered storage is or was ever on, so the bucket may have records of the topic.
-	WasTiered     bool `protobuf:"varint,94,opt,name=was_tiered,json=wasTiered,proto3" json:"was_tiered,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WasTiered bool `protobuf:"varint,94,opt,name=was_tiered,json=wasTiered,proto3" json:"was_tiered,omitempty"`
+	// The value of leaders.preference that applies, from the topic or the cluster-wide default. Empty if
+	// no rack is preferred.
+	LeaderPreference string `protobuf:"bytes,95,opt,name=leader_preference,json=leaderPreference,proto3" json:"leader_preference,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -1980,6 +1983,13 @@ func (x *DescribeResponse) GetWasTiered() bool {
 		return x.WasTiered
 	}
 	return false
+}
+
+func (x *DescribeResponse) GetLeaderPreference() string {
+	if x != nil {
+		return x.LeaderPreference
+	}
+	return ""
 }
 
 var File_multiraft_v1_log_proto protoreflect.FileDescriptor
@@ -2131,7 +2141,7 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
 	"clientAddr\x12\x12\n" +
-	"\x04rack\x18\x03 \x01(\tR\x04rack\"\xed\x05\n" +
+	"\x04rack\x18\x03 \x01(\tR\x04rack\"\x9a\x06\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12;\n" +
@@ -2153,7 +2163,8 @@ const file_multiraft_v1_log_proto_rawDesc = "" +
 	"\x12retention_defaults\x18\\ \x03(\v25.multiraft.v1.DescribeResponse.RetentionDefaultsEntryR\x11retentionDefaults\x12&\n" +
 	"\x0fbatch_bytes_max\x18] \x01(\rR\rbatchBytesMax\x12\x1d\n" +
 	"\n" +
-	"was_tiered\x18^ \x01(\bR\twasTiered\x1aD\n" +
+	"was_tiered\x18^ \x01(\bR\twasTiered\x12+\n" +
+	"\x11leader_preference\x18_ \x01(\tR\x10leaderPreference\x1aD\n" +
 	"\x16RetentionDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01*J\n" +

@@ -74,6 +74,7 @@ var eventByReason = map[metav1.MoveReason]Event{
 	metav1.MoveReason_MOVE_REASON_RACK:          MovedForRackSpread,
 	metav1.MoveReason_MOVE_REASON_DISK:          MovedForDiskUsage,
 	metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: MovedForReplicaCount,
+	metav1.MoveReason_MOVE_REASON_TOPIC:         MovedForReplicaCount,
 }
 
 func (c *Checker) applyMove(t *metav1.SetTarget) {

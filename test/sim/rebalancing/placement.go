@@ -138,10 +138,16 @@ func (d DiskUsage) usageFractions(g raftcore.GroupID, m candidateMove) (from, to
 func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (description string) {
 	l := newRackLayout(meta)
 	replicaCounts := map[raftcore.NodeID]int{}
+	type topicOnNode struct {
+		topic uint64
+		node  raftcore.NodeID
+	}
+	topicCounts := map[topicOnNode]int{}
 	var movable []metadata.Group
 	meta.Groups(func(g metadata.Group) bool {
 		for _, n := range g.DesiredNodes() {
 			replicaCounts[n]++
+			topicCounts[topicOnNode{g.Topic.GetTopicId(), n}]++
 		}
 		if !c.pinnedGroups[g.ID] && l.allActive(g.DesiredNodes()) {
 			movable = append(movable, g)
@@ -151,10 +157,16 @@ func (c *Checker) DescribeImbalance(meta *metadata.State, disks DiskUsage) (desc
 
 	for _, g := range movable {
 		for _, m := range l.candidateMoves(g.DesiredNodes()) {
+			topic := g.Topic.GetTopicId()
+			topicGap := topicCounts[topicOnNode{topic, m.from}] - topicCounts[topicOnNode{topic, m.to}]
+
 			switch from, to, replica := disks.usageFractions(g.ID, m); {
 			case m.reducesRackDependence && to+replica <= targetUsageForRackMoveMax:
 				description = "it depends on one rack"
-			case replicaCounts[m.from]-replicaCounts[m.to] >= 2 && to+replica <= targetUsageForCountMoveMax:
+			case topicGap >= 2 && meta.SpreadsTopics() && to+replica <= targetUsageForCountMoveMax:
+				description = fmt.Sprintf("the first node has %d more replicas of the topic", topicGap)
+			case topicGap >= 1 && replicaCounts[m.from]-replicaCounts[m.to] >= 2 &&
+				to+replica <= targetUsageForCountMoveMax:
 				description = fmt.Sprintf("the replica counts are %v", replicaCounts)
 			case replica > 0 && from >= sourceUsageForDiskMoveMin &&
 				from-to >= max(usageGapForDiskMoveMin, 3*replica) &&

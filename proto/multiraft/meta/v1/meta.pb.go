@@ -138,6 +138,10 @@ const (
 	MoveReason_MOVE_REASON_DISK MoveReason = 2
 	// The source node has more replicas than the destination.
 	MoveReason_MOVE_REASON_REPLICA_COUNT MoveReason = 3
+	// The source node has more replicas of the topic than the destination. Since version 11.
+	MoveReason_MOVE_REASON_TOPIC MoveReason = 4
+	// The Raft group has no replica in its preferred rack. Since version 11.
+	MoveReason_MOVE_REASON_LEADER_PREFERENCE MoveReason = 5
 )
 
 // Enum value maps for MoveReason.
@@ -147,12 +151,16 @@ var (
 		1: "MOVE_REASON_RACK",
 		2: "MOVE_REASON_DISK",
 		3: "MOVE_REASON_REPLICA_COUNT",
+		4: "MOVE_REASON_TOPIC",
+		5: "MOVE_REASON_LEADER_PREFERENCE",
 	}
 	MoveReason_value = map[string]int32{
-		"MOVE_REASON_UNSPECIFIED":   0,
-		"MOVE_REASON_RACK":          1,
-		"MOVE_REASON_DISK":          2,
-		"MOVE_REASON_REPLICA_COUNT": 3,
+		"MOVE_REASON_UNSPECIFIED":       0,
+		"MOVE_REASON_RACK":              1,
+		"MOVE_REASON_DISK":              2,
+		"MOVE_REASON_REPLICA_COUNT":     3,
+		"MOVE_REASON_TOPIC":             4,
+		"MOVE_REASON_LEADER_PREFERENCE": 5,
 	}
 )
 
@@ -2415,7 +2423,9 @@ type ClusterSettings struct {
 	SealingPaused bool `protobuf:"varint,3,opt,name=sealing_paused,json=sealingPaused,proto3" json:"sealing_paused,omitempty"`
 	// Cluster-wide defaults that were set explicitly, under the names of Kafka's broker settings.
 	// Since version 10.
-	Defaults      map[string]string `protobuf:"bytes,4,rep,name=defaults,proto3" json:"defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Defaults map[string]string `protobuf:"bytes,4,rep,name=defaults,proto3" json:"defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// See SetRebalancing.spread_topics. Since version 11.
+	SpreadsTopics bool `protobuf:"varint,5,opt,name=spreads_topics,json=spreadsTopics,proto3" json:"spreads_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2476,6 +2486,13 @@ func (x *ClusterSettings) GetDefaults() map[string]string {
 		return x.Defaults
 	}
 	return nil
+}
+
+func (x *ClusterSettings) GetSpreadsTopics() bool {
+	if x != nil {
+		return x.SpreadsTopics
+	}
+	return false
 }
 
 // DeletedTopic is a deleted topic that can still be restored. Its replicas are stopped, and the
@@ -5524,7 +5541,9 @@ func (x *Target) GetReason() MoveReason {
 type SetRebalancing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If false, no automatic move starts. Moves in progress continue.
-	Enabled       bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	Enabled bool `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	// If true, moves with MOVE_REASON_TOPIC are allowed from now on. Since version 11.
+	SpreadTopics  bool `protobuf:"varint,2,opt,name=spread_topics,json=spreadTopics,proto3" json:"spread_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5562,6 +5581,13 @@ func (*SetRebalancing) Descriptor() ([]byte, []int) {
 func (x *SetRebalancing) GetEnabled() bool {
 	if x != nil {
 		return x.Enabled
+	}
+	return false
+}
+
+func (x *SetRebalancing) GetSpreadTopics() bool {
+	if x != nil {
+		return x.SpreadTopics
 	}
 	return false
 }
@@ -6271,12 +6297,13 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x0esealing_paused\x18\x02 \x01(\bH\x01R\rsealingPaused\x88\x01\x01\x12;\n" +
 	"\bdefaults\x18\x03 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bdefaultsB\x12\n" +
 	"\x10_keep_deleted_msB\x11\n" +
-	"\x0f_sealing_paused\"\xbb\x02\n" +
+	"\x0f_sealing_paused\"\xe2\x02\n" +
 	"\x0fClusterSettings\x12+\n" +
 	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12%\n" +
 	"\vrebalancing\x18\x02 \x01(\bH\x01R\vrebalancing\x88\x01\x01\x12%\n" +
 	"\x0esealing_paused\x18\x03 \x01(\bR\rsealingPaused\x12L\n" +
-	"\bdefaults\x18\x04 \x03(\v20.multiraft.meta.v1.ClusterSettings.DefaultsEntryR\bdefaults\x1a;\n" +
+	"\bdefaults\x18\x04 \x03(\v20.multiraft.meta.v1.ClusterSettings.DefaultsEntryR\bdefaults\x12%\n" +
+	"\x0espreads_topics\x18\x05 \x01(\bR\rspreadsTopics\x1a;\n" +
 	"\rDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
@@ -6533,9 +6560,10 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\ttarget_id\x18\x01 \x01(\x04R\btargetId\x122\n" +
 	"\x06voters\x18\x02 \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\x06voters\x12\x16\n" +
 	"\x06damage\x18\x03 \x01(\tR\x06damage\x125\n" +
-	"\x06reason\x18\x04 \x01(\x0e2\x1d.multiraft.meta.v1.MoveReasonR\x06reason\"*\n" +
+	"\x06reason\x18\x04 \x01(\x0e2\x1d.multiraft.meta.v1.MoveReasonR\x06reason\"O\n" +
 	"\x0eSetRebalancing\x12\x18\n" +
-	"\aenabled\x18\x01 \x01(\bR\aenabled\"]\n" +
+	"\aenabled\x18\x01 \x01(\bR\aenabled\x12#\n" +
+	"\rspread_topics\x18\x02 \x01(\bR\fspreadTopics\"]\n" +
 	"\x0fUnpinPartitions\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
@@ -6586,13 +6614,15 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\rDEMOTION_SLOW\x10\x02*@\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
-	"\x13NODE_STATE_DRAINING\x10\x01*t\n" +
+	"\x13NODE_STATE_DRAINING\x10\x01*\xae\x01\n" +
 	"\n" +
 	"MoveReason\x12\x1b\n" +
 	"\x17MOVE_REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10MOVE_REASON_RACK\x10\x01\x12\x14\n" +
 	"\x10MOVE_REASON_DISK\x10\x02\x12\x1d\n" +
-	"\x19MOVE_REASON_REPLICA_COUNT\x10\x03BAZ?github.com/multiraftd/multiraftd/proto/multiraft/meta/v1;metav1b\x06proto3"
+	"\x19MOVE_REASON_REPLICA_COUNT\x10\x03\x12\x15\n" +
+	"\x11MOVE_REASON_TOPIC\x10\x04\x12!\n" +
+	"\x1dMOVE_REASON_LEADER_PREFERENCE\x10\x05BAZ?github.com/multiraftd/multiraftd/proto/multiraft/meta/v1;metav1b\x06proto3"
 
 var (
 	file_multiraft_meta_v1_meta_proto_rawDescOnce sync.Once

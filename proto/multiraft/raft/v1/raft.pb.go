@@ -290,6 +290,9 @@ const (
 	// the next append or heartbeat. Control.replica_id is the follower. The request expires after
 	// an election timeout. Since cluster version 9.
 	Control_KIND_COMMIT_WANTED Control_Kind = 64
+	// The leader of Control.term has begun a leadership transfer for Control.transfer_reason. The
+	// reason is 0 once the transfer has failed. Since cluster version 11.
+	Control_KIND_TRANSFERRING Control_Kind = 65
 )
 
 // Enum value maps for Control_Kind.
@@ -310,6 +313,7 @@ var (
 		62: "KIND_LEADS",
 		63: "KIND_BEHIND",
 		64: "KIND_COMMIT_WANTED",
+		65: "KIND_TRANSFERRING",
 	}
 	Control_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":    0,
@@ -327,6 +331,7 @@ var (
 		"KIND_LEADS":          62,
 		"KIND_BEHIND":         63,
 		"KIND_COMMIT_WANTED":  64,
+		"KIND_TRANSFERRING":   65,
 	}
 )
 
@@ -2420,7 +2425,9 @@ type LedGroup struct {
 	// Members that have refused their snapshots for lack of disk space.
 	SnapshotRefusals []*SnapshotRefusal `protobuf:"bytes,30,rep,name=snapshot_refusals,json=snapshotRefusals,proto3" json:"snapshot_refusals,omitempty"`
 	// Members that respond, and that are receiving a snapshot or catching up after one.
-	Copies        []*ReplicaCopy `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
+	Copies []*ReplicaCopy `protobuf:"bytes,32,rep,name=copies,proto3" json:"copies,omitempty"`
+	// True if workers hold records of a queue. Older builds report false.
+	HasLockedJobs bool `protobuf:"varint,33,opt,name=has_locked_jobs,json=hasLockedJobs,proto3" json:"has_locked_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2530,6 +2537,13 @@ func (x *LedGroup) GetCopies() []*ReplicaCopy {
 		return x.Copies
 	}
 	return nil
+}
+
+func (x *LedGroup) GetHasLockedJobs() bool {
+	if x != nil {
+		return x.HasLockedJobs
+	}
+	return false
 }
 
 // ReplicaCopy describes one leader's work on the copy of a replica.
@@ -3040,8 +3054,11 @@ type Control struct {
 	// True if the sender cannot confirm its ACLs, and so refuses clients or soon will. Set in
 	// KIND_ALIVE and KIND_STOPPING. Older builds neither set nor read it.
 	AclsUnconfirmed bool `protobuf:"varint,71,opt,name=acls_unconfirmed,json=aclsUnconfirmed,proto3" json:"acls_unconfirmed,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// A number from package raftcore/leadership, for KIND_TRANSFER and KIND_TRANSFERRING. Older builds
+	// neither set nor read it.
+	TransferReason uint32 `protobuf:"varint,72,opt,name=transfer_reason,json=transferReason,proto3" json:"transfer_reason,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Control) Reset() {
@@ -3149,6 +3166,13 @@ func (x *Control) GetAclsUnconfirmed() bool {
 		return x.AclsUnconfirmed
 	}
 	return false
+}
+
+func (x *Control) GetTransferReason() uint32 {
+	if x != nil {
+		return x.TransferReason
+	}
+	return 0
 }
 
 // TraceContext links one entry of one envelope to a sampled trace.
@@ -3538,7 +3562,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x0eDeletedReplica\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xa4\x03\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xcc\x03\n" +
 	"\bLedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
@@ -3551,7 +3575,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05bytes\x18\b \x01(\x04R\x05bytes\x12#\n" +
 	"\rreplica_bytes\x18\x14 \x01(\x04R\freplicaBytes\x12O\n" +
 	"\x11snapshot_refusals\x18\x1e \x03(\v2\".multiraft.raft.v1.SnapshotRefusalR\x10snapshotRefusals\x126\n" +
-	"\x06copies\x18  \x03(\v2\x1e.multiraft.raft.v1.ReplicaCopyR\x06copies\"\x90\x01\n" +
+	"\x06copies\x18  \x03(\v2\x1e.multiraft.raft.v1.ReplicaCopyR\x06copies\x12&\n" +
+	"\x0fhas_locked_jobs\x18! \x01(\bR\rhasLockedJobs\"\x90\x01\n" +
 	"\vReplicaCopy\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12%\n" +
@@ -3597,7 +3622,7 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12;\n" +
 	"\n" +
-	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\xd1\x05\n" +
+	"conf_state\x18\x03 \x01(\v2\x1c.multiraft.raft.v1.ConfStateR\tconfState\"\x91\x06\n" +
 	"\aControl\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.multiraft.raft.v1.Control.KindR\x04kind\x12\x19\n" +
 	"\bgroup_id\x18\x02 \x01(\x04R\agroupId\x12\x1d\n" +
@@ -3610,7 +3635,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\aanswers\x18= \x01(\bR\aanswers\x127\n" +
 	"\x15compaction_room_bytes\x18> \x01(\x04H\x00R\x13compactionRoomBytes\x88\x01\x01\x12)\n" +
 	"\x11out_of_sync_nodes\x18F \x03(\x04R\x0eoutOfSyncNodes\x12)\n" +
-	"\x10acls_unconfirmed\x18G \x01(\bR\x0faclsUnconfirmed\"\xb2\x02\n" +
+	"\x10acls_unconfirmed\x18G \x01(\bR\x0faclsUnconfirmed\x12'\n" +
+	"\x0ftransfer_reason\x18H \x01(\rR\x0etransferReason\"\xc9\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12KIND_GROUP_UNKNOWN\x10\x01\x12\x17\n" +
@@ -3628,7 +3654,8 @@ const file_multiraft_raft_v1_raft_proto_rawDesc = "" +
 	"\n" +
 	"KIND_LEADS\x10>\x12\x0f\n" +
 	"\vKIND_BEHIND\x10?\x12\x16\n" +
-	"\x12KIND_COMMIT_WANTED\x10@B\x18\n" +
+	"\x12KIND_COMMIT_WANTED\x10@\x12\x15\n" +
+	"\x11KIND_TRANSFERRING\x10AB\x18\n" +
 	"\x16_compaction_room_bytes\"a\n" +
 	"\fTraceContext\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\x04R\agroupId\x12\x14\n" +
