@@ -72,6 +72,13 @@ func (c *Core) Liveness() *Liveness { return c.cfg.Tables.Liveness() }
 // Leader returns the leader of Raft group g as this node knows it, which may be stale.
 func (c *Core) Leader(g raftcore.GroupID) Leader { return c.cfg.Tables.Leader(g) }
 
+// RecordLeader caches a leader that a peer has reported, ahead of that leader's announcement.
+func (c *Core) RecordLeader(g raftcore.GroupID, l Leader) {
+	if c.Leader(g).Term < l.Term {
+		c.cfg.Tables.Leaders.recordLeader(g, l, c.Table().Meta)
+	}
+}
+
 // LogPace returns the recent write throughput of the log while it was busy, in bytes per second, or
 // 0 if it is unknown.
 func (c *Core) LogPace() int64 { return c.cfg.Replica.Backlog.Pace() }

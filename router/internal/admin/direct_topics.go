@@ -56,6 +56,9 @@ func (d *Direct) CreateTopicFromSpec(ctx context.Context, t TopicSpec) (topicID 
 			return visible
 		})
 	}
+	if resp.GetReady() {
+		d.awaitLocalLeaders(ctx, resp.GetTopicId(), 0)
+	}
 	return resp.GetTopicId(), err
 }
 
@@ -158,6 +161,9 @@ func (d *Direct) AddAssignedPartitions(ctx context.Context, t *metav1.Topic, par
 	})
 	if resp.GetUnchanged() {
 		return reason.InvalidField("partitions", "the topic already has %d partitions", partitions)
+	}
+	if resp.GetReady() {
+		d.awaitLocalLeaders(ctx, t.GetTopicId(), len(t.GetPartitions()))
 	}
 	return nil
 }

@@ -187,57 +187,6 @@ func (s *TopicAdmin) unavailableNodes() (nodes []uint64) {
 	return nodes
 }
 
-// AwaitLeaders waits until every partition has a leader and the topic is in the local metadata, so
-// that ListTopics includes it. It gives up and returns false shortly before ctx expires.
-func (s *TopicAdmin) AwaitLeaders(ctx context.Context, topic *metav1.Topic) bool {
-	if deadline, ok := ctx.Deadline(); ok {
-		left := time.Until(deadline)
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, left-min(responseDeadlineMargin, left/4))
-		defer cancel()
-	}
-
-	leaderless := map[uint64]*metav1.Partition{}
-	for _, p := range topic.GetPartitions() {
-		leaderless[p.GetGroupId()] = p
-	}
-
-	return s.deps.CallTracker.PollUntil(ctx, func() bool {
-		s.removePartitionsWithLeader(ctx, leaderless)
-		here, _ := s.deps.Backend.Table().Meta.Topic(topic.GetTopicId())
-		return len(here.GetPartitions()) >= len(topic.GetPartitions()) && len(leaderless) == 0
-	})
-}
-
-// removePartitionsWithLeader deletes from the leaderless map the partitions that now have a leader.
-func (s *TopicAdmin) removePartitionsWithLeader(ctx context.Context, leaderless map[uint64]*metav1.Partition) {
-	t := s.deps.Backend.Table()
-	unknown := map[uint64]*multiraftv1.PartitionInfo{}
-	for g, p := range leaderless {
-		if st := s.deps.Status.LocalReplicaStatus(t, raftcore.GroupID(g)); st.GetLeader() != 0 {
-			delete(leaderless, g)
-			continue
-		}
-
-		unknown[g] = &multiraftv1.PartitionInfo{GroupId: g}
-		group := metadata.RaftGroupOfPartition(p)
-		for _, m := range group.Current {
-			unknown[g].Replicas = append(unknown[g].Replicas, uint64(m.Node))
-		}
-	}
-
-	if len(unknown) == 0 {
-		return
-	}
-
-	s.deps.Status.FillLeadersFromPeers(ctx, t, unknown)
-	for g, info := range unknown {
-		if info.GetLeader() != 0 {
-			delete(leaderless, g)
-		}
-	}
-}
-
 // ListTopics lists all topics. It uses the local metadata if the metadata leader is unreachable,
 // unless req requires the leader.
 func (s *TopicAdmin) ListTopics(
