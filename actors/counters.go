@@ -3,6 +3,7 @@ package actors
 import (
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/measure"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
@@ -52,6 +53,8 @@ type Counters struct {
 	Discarded          atomic.Uint64 // entries removed by Raft log truncations
 
 	Elections, TermChanges atomic.Uint64
+
+	TransfersByReason [leadership.ReasonCount]atomic.Uint64
 
 	Compaction   CompactionCounters
 	Transactions transaction.Counters
@@ -164,6 +167,10 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	f("replica_membership_changes_total", "", "", "Raft membership changes proposed by leaders on this node.",
 		c.Changes.Load())
 	f("replica_transfers_total", "", "", "Leadership transfers started by leaders on this node.", c.Transfers.Load())
+	for why := range leadership.ReasonCount {
+		f("leader_transfers_total", "reason", why.String(),
+			"Leadership transfers started by leaders on this node, by reason.", c.TransfersByReason[why].Load())
+	}
 	f("replica_transfers_failed_total", "", "",
 		"Leadership transfers that failed because the target replica did not become leader.", c.TransfersLost.Load())
 	f("replica_snapshots_announced_total", "", "", "Snapshot transfers requested by leaders on this node.",

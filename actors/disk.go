@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 )
 
@@ -183,7 +184,7 @@ func (d *diskWriteTracker) transferLeadershipIfStalled() {
 	d.cfg.Counters.StallHandovers.Add(1)
 	d.cfg.Logger.Warn("disk stalled; transferring leadership to another node",
 		"group", d.cfg.Group, "ticks", d.stallTicks, "to", d.appliedState.Members[to])
-	d.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to})
+	d.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to, Reason: leadership.ReasonDiskStalled})
 
 	// A leadership transfer normally waits for pending appends to commit first. Skip that wait,
 	// because the stalled disk blocks them.

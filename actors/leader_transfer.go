@@ -3,7 +3,9 @@ package actors
 import (
 	"slices"
 
+	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
 // leaderTransfer transfers leadership gracefully to another replica.
@@ -56,8 +58,31 @@ func (h *leaderTransfer) beginTransfer(m *TransferLeadership) {
 	h.leaderTransferState.term = h.leaderTerm
 	h.leaderTransferState.ticksUntilTimeout = h.cfg.ElectionTicks / 2
 	h.cfg.Counters.Transfers.Add(1)
+	h.cfg.Counters.TransfersByReason[m.Reason].Add(1)
+	h.cfg.Logger.Info("transferring leadership",
+		"group", h.cfg.Group, "term", h.leaderTerm, "to_node", h.nodeOf(to), "reason", m.Reason.String())
+	h.announceReason(m.Reason)
 	if h.cfg.Tracing.Tracer != nil {
 		h.traces.startLeaderTransferSpan(to)
+	}
+}
+
+// announceReason lets the node of every voter show why the leader of this term changes.
+func (h *leaderTransfer) announceReason(why leadership.Reason) {
+	h.cfg.Board.RecordTransfer(h.leaderTerm, why)
+	if !h.cfg.Gate.Version().Has(raftcore.FeatureTransferReasons) {
+		return
+	}
+
+	for _, n := range h.nodesOf(h.appliedState.ConfState.GetVoters()) {
+		if n != h.cfg.Node {
+			h.cfg.Sender.SendControl(n, &raftv1.Control{
+				Kind:           raftv1.Control_KIND_TRANSFERRING,
+				GroupId:        uint64(h.cfg.Group),
+				Term:           h.leaderTerm,
+				TransferReason: uint32(why),
+			})
+		}
 	}
 }
 
@@ -184,6 +209,9 @@ func (h *leaderTransfer) finish(to raftcore.NodeID, err error) {
 	h.traces.endLeaderTransferSpan(err)
 	if t.hasPendingWork() && err != nil {
 		h.cfg.Counters.TransfersLost.Add(1)
+		if h.leaderTerm == t.term {
+			h.announceReason(leadership.ReasonUnknown)
+		}
 	}
 
 	for _, reply := range t.replies {

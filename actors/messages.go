@@ -7,6 +7,7 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/proto/trace"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
@@ -231,6 +232,7 @@ type TransferLeadership struct {
 	AvoidNodes []raftcore.NodeID
 	Term       uint64
 	Reply      TransferReply
+	Reason     leadership.Reason
 }
 
 // TransferReply receives the result of a leadership transfer: the new leader's node, or an error.

@@ -128,6 +128,7 @@ func (p *partitionKind) fillStatus(s *Status) {
 		s.ProducerBytes = p.producerExpiry.countMemory()
 		s.Tiering = p.offloader.status()
 		s.Tiering.BacklogBytes = min(s.Tiering.BacklogBytes, s.Bytes) // an Offload may have followed the check
+		s.HasLockedJobs = p.shareGroups.leader != nil && p.shareGroups.leader.HasLocks()
 		s.OldestTransaction = p.machine.Transactions().OldestWithRecords()
 	}
 }

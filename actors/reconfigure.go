@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
 // membershipChanger changes the Raft group's membership, one step at a time, until it matches the
@@ -66,7 +67,9 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 		s.cfg.Logger.Debug("membership change proposed", appendTraceID(s.traces.confChangeSpan, "group", s.cfg.Group,
 			"target", s.targetMembership.ID, "change", s.lastMembershipStep.Change.String())...)
 	case s.lastMembershipStep.TransferLeaderTo != 0:
-		s.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: s.lastMembershipStep.TransferLeaderTo})
+		s.leaderTransfer.beginTransfer(&TransferLeadership{
+			ToReplica: s.lastMembershipStep.TransferLeaderTo, Reason: leadership.ReasonReplicaMove,
+		})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/capacity"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
 // Status is the state that a replica publishes. It is immutable once published.
@@ -103,6 +104,8 @@ type Status struct {
 	// EarlierState is the replica's state before it applied the latest entries, or zero. The
 	// followers of a busy leader are usually in that state.
 	EarlierState AppliedHashes
+	// HasLockedJobs is set on a partition's leader while workers hold records of a queue.
+	HasLockedJobs bool
 
 	// ledForElectionTimeout is set on a leader whose followers have had time to respond.
 	ledForElectionTimeout bool
@@ -135,6 +138,25 @@ type Board struct {
 	mailbox      atomic.Pointer[batchingMailbox]
 	watches      watchList
 	shareWatches watchList // only its list of watches is used
+	lastTransfer atomic.Pointer[announcedTransfer]
+}
+
+type announcedTransfer struct {
+	term   uint64
+	reason leadership.Reason
+}
+
+// RecordTransfer records why the leader of a term is transferring its leadership.
+func (b *Board) RecordTransfer(term uint64, why leadership.Reason) {
+	b.lastTransfer.Store(&announcedTransfer{term, why})
+}
+
+// TransferReason returns the reason for the leadership transfer that began a term, if this node knows it.
+func (b *Board) TransferReason(term uint64) leadership.Reason {
+	if t := b.lastTransfer.Load(); t != nil && t.term+1 == term {
+		return t.reason
+	}
+	return leadership.ReasonUnknown
 }
 
 // Waiting returns the number of messages in the replica's mailbox. Deferred write completions do
@@ -273,7 +295,8 @@ func (s *Status) equal(o *Status) bool {
 		s.WaitsFor == o.WaitsFor &&
 		s.ConsumerGroups == o.ConsumerGroups && s.Consumers == o.Consumers &&
 		s.TransactionalIDs == o.TransactionalIDs && s.OpenTransactions == o.OpenTransactions &&
-		s.InSync == o.InSync && s.ledForElectionTimeout == o.ledForElectionTimeout &&
+		s.InSync == o.InSync && s.HasLockedJobs == o.HasLockedJobs &&
+		s.ledForElectionTimeout == o.ledForElectionTimeout &&
 		slices.Equal(s.VoterIDs, o.VoterIDs) && slices.Equal(s.LearnerIDs, o.LearnerIDs) &&
 		slices.Equal(s.OutgoingIDs, o.OutgoingIDs) && slices.Equal(s.Progress, o.Progress) &&
 		slices.Equal(s.SnapshotRefusals, o.SnapshotRefusals) && slices.Equal(s.Copies, o.Copies) &&

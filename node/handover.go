@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 )
@@ -152,7 +153,9 @@ func (n *Node) transferLeaderships(
 ) (moved int, lastErr error) {
 	ends := make(leaderTransferResults, len(groups))
 	for _, g := range groups {
-		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.TransferLeadership{AvoidNodes: avoid, Reply: ends}})
+		n.core.Dispatch(dispatch.Routed{Group: g, Msg: &actors.TransferLeadership{
+			AvoidNodes: avoid, Reply: ends, Reason: leadership.ReasonShutdown,
+		}})
 	}
 
 	for range groups {

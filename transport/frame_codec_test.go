@@ -72,7 +72,7 @@ func frameWithCommonFields() *raftv1.Frame {
 	f.PingMicros, f.PongMicros, f.Reverse, f.FramesReceived = 0, 0, false, 0
 	for i := range f.Envelopes {
 		f.Envelopes[i].Snapshot = nil
-		f.Controls[i].OutOfSyncNodes, f.Controls[i].AclsUnconfirmed = nil, false
+		f.Controls[i].OutOfSyncNodes, f.Controls[i].AclsUnconfirmed, f.Controls[i].TransferReason = nil, false, 0
 	}
 
 	f.Envelopes[1].Entries[1].Data = bytes.Repeat([]byte("large"), referencedEntryBytesMin/4)

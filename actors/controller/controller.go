@@ -81,6 +81,7 @@ type controller struct {
 	// space, or 0.
 	lastEmergencyPurgeTick int
 	rebalancing            rebalanceState
+	leaderTimers           leaderTimers
 	space                  spaceLedger
 	slownessByNode         map[raftcore.NodeID]*slowness
 }
@@ -107,6 +108,7 @@ type groupLeaderReport struct {
 	// leaderTransferTarget is the node to which leader balancing is transferring the leadership, or
 	// 0 if there is no such transfer.
 	leaderTransferTarget raftcore.NodeID
+	busyUntilTick        int
 	// laggingSinceTick maps a lagging replica's ID to the tick at which its lag was first reported.
 	laggingSinceTick map[uint64]int
 	copyHistories    []*copyHistory
@@ -222,6 +224,7 @@ func (c *controller) resetForTerm(term uint64) {
 	c.leaderDrainStartTick = map[raftcore.GroupID]int{}
 	c.corruptReplicas = map[replicaKey]replicaCorruption{}
 	c.rebalancing = rebalanceState{}
+	c.leaderTimers = leaderTimers{waitTicks: imbalanceWaitMinutes * c.cfg.MinuteTicks}
 	c.space = newSpaceLedger()
 	c.slownessByNode = map[raftcore.NodeID]*slowness{}
 	c.publishNodesLowOnSpace(nil)
@@ -285,7 +288,13 @@ func (c *controller) onNodeReport(from raftcore.NodeID, rep *raftv1.NodeReport) 
 			laggingSinceTick: before.lagStartTickByReplica(g, c.nowTicks),
 		}
 
+		if before != nil {
+			report.busyUntilTick = before.busyUntilTick
+		}
 		if before != nil && before.leaderNode == from {
+			if before.GetBytes() != g.GetBytes() {
+				report.busyUntilTick = c.nowTicks + busyMinutes*c.cfg.MinuteTicks
+			}
 			report.leaderTransferTarget = before.leaderTransferTarget
 			report.transfersDueToCorruption = before.transfersDueToCorruption
 		} else if before != nil {
@@ -347,7 +356,7 @@ func (c *controller) executePlan(ctx actor.Context, p *planningRound) {
 		c.lastLeaderChangeTick[ask.Group] = c.nowTicks
 		c.cfg.Counters.ControllerTransfers.Add(1)
 		c.cfg.Logger.Info("controller is requesting a leadership transfer",
-			"group", ask.Group, "node", ask.LeaderNode, "to", ask.TargetReplica)
+			"group", ask.Group, "node", ask.LeaderNode, "to", ask.TargetReplica, "reason", ask.Reason.String())
 		ctx.Send(ctx.Parent(), &ask)
 	}
 }

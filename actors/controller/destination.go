@@ -13,8 +13,9 @@ import (
 // node whose replica it replaces, or 0. racks counts the replicas that stay, by rack. If only disk
 // space is missing, waitsForSpace is true, and a lasting shortage is recorded for health.
 //
-// It prefers the rack with the fewest of g's replicas, then the node with the fewest replicas, then
-// the lowest node ID. If the best racks have no room, it uses a worse rack, except that:
+// It prefers the rack with the fewest of g's replicas, then a rack that g's leader preference
+// lacks, then the node with the fewest replicas of the topic, and then of all topics. If the best racks
+// have no room, it uses a worse rack, except that:
 //
 //   - It waits if a better node may have room once the moves in progress have finished.
 //   - It does not make the spread over racks worse to move a replica that still works.
@@ -28,8 +29,12 @@ func (s *sharedPlannerState) pickNodeForReplica(
 		return 0, false
 	}
 
+	inTopic, preference := s.replicasOfTopic(g.Topic), s.clusterMetadata.LeaderPreference(g.Topic)
+	current := g.DesiredNodes()
+	gain := func(n raftcore.NodeID) int { return s.racks.PreferenceGain(current, from, n, preference) }
 	slices.SortStableFunc(candidates, func(a, b raftcore.NodeID) int {
-		return cmp.Or(cmp.Compare(inRack(a), inRack(b)), cmp.Compare(s.replicasPerNode[a], s.replicasPerNode[b]))
+		return cmp.Or(cmp.Compare(inRack(a), inRack(b)), cmp.Compare(gain(b), gain(a)),
+			cmp.Compare(inTopic[a], inTopic[b]), cmp.Compare(s.replicasPerNode[a], s.replicasPerNode[b]))
 	})
 
 	if s.isDraining(from) && !s.controller.isDown(from) {
@@ -54,6 +59,35 @@ func (s *sharedPlannerState) pickNodeForReplica(
 		}
 	}
 	return 0, true
+}
+
+// replicasOfTopic returns how many replicas of t each node will have once all replica moves have
+// completed, including those of this planning round.
+func (s *sharedPlannerState) replicasOfTopic(t *metav1.Topic) map[raftcore.NodeID]int {
+	counts := s.topicReplicas[t.GetTopicId()]
+	if counts != nil {
+		return counts
+	}
+
+	counts = map[raftcore.NodeID]int{}
+	for i := range t.GetPartitions() {
+		g := s.clusterMetadata.GroupOf(t, i)
+		for _, n := range g.DesiredNodes() {
+			counts[n]++
+		}
+	}
+	s.topicReplicas[t.GetTopicId()] = counts
+	return counts
+}
+
+func (s *sharedPlannerState) recordTopicReplicas(g metadata.Group, next []raftcore.NodeID) {
+	counts := s.replicasOfTopic(g.Topic)
+	for _, n := range g.DesiredNodes() {
+		counts[n]--
+	}
+	for _, n := range next {
+		counts[n]++
+	}
 }
 
 // candidateNodes returns the wanted nodes that could take a replica of g if they had the space.

@@ -4,7 +4,7 @@
 //   - drains nodes, and replaces dead and corrupt replicas
 //   - empties and removes a node whose peer address another node has taken over
 //   - applies replication factors
-//   - balances replicas (see package rebalance) and leaders
+//   - balances replicas and leaders (see packages rebalance and leadership)
 //   - chooses the voters of the metadata Raft group
 //   - creates the Raft groups that coordinate consumer groups
 //   - purges deleted topics and finalizes upgrades

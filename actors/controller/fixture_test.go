@@ -23,7 +23,7 @@ import (
 // machine. Commands commit immediately, and replica moves finish in one tick. Actors run only
 // during the tick method.
 type testCluster struct {
-	t                     *testing.T
+	t                     testing.TB
 	dispatcher            *queueDispatcher
 	system                *actor.ActorSystem
 	controllerPID         *actor.PID
@@ -37,6 +37,7 @@ type testCluster struct {
 	ticksSinceLastMessage map[raftcore.NodeID]int
 	stoppingNodes         []raftcore.NodeID
 	possiblyDownNodes     []raftcore.NodeID
+	demotedNodes          []raftcore.NodeID
 	groups                map[raftcore.GroupID]*testRaftGroup
 	// nodeReportMutators modifies a node's status report before it is sent.
 	nodeReportMutators map[raftcore.NodeID]func(*raftv1.NodeReport)
@@ -63,13 +64,16 @@ type testRaftGroup struct {
 	members             []metadata.Member
 	appliedReplicaSetID uint64
 	laggingReplicas     []uint64
+	// isBusy makes bytes grow with each report.
+	isBusy bool
+	bytes  uint64
 }
 
 const testElectionTicks = 10
 
 // newTestCluster registers one node per element of racks, numbered from 1. The first three are the
 // metadata voters.
-func newTestCluster(t *testing.T, replaceAfterTicks int, racks ...string) *testCluster {
+func newTestCluster(t testing.TB, replaceAfterTicks int, racks ...string) *testCluster {
 	t.Helper()
 	r := &testCluster{
 		t:                     t,
@@ -210,8 +214,10 @@ func (r *testCluster) createTopic(name string, partitions, replicas uint32) []ra
 	if !ok {
 		r.t.Fatalf("CreateTopic(%q) = %v, want a topic", name, out.Value)
 	}
+	return r.startRaftGroups(topic)
+}
 
-	var ids []raftcore.GroupID
+func (r *testCluster) startRaftGroups(topic *metav1.Topic) (ids []raftcore.GroupID) {
 	for _, p := range topic.GetPartitions() {
 		g := metadata.RaftGroupOfPartition(p)
 		r.groups[g.ID] = &testRaftGroup{leader: g.Current[0].Node, term: 2, members: g.Current}
@@ -243,6 +249,7 @@ func (r *testCluster) tick(n int) {
 			DeadAfterTicks:        15,
 			StoppingNodes:         r.stoppingNodes,
 			PossiblyDownNodes:     r.possiblyDownNodes,
+			DemotedNodes:          r.demotedNodes,
 			MajorityClockTime:     r.clusterTime,
 		})
 
@@ -282,7 +289,11 @@ func (r *testCluster) buildNodeReport(n raftcore.NodeID) *raftv1.NodeReport {
 			continue
 		}
 
+		if g.isBusy {
+			g.bytes++
+		}
 		led := &raftv1.LedGroup{
+			Bytes:     g.bytes,
 			GroupId:   uint64(id),
 			Term:      g.term,
 			TargetId:  g.appliedReplicaSetID,

@@ -6,6 +6,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
@@ -223,7 +224,8 @@ func (h *corruptReplicaPlanner) moveLeadershipToHealthyVoter(report *groupLeader
 	last, moved := h.controller.lastLeaderChangeTick[raftcore.GroupID(report.GetGroupId())]
 	if len(healthy) > 0 &&
 		(!moved || h.controller.nowTicks-last >= transferRetryElectionTimeouts*h.controller.cfg.ElectionTicks) {
-		h.requestLeaderTransfer(report, raftcore.ReplicaID(healthy[report.transfersDueToCorruption%len(healthy)]))
+		to := raftcore.ReplicaID(healthy[report.transfersDueToCorruption%len(healthy)])
+		h.requestLeaderTransfer(report, to, leadership.ReasonCorruption)
 		report.transfersDueToCorruption++
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -51,6 +52,7 @@ type LeaderTransferRequest struct {
 	Group         raftcore.GroupID
 	Term          uint64
 	TargetReplica raftcore.ReplicaID
+	Reason        leadership.Reason
 }
 
 // UpgradeClusterVersionRequest asks the Router actor to save a newer cluster version (the version

@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -33,6 +34,8 @@ type sharedPlannerState struct {
 	// replicasPerNode holds how many replicas each node will have once all replica moves in
 	// progress have completed.
 	replicasPerNode map[raftcore.NodeID]int
+	// topicReplicas holds the same for single topics, by topic ID. See replicasOfTopic.
+	topicReplicas map[uint64]map[raftcore.NodeID]int
 	moveSlots
 	unmovableReplicasByNode map[raftcore.NodeID]*unmovableReplicas
 	metadataCommands        []*metav1.Command
@@ -67,6 +70,7 @@ func newPlanningRound(c *controller) *planningRound {
 	p.controller = c
 	p.clusterMetadata = c.latestClusterTick.ClusterMetadata
 	p.replicasPerNode = map[raftcore.NodeID]int{}
+	p.topicReplicas = map[uint64]map[raftcore.NodeID]int{}
 	p.unmovableReplicasByNode = map[raftcore.NodeID]*unmovableReplicas{}
 	p.spaceShortagesBySource = map[raftcore.NodeID]spaceShortage{}
 	p.moveSlots = c.newMoveSlots()
@@ -148,6 +152,7 @@ func (s *sharedPlannerState) setTargetReplicas(
 ) *metav1.SetTarget {
 	if group, ok := s.clusterMetadata.Group(g); ok {
 		s.controller.reserveSpace(group, nodes)
+		s.recordTopicReplicas(group, nodes)
 	}
 
 	t := &metav1.SetTarget{GroupId: uint64(g), Supersede: supersede}
@@ -265,7 +270,7 @@ func (p *planningRound) moveLeaderOffDrainingNode(g metadata.Group) bool {
 		return false
 	}
 	if last, ok := c.lastLeaderChangeTick[g.ID]; !ok || c.nowTicks-last >= c.cfg.ElectionTicks || first == c.nowTicks {
-		p.requestLeaderTransfer(report, 0)
+		p.requestLeaderTransfer(report, 0, leadership.ReasonDrain)
 	}
 	return true
 }
@@ -275,13 +280,16 @@ func (s *sharedPlannerState) isDraining(n raftcore.NodeID) bool {
 	return ok && node.GetState() == metav1.NodeState_NODE_STATE_DRAINING
 }
 
-func (s *sharedPlannerState) requestLeaderTransfer(report *groupLeaderReport, to raftcore.ReplicaID) {
+func (s *sharedPlannerState) requestLeaderTransfer(
+	report *groupLeaderReport, to raftcore.ReplicaID, why leadership.Reason,
+) {
 	if len(s.leaderTransfers) < s.controller.cfg.Plan.Transfers {
 		s.leaderTransfers = append(s.leaderTransfers, LeaderTransferRequest{
 			LeaderNode:    report.leaderNode,
 			Group:         raftcore.GroupID(report.GetGroupId()),
 			Term:          report.GetTerm(),
 			TargetReplica: to,
+			Reason:        why,
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
 )
@@ -49,8 +50,8 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 	// Skip rebalancing if this planning round has already proposed a replica move for another
 	// reason, because the moves could overlap.
 	if !slices.ContainsFunc(r.metadataCommands, isReplicaMoveCommand) {
-		if c.nowTicks >= state.nextPlanTick {
-			state.plannedMoves = rebalance.Plan(r.racks, r.nodesForRebalancing(), r.raftGroupsForRebalancing())
+		if c.nowTicks >= state.nextPlanTick || len(state.suggestedMoves) > 0 && r.clusterMetadata.SpreadsTopics() {
+			state.plannedMoves, state.suggestedMoves = r.planMoves()
 			state.nextPlanTick = c.nowTicks + replanAfterElectionTimeouts*c.cfg.ElectionTicks
 			state.isBalanced = state.isBalanced || len(state.plannedMoves)+len(r.runningMoves) == 0
 		}
@@ -64,9 +65,22 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 		WaitingFor:     c.brieflyUnreachableNodes(),
 		Running:        r.runningMoves,
 		Planned:        state.plannedMoves,
+		Suggested:      state.suggestedMoves,
 		CompletedMoves: state.completedMoveCount,
 		CompletedBytes: state.movedBytes,
 	}
+}
+
+// planMoves returns the moves that may start, and those that an operator has yet to allow.
+func (r *rebalancePlanner) planMoves() (planned, suggested []rebalance.Move) {
+	moves := rebalance.Plan(r.racks, r.nodesForRebalancing(), r.raftGroupsForRebalancing())
+	first := slices.IndexFunc(moves, func(m rebalance.Move) bool {
+		return m.Reason == metav1.MoveReason_MOVE_REASON_TOPIC
+	})
+	if first < 0 || r.clusterMetadata.SpreadsTopics() {
+		return moves, nil
+	}
+	return moves[:first], moves[first:]
 }
 
 func isReplicaMoveCommand(c *metav1.Command) bool {
@@ -109,14 +123,23 @@ func (r *rebalancePlanner) nodesForRebalancing() (nodes []rebalance.Node) {
 }
 
 func (r *rebalancePlanner) raftGroupsForRebalancing() (groups []rebalance.Group) {
-	r.clusterMetadata.Groups(func(g metadata.Group) bool {
-		fixed := g.Pinned || g.Moving && !g.Open.Automatic() || !g.Moving && !r.isReadyToMove(g)
-		groups = append(groups, rebalance.Group{
-			ID: g.ID, Nodes: g.DesiredNodes(), Immovable: fixed,
-			ReplicaBytes: r.controller.replicaBytes(g.ID), Space: r.controller.replicaSize(g),
-		})
-		return true
-	})
+	meta := r.clusterMetadata
+	groups = make([]rebalance.Group, 0, len(r.controller.leaderReports))
+	for t := range meta.TopicsAndCoordinators {
+		var preference *leadership.Preference
+		if p := meta.LeaderPreference(t); len(p.Racks) > 0 {
+			preference = new(p)
+		}
+
+		for i := range t.GetPartitions() {
+			g := meta.GroupOf(t, i)
+			fixed := g.Pinned || g.Moving && !g.Open.Automatic() || !g.Moving && !r.isReadyToMove(g)
+			groups = append(groups, rebalance.Group{
+				ID: g.ID, Topic: t.GetTopicId(), Preference: preference, Nodes: g.DesiredNodes(), Immovable: fixed,
+				ReplicaBytes: r.controller.replicaBytes(g.ID), Space: r.controller.replicaSize(g),
+			})
+		}
+	}
 	return groups
 }
 
@@ -177,9 +200,7 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	case at < 0, slices.Contains(nodes, m.To), !r.acceptsReplicas(to), r.hasPendingReplicaDeletion(m.To, g.ID),
 		gain < 0,
 		r.controller.shortfall(g, m.To) > 0,
-		m.Reason == metav1.MoveReason_MOVE_REASON_RACK && gain == 0,
-		m.Reason == metav1.MoveReason_MOVE_REASON_REPLICA_COUNT &&
-			r.replicasPerNode[m.From]-r.replicasPerNode[m.To] < 2:
+		!r.isStillWorthwhile(m, g):
 		return false
 	}
 
@@ -196,6 +217,24 @@ func (r *rebalancePlanner) startMove(m rebalance.Move) bool {
 	r.runningMoves = append(r.runningMoves, m)
 	r.controller.rebalancing.recordStartedMove(m)
 	return true
+}
+
+// isStillWorthwhile reports whether the reason for a planned move of g still holds.
+func (r *rebalancePlanner) isStillWorthwhile(m rebalance.Move, g metadata.Group) bool {
+	preference := r.clusterMetadata.LeaderPreference(g.Topic)
+	preferenceGain := r.racks.PreferenceGain(g.DesiredNodes(), m.From, m.To, preference)
+	switch m.Reason {
+	case metav1.MoveReason_MOVE_REASON_RACK:
+		return r.racks.RackSpreadGain(g.DesiredNodes(), m.From, m.To) > 0
+	case metav1.MoveReason_MOVE_REASON_DISK:
+		return true
+	case metav1.MoveReason_MOVE_REASON_LEADER_PREFERENCE:
+		return preferenceGain > 0
+	}
+
+	inTopic := r.replicasOfTopic(g.Topic)
+	return preferenceGain >= 0 &&
+		rebalance.EvensOut(m.Reason, inTopic[m.From]-inTopic[m.To], r.replicasPerNode[m.From]-r.replicasPerNode[m.To])
 }
 
 // cancelStalledAutomaticMove cancels a rebalancing move if its destination node is down or out of

@@ -30,8 +30,10 @@ type rebalanceState struct {
 	// plannedMoves lists the replica moves that have not started yet. The slice is never modified
 	// in place, only replaced.
 	plannedMoves []rebalance.Move
-	nextPlanTick int
-	runningMoves map[raftcore.GroupID]rebalance.Move
+	// suggestedMoves lists the topic moves that an operator has yet to allow.
+	suggestedMoves []rebalance.Move
+	nextPlanTick   int
+	runningMoves   map[raftcore.GroupID]rebalance.Move
 	// recentlyCompletedMoves lists the completed replica moves whose source node may not have freed
 	// the replica's disk space yet.
 	recentlyCompletedMoves []completedMove

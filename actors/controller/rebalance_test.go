@@ -41,7 +41,7 @@ func (r *testCluster) joinNodes(racks ...string) {
 		node := &metav1.Node{
 			StoreId: string(rune('A' + len(r.metadataStateMachine.State().Nodes()))),
 			Rack:    rack,
-			Rules:   uint32(raftcore.Version8),
+			Rules:   uint32(r.clusterVersion),
 		}
 
 		out := r.applyMetadataCommand(&metav1.Command{

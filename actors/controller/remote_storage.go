@@ -5,6 +5,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -37,7 +38,7 @@ func (l *leaderPlanner) moveLeadersToRemoteStorage() {
 		for i := range g.Current {
 			m := g.Current[(i+int(g.Partition))%len(g.Current)]
 			if l.acceptsLeaders(m.Node) && !l.lacksRemoteStorage(m.Node, g) && l.canLead(g, m, report) {
-				l.moveLeader(report, m.ID, m.Node)
+				l.moveLeader(report, m, leadership.ReasonNoRemoteStorage)
 				break
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
@@ -61,7 +62,7 @@ func (c *Console) updateActivityHistory(now time.Time) {
 	// previous sample has at most half as many Raft groups as the new one. That happens after a
 	// start, while the node is still opening its replicas.
 	if before := l.localOffsetSamples[0]; 2*len(before.raftGroupStatuses) > len(here.raftGroupStatuses) {
-		l.recordLeaderChanges(before.raftGroupStatuses, here.raftGroupStatuses, now)
+		l.recordLeaderChanges(before.raftGroupStatuses, here.raftGroupStatuses, now, c.cfg.Services.TransferReason)
 	}
 	l.localOffsetSamples = [2]endOffsetsSample{here, l.localOffsetSamples[0]}
 }
@@ -110,14 +111,19 @@ func (l *activityHistory) recordNodeChanges(c *Console, now time.Time) {
 }
 
 // recordLeaderChanges adds events for the Raft groups whose leader has changed. Raft groups with
-// the same old leader and the same new leader share one event.
-func (l *activityHistory) recordLeaderChanges(before, now []api.Standing, at time.Time) {
-	type move struct{ from, to raftcore.NodeID }
+// the same old leader, new leader and reason share one event.
+func (l *activityHistory) recordLeaderChanges(
+	before, now []api.Standing, at time.Time, reasonOf func(raftcore.GroupID) leadership.Reason,
+) {
+	type move struct {
+		from, to raftcore.NodeID
+		reason   leadership.Reason
+	}
 	moves := map[move]int{}
 	for _, g := range now {
 		was, ok := findRaftGroupStatus(before, g.Group)
 		if ok && was.Leader != g.Leader && g.Group != raftcore.MetadataGroup {
-			moves[move{was.Leader, g.Leader}]++
+			moves[move{was.Leader, g.Leader, reasonOf(g.Group)}]++
 		}
 	}
 
@@ -126,13 +132,18 @@ func (l *activityHistory) recordLeaderChanges(before, now []api.Standing, at tim
 		all = append(all, m)
 	}
 
-	slices.SortFunc(all, func(a, b move) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to)) })
+	slices.SortFunc(all, func(a, b move) int {
+		return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to), cmp.Compare(a.reason, b.reason))
+	})
 	for _, m := range all {
 		switch n := moves[m]; {
 		case m.to == 0:
 			l.addEvent(at, true, "%s became leaderless (previous leader: node %d)", pluralize(n, "Raft group"), m.from)
 		case m.from == 0:
 			l.addEvent(at, false, "node %d became the leader of %s", m.to, pluralize(n, "leaderless Raft group"))
+		case m.reason != leadership.ReasonUnknown:
+			l.addEvent(at, false, "leadership of %s moved from node %d to node %d, because %s",
+				pluralize(n, "Raft group"), m.from, m.to, m.reason.Description())
 		default:
 			l.addEvent(at, false, "leadership of %s moved from node %d to node %d",
 				pluralize(n, "Raft group"), m.from, m.to)

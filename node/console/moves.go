@@ -36,18 +36,26 @@ const (
 	moveReasonRack         = "too many replicas in one rack"
 	moveReasonDisk         = "uneven disk usage"
 	moveReasonReplicaCount = "uneven replica counts"
+	moveReasonTopic        = "uneven topic"
+	moveReasonPreference   = "no replica in the preferred rack"
 )
 
 var plannedMoveReasons = map[multiraftv1.AutomaticMoveReason]string{
 	multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_RACK:          moveReasonRack,
 	multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_DISK:          moveReasonDisk,
 	multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_REPLICA_COUNT: moveReasonReplicaCount,
+	multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_TOPIC:         moveReasonTopic,
+
+	multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE: moveReasonPreference,
 }
 
 var runningMoveReasons = map[metav1.MoveReason]string{
 	metav1.MoveReason_MOVE_REASON_RACK:          moveReasonRack,
 	metav1.MoveReason_MOVE_REASON_DISK:          moveReasonDisk,
 	metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: moveReasonReplicaCount,
+	metav1.MoveReason_MOVE_REASON_TOPIC:         moveReasonTopic,
+
+	metav1.MoveReason_MOVE_REASON_LEADER_PREFERENCE: moveReasonPreference,
 }
 
 func (c *Console) fetchRebalancing(ctx context.Context) (*multiraftv1.DescribeRebalancingResponse, error) {

@@ -5,6 +5,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/router/broker"
 )
 
@@ -25,6 +26,11 @@ func (s *serviceDeps) Standing(g raftcore.GroupID) (Standing, bool) {
 // node's replica of g, or nil if there is none.
 func (s *Services) OldestTransaction(g raftcore.GroupID) *multiraftv1.OldestTransaction {
 	return s.broker.StatusReporter.OldestTransaction(g)
+}
+
+// TransferReason returns why the leader of g has last changed, as far as this node's replica knows.
+func (s *Services) TransferReason(g raftcore.GroupID) leadership.Reason {
+	return s.broker.StatusReporter.TransferReason(g)
 }
 
 // StandingHere returns the status summary of each replica on this node, ordered by Raft group.

@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors/controller"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
 // startController spawns the Controller actor, which manages replica placement. Every node runs a
@@ -68,16 +69,17 @@ func (r *statusReporter) clusterView(live *Liveness) *controller.ClusterTick {
 func (r *Router) forwardLeaderTransfer(ctx actor.Context, m *controller.LeaderTransferRequest) {
 	if m.LeaderNode != r.cfg.Replica.Node {
 		r.cfg.Sender.SendControl(m.LeaderNode, &raftv1.Control{
-			Kind:      raftv1.Control_KIND_TRANSFER,
-			GroupId:   uint64(m.Group),
-			ReplicaId: uint64(m.TargetReplica),
-			Term:      m.Term,
+			Kind:           raftv1.Control_KIND_TRANSFER,
+			GroupId:        uint64(m.Group),
+			ReplicaId:      uint64(m.TargetReplica),
+			Term:           m.Term,
+			TransferReason: uint32(m.Reason),
 		})
 		return
 	}
 
 	if h, ok := r.replicasByGroup[m.Group]; ok {
-		ctx.Send(h.PID, &actors.TransferLeadership{ToReplica: m.TargetReplica, Term: m.Term})
+		ctx.Send(h.PID, &actors.TransferLeadership{ToReplica: m.TargetReplica, Term: m.Term, Reason: m.Reason})
 	}
 }
 
@@ -137,7 +139,12 @@ func (r *Router) handleControlMessage(ctx actor.Context, from raftcore.NodeID, c
 				Group:         raftcore.GroupID(c.GetGroupId()),
 				Term:          c.GetTerm(),
 				TargetReplica: raftcore.ReplicaID(c.GetReplicaId()),
+				Reason:        leadership.ReasonFromWire(c.GetTransferReason()),
 			})
+		}
+	case raftv1.Control_KIND_TRANSFERRING:
+		if h, ok := r.replicasByGroup[raftcore.GroupID(c.GetGroupId())]; ok {
+			h.Board.RecordTransfer(c.GetTerm(), leadership.ReasonFromWire(c.GetTransferReason()))
 		}
 	}
 }

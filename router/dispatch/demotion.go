@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -63,37 +64,68 @@ func (r *Router) transferLeadershipsIfDemoted(ctx actor.Context, live *Liveness)
 		return
 	}
 
-	avoid := r.nodesNoBetterAsLeader(live)
-	isBetter := func(n raftcore.NodeID) bool { return !slices.Contains(avoid, n) && !live.MayBeDown(n) }
-
+	nodes := r.nodesForLeadership(live)
 	started := 0
 	for _, h := range r.refreshReplicaStatusCache().leaderReplicas {
 		if started == demotionTransfersMax {
 			return
 		}
-		if live.Tick() < h.nextDemotionTransferTick || !slices.ContainsFunc(h.Board.Load().Voters, isBetter) {
+		if live.Tick() < h.nextDemotionTransferTick {
+			continue
+		}
+
+		st := h.Board.Load()
+		best, why := r.bestSuccessors(nodes, st, live)
+		if why == leadership.ReasonUnknown {
 			continue
 		}
 
 		started++
 		h.nextDemotionTransferTick = live.Tick() + demotionRetryElectionTimeouts*r.electionTimeoutTicks()
-		ctx.Send(h.PID, &actors.TransferLeadership{AvoidNodes: avoid, Term: h.term})
+		avoid := slices.DeleteFunc(slices.Clone(st.Voters), func(n raftcore.NodeID) bool {
+			return slices.Contains(best, n)
+		})
+		ctx.Send(h.PID, &actors.TransferLeadership{AvoidNodes: avoid, Term: h.term, Reason: why})
 	}
 }
 
-// nodesNoBetterAsLeader includes this node. A node with unconfirmed ACLs refuses clients, so its
-// leaderships may move to a slow node, and never back.
-func (r *Router) nodesNoBetterAsLeader(live *Liveness) []raftcore.NodeID {
-	if r.liveness.nodesWithUnconfirmedACLs[r.cfg.Replica.Node] {
-		return slices.Sorted(maps.Keys(r.liveness.nodesWithUnconfirmedACLs))
+// bestSuccessors ranks the reachable voters of a local leader. Those outside the ISR are the last resort:
+// on a slow leader, any follower may seem to lag.
+func (r *Router) bestSuccessors(
+	nodes leadership.Nodes, st *actors.Status, live *Liveness,
+) (best []raftcore.NodeID, why leadership.Reason) {
+	g := leadership.Group{Leader: r.cfg.Replica.Node}
+	var preference leadership.Preference
+	if placement, ok := r.meta.Group(st.Group); ok {
+		g.FirstReplica, g.IsPinned = placement.Current[0].Node, placement.Pinned
+		preference = r.meta.LeaderPreference(placement.Topic)
 	}
 
-	avoid := slices.Concat(live.demotedNodes, r.cfg.Tables.Load().Full,
-		metadata.NodesLackingKafkaListener(r.meta.Nodes()))
-	for _, n := range r.meta.Nodes() {
-		if n.GetState() == metav1.NodeState_NODE_STATE_DRAINING {
-			avoid = append(avoid, raftcore.NodeID(n.GetNodeId()))
+	for _, skipped := range [...][]raftcore.NodeID{st.NodesOutsideISR(), nil} {
+		g.Successors = slices.DeleteFunc(slices.Clone(st.Voters), func(n raftcore.NodeID) bool {
+			return n == g.Leader || live.MayBeDown(n) || live.Leaving(n) || slices.Contains(skipped, n)
+		})
+		if best, why = nodes.BestLeaders(&g, preference); why != leadership.ReasonUnknown {
+			break
 		}
 	}
-	return avoid
+	return best, why
+}
+
+// nodesForLeadership returns the nodes' conditions as far as this node knows them without the controller.
+func (r *Router) nodesForLeadership(live *Liveness) (nodes leadership.Nodes) {
+	unready := slices.Concat(r.cfg.Tables.Load().Full, metadata.NodesLackingKafkaListener(r.meta.Nodes()))
+	for _, n := range r.meta.Nodes() {
+		node := leadership.Node{ID: raftcore.NodeID(n.GetNodeId()), Rack: n.GetRack()}
+		switch {
+		case r.liveness.nodesWithUnconfirmedACLs[node.ID]:
+			node.Condition = leadership.UnconfirmedACLs
+		case slices.Contains(live.demotedNodes, node.ID):
+			node.Condition = leadership.Demoted
+		case slices.Contains(unready, node.ID) || n.GetState() == metav1.NodeState_NODE_STATE_DRAINING:
+			node.Condition = leadership.Unready
+		}
+		nodes = append(nodes, node)
+	}
+	return nodes
 }

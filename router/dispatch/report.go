@@ -210,6 +210,7 @@ func newLeaderReplicaReport(st *actors.Status) *raftv1.LedGroup {
 		},
 	}
 
+	g.HasLockedJobs = st.HasLockedJobs
 	g.ReplicaBytes = diskspace.ReplicaBytes(st.Bytes, st.DeadBytes, uint64(st.FirstStoredIndex), uint64(st.Last))
 	if st.Told {
 		// Report the Raft group's desired membership as reached only after a majority of the

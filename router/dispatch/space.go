@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
 // diskFullReportLifetimeTicks returns how long a peer's report of a full disk stays valid: one
@@ -71,7 +72,9 @@ func (c *Core) RoomFor(h *Hosted) error {
 		return newDiskFullError("the disks of nodes %v are nearly full. Appends are rejected until a majority of the "+
 			"partition's replicas (on nodes %v) has free disk space", full, voters)
 	case level != actors.DiskSpaceEnough:
-		c.Dispatch(Routed{h.Group, &actors.TransferLeadership{AvoidNodes: full}})
+		c.Dispatch(Routed{h.Group, &actors.TransferLeadership{
+			AvoidNodes: full, Reason: leadership.ReasonDiskFull,
+		}})
 		return newDiskFullError(
 			"the disk of node %d is nearly full (%v); transferring partition leadership to a node with free space",
 			c.Node(), level)

@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
 	"github.com/multiraftd/multiraftd/router/internal/request"
@@ -101,6 +102,8 @@ func (s *PlacementAdmin) transferLocalLeadership(
 		return to, nil // this node is already the leader
 	}
 	return request.CallReplica(ctx, s.deps.Deps, h.Group, func(reply func(raftcore.NodeID, error)) actors.Request {
-		return &actors.TransferLeadership{ToNode: to, Reply: leaderTransferReply(reply)}
+		return &actors.TransferLeadership{
+			ToNode: to, Reply: leaderTransferReply(reply), Reason: leadership.ReasonOperator,
+		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/insync"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 )
@@ -16,6 +17,16 @@ import (
 // replica is running. It does not query other nodes.
 func (s *StatusReporter) RaftGroupSummary(g raftcore.GroupID) (Standing, bool) {
 	return s.statusCollector.RaftGroupSummary(g)
+}
+
+// TransferReason returns why the leader of g has last changed, or ReasonUnknown after an ordinary election.
+func (s *StatusReporter) TransferReason(g raftcore.GroupID) leadership.Reason {
+	if h, ok := s.deps.Backend.Table().Hosted(g); ok {
+		if st := h.Board.Load(); st != nil {
+			return h.Board.TransferReason(st.Term)
+		}
+	}
+	return leadership.ReasonUnknown
 }
 
 // OldestTransaction returns the open transaction that holds back the last stable offset of the local
