@@ -165,6 +165,16 @@ func (c *Client) SetRebalancing(ctx context.Context, enabled bool) error {
 	return addRebalancingUpgradeHint(err)
 }
 
+// SpreadTopics turns automatic replica moves on, including those that only even out a topic. A new
+// cluster makes those from the start, and an upgraded one only after this call.
+func (c *Client) SpreadTopics(ctx context.Context) error {
+	_, err := callAdmin(ctx, c, "turn on the spreading of topics",
+		func(ctx context.Context, a multiraftv1.AdminServiceClient) (*multiraftv1.SetRebalancingResponse, error) {
+			return a.SetRebalancing(ctx, &multiraftv1.SetRebalancingRequest{Enabled: true, SpreadTopics: true})
+		})
+	return addRebalancingUpgradeHint(err)
+}
+
 // UnpinPartition allows automatic moves of a partition that [Client.MovePartition] has pinned. It
 // returns 1 if the partition was pinned, and 0 if not.
 func (c *Client) UnpinPartition(ctx context.Context, topic string, partition uint32) (unpinned uint32, err error) {

@@ -305,6 +305,9 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 		nil,
 		nodeGauge(func(s *scrapeSnapshot) float64 { return float64(s.rackDependentRaftGroupCount) }),
 	},
+	{"topics_with_leader_preference",
+		"Topics whose leaders should be in certain racks. The coordinators count as one topic.",
+		nil, nodeGauge(countTopicsWithLeaderPreference)},
 	{"rebalance_moves",
 		"Automatic replica moves that are planned or running. Only the metadata leader reports more than 0.",
 		[]string{"state"}, rebalanceGauge(func(rebalance.Move) float64 { return 1 })},
@@ -496,4 +499,17 @@ func collectStoreBytes(s *scrapeSnapshot, f emitSeriesFunc) {
 	if kv, ok := s.nodeMetrics.kv.(interface{ DiskBytes() uint64 }); ok {
 		f(float64(kv.DiskBytes()))
 	}
+}
+
+func countTopicsWithLeaderPreference(s *scrapeSnapshot) (count float64) {
+	if s.routingTable == nil {
+		return 0
+	}
+
+	for t := range s.routingTable.Meta.TopicsAndCoordinators {
+		if len(s.routingTable.Meta.LeaderPreference(t).Racks) > 0 {
+			count++
+		}
+	}
+	return count
 }

@@ -94,6 +94,8 @@ var metricsTestedElsewhere = map[string]string{
 	"transactional_ids_expired_total":       "../raftcore/transaction/counters_test.go TestCountersAreExported",
 	"transaction_requests_over_limit_total": "../raftcore/transaction/counters_test.go TestCountersAreExported",
 	"groups_rack_dependent":                 "../cmd/mrctl/rebalance_test.go TestRebalanceCommands",
+	"topics_with_leader_preference":         "../cmd/mrctl/leader_preference_test.go TestLeaderPreferenceCommands",
+	"leader_transfers_total":                "../cmd/mrctl/leader_preference_test.go TestLeaderPreferenceCommands",
 	"rebalance_moves":                       "../cmd/mrctl/rebalance_test.go TestRebalanceCommands",
 	"rebalance_bytes":                       "../cmd/mrctl/rebalance_test.go TestRebalanceCommands",
 	"kafka_requests_total":                  "../router/kafka/metrics_test.go TestMetricsCountKafkaActivity",

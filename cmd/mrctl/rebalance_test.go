@@ -121,7 +121,7 @@ func TestRebalanceUsageErrors(t *testing.T) {
 	c := startCluster(t, 1)
 	for _, args := range []string{
 		"cluster rebalance --pause --resume", "node can-stop", "node can-stop 1 2", "node can-stop 1 --rack a",
-		"node can-stop --rack=",
+		"node can-stop --rack=", "cluster rebalance --pause --spread-topics",
 		"partition unpin", "partition unpin t x", "partition unpin t 0 1",
 	} {
 		if r := c.run(nil, strings.Fields(args)...); r.exitCode != cli.ExitUsage {

@@ -55,7 +55,7 @@ groups:
           description: "The replicas stopped because an internal invariant was violated or the disk lost acknowledged writes. Run mrctl group describe for the cause, and keep the node's log and data directory for a bug report."
 
       - alert: MultiraftdLeadersUnbalanced
-        expr: max(multiraft_replicas_leading) - min(multiraft_replicas_leading) > clamp_min(0.5 * avg(multiraft_replicas_leading), 3)
+        expr: max(multiraft_replicas_leading) - min(multiraft_replicas_leading) > clamp_min(0.5 * avg(multiraft_replicas_leading), 3) unless max(multiraft_topics_with_leader_preference) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -37,6 +37,15 @@ tests:
               summary: One node leads 48 more Raft groups than another node
               description: "The controller normally balances leaders within minutes. It cannot move leadership to a node that is down, draining, low on disk space or lagging. Run mrctl cluster status and mrctl cluster health."
 
+  - name: LeadersUnbalanced stays silent while leaders prefer a rack.
+    interval: 1m
+    input_series:
+      - {series: 'multiraft_replicas_leading{job="multiraftd", instance="node1:7090"}', values: "48x50"}
+      - {series: 'multiraft_replicas_leading{job="multiraftd", instance="node2:7090"}', values: "0x50"}
+      - {series: 'multiraft_topics_with_leader_preference{job="multiraftd", instance="node1:7090"}', values: "1x50"}
+    alert_rule_test:
+      - {eval_time: 45m, alertname: MultiraftdLeadersUnbalanced, exp_alerts: []}
+
   - name: ManyElections ignores a restart of all nodes and fires for flapping leaders.
     interval: 1m
     input_series:

@@ -106,7 +106,7 @@ func ApplyChanges(
 		}
 	}
 
-	if err := checkCompactionLagRange(next); err != nil {
+	if err := cmp.Or(checkCompactionLagRange(next), checkOneLeadersPreference(next)); err != nil {
 		return nil, nil, err
 	}
 
@@ -172,6 +172,9 @@ func (t TopicProperties) normalizeChanges(
 // be stale. Any other name must already be in the topic config, where a newer build may have stored
 // it.
 func (t TopicProperties) supportsSettingName(name string) bool {
+	if IsLeadersPreference(name) {
+		return t.ClusterVersion.Has(raftcore.FeatureLeaderPreference)
+	}
 	if s, ok := FindByName(name); ok {
 		return s.existsInClusterVersion7() || t.ClusterVersion.Has(raftcore.FeatureExtendedTopicSettings)
 	}
@@ -230,6 +233,9 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 
 // featureFor returns the feature that a valid value of s needs, if it needs one.
 func (s *Setting) featureFor(t TopicProperties, value string) (f raftcore.Feature, isNeeded bool) {
+	if IsLeadersPreference(s.Name) {
+		return raftcore.FeatureLeaderPreference, true
+	}
 	if s.Name == RemoteStorageEnable {
 		return raftcore.FeatureTieredStorage, value == "true"
 	}

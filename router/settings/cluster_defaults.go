@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -29,7 +30,7 @@ const (
 
 // ClusterDefaultNames lists the names of all cluster-wide defaults in ascending order.
 var ClusterDefaultNames = []string{
-	DefaultReplicationFactor, LogRetentionBytes, LogRetentionMs, MessageMaxBytes, NumPartitions,
+	DefaultReplicationFactor, LeadersPreference, LogRetentionBytes, LogRetentionMs, MessageMaxBytes, NumPartitions,
 	OffsetsRetentionMinutes, ProducerIDExpirationMs, TransactionalIDExpirationMs,
 }
 
@@ -40,6 +41,7 @@ var clusterDefaultRules = map[string]struct {
 	topicSetting string // the setting that overrides the default, or empty
 }{
 	DefaultReplicationFactor:    {Int, checkRange(1, metadata.ReplicasMax), ""},
+	LeadersPreference:           {String, checkLeadersPreference, ""},
 	LogRetentionBytes:           {Long, checkAtLeast(-1), RetentionBytes},
 	LogRetentionMs:              {Long, checkAtLeast(-1), RetentionMs},
 	MessageMaxBytes:             {Int, checkAtLeast(0), MaxMessageBytes},
@@ -52,15 +54,26 @@ var clusterDefaultRules = map[string]struct {
 // idExpirationMillisMin rejects most values that were meant as days, hours or minutes.
 const idExpirationMillisMin = 1000
 
-// IsIDExpiration reports whether name is a default that requires raftcore.FeatureIdleExpiry.
+// FeatureOfDefault returns the feature that a cluster-wide default needs.
+func FeatureOfDefault(name string) raftcore.Feature {
+	switch {
+	case IsIDExpiration(name):
+		return raftcore.FeatureIdleExpiry
+	case name == LeadersPreference:
+		return raftcore.FeatureLeaderPreference
+	}
+	return raftcore.FeatureClusterDefaults
+}
+
+// IsIDExpiration reports whether name is the expiry of producers or of transactional IDs.
 func IsIDExpiration(name string) bool {
 	return name == ProducerIDExpirationMs || name == TransactionalIDExpirationMs
 }
 
 // ClusterDefaults holds the cluster-wide defaults that are set, by name. It may be nil.
 //
-// The message size and the times for idle state apply immediately. The others apply only when a
-// topic is created. A topic stores the retention defaults of that moment, and a reset returns to
+// The message size, the leader preference and the times for idle state apply immediately. The others
+// apply only when a topic is created. A topic stores the retention defaults of that moment, and a reset returns to
 // those. A later change of a default therefore cannot delete the topic's records, even if a tool
 // resets every setting that it does not manage.
 type ClusterDefaults map[string]string
@@ -176,6 +189,11 @@ func CheckDefaultName(name string) error {
 
 func normalizeDefault(name, text string) (string, error) {
 	rule := clusterDefaultRules[name]
+	if len(name)+len(text) > metadata.SettingBytesMax {
+		return "", newInvalidSettingError(name, "cannot be set to a value of %d bytes: the name and value together "+
+			"must not exceed %d bytes", len(text), metadata.SettingBytesMax)
+	}
+
 	value, err := rule.valueType.normalize(text)
 	if err == nil {
 		err = rule.checkValue(TopicProperties{}, value)

@@ -54,6 +54,7 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 		}
 	}
 
+	names[LeadersPreference], names[RedpandaLeadersPreference] = true, true // the only ones that Kafka lacks
 	for _, s := range KafkaTopicSettings {
 		if !names[s.Name] {
 			t.Errorf("KafkaTopicSettings lists %s, want only settings that a Kafka release in testdata has", s.Name)
@@ -222,6 +223,7 @@ func FuzzApplyChanges(f *testing.F) {
 
 func TestDefaultsCanBeSetExplicitly(t *testing.T) {
 	topic := newTopic()
+	topic.ClusterVersion = raftcore.LatestSupportedVersion
 	for i := range KafkaTopicSettings {
 		s := &KafkaTopicSettings[i]
 		held, set := s.EffectiveValue(topic)

@@ -174,6 +174,8 @@ var KafkaTopicSettings = []Setting{
 		checkAtLeast(math.MinInt32)},
 	{leaderThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""),
 		checkReplicaList},
+	{LeadersPreference, LeadersPreference, String, TakesEffectPerCluster, leadersPreferenceDescription,
+		fixedDefault(""), checkLeadersPreference},
 	{LocalRetentionBytes, "log.local.retention.bytes", Long, TakesEffectPerCluster,
 		"On a tiered topic, the oldest records move to the bucket while a partition has more than this many bytes " +
 			"on the nodes. -2 means the value of retention.bytes, and -1 means no size limit.",
@@ -260,6 +262,8 @@ var KafkaTopicSettings = []Setting{
 		func(t TopicProperties, v string) error { return checkRange(1, int64(t.quorumSize()))(t, v) }},
 	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, segmentSettingDescription,
 		fixedDefault("false"), checkBoolean},
+	{RedpandaLeadersPreference, "", String, TakesEffectPerCluster, "Redpanda's name for leaders.preference.",
+		fixedDefault(""), checkLeadersPreference},
 	{remoteCopyLagBytes, "log.remote.copy.lag.bytes", Long, AlreadyGuaranteed, remoteCopyLagDescription,
 		fixedDefault("-1"), checkAtLeast(-1)},
 	{remoteCopyLagMs, "log.remote.copy.lag.ms", Long, AlreadyGuaranteed, remoteCopyLagDescription, fixedDefault("0"),
@@ -320,10 +324,11 @@ var KafkaTopicSettings = []Setting{
 }
 
 // IsListed reports whether s is included when all settings of topic t are listed. As in Kafka 4, a
-// setting that is internal, or that Kafka has removed, is listed only while it is set.
+// setting that is internal, or that Kafka does not have, is listed only while it is set.
 func (s *Setting) IsListed(t TopicProperties) bool {
 	switch s.Name {
-	case internalSegmentBytes, downconversionEnable, messageFormatVersion, timestampDifferenceMaxMs:
+	case internalSegmentBytes, downconversionEnable, messageFormatVersion, timestampDifferenceMaxMs,
+		LeadersPreference, RedpandaLeadersPreference:
 		_, set := metadata.LookupSetting(t.Config, s.Name)
 		return set
 	}

@@ -97,19 +97,18 @@ func (s *TopicAdmin) validateDefaultChanges(changes []*metav1.TopicSetting) ([]*
 			raftcore.FeatureClusterDefaults)
 	}
 
+	isUnsupported := func(c *metav1.TopicSetting) bool {
+		return !s.deps.Backend.Version().Has(settings.FeatureOfDefault(c.GetName()))
+	}
 	for _, c := range changes {
-		if c.Value != nil && settings.IsIDExpiration(c.GetName()) &&
-			!s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry) {
-			return nil, request.NeedsUpgrade(s.deps.Backend, "setting "+c.GetName(), raftcore.FeatureIdleExpiry)
+		if c.Value != nil && isUnsupported(c) {
+			return nil, request.NeedsUpgrade(s.deps.Backend, "setting "+c.GetName(),
+				settings.FeatureOfDefault(c.GetName()))
 		}
 	}
 
 	// A metadata leader of an earlier release would reject the reset of a default that it does not know.
-	if !s.deps.Backend.Version().Has(raftcore.FeatureIdleExpiry) {
-		changes = slices.DeleteFunc(changes, func(c *metav1.TopicSetting) bool {
-			return settings.IsIDExpiration(c.GetName())
-		})
-	}
+	changes = slices.DeleteFunc(changes, isUnsupported)
 
 	nodeCount := len(s.deps.Backend.Table().Meta.Nodes())
 	changed := settings.ClusterDefaults(metadata.MergeClusterDefaults(nil, changes))

@@ -81,6 +81,7 @@ func (s *PlacementAdmin) DescribeRebalancing(
 		true, wait.Milliseconds(), inspect.NodeIDsToUint64(status.WaitingFor)
 	resp.Running = automaticMovesToAPI(meta, status.Running)
 	resp.Planned = automaticMovesToAPI(meta, status.Planned)
+	resp.Suggested = automaticMovesToAPI(meta, status.Suggested)
 	resp.Completed = &multiraftv1.AutomaticMoves{Count: uint32(status.CompletedMoves), Bytes: status.CompletedBytes}
 	return resp, nil
 }
@@ -89,6 +90,10 @@ var moveReasonToAPI = map[metav1.MoveReason]multiraftv1.AutomaticMoveReason{
 	metav1.MoveReason_MOVE_REASON_RACK:          multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_RACK,
 	metav1.MoveReason_MOVE_REASON_DISK:          multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_DISK,
 	metav1.MoveReason_MOVE_REASON_REPLICA_COUNT: multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_REPLICA_COUNT,
+	metav1.MoveReason_MOVE_REASON_TOPIC:         multiraftv1.AutomaticMoveReason_AUTOMATIC_MOVE_REASON_TOPIC,
+
+	metav1.MoveReason_MOVE_REASON_LEADER_PREFERENCE: multiraftv1.
+		AutomaticMoveReason_AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE,
 }
 
 func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraftv1.AutomaticMoves {
@@ -144,6 +149,11 @@ func runRebalancingRequest[T any](
 func (s *PlacementAdmin) SetRebalancing(
 	ctx context.Context, req *multiraftv1.SetRebalancingRequest,
 ) (*multiraftv1.SetRebalancingResponse, error) {
+	// Check before forwarding, because a metadata leader of an earlier release would ignore the field.
+	if req.GetSpreadTopics() && !s.deps.Backend.Version().Has(raftcore.FeatureTopicSpreading) {
+		return nil, request.NeedsUpgrade(s.deps.Backend, "spreading topics", raftcore.FeatureTopicSpreading)
+	}
+
 	return runRebalancingRequest(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.SetRebalancingResponse, error) {
 			// Record the cluster version in the metadata first. A new cluster turns rebalancing on when
@@ -153,7 +163,7 @@ func (s *PlacementAdmin) SetRebalancing(
 				return nil, err
 			}
 
-			c := &metav1.SetRebalancing{Enabled: req.GetEnabled()}
+			c := &metav1.SetRebalancing{Enabled: req.GetEnabled(), SpreadTopics: req.GetSpreadTopics()}
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
 				Command: &metav1.Command_SetRebalancing{SetRebalancing: c},
 			})

@@ -64,6 +64,10 @@ func (s *TopicAdmin) describeTopic(
 		RetentionDefaults:   topic.GetConfig().GetRetentionDefaults(),
 	}
 
+	if p := m.LeaderPreference(topic); len(p.Racks) > 0 {
+		resp.LeaderPreference = p.String()
+	}
+
 	for _, n := range m.Nodes() {
 		resp.Nodes = append(resp.Nodes, &multiraftv1.NodeAddress{
 			NodeId:     n.GetNodeId(),

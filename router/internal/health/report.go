@@ -43,6 +43,7 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)),
 		longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode), c.queueNotes(),
 		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta), c.kafkaAuthNotes(), c.demotionNotes(),
+		c.leaderPreferenceNotes(),
 		c.limitNotes(), c.failedLoginNotes())
 
 	resp := &multiraftv1.ClusterHealthResponse{Reasons: slices.Concat(c.replicaProblems(), reasons), Notes: notes}

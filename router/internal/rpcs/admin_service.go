@@ -301,7 +301,11 @@ var adminService = newService("AdminService", []*RPC{
 		Reasons:   leaderReasons(reason.UpgradeIncomplete),
 		Audit: auditAs("set-rebalancing", "cluster",
 			func(_ *metadata.State, r *multiraftv1.SetRebalancingRequest) audit.Action {
-				return actionOn(audit.ClusterTarget).WithDetail("enabled", r.GetEnabled())
+				action := actionOn(audit.ClusterTarget).WithDetail("enabled", r.GetEnabled())
+				if r.GetSpreadTopics() {
+					return action.WithDetail("spread_topics", true)
+				}
+				return action
 			}),
 	},
 	{

@@ -21,6 +21,8 @@ and change without a restart. A value can have a unit, as in 30d or 16MiB.
 
   default.replication.factor  replication factor of a new topic
   num.partitions              partition count of a new topic
+  leaders.preference          racks for the leaders of coordinators, and of topics without
+                              their own value
   log.retention.ms            retention time of a new topic
   log.retention.bytes         retention size per partition of a new topic
   message.max.bytes           largest record batch of a topic without max.message.bytes
@@ -129,6 +131,8 @@ func describeBuiltInDefault(name string) string {
 	switch name {
 	case settings.DefaultReplicationFactor:
 		return fmt.Sprintf("%d, or the number of nodes if that is lower", topicdefaults.ReplicationFactor)
+	case settings.LeadersPreference:
+		return "none"
 	case settings.LogRetentionMs:
 		return settings.FormatDefault(name, fmt.Sprint(settings.RetentionDefault.Milliseconds())) +
 			" for Kafka clients, otherwise unlimited"

@@ -21,15 +21,16 @@ import (
 const rebalanceTextRowsMax = 20
 
 func newRebalanceCommand(o *cli.Options) *cobra.Command {
-	var pause, resume bool
+	var pause, resume, spreadTopics bool
 	cmd := &cobra.Command{
-		Use:   "rebalance [--pause | --resume]",
+		Use:   "rebalance [--pause | --resume | --spread-topics]",
 		Short: "Show, pause or resume the automatic moves that balance replicas",
 		Long: `Show the plan and the progress of automatic rebalancing, which spreads replicas over
-racks, moves them off full disks, and evens out the number of replicas per node.
+racks, moves them off full disks, and evens out each topic and the nodes' totals.
 
 Rebalancing is on in a new cluster. In a cluster that was upgraded from an earlier
-release, it is off until you pass --resume. The plan is shown in either case.
+release, it can be off until you pass --resume. The plan is shown in either case. Such
+a cluster only suggests the moves that even out a topic, until you pass --spread-topics.
 
 The text output lists the first 20 planned moves, and the JSON output the first 1000.`,
 		Example: cli.FormatExamples(
@@ -42,12 +43,19 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 			if pause && resume {
 				return cli.UsageError(errors.New("--pause cannot be used with --resume"))
 			}
+			if pause && spreadTopics {
+				return cli.UsageError(errors.New("--pause cannot be used with --spread-topics"))
+			}
 
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
-				if pause || resume {
-					if err := c.SetRebalancing(ctx, resume); err != nil {
-						return err
-					}
+				var err error
+				if spreadTopics {
+					err = c.SpreadTopics(ctx)
+				} else if pause || resume {
+					err = c.SetRebalancing(ctx, resume)
+				}
+				if err != nil {
+					return err
 				}
 
 				resp, err := c.DescribeRebalancing(ctx)
@@ -56,10 +64,10 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 				}
 
 				s := newRebalanceStatus(resp)
-				if pause || resume {
-					// Report the state that --pause or --resume has just set. resp may still show
+				if pause || resume || spreadTopics {
+					// Report the state that the flag has just set. resp may still show
 					// the old state if it comes from a node that cannot reach the metadata leader.
-					s.Enabled = resume
+					s.Enabled = !pause
 				}
 				return o.PrintJSONOrText(cmd.OutOrStdout(), s, s.writeText)
 			})
@@ -68,6 +76,8 @@ The text output lists the first 20 planned moves, and the JSON output the first 
 
 	cmd.Flags().BoolVar(&pause, "pause", false, "turn rebalancing off; the moves in progress finish")
 	cmd.Flags().BoolVar(&resume, "resume", false, "turn rebalancing on")
+	cmd.Flags().BoolVar(&spreadTopics, "spread-topics", false,
+		"turn rebalancing on, and from now on also start the suggested moves")
 	return cmd
 }
 
@@ -78,6 +88,7 @@ type rebalanceStatus struct {
 	WaitingForNodes       []uint64          `json:"waiting_for_nodes"`
 	RunningMoves          automaticMoves    `json:"running"`
 	PlannedMoves          automaticMoves    `json:"planned"`
+	SuggestedMoves        automaticMoves    `json:"suggested"`
 	CompletedMoves        moveTotals        `json:"completed"`
 	PinnedPartitions      []pinnedPartition `json:"pinned"`
 	PinnedPartitionCount  uint32            `json:"pinned_count"`
@@ -119,6 +130,7 @@ func newRebalanceStatus(r *multiraftv1.DescribeRebalancingResponse) *rebalanceSt
 		WaitingForNodes:       output.EmptyIfNil(r.GetWaitingForNodes()),
 		RunningMoves:          newAutomaticMoves(r.GetRunning()),
 		PlannedMoves:          newAutomaticMoves(r.GetPlanned()),
+		SuggestedMoves:        newAutomaticMoves(r.GetSuggested()),
 		CompletedMoves:        newAutomaticMoves(r.GetCompleted()).moveTotals,
 		PinnedPartitions:      []pinnedPartition{},
 		PinnedPartitionCount:  r.GetPinnedCount(),
@@ -174,6 +186,11 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 			s.CompletedMoves, s.RunningMoves.moveTotals, s.PlannedMoves.moveTotals)
 	}
 
+	if s.SuggestedMoves.Count > 0 {
+		fmt.Fprintf(w, "Suggested moves:\t%v; to start them, run mrctl cluster rebalance --spread-topics\n",
+			s.SuggestedMoves.moveTotals)
+	}
+
 	if s.PinnedPartitionCount > 0 {
 		var names []string
 		for _, p := range s.PinnedPartitions[:min(len(s.PinnedPartitions), rebalanceTextRowsMax)] {
@@ -185,10 +202,11 @@ func (s *rebalanceStatus) writeText(w io.Writer) {
 		fmt.Fprintf(w, "Pinned partitions:\t%s\n", strings.Join(names, " "))
 	}
 
-	if s.RunningMoves.Count+s.PlannedMoves.Count > 0 {
+	if s.RunningMoves.Count+s.PlannedMoves.Count+s.SuggestedMoves.Count > 0 {
 		fmt.Fprintln(w, "\nTOPIC\tPARTITION\tFROM\tTO\tSIZE\tREASON\tSTATE")
 		s.RunningMoves.writeRows(w, "running")
 		s.PlannedMoves.writeRows(w, "planned")
+		s.SuggestedMoves.writeRows(w, "suggested")
 	}
 }
 

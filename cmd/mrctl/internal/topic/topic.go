@@ -111,6 +111,10 @@ type Description struct {
 	TopicConfigs map[string]string `json:"settings,omitempty"`
 	// CompactionEnabled reports whether the topic is compacted by key.
 	CompactionEnabled bool `json:"compacting"`
+	// LeaderPreference is the value of leaders.preference that applies, if it names any racks.
+	LeaderPreference string `json:"leader_preference,omitempty"`
+
+	leaderPreferenceText string
 }
 
 type partitionDescription struct {
@@ -191,6 +195,9 @@ func newDescription(desc *multiraftv1.DescribeResponse) *Description {
 		RetentionBytes:    desc.GetRetentionBytes(),
 		TopicConfigs:      settingsFromProto(desc.GetSettings()),
 		CompactionEnabled: desc.GetCompacting(),
+		LeaderPreference:  desc.GetLeaderPreference(),
+
+		leaderPreferenceText: describeLeaderPreference(desc),
 	}
 
 	for _, p := range desc.GetPartitions() {
@@ -221,8 +228,11 @@ func (t *Description) writeText(w io.Writer) {
 	fmt.Fprintf(w, "NAME\t%s\nID\t%d\nPARTITIONS\t%d\nRETENTION\t%s\nRETENTION-BYTES\t%s\n", t.Name, t.ID,
 		len(t.Partitions), flagvalue.FormatRetentionTime(t.RetentionMs), flagvalue.FormatSize(t.RetentionBytes))
 	topicSettings(t.TopicConfigs).writeText(w, t.CompactionEnabled)
-	var pinned []uint32
+	if t.leaderPreferenceText != "" {
+		fmt.Fprintf(w, "LEADER-PREFERENCE\t%s\n", t.leaderPreferenceText)
+	}
 
+	var pinned []uint32
 	for _, p := range t.Partitions {
 		if p.Pinned {
 			pinned = append(pinned, p.Partition)

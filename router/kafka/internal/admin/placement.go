@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
@@ -149,6 +150,11 @@ func (h *PlacementHandler) electPreferredLeader(ctx context.Context, topic strin
 	case !h.broker.Alive(to):
 		return handler.NewError(kerr.PreferredLeaderNotAvailable.Code,
 			fmt.Sprintf("the preferred leader, node %d, is not available", to))
+	}
+
+	if why := h.broker.ReasonToLeave(p, to); why != leadership.ReasonUnknown {
+		return handler.NewError(kerr.ElectionNotNeeded.Code, fmt.Sprintf("the leadership would not stay on the "+
+			"first replica, node %d; it would move on with the reason %q", to, why))
 	}
 
 	err = h.broker.TransferLeader(ctx, topic, n, to)

@@ -1,0 +1,37 @@
+package settings
+
+import (
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore/leadership"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
+)
+
+// Names of the topic setting that keeps leaders in some racks. Kafka has neither. LeadersPreference
+// is also a cluster-wide default.
+const (
+	LeadersPreference         = metadata.SettingLeadersPreference
+	RedpandaLeadersPreference = metadata.SettingRedpandaLeadersPreference
+)
+
+const leadersPreferenceDescription = "The racks in which leaders should be: none, racks:A,B or ordered_racks:A,B."
+
+// IsLeadersPreference reports whether name is one of the names of that topic setting.
+func IsLeadersPreference(name string) bool {
+	return name == LeadersPreference || name == RedpandaLeadersPreference
+}
+
+func checkLeadersPreference(_ TopicProperties, v string) error {
+	_, err := leadership.ParsePreference(v)
+	return err
+}
+
+// checkOneLeadersPreference rejects a topic that has the setting under both names, because a change of
+// one of them would have no effect.
+func checkOneLeadersPreference(c *metav1.TopicConfig) error {
+	own, _ := metadata.LookupSetting(c, LeadersPreference)
+	if redpanda, _ := metadata.LookupSetting(c, RedpandaLeadersPreference); own != "" && redpanda != "" {
+		return newInvalidSettingError(LeadersPreference,
+			"and %s are the same setting, so a topic cannot have both; delete one of them", RedpandaLeadersPreference)
+	}
+	return nil
+}
