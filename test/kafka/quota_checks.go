@@ -33,17 +33,34 @@ func (r *fixture) runThrottled(ctx context.Context, user, limit string, run func
 	}
 
 	start := time.Now()
-	if err := run(); err != nil {
+	millis, err := r.longestThrottleDuring(ctx, user, run)
+	if err != nil {
 		return fmt.Errorf("with %s: %w", limit, err)
 	}
-	elapsed := time.Since(start)
 
-	millis, err := r.throttleMillis(ctx, user)
-	if err == nil && (elapsed < quotaRunMin || millis == 0) {
+	if elapsed := time.Since(start); elapsed < quotaRunMin || millis == 0 {
 		err = fmt.Errorf("with %s, the client took %v with a throttle time of %d ms, want at least %v and some",
 			limit, elapsed, millis, quotaRunMin)
 	}
 	return errors.Join(err, r.runMrctl(ctx, "quota", "delete", "--for-user", user))
+}
+
+// longestThrottleDuring samples mrctl top while run runs, because its window is shorter than a run.
+func (r *fixture) longestThrottleDuring(ctx context.Context, user string, run func() error) (longest int, err error) {
+	done := make(chan error, 1)
+	go func() { done <- run() }()
+
+	ticker := time.NewTicker(2 * time.Second)
+	defer ticker.Stop()
+	for {
+		select {
+		case runErr := <-done:
+			return longest, errors.Join(runErr, err)
+		case <-ticker.C:
+			millis, topErr := r.throttleMillis(ctx, user)
+			longest, err = max(longest, millis), errors.Join(err, topErr)
+		}
+	}
 }
 
 func (r *fixture) throttleMillis(ctx context.Context, user string) (int, error) {
