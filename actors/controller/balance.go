@@ -46,7 +46,8 @@ func (l *leaderPlanner) balanceLeaders() {
 		c.nowTicks-c.termStartTick < c.cfg.MinuteTicks
 
 	timers := &c.leaderTimers
-	timers.observe(c.nowTicks, nodes, l.clusterMetadata.NextGroupID(), l.movesInProgressCount > 0)
+	timers.observe(c.nowTicks, nodes, l.clusterMetadata.NextGroupID(),
+		l.movesInProgressCount > 0 && c.rebalancing.followsNodeChange)
 	if isPaused {
 		return
 	}
@@ -60,7 +61,7 @@ func (l *leaderPlanner) balanceLeaders() {
 		Topics:           l.topicsForLeadership(),
 		CountsInTotals:   timers.countsInTotals,
 		TotalsHaveWaited: timers.haveTotalsWaited(),
-		IsCatchingUp:     timers.isCatchingUp(),
+		SkipsTolerance:   timers.skipsTolerance(),
 		IsMovingReplicas: automaticMoves > 0,
 		TransfersMax:     c.cfg.Plan.Balance,
 	})

@@ -9,6 +9,7 @@ import (
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const testMinute = 100 // ticks
@@ -159,9 +160,16 @@ func TestUpgradeOnlySuggestsTopicMoves(t *testing.T) {
 	r.wantEven(young)
 }
 
-// A third of the scratch topics outlives the others, which is the worst case for the totals.
+// The scratch topics that one node leads outlive the others, which is the worst case for the totals.
 func TestScratchTopicsMoveNothingBusy(t *testing.T) {
-	r, lasting := newClusterAt(t, raftcore.LatestSupportedVersion, "---")
+	testkit.Integration(t)
+	for _, racks := range []string{"---", "-----", "abcabc"} {
+		t.Run(racks, func(t *testing.T) { testScratchTopics(t, racks) })
+	}
+}
+
+func testScratchTopics(t *testing.T, racks string) {
+	r, lasting := newClusterAt(t, raftcore.LatestSupportedVersion, racks)
 	for i, partitions := range []uint32{6, 4, 1, 1, 1, 1, 1} {
 		for _, g := range r.createTopic(fmt.Sprint("busy", i), partitions, 3) {
 			r.groups[g].isBusy = true
@@ -179,7 +187,10 @@ func TestScratchTopicsMoveNothingBusy(t *testing.T) {
 		}
 
 		for _, keptOnNode := range []raftcore.NodeID{1, 0} {
-			r.tick(minutes * testMinute)
+			for range minutes {
+				r.tick(testMinute)
+				r.confirmReplicaDeletions()
+			}
 			scratch = slices.DeleteFunc(scratch, func(groups []raftcore.GroupID) bool {
 				isKept := r.groups[groups[0]].leader == keptOnNode
 				if !isKept {
@@ -189,15 +200,15 @@ func TestScratchTopicsMoveNothingBusy(t *testing.T) {
 			})
 		}
 
-		if got := r.countLoggedActions("transfer"); (got > 0) != (minutes > 1) {
-			t.Fatalf("%d transfers after topics that lived %d minutes, want some only for a lasting imbalance",
+		if got := len(r.controllerActionLog); (got > 0) != (minutes > 1) {
+			t.Fatalf("%d actions after topics that lived %d minutes, want some only for a lasting imbalance",
 				got, minutes)
 		}
 	}
 
 	for _, g := range lasting {
-		if r.countLoggedActions(fmt.Sprintf("transfer %d ", g)) > 0 {
-			t.Errorf("the leader of Raft group %d has moved, want coordinators and busy partitions to stay", g)
+		if r.countLoggedActions(fmt.Sprintf("transfer %d ", g))+r.countLoggedActions(fmt.Sprintf("target %d ", g)) > 0 {
+			t.Errorf("Raft group %d has moved, want coordinators and busy partitions to stay", g)
 		}
 	}
 }
@@ -256,4 +267,22 @@ func TestPreferenceGetsReplicaAndLeader(t *testing.T) {
 	wantLeaders("with a preference for rack b", 0, 12, 0, 0, 0)
 	r.setPreference(groups, "ordered_racks:d,b")
 	wantLeaders("with a preference for rack d", 0, 0, 0, 6, 6)
+}
+
+func TestNewTopicsStartWithEvenLeaders(t *testing.T) {
+	for _, racks := range []string{"----", "-----", "-------", "abcabc", "aabcd"} {
+		r, _ := newClusterAt(t, raftcore.LatestSupportedVersion, racks)
+		for partitions := range uint32(30) {
+			groups := r.createTopic(fmt.Sprint("t", partitions), 1+partitions, 1+partitions%3)
+			replicas, leaders := r.countByNode(groups)
+			if !isEven(leaders) || racks[0] == '-' && !isEven(replicas) {
+				t.Errorf("racks %s: a new topic has the replicas %v and the leaders %v", racks, replicas, leaders)
+			}
+		}
+
+		r.mustApply(metadata.NewSetDemotionCommand(2, metav1.Demotion_DEMOTION_SLOW, true))
+		if _, leaders := r.countByNode(r.createTopic("late", 12, 3)); leaders[1] > 0 {
+			t.Errorf("racks %s: a new topic has the leaders %v, want none on the demoted node 2", racks, leaders)
+		}
+	}
 }

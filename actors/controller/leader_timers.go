@@ -9,29 +9,30 @@ import (
 )
 
 // imbalanceWaitMinutes is how long an imbalance of leaders is tolerated. A node that has become fit
-// catches up without that wait, for just as long.
+// gets its share without that wait, for just as long.
 const imbalanceWaitMinutes = 3
 
 // leaderTimers keeps the times that leadership.Plan depends on.
 type leaderTimers struct {
 	nowTicks, waitTicks int
 
-	fitNodes         []raftcore.NodeID
-	catchUpUntilTick int
+	fitNodes            []raftcore.NodeID
+	intolerantUntilTick int
 
 	// topicDueTicks and totalsDueTick hold when each current imbalance has lasted for waitTicks.
 	topicDueTicks map[uint64]int
 	totalsDueTick int // 0 if the totals are even
 
 	// Raft groups from firstYoungGroup on do not count in the totals, so that short-lived topics move
-	// no leader. At agingTick, those below nextFirstYoungGroup start to count.
+	// no leader and no replica. At agingTick, those below nextFirstYoungGroup start to count.
 	firstYoungGroup, nextFirstYoungGroup raftcore.GroupID
 	agingTick                            int
 }
 
-// observe advances the time. nextGroup is the ID that the next Raft group will get.
+// observe advances the time. nextGroup is the ID that the next Raft group will get. areNodesFilling is
+// true while replicas move because the nodes have changed.
 func (t *leaderTimers) observe(
-	nowTicks int, nodes leadership.Nodes, nextGroup raftcore.GroupID, areReplicasMoving bool,
+	nowTicks int, nodes leadership.Nodes, nextGroup raftcore.GroupID, areNodesFilling bool,
 ) {
 	t.nowTicks = nowTicks
 
@@ -42,9 +43,11 @@ func (t *leaderTimers) observe(
 		}
 	}
 
-	isNew := func(n raftcore.NodeID) bool { return !slices.Contains(t.fitNodes, n) }
-	if areReplicasMoving || slices.ContainsFunc(fit, isNew) {
-		t.catchUpUntilTick = nowTicks + t.waitTicks
+	hasNewNode := slices.ContainsFunc(fit, func(n raftcore.NodeID) bool { return !slices.Contains(t.fitNodes, n) })
+	if hasNewNode || areNodesFilling {
+		t.intolerantUntilTick = nowTicks + t.waitTicks
+	}
+	if hasNewNode {
 		t.nextFirstYoungGroup, t.agingTick = nextGroup, nowTicks
 	}
 	t.fitNodes = fit
@@ -55,11 +58,16 @@ func (t *leaderTimers) observe(
 	}
 }
 
-func (t *leaderTimers) isCatchingUp() bool { return t.nowTicks < t.catchUpUntilTick }
+func (t *leaderTimers) skipsTolerance() bool { return t.nowTicks < t.intolerantUntilTick }
 
 // countsInTotals excludes the coordinators, whose topic has ID 0. They are balanced only among themselves.
 func (t *leaderTimers) countsInTotals(topic *leadership.Topic, g *leadership.Group) bool {
-	return topic.ID != 0 && g.ID < t.firstYoungGroup
+	return topic.ID != 0 && !t.isYoung(g.ID)
+}
+
+// isYoung is false until the first observation.
+func (t *leaderTimers) isYoung(g raftcore.GroupID) bool {
+	return t.firstYoungGroup != 0 && g >= t.firstYoungGroup
 }
 
 func (t *leaderTimers) hasTopicWaited(id uint64) bool {
@@ -86,10 +94,10 @@ func (t *leaderTimers) recordImbalances(r leadership.Result) {
 	}
 }
 
-// dueTick returns when an imbalance that begins now may be corrected. One that is found while a node
-// catches up stays due afterward.
+// dueTick returns when an imbalance that begins now may be corrected. One that is found during
+// skipsTolerance stays due afterward.
 func (t *leaderTimers) dueTick() int {
-	if t.isCatchingUp() {
+	if t.skipsTolerance() {
 		return t.nowTicks
 	}
 	return t.nowTicks + t.waitTicks

@@ -70,6 +70,7 @@ func newPlanningRound(c *controller) *planningRound {
 	p.controller = c
 	p.clusterMetadata = c.latestClusterTick.ClusterMetadata
 	p.replicasPerNode = map[raftcore.NodeID]int{}
+	p.youngReplicasPerNode = map[raftcore.NodeID]int{}
 	p.topicReplicas = map[uint64]map[raftcore.NodeID]int{}
 	p.unmovableReplicasByNode = map[raftcore.NodeID]*unmovableReplicas{}
 	p.spaceShortagesBySource = map[raftcore.NodeID]spaceShortage{}
@@ -89,6 +90,9 @@ func newPlanningRound(c *controller) *planningRound {
 
 		for _, m := range voters {
 			p.replicasPerNode[m.Node]++
+			if c.leaderTimers.isYoung(g.ID) {
+				p.youngReplicasPerNode[m.Node]++
+			}
 		}
 		return true
 	})

@@ -26,6 +26,8 @@ type rebalancePlanner struct {
 
 	runningMoves    []rebalance.Move // automatic moves in progress
 	rebalanceStatus *rebalance.Status
+	// youngReplicasPerNode is the part of replicasPerNode that balancing ignores.
+	youngReplicasPerNode map[raftcore.NodeID]int
 }
 
 // automaticMovesAllowed reports whether rebalancing may start replica moves. Rebalancing must be
@@ -53,7 +55,9 @@ func (r *rebalancePlanner) planAutomaticMoves() {
 		if c.nowTicks >= state.nextPlanTick || len(state.suggestedMoves) > 0 && r.clusterMetadata.SpreadsTopics() {
 			state.plannedMoves, state.suggestedMoves = r.planMoves()
 			state.nextPlanTick = c.nowTicks + replanAfterElectionTimeouts*c.cfg.ElectionTicks
-			state.isBalanced = state.isBalanced || len(state.plannedMoves)+len(r.runningMoves) == 0
+			isBalanced := len(state.plannedMoves)+len(r.runningMoves) == 0
+			state.isBalanced = state.isBalanced || isBalanced
+			state.followsNodeChange = state.followsNodeChange && (!isBalanced || c.ticksUntilRebalanceAllowed() > 0)
 		}
 		if r.automaticMovesAllowed() {
 			r.startPlannedMoves()
@@ -134,10 +138,16 @@ func (r *rebalancePlanner) raftGroupsForRebalancing() (groups []rebalance.Group)
 		for i := range t.GetPartitions() {
 			g := meta.GroupOf(t, i)
 			fixed := g.Pinned || g.Moving && !g.Open.Automatic() || !g.Moving && !r.isReadyToMove(g)
-			groups = append(groups, rebalance.Group{
+			group := rebalance.Group{
 				ID: g.ID, Topic: t.GetTopicId(), Preference: preference, Nodes: g.DesiredNodes(), Immovable: fixed,
 				ReplicaBytes: r.controller.replicaBytes(g.ID), Space: r.controller.replicaSize(g),
-			})
+				IsYoung: r.controller.leaderTimers.isYoung(g.ID), IsBusy: g.Coordinates(),
+			}
+			if report := r.controller.leaderReports[g.ID]; report != nil {
+				group.Leader = report.leaderNode
+				group.IsBusy = group.IsBusy || r.controller.activityOf(report) != leadership.Idle
+			}
+			groups = append(groups, group)
 		}
 	}
 	return groups
@@ -233,8 +243,9 @@ func (r *rebalancePlanner) isStillWorthwhile(m rebalance.Move, g metadata.Group)
 	}
 
 	inTopic := r.replicasOfTopic(g.Topic)
+	total := func(n raftcore.NodeID) int { return r.replicasPerNode[n] - r.youngReplicasPerNode[n] }
 	return preferenceGain >= 0 &&
-		rebalance.EvensOut(m.Reason, inTopic[m.From]-inTopic[m.To], r.replicasPerNode[m.From]-r.replicasPerNode[m.To])
+		rebalance.EvensOut(m.Reason, inTopic[m.From]-inTopic[m.To], total(m.From)-total(m.To))
 }
 
 // cancelStalledAutomaticMove cancels a rebalancing move if its destination node is down or out of

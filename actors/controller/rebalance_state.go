@@ -26,6 +26,8 @@ type rebalanceState struct {
 	nodeStates []observedNodeState
 	// lastNodeChangeTick is the tick at which the condition of any node last changed.
 	lastNodeChangeTick int
+	// followsNodeChange is true from such a change until the replicas are balanced.
+	followsNodeChange bool
 
 	// plannedMoves lists the replica moves that have not started yet. The slice is never modified
 	// in place, only replaced.
@@ -84,6 +86,7 @@ func (c *controller) trackNodeChanges() {
 	if s := &c.rebalancing; !slices.Equal(nodes, s.nodeStates) {
 		s.nodeStates = nodes
 		s.lastNodeChangeTick = c.nowTicks
+		s.followsNodeChange = true
 		s.nextPlanTick = c.nowTicks
 	}
 }

@@ -24,9 +24,9 @@ type Cluster struct {
 	CountsInTotals func(*Topic, *Group) bool
 	// TotalsHaveWaited is true if the totals have been uneven for long enough to be balanced.
 	TotalsHaveWaited bool
-	// IsCatchingUp is true shortly after a node has become fit or has gained a replica. Plan then
+	// SkipsTolerance is true shortly after a node has become fit or has gained a replica. Plan then
 	// neither waits nor tolerates an imbalance.
-	IsCatchingUp bool
+	SkipsTolerance bool
 	// IsMovingReplicas is true while rebalancing runs. No node then gets more than an even share,
 	// which it would later have to pass on.
 	IsMovingReplicas bool

@@ -86,10 +86,10 @@ func singles(leader raftcore.NodeID, activities string) (topics []Topic) {
 func TestPlanBalancesTotals(t *testing.T) {
 	idle := func(n int) string { return string(slices.Repeat([]byte{'0'}, n)) }
 	for _, tt := range []struct {
-		name         string
-		leaders      [3]string
-		isCatchingUp bool
-		want         []raftcore.GroupID
+		name           string
+		leaders        [3]string
+		skipsTolerance bool
+		want           []raftcore.GroupID
 	}{
 		{"the newest idle one first", [3]string{"001", "1", "10"}, false, []raftcore.GroupID{101}},
 		{"busy ones are even", [3]string{"11", "1", "1" + idle(1)}, false, nil},
@@ -101,7 +101,7 @@ func TestPlanBalancesTotals(t *testing.T) {
 	} {
 		c := newCluster(slices.Concat(singles(1, tt.leaders[0]), singles(2, tt.leaders[1]),
 			singles(3, tt.leaders[2]))...)
-		c.TotalsHaveWaited, c.IsCatchingUp = !tt.isCatchingUp, tt.isCatchingUp
+		c.TotalsHaveWaited, c.SkipsTolerance = !tt.skipsTolerance, tt.skipsTolerance
 
 		var got []raftcore.GroupID
 		for _, transfer := range Plan(c).Transfers {

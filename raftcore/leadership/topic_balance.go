@@ -13,7 +13,7 @@ func (p *planner) balanceTopic(t *Topic) {
 	}
 
 	p.UnevenTopics = append(p.UnevenTopics, t.ID)
-	for chain != nil && !p.isFull() && (t.HasWaited || p.IsCatchingUp) {
+	for chain != nil && !p.isFull() && (t.HasWaited || p.SkipsTolerance) {
 		for _, o := range chain {
 			p.transfer(t, o.group, o.to, ReasonTopicBalance)
 		}

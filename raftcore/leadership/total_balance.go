@@ -29,7 +29,7 @@ func (p *planner) newScale(c counts) scale {
 
 	s := scale{counts: c, gapMin: 2, share: math.MaxInt}
 	average := sum / max(1, fitNodes)
-	if !p.IsCatchingUp {
+	if !p.SkipsTolerance {
 		s.gapMin = max(s.gapMin, average*tolerancePercent/100+1)
 	}
 	if p.IsMovingReplicas {
@@ -46,14 +46,14 @@ func (s scale) justifies(o option) bool { return s.gap(o) >= s.gapMin && s.count
 // balanceTotals plans one transfer that evens out the nodes' totals, and reports whether it did.
 //
 // A busy partition moves only if that evens out the busy partitions, so idle topics that come and go
-// never disturb it. A node that catches up gets those first. Otherwise they are the last resort, and
+// never disturb it. With SkipsTolerance, those move first. Otherwise they are the last resort, and
 // partitions with locked jobs stay.
 func (p *planner) balanceTotals() bool {
 	busy, total := p.newScale(p.busy), p.newScale(p.total)
 
 	var t *Topic
 	var o option
-	if p.IsCatchingUp {
+	if p.SkipsTolerance {
 		t, o = p.bestOption(busy, func(o option) bool { return o.group.Activity != Idle })
 	}
 	if t == nil {
@@ -66,7 +66,7 @@ func (p *planner) balanceTotals() bool {
 	}
 
 	p.HasUnevenTotals = true
-	if p.isFull() || !p.TotalsHaveWaited && !p.IsCatchingUp {
+	if p.isFull() || !p.TotalsHaveWaited && !p.SkipsTolerance {
 		return false
 	}
 	p.transfer(t, o.group, o.to, ReasonTotalBalance)

@@ -126,7 +126,7 @@ func (m *topicCommandHandler) placePartitions(
 ) []*metav1.Partition {
 	placer := m.nodeLoads.newPlacer(unreachableNodes)
 	if entryVersion.Has(raftcore.FeatureTopicSpreading) {
-		placer.spreadTopic(t, m.state.LeaderPreference(t))
+		placer.spreadTopic(t, m.state)
 	}
 
 	a := m.state.idAllocators

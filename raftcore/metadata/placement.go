@@ -73,6 +73,7 @@ type replicaPlacer struct {
 	inTopic      nodeLoads
 	spreadsTopic bool
 	preference   leadership.Preference
+	demotedNodes []uint64
 }
 
 func (h nodeLoads) newPlacer(unreachableNodes []uint64) *replicaPlacer {
@@ -84,8 +85,12 @@ func (h nodeLoads) newPlacer(unreachableNodes []uint64) *replicaPlacer {
 }
 
 // spreadTopic makes p even out topic t first, and the nodes' totals second.
-func (p *replicaPlacer) spreadTopic(t *metav1.Topic, preference leadership.Preference) {
-	p.spreadsTopic, p.preference = true, preference
+func (p *replicaPlacer) spreadTopic(t *metav1.Topic, s *State) {
+	p.spreadsTopic, p.preference = true, s.LeaderPreference(t)
+	for _, n := range s.DemotedNodes() {
+		p.demotedNodes = append(p.demotedNodes, uint64(n))
+	}
+
 	for _, existing := range t.GetPartitions() {
 		p.inTopic.adjustLoadForPartition(existing, 1)
 	}
@@ -125,8 +130,7 @@ func (p *replicaPlacer) chooseNodes(replicas int) []int {
 	}
 
 	leader := slices.MinFunc(chosen, func(a, b int) int {
-		return cmp.Or(p.compareReachability(a, b), p.comparePreference(a, b),
-			cmp.Compare(p.inTopic[a].preferredLeaderCount, p.inTopic[b].preferredLeaderCount),
+		return cmp.Or(p.compareReachability(a, b), p.compareAsLeaders(a, b),
 			cmp.Compare(h[a].preferredLeaderCount, h[b].preferredLeaderCount), cmp.Compare(a, b))
 	})
 	h[leader].preferredLeaderCount++
@@ -136,33 +140,42 @@ func (p *replicaPlacer) chooseNodes(replicas int) []int {
 
 // compareReachability compares the nodes at indexes a and b so that unreachable nodes sort last.
 func (p *replicaPlacer) compareReachability(a, b int) int {
-	switch aUnreachable := slices.Contains(p.unreachableNodes, p.loads[a].node); {
-	case aUnreachable == slices.Contains(p.unreachableNodes, p.loads[b].node):
+	return p.listedLast(a, b, p.unreachableNodes)
+}
+
+func (p *replicaPlacer) listedLast(a, b int, nodes []uint64) int {
+	switch isListed := slices.Contains(nodes, p.loads[a].node); {
+	case isListed == slices.Contains(nodes, p.loads[b].node):
 		return 0
-	case aUnreachable:
+	case isListed:
 		return 1
 	default:
 		return -1
 	}
 }
 
-func (p *replicaPlacer) comparePreference(a, b int) int {
-	return cmp.Compare(p.preference.Rank(p.loads[a].rack), p.preference.Rank(p.loads[b].rack))
+// compareAsLeaders returns 0 unless p spreads the topic.
+func (p *replicaPlacer) compareAsLeaders(a, b int) int {
+	return cmp.Or(p.listedLast(a, b, p.demotedNodes),
+		cmp.Compare(p.preference.Rank(p.loads[a].rack), p.preference.Rank(p.loads[b].rack)),
+		cmp.Compare(p.inTopic[a].preferredLeaderCount, p.inTopic[b].preferredLeaderCount))
 }
 
 // bestNodeForReplica returns the index of the best node for a partition's next replica. It skips
 // draining nodes and nodes that are already chosen. It prefers, in this order: a reachable node,
 // the rack with the fewest replicas of this partition, the fewest replicas of the topic, the lowest
-// load, and the lowest node ID. The first replica goes to a preferred rack.
+// load, and the lowest node ID. The first replica goes to a node that should lead.
 func (p *replicaPlacer) bestNodeForReplica(chosen []int, replicasPerRack map[string]int) int {
 	h := p.loads
 	compare := func(a, b int) int {
-		byRack := cmp.Compare(replicasPerRack[h[a].rack], replicasPerRack[h[b].rack])
+		order := cmp.Compare(replicasPerRack[h[a].rack], replicasPerRack[h[b].rack])
 		if len(chosen) == 0 {
-			byRack = p.comparePreference(a, b)
+			order = p.compareAsLeaders(a, b)
 		}
-		return cmp.Or(p.compareReachability(a, b), byRack,
+		return cmp.Or(p.compareReachability(a, b), order,
 			cmp.Compare(p.inTopic[a].replicaCount, p.inTopic[b].replicaCount),
+			// A node that has yet to lead gets its next replica as the leader.
+			cmp.Compare(p.inTopic[b].preferredLeaderCount, p.inTopic[a].preferredLeaderCount),
 			cmp.Compare(h[a].replicaCount, h[b].replicaCount))
 	}
 

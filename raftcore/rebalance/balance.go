@@ -105,18 +105,18 @@ func (p *planner) evenOutTopic(t *plannedTopic, reason metav1.MoveReason) {
 					candidates[n.index] = append(candidates[n.index], g)
 				}
 			}
-			shuffle(candidates[n.index], n.ID)
+			sortCandidates(candidates[n.index], n.ID)
 		}
 		return candidates[n.index]
 	})
 }
 
 func (p *planner) evenOutTotals(reason metav1.MoveReason) {
-	isShuffled := make([]bool, len(p.nodes))
+	isSorted := make([]bool, len(p.nodes))
 	p.evenOut(nil, reason, func(n *plannedNode) []*Group {
-		if !isShuffled[n.index] {
-			isShuffled[n.index] = true
-			shuffle(n.movableGroups, n.ID)
+		if !isSorted[n.index] {
+			isSorted[n.index] = true
+			sortCandidates(n.movableGroups, n.ID)
 		}
 		return n.movableGroups
 	})
@@ -150,7 +150,8 @@ func (p *planner) planOneBalancingMove(
 
 			pair, groups := [2]int{from.index, to.index}, candidates(from)
 			i := slices.IndexFunc(groups[examined[pair]:], func(g *Group) bool {
-				return EvensOut(reason, g.topic.gap(from, to), totalGap) && p.mayMoveForBalance(g, from, to, emptiest)
+				return !g.IsYoung && EvensOut(reason, g.topic.gap(from, to), totalGap) &&
+					p.mayMoveForBalance(g, from, to, emptiest)
 			})
 			if i < 0 {
 				examined[pair] = len(groups)
@@ -165,10 +166,22 @@ func (p *planner) planOneBalancingMove(
 	return false
 }
 
-// shuffle puts the replicas of node n into a fixed pseudo-random order. Successive moves then affect
-// different Raft groups, and can run concurrently.
-func shuffle(groups []*Group, n raftcore.NodeID) {
-	slices.SortFunc(groups, func(a, b *Group) int { return cmp.Compare(shuffleKey(a.ID, n), shuffleKey(b.ID, n)) })
+// sortCandidates puts the replicas of node n first whose move disturbs clients least. Otherwise the order
+// is pseudo-random, so that successive moves affect different Raft groups and can run concurrently.
+func sortCandidates(groups []*Group, n raftcore.NodeID) {
+	disturbance := func(g *Group) (d int) {
+		if g.IsBusy {
+			d += 2
+		}
+		if g.Leader == n {
+			d++
+		}
+		return d
+	}
+
+	slices.SortFunc(groups, func(a, b *Group) int {
+		return cmp.Or(disturbance(a)-disturbance(b), cmp.Compare(shuffleKey(a.ID, n), shuffleKey(b.ID, n)))
+	})
 }
 
 // shuffleKey returns a pseudo-random sort key for Raft group g on node n. Different Raft groups on

@@ -53,11 +53,24 @@ type Group struct {
 
 	Topic      uint64                 // topic ID; 0 for a coordinator
 	Preference *leadership.Preference // nil if the topic prefers no rack
+	// IsYoung is true for a Raft group that may be deleted soon. Balancing neither counts nor moves it.
+	IsYoung bool
+	// Balancing moves a replica last if its Raft group is busy, and otherwise if it is the leader.
+	IsBusy bool
+	Leader raftcore.NodeID
 
 	topic *plannedTopic
 	// movedReplicas has a bit for each index in Nodes that the plan has changed. A plan never moves the
 	// same replica twice.
 	movedReplicas uint32
+}
+
+// weight returns what a replica of g adds to its node's replica count.
+func (g *Group) weight() int {
+	if g.IsYoung {
+		return 0
+	}
+	return 1
 }
 
 // Move replaces a Raft group's replica on node From with a new one on node To.
@@ -145,7 +158,7 @@ func (p *planner) addGroup(g *Group) bool {
 	movable := !g.Immovable
 	for _, id := range g.Nodes {
 		if n := p.nodeByID[id]; n != nil {
-			n.replicaCount++
+			n.replicaCount += g.weight()
 			if movable {
 				n.movableGroups = append(n.movableGroups, g)
 			}
@@ -170,9 +183,9 @@ func (p *planner) addMove(g *Group, from, to *plannedNode, reason metav1.MoveRea
 		g.topic.replicaCounts[to.index]++
 	}
 
-	from.replicaCount = from.replicaCount - 1
+	from.replicaCount -= g.weight()
 	from.BytesToBeFreed = from.BytesToBeFreed + g.ReplicaBytes
-	to.replicaCount = to.replicaCount + 1
+	to.replicaCount += g.weight()
 	to.UsedBytes = to.UsedBytes + g.ReplicaBytes
 	to.Space.ReservedBytes += g.Space.Bytes
 	p.moves = append(p.moves, Move{g.ID, from.ID, to.ID, g.ReplicaBytes, reason})
