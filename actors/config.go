@@ -101,6 +101,9 @@ type ReplicaConfig struct {
 	// Returned reports whether a node has only recently become reachable again, or is demoted. Such a
 	// node is the last choice for a leadership transfer. Returned may be nil.
 	Returned func(raftcore.NodeID) bool
+	// BestSuccessors returns those of the given voters that the pin or the leader preference favors. It
+	// may modify its argument, and may be nil.
+	BestSuccessors func(raftcore.GroupID, []raftcore.NodeID) []raftcore.NodeID
 	// OnApplied, if set, runs on the replica's goroutine at startup and after entries are applied.
 	OnApplied func(Machine)
 	// Campaign makes the replica campaign immediately instead of after an election timeout. It is

@@ -132,13 +132,26 @@ func (h *leaderTransfer) pickSuccessor(avoid []raftcore.NodeID) raftcore.Replica
 	out := func(n raftcore.NodeID) bool {
 		return slices.Contains(avoid, n) || isTrueForNode(h.cfg.Leaving, n) || isTrueForNode(h.cfg.Silent, n)
 	}
-	to := h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool {
-		return out(n) || isTrueForNode(h.cfg.Returned, n)
-	})
+	to := h.bestSuccessorExcept(func(n raftcore.NodeID) bool { return out(n) || isTrueForNode(h.cfg.Returned, n) })
 	if to != 0 {
 		return to
 	}
-	return h.raftCore.BestTransferTarget(out)
+	return h.bestSuccessorExcept(out)
+}
+
+func (h *leaderTransfer) bestSuccessorExcept(isExcluded func(raftcore.NodeID) bool) raftcore.ReplicaID {
+	var nodes []raftcore.NodeID
+	for _, id := range h.appliedState.ConfState.GetVoters() {
+		replica := raftcore.ReplicaID(id)
+		if n := h.nodeOf(replica); !isExcluded(n) && h.raftCore.CanTransferLeaderTo(replica) {
+			nodes = append(nodes, n)
+		}
+	}
+
+	if len(nodes) > 1 && h.cfg.BestSuccessors != nil {
+		nodes = h.cfg.BestSuccessors(h.cfg.Group, nodes)
+	}
+	return h.raftCore.BestTransferTarget(func(n raftcore.NodeID) bool { return !slices.Contains(nodes, n) })
 }
 
 // isTrueForNode reports whether the optional predicate is set and true for n.

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -67,10 +68,19 @@ func (s *membershipChanger) advanceTicks(ticks int) {
 		s.cfg.Logger.Debug("membership change proposed", appendTraceID(s.traces.confChangeSpan, "group", s.cfg.Group,
 			"target", s.targetMembership.ID, "change", s.lastMembershipStep.Change.String())...)
 	case s.lastMembershipStep.TransferLeaderTo != 0:
-		s.leaderTransfer.beginTransfer(&TransferLeadership{
-			ToReplica: s.lastMembershipStep.TransferLeaderTo, Reason: leadership.ReasonReplicaMove,
-		})
+		to := cmp.Or(s.leaderTransfer.pickSuccessor(s.departingNodes()), s.lastMembershipStep.TransferLeaderTo)
+		s.leaderTransfer.beginTransfer(&TransferLeadership{ToReplica: to, Reason: leadership.ReasonReplicaMove})
 	}
+}
+
+// departingNodes returns the nodes of the voters that the target membership lacks.
+func (s *membershipChanger) departingNodes() (nodes []raftcore.NodeID) {
+	for _, id := range s.appliedState.ConfState.GetVoters() {
+		if _, stays := s.targetMembership.Voters[raftcore.ReplicaID(id)]; !stays {
+			nodes = append(nodes, s.nodeOf(raftcore.ReplicaID(id)))
+		}
+	}
+	return nodes
 }
 
 func (s *membershipChanger) hasPendingWork() bool {

@@ -25,8 +25,8 @@ type Sender interface {
 
 // Config configures a Router. Replica is the template for the configs of all replicas. The Router
 // fills in these fields for each replica: Group, Incarnation, OpenMachine, Writer, Vouch, Gone,
-// Leaving, Silent, Returned, OnApplied, Campaign, Board, Ticks, Time, AskSettings, Compact and
-// TransactionCluster.
+// Leaving, Silent, Returned, BestSuccessors, OnApplied, Campaign, Board, Ticks, Time, AskSettings,
+// Compact and TransactionCluster.
 type Config struct {
 	Replica  actors.ReplicaConfig
 	Sender   Sender

@@ -65,6 +65,12 @@ func (r *Router) transferLeadershipsIfDemoted(ctx actor.Context, live *Liveness)
 	}
 
 	nodes := r.nodesForLeadership(live)
+	why := func(successor raftcore.NodeID) leadership.Reason {
+		g := leadership.Group{Leader: r.cfg.Replica.Node, Successors: []raftcore.NodeID{successor}}
+		_, reason := nodes.BestLeaders(&g, leadership.Preference{})
+		return reason
+	}
+
 	started := 0
 	for _, h := range r.refreshReplicaStatusCache().leaderReplicas {
 		if started == demotionTransfersMax {
@@ -74,42 +80,48 @@ func (r *Router) transferLeadershipsIfDemoted(ctx actor.Context, live *Liveness)
 			continue
 		}
 
-		st := h.Board.Load()
-		best, why := r.bestSuccessors(nodes, st, live)
-		if why == leadership.ReasonUnknown {
+		// The pin and the preference do not matter here, because the replica picks the successor.
+		isBetter := func(n raftcore.NodeID) bool { return !live.MayBeDown(n) && why(n) != leadership.ReasonUnknown }
+		voters := h.Board.Load().Voters
+		better := slices.IndexFunc(voters, isBetter)
+		if better < 0 {
 			continue
 		}
 
 		started++
 		h.nextDemotionTransferTick = live.Tick() + demotionRetryElectionTimeouts*r.electionTimeoutTicks()
-		avoid := slices.DeleteFunc(slices.Clone(st.Voters), func(n raftcore.NodeID) bool {
-			return slices.Contains(best, n)
+		ctx.Send(h.PID, &actors.TransferLeadership{
+			AvoidNodes: slices.DeleteFunc(slices.Clone(voters), isBetter), Term: h.term, Reason: why(voters[better]),
 		})
-		ctx.Send(h.PID, &actors.TransferLeadership{AvoidNodes: avoid, Term: h.term, Reason: why})
 	}
 }
 
-// bestSuccessors ranks the reachable voters of a local leader. Those outside the ISR are the last resort:
-// on a slow leader, any follower may seem to lag.
-func (r *Router) bestSuccessors(
-	nodes leadership.Nodes, st *actors.Status, live *Liveness,
-) (best []raftcore.NodeID, why leadership.Reason) {
-	g := leadership.Group{Leader: r.cfg.Replica.Node}
-	var preference leadership.Preference
-	if placement, ok := r.meta.Group(st.Group); ok {
-		g.FirstReplica, g.IsPinned = placement.Current[0].Node, placement.Pinned
-		preference = r.meta.LeaderPreference(placement.Topic)
+// bestSuccessors implements actors.Config.BestSuccessors. It is safe to call from a replica's goroutine.
+func (r *routerState) bestSuccessors(id raftcore.GroupID, voters []raftcore.NodeID) []raftcore.NodeID {
+	meta := r.cfg.Tables.Load().Meta
+	placement, ok := meta.Group(id)
+	if !ok {
+		return voters
 	}
 
-	for _, skipped := range [...][]raftcore.NodeID{st.NodesOutsideISR(), nil} {
-		g.Successors = slices.DeleteFunc(slices.Clone(st.Voters), func(n raftcore.NodeID) bool {
-			return n == g.Leader || live.MayBeDown(n) || live.Leaving(n) || slices.Contains(skipped, n)
-		})
-		if best, why = nodes.BestLeaders(&g, preference); why != leadership.ReasonUnknown {
-			break
+	// The leader has to go, so it ranks below the other voters, whose fitness the replica has checked.
+	var nodes leadership.Nodes
+	for _, n := range meta.Nodes() {
+		node := leadership.Node{ID: raftcore.NodeID(n.GetNodeId()), Rack: n.GetRack()}
+		if node.ID == r.cfg.Replica.Node {
+			node.Condition = leadership.Demoted
 		}
+		nodes = append(nodes, node)
 	}
-	return best, why
+
+	best, why := nodes.BestLeaders(&leadership.Group{
+		Leader: r.cfg.Replica.Node, Successors: voters, FirstReplica: placement.Current[0].Node,
+		IsPinned: placement.Pinned,
+	}, meta.LeaderPreference(placement.Topic))
+	if why == leadership.ReasonUnknown {
+		return voters
+	}
+	return best
 }
 
 // nodesForLeadership returns the nodes' conditions as far as this node knows them without the controller.

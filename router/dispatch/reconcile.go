@@ -408,6 +408,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Silent = b.isUnresponsive
 	cfg.IsDiskFilling = b.fillingDisks.has
 	cfg.Returned = b.isLastChoiceForLeader
+	cfg.BestSuccessors = b.bestSuccessors
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) {
 		return b.cfg.OpenMachine(g, v, prefix)
 	}

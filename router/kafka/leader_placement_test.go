@@ -116,6 +116,10 @@ func TestLeadersReturnToPreferredZone(t *testing.T) {
 		wantLeader(2, 80*time.Second)
 		c.Start(3)
 		wantLeader(3, 80*time.Second)
+
+		// A node that shuts down hands over to the second choice itself.
+		must(t, c.Nodes[3].Handover(c.ctx))
+		wantLeader(2, 2*time.Second)
 		load.wantEveryRecordOnce()
 	})
 }

@@ -13,9 +13,9 @@ import (
 
 // preferenceViolation describes the Raft groups with one leader preference that are not led as it asks.
 type preferenceViolation struct {
-	exampleTopic string
-	unknownRacks []string
-	misledGroups int // the leader is outside the best rack that has nodes
+	exampleTopic       string
+	unknownRacks       []string
+	leadersOutsideRack int // the leader is outside the best rack that has nodes
 }
 
 // leaderPreferenceNotes reports preferred racks that do not exist, and leaders outside those that do.
@@ -32,10 +32,12 @@ func (c *ClusterView) leaderPreferenceNotes() []*multiraftv1.HealthReason {
 					v.unknownRacks, layout.Racks(), v.exampleTopic),
 				"correct leaders.preference with mrctl topic alter or mrctl cluster defaults, or add nodes there")
 		}
-		if v.misledGroups > 0 {
-			notes.Add(fmt.Sprintf("%d leaders are outside their preferred rack (%s)", v.misledGroups, preference),
-				fmt.Sprintf("the nodes there are down, demoted, draining, lagging or low on disk space, or have no "+
-					"replica yet. The preference applies to topic %s, for example", v.exampleTopic),
+		if v.leadersOutsideRack > 0 {
+			notes.Add(
+				fmt.Sprintf("%d leaders are outside their preferred rack (%s)", v.leadersOutsideRack, preference),
+				fmt.Sprintf("the leaders have not moved yet, or the nodes there are down, demoted, draining, "+
+					"lagging, low on disk space or without a replica. The preference applies to topic %s, for example",
+					v.exampleTopic),
 				"check those nodes, and mrctl cluster rebalance. Leaders return a minute or more after they recover")
 		}
 	}
@@ -72,7 +74,7 @@ func (c *ClusterView) preferenceViolations(layout metadata.RackLayout) map[strin
 			leader := leaders[raftcore.GroupID(partition.GetGroupId())]
 			if leader != 0 && !partition.GetPinned() && p.Rank(layout.Rack(leader)) > bestRank {
 				v.exampleTopic = t.GetName()
-				v.misledGroups++
+				v.leadersOutsideRack++
 			}
 		}
 	}

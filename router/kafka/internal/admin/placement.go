@@ -153,8 +153,8 @@ func (h *PlacementHandler) electPreferredLeader(ctx context.Context, topic strin
 	}
 
 	if why := h.broker.ReasonToLeave(p, to); why != leadership.ReasonUnknown {
-		return handler.NewError(kerr.ElectionNotNeeded.Code, fmt.Sprintf("the leadership would not stay on the "+
-			"first replica, node %d; it would move on with the reason %q", to, why))
+		return handler.NewError(kerr.ElectionNotNeeded.Code, fmt.Sprintf(
+			"the first replica, node %d, is demoted or outside the leader preference (%s)", to, why))
 	}
 
 	err = h.broker.TransferLeader(ctx, topic, n, to)
