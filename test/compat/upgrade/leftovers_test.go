@@ -38,10 +38,8 @@ func newLeftovers(t *testing.T) *leftovers {
 	l.runOldMrctl("", "topic", "create", "wide", "--partitions", "800")
 	l.must(l.WaitHealthy(l.ctx))
 
-	cl, err := kgo.NewClient(kgo.SeedBrokers(l.kafkaAddrs[1]), kgo.RequestRetries(5))
-	l.must(err)
-	t.Cleanup(cl.Close)
-	l.client = churn.Client{Client: cl}
+	l.connect()
+	var err error
 	l.topic, err = l.client.DescribeTopic(l.ctx, "t")
 	l.must(err)
 
@@ -53,6 +51,15 @@ func newLeftovers(t *testing.T) *leftovers {
 		l.must(err)
 	}
 	return l
+}
+
+// connect must follow a restart, because franz-go does not retry a lookup of a coordinator that it has sent
+// on a connection to the old process.
+func (l *leftovers) connect() {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(l.kafkaAddrs[1]), kgo.RequestRetries(5))
+	l.must(err)
+	l.t.Cleanup(cl.Close)
+	l.client = churn.Client{Client: cl}
 }
 
 func (l *leftovers) verifyState() {
@@ -93,6 +100,7 @@ func TestUpgradeKeepsStateAboveLimits(t *testing.T) {
 	})
 
 	l.rollingRestart("", 1, 2, 3)
+	l.connect()
 	l.verifyState()
 
 	// Existing applications continue, and new ones are refused.
