@@ -113,10 +113,10 @@ func ReadEntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (ra
 	return raftcore.Position{Index: i, Term: term}, data, nil
 }
 
-// prefetcher is a View that can load values into the page cache before they are read.
-type prefetcher interface {
-	// prefetch starts to load the values of the keys in [lo, hi). It stops after about bytesMax.
-	prefetch(lo, hi []byte, bytesMax int) error
+// Prefetcher is a View that can load values into the page cache before they are read.
+type Prefetcher interface {
+	// Prefetch starts to load the values of the keys in [lo, hi). It stops after about bytesMax.
+	Prefetch(lo, hi []byte, bytesMax int) error
 }
 
 // PrefetchEntries starts to load a Raft group's entries in [first, last] into the page cache. It
@@ -124,12 +124,12 @@ type prefetcher interface {
 // all Raft groups are interleaved in the journal. Without prefetching, each read would wait for the
 // disk in turn.
 func PrefetchEntries(v View, g raftcore.GroupID, gen uint64, first, last raftcore.Index, bytesMax int) error {
-	p, ok := v.(prefetcher)
+	p, ok := v.(Prefetcher)
 	if !ok {
 		return nil
 	}
 	prefix := generationDataKey(g, gen, keyKindEntry)
-	return p.prefetch(appendEntryKey(nil, prefix, first), appendEntryKey(nil, prefix, last+1), bytesMax)
+	return p.Prefetch(appendEntryKey(nil, prefix, first), appendEntryKey(nil, prefix, last+1), bytesMax)
 }
 
 func encodeHardState(term, vote, commit uint64) []byte {

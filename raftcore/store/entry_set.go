@@ -136,7 +136,7 @@ func (l *entryLister) isDone() bool { return l.unlisted.First >= l.unlisted.End 
 
 // listMore adds up to listedEntriesMax further entries to found.
 func (l *entryLister) listMore(v View, found *entrySet) error {
-	key, err := findFirstOrLastKey(v, l.keys.entryKeyAt(l.unlisted.First), l.keys.entryKeyAt(l.unlisted.End), false)
+	key, err := FindFirstOrLastKey(v, l.keys.entryKeyAt(l.unlisted.First), l.keys.entryKeyAt(l.unlisted.End), false)
 	if err != nil {
 		return err
 	}

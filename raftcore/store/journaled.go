@@ -76,6 +76,11 @@ type JournaledKV struct {
 	onCorruption      atomic.Pointer[func(*CorruptionError)]
 }
 
+var (
+	_ CorruptionNotifier = (*JournaledKV)(nil)
+	_ ValueRestorer      = (*JournaledKV)(nil)
+)
+
 // JournalOptions configure OpenJournaled.
 type JournalOptions struct {
 	// SegmentDir is the journal's directory. SegmentBytes is the size at which a new segment is

@@ -228,15 +228,15 @@ func scanPointers(v View, lo []byte, keysMax int, f func(key []byte, s journal.V
 	return next, err
 }
 
-// smallValueScanner is a View whose scan can pass nil for large values instead of reading them. A
+// SmallValueScanner is a View whose scan can pass nil for large values instead of reading them. A
 // store that predates its journal still has such values in the index.
-type smallValueScanner interface {
-	scanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error
+type SmallValueScanner interface {
+	ScanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error
 }
 
 func scanSmallValues(v View, lo, hi []byte, f func(key, value []byte) bool) error {
-	if s, ok := v.(smallValueScanner); ok {
-		return s.scanSmallValues(lo, hi, journal.PointerBytes, f)
+	if s, ok := v.(SmallValueScanner); ok {
+		return s.ScanSmallValues(lo, hi, journal.PointerBytes, f)
 	}
 	return v.Scan(lo, hi, false, f)
 }

@@ -24,6 +24,13 @@ type journaledView struct {
 	window          sealedWindow
 }
 
+var (
+	_ FirstOrLastKeyFinder = (*journaledView)(nil)
+	_ Prefetcher           = (*journaledView)(nil)
+	_ SpaceRetainingView   = (*journaledView)(nil)
+	_ ValueAppender        = (*journaledView)(nil)
+)
+
 // Get implements View.
 func (v *journaledView) Get(key []byte) ([]byte, error) {
 	value, err := v.index.Get(key)
@@ -89,9 +96,9 @@ func (v *journaledView) Scan(lo, hi []byte, reverse bool, f func(key, value []by
 	return errors.Join(err, fault)
 }
 
-// prefetch implements prefetcher. A background view loads the values only after a cache miss, and
+// Prefetch implements Prefetcher. A background view loads the values only after a cache miss, and
 // within its budget.
-func (v *journaledView) prefetch(lo, hi []byte, bytesMax int) error {
+func (v *journaledView) Prefetch(lo, hi []byte, bytesMax int) error {
 	v.prefetchedSpans = map[string]journal.ValueSpan{}
 	v.prefetchEnd, v.prefetchBytes = hi, bytesMax
 
@@ -146,9 +153,9 @@ func (v *journaledView) readValueForMaintenance(dst, key []byte, s journal.Value
 // RetainsDiskSpace implements SpaceRetainingView.
 func (v *journaledView) RetainsDiskSpace() bool { return v.kv.journal.BlocksDeletion(v.segmentPin) }
 
-// firstOrLastKey implements firstOrLastKeyFinder.
-func (v *journaledView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
-	return v.index.firstOrLastKey(lo, hi, reverse)
+// FirstOrLastKey implements FirstOrLastKeyFinder.
+func (v *journaledView) FirstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
+	return v.index.FirstOrLastKey(lo, hi, reverse)
 }
 
 // Close implements View.

@@ -140,8 +140,8 @@ func (l *Log) loadFirstAndLastIndex(v View) error {
 		lo = l.entryKeyAt(l.appliedState.LastTruncated.Index + 1)
 	}
 
-	firstKey, errFirst := findFirstOrLastKey(v, lo, hi, false)
-	lastKey, errLast := findFirstOrLastKey(v, lo, hi, true)
+	firstKey, errFirst := FindFirstOrLastKey(v, lo, hi, false)
+	lastKey, errLast := FindFirstOrLastKey(v, lo, hi, true)
 	if err := errors.Join(errFirst, errLast); err != nil {
 		return err
 	}
@@ -165,18 +165,18 @@ func (l *Log) loadFirstAndLastIndex(v View) error {
 	return nil
 }
 
-// firstOrLastKeyFinder is a View that can find the first or last key of a range without reading its
+// FirstOrLastKeyFinder is a View that can find the first or last key of a range without reading its
 // value. This speeds up startup: a node looks up the last entry of every Raft log, and an entry may
 // be megabytes long.
-type firstOrLastKeyFinder interface {
-	firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error)
+type FirstOrLastKeyFinder interface {
+	FirstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error)
 }
 
-// findFirstOrLastKey returns the first key in [lo, hi), or the last one if reverse is set. It
+// FindFirstOrLastKey returns the first key in [lo, hi), or the last one if reverse is set. It
 // returns nil if the range is empty.
-func findFirstOrLastKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
-	if e, ok := v.(firstOrLastKeyFinder); ok {
-		return e.firstOrLastKey(lo, hi, reverse)
+func FindFirstOrLastKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
+	if e, ok := v.(FirstOrLastKeyFinder); ok {
+		return e.FirstOrLastKey(lo, hi, reverse)
 	}
 
 	var found []byte

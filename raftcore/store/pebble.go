@@ -50,7 +50,10 @@ type pebbleKV struct {
 	previous    previousOpening
 }
 
-var _ JournalIndex = (*pebbleKV)(nil)
+var (
+	_ JournalIndex     = (*pebbleKV)(nil)
+	_ ProgressReporter = (*pebbleKV)(nil)
+)
 
 // Progress implements ProgressReporter. The result changes while flushes and compactions advance.
 // Commits wait for that work when memtables fill faster than they are flushed.
@@ -388,101 +391,4 @@ func (k *pebbleKV) checkUsable() error {
 		return ErrClosed
 	}
 	return k.failureErr()
-}
-
-type pebbleView struct{ snapshot *pebble.Snapshot }
-
-func (v *pebbleView) Get(key []byte) ([]byte, error) {
-	value, closer, err := v.snapshot.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, ErrNotFound
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	copied := append([]byte{}, value...)
-	return copied, closer.Close()
-}
-
-func (v *pebbleView) newIterator(lo, hi []byte) (*pebble.Iterator, error) {
-	if len(lo) == 0 {
-		lo = nil // with the race detector, Pebble panics on a bound that is empty but not nil
-	}
-	return v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
-}
-
-func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
-	it, err := v.newIterator(lo, hi)
-	if err != nil {
-		return err
-	}
-
-	start, step := it.First, it.Next
-	if reverse {
-		start, step = it.Last, it.Prev
-	}
-
-	for ok := start(); ok; ok = step() {
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return errors.Join(err, it.Close())
-		}
-		if !f(it.Key(), value) {
-			break
-		}
-	}
-
-	return it.Close()
-}
-
-// firstOrLastKey implements firstOrLastKeyFinder.
-func (v *pebbleView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
-	it, err := v.newIterator(lo, hi)
-	if err != nil {
-		return nil, err
-	}
-
-	var key []byte
-	if reverse && it.Last() || !reverse && it.First() {
-		key = append(key, it.Key()...)
-	}
-	return key, it.Close()
-}
-
-// scanSmallValues implements smallValueScanner.
-func (v *pebbleView) scanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error {
-	it, err := v.newIterator(lo, hi)
-	if err != nil {
-		return err
-	}
-
-	for ok := it.First(); ok; ok = it.Next() {
-		var value []byte
-		if lazy := it.LazyValue(); lazy.Len() <= bytesMax {
-			value, err = it.ValueAndErr()
-		}
-		if err != nil {
-			return errors.Join(err, it.Close())
-		}
-		if !f(it.Key(), value) {
-			break
-		}
-	}
-
-	return it.Close()
-}
-
-func (v *pebbleView) Close() error { return v.snapshot.Close() }
-
-// AppendValue implements ValueAppender.
-func (v *pebbleView) AppendValue(dst, key []byte) ([]byte, error) {
-	value, closer, err := v.snapshot.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, ErrNotFound
-	}
-	if err != nil {
-		return nil, err
-	}
-	return append(dst, value...), closer.Close()
 }

@@ -27,6 +27,13 @@ type journaledPebble struct {
 	schedule       sealSchedule
 }
 
+var (
+	_ CorruptionNotifier = (*journaledPebble)(nil)
+	_ ProgressReporter   = (*journaledPebble)(nil)
+	_ SealingReporter    = (*journaledPebble)(nil)
+	_ ValueRestorer      = (*journaledPebble)(nil)
+)
+
 func openJournaledPebble(o PebbleOptions) (*journaledPebble, error) {
 	k, index, err := openIndexAndJournal(o)
 	if err != nil {

@@ -149,6 +149,16 @@ type journalMigratingKV struct {
 	openViews atomic.Int64 // number of open views of the Pebble-only store
 }
 
+var (
+	_ CorruptionNotifier   = (*journalMigratingKV)(nil)
+	_ ProgressReporter     = (*journalMigratingKV)(nil)
+	_ SealingReporter      = (*journalMigratingKV)(nil)
+	_ ValueRestorer        = (*journalMigratingKV)(nil)
+	_ FirstOrLastKeyFinder = (*openCountingView)(nil)
+	_ SmallValueScanner    = (*openCountingView)(nil)
+	_ ValueAppender        = (*openCountingView)(nil)
+)
+
 // View implements KV.
 func (m *journalMigratingKV) View() (View, error) {
 	m.mu.RLock()

@@ -76,7 +76,7 @@ func TestPrefetchedValuesNeedNoSecondLookup(t *testing.T) {
 
 	index := &lookupCountingView{View: v.index.plain}
 	v.index.plain = index
-	must(t, v.prefetch([]byte("a"), []byte("d"), 1<<20))
+	must(t, v.Prefetch([]byte("a"), []byte("d"), 1<<20))
 
 	for _, c := range cases {
 		index.lookups = 0

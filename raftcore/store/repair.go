@@ -73,7 +73,7 @@ func EntryIsCorrupt(v View, ref EntryRef) (bool, error) {
 // copies may have different terms.
 func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entries []*raftpb.Entry, err error) {
 	for lo, hi := groupDataRange(g); ; {
-		first, err := findFirstOrLastKey(v, lo, hi, false)
+		first, err := FindFirstOrLastKey(v, lo, hi, false)
 		if err != nil || first == nil {
 			return entries, err
 		}

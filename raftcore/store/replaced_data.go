@@ -66,7 +66,7 @@ func (l *Log) replacedLogsEndBefore(v View, committed raftcore.Position) (bool, 
 // It also returns the position at which the log of that generation ends.
 func previousLogEnd(v View, g raftcore.GroupID, before uint64) (generation uint64, end raftcore.Position, err error) {
 	lo, hi := olderGenerationsRange(g, before)
-	key, err := findFirstOrLastKey(v, lo, hi, true)
+	key, err := FindFirstOrLastKey(v, lo, hi, true)
 	if err != nil || key == nil {
 		return 0, end, err
 	}
@@ -81,7 +81,7 @@ func previousLogEnd(v View, g raftcore.GroupID, before uint64) (generation uint6
 	}
 
 	firstUnapplied := EntryRef{g, generation, state.AppliedIndex + 1}
-	key, err = findFirstOrLastKey(v, firstUnapplied.key(), generationDataKey(g, generation, keyKindEntry+1), true)
+	key, err = FindFirstOrLastKey(v, firstUnapplied.key(), generationDataKey(g, generation, keyKindEntry+1), true)
 	if err != nil || key == nil {
 		return generation, raftcore.Position{Index: state.AppliedIndex, Term: state.AppliedTerm}, err
 	}

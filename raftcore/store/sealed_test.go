@@ -85,8 +85,8 @@ func TestSealedLogKeepsSizeAndBounds(t *testing.T) {
 	}
 
 	for _, keyOf := range []func(raftcore.GroupID, int) []byte{sealedEntryKey, rowKeyOf} {
-		first, firstErr := findFirstOrLastKey(v, keyOf(2, 7), keyOf(2, 150), false)
-		last, lastErr := findFirstOrLastKey(v, keyOf(2, 7), keyOf(2, 150), true)
+		first, firstErr := FindFirstOrLastKey(v, keyOf(2, 7), keyOf(2, 150), false)
+		last, lastErr := FindFirstOrLastKey(v, keyOf(2, 7), keyOf(2, 150), true)
 		if !bytes.Equal(first, keyOf(2, 7)) || !bytes.Equal(last, keyOf(2, 149)) {
 			t.Errorf("first and last key = %x, %x, %v, want suffixes 7 and 149", first, last,
 				errors.Join(firstErr, lastErr))

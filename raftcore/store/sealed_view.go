@@ -16,6 +16,8 @@ type indexView struct {
 	release  func(file uint32)
 }
 
+var _ FirstOrLastKeyFinder = (*indexView)(nil)
+
 func (k *JournaledKV) newIndexView() (*indexView, error) {
 	plain, err := k.index.View()
 	if err != nil {
@@ -43,10 +45,10 @@ func (v *indexView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) 
 	return v.runs.Scan(lo, hi, reverse, f)
 }
 
-// firstOrLastKey implements firstOrLastKeyFinder.
-func (v *indexView) firstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
+// FirstOrLastKey implements FirstOrLastKeyFinder.
+func (v *indexView) FirstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
 	return v.runs.FirstOrLastKey(runindex.Range{Lo: lo, Hi: hi}, reverse, func(r runindex.Range) ([]byte, error) {
-		return findFirstOrLastKey(v.plain, r.Lo, r.Hi, reverse)
+		return FindFirstOrLastKey(v.plain, r.Lo, r.Hi, reverse)
 	})
 }
 

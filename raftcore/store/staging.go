@@ -86,9 +86,9 @@ func (l *Log) dropReplacedReplicaData(b *Batch) bool {
 // it has data in generations after gen. A generation is a numbered copy of a replica's data.
 func findOtherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after bool, err error) {
 	lo, hi := olderGenerationsRange(g, gen)
-	earlier, errBefore := findFirstOrLastKey(v, lo, hi, false)
+	earlier, errBefore := FindFirstOrLastKey(v, lo, hi, false)
 	lo, hi = newerGenerationsRange(g, gen)
-	later, errAfter := findFirstOrLastKey(v, lo, hi, false)
+	later, errAfter := FindFirstOrLastKey(v, lo, hi, false)
 
 	if AsCorruptionError(g, errBefore) != nil {
 		// Corruption in an older generation is not an error: a snapshot has replaced that data.
