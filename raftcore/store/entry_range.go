@@ -3,8 +3,6 @@ package store
 import (
 	"fmt"
 	"hash/crc32"
-
-	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 var entryCursorTable = crc32.MakeTable(crc32.Castagnoli)
@@ -31,9 +29,10 @@ func (c EntryCursor) BytesUntil(later EntryCursor) int { return int(c.bytesLeft 
 // ReadEntryRange returns the verified bytes of an entry between two cursors. The caller owns them.
 // If the entry is in the journal, the rest of it is not read.
 func ReadEntryRange(v View, ref EntryRef, from, to EntryCursor) ([]byte, error) {
-	if journaled, ok := v.(*journaledView); ok {
-		data, ok := journaled.tryReadRange(ref.key(), from, to)
-		if ok {
+	// After any failure, the read of the whole entry returns the error and reports corruption for repair.
+	if indexed, ok := v.(IndexedView); ok {
+		data := make([]byte, from.BytesUntil(to))
+		if indexed.ReadPart(data, ref.key(), int(from.bytesLeft)) && from.Advance(data) == to {
 			return data, nil
 		}
 	}
@@ -50,22 +49,4 @@ func ReadEntryRange(v View, ref EntryRef, from, to EntryCursor) ([]byte, error) 
 			ErrDamaged, ref.Index, ref.Group)
 	}
 	return data[start:end], nil
-}
-
-// tryReadRange reads and verifies a part of a journal value. It discards errors, because the caller
-// then reads the whole value, which returns the error and reports any corruption for repair.
-func (v *journaledView) tryReadRange(key []byte, from, to EntryCursor) (data []byte, ok bool) {
-	pointer, err := v.index.Get(key)
-	if err != nil {
-		return nil, false
-	}
-
-	span, ok := journal.ParsePointer(pointer)
-	if !ok {
-		return nil, false
-	}
-
-	data = make([]byte, from.BytesUntil(to))
-	err = v.readUnverified(data, span, int(span.Length)-int(from.bytesLeft))
-	return data, err == nil && from.Advance(data) == to
 }

@@ -27,27 +27,26 @@ type journalUnpinner struct {
 	valueBytes      int
 }
 
-func newJournalUnpinner(prefix []byte) journalUnpinner {
+func newJournalUnpinner(prefix []byte) *journalUnpinner {
 	end := prefixUpperBound(prefix)
-	return journalUnpinner{
+	return &journalUnpinner{
 		nextKey: prefix, endKey: end, runs: runindex.Range{Lo: prefix, Hi: end}, values: map[string][]byte{},
 	}
 }
 
 // step copies further values. It returns the view to read and close in place of v, even on error.
-func (u *journalUnpinner) step(v View) (View, error) {
-	journaled, isPinned := v.(*journaledView)
-	if !isPinned || u.valueBytes > unpinnedValueBytesMax {
+func (u *journalUnpinner) step(v *journaledView) (View, error) {
+	if u.valueBytes > unpinnedValueBytesMax {
 		return v, nil
 	}
 
-	if err := u.retainFiles(journaled); err != nil || !u.runs.IsEmpty() {
+	if err := u.retainFiles(v); err != nil || !u.runs.IsEmpty() {
 		return v, err
 	}
 
 	keys, values, isDone := 0, 0, true
 	var fault error
-	err := journaled.index.plain.Scan(u.nextKey, u.endKey, false, func(key, value []byte) bool {
+	err := v.index.plain.Scan(u.nextKey, u.endKey, false, func(key, value []byte) bool {
 		if keys == unpinStepKeysMax || values == unpinStepValuesMax || u.valueBytes > unpinnedValueBytesMax {
 			u.nextKey, isDone = bytes.Clone(key), false
 			return false
@@ -57,7 +56,7 @@ func (u *journalUnpinner) step(v View) (View, error) {
 		if span, ok := journal.ParsePointer(value); ok {
 			values++
 			u.valueBytes += int(span.Length)
-			u.values[string(key)], fault = journaled.Get(key)
+			u.values[string(key)], fault = v.Get(key)
 		}
 		return fault == nil
 	})
@@ -65,8 +64,8 @@ func (u *journalUnpinner) step(v View) (View, error) {
 		return v, err
 	}
 
-	journaled.kv.journal.Unpin(journaled.segmentPin)
-	return &unpinnedView{journaled.index, u.values}, nil
+	v.kv.journal.Unpin(v.segmentPin)
+	return &unpinnedView{v.index, u.values}, nil
 }
 
 func (u *journalUnpinner) retainFiles(v *journaledView) error {

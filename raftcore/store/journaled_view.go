@@ -14,7 +14,7 @@ type journaledView struct {
 	kv           *JournaledKV
 	segmentPin   *journal.SegmentPin
 	scanValueBuf []byte                  // reused by Scan for values read from the journal
-	budgeted     *journal.BudgetedReader // set by BackgroundView
+	budgeted     *journal.BudgetedReader // set by SetDiskPriority
 
 	// prefetchedSpans holds the results of the latest prefetch by key, so that AppendValue need not
 	// search the index again. They stay valid because a view never changes.
@@ -22,6 +22,7 @@ type journaledView struct {
 	prefetchEnd     []byte // end of the key range of the latest prefetch
 	prefetchBytes   int    // its limit
 	window          sealedWindow
+	unpinner        *journalUnpinner // set by Unpin
 }
 
 var (

@@ -113,3 +113,8 @@ func prefixUpperBound(prefix []byte) []byte {
 func StateMachineKeyPrefix(g raftcore.GroupID, gen uint64) []byte {
 	return generationDataKey(g, gen, keyKindStateMachine)
 }
+
+// RowKeySpace is the first byte of the state machine keys that can be sealed, if eight bytes follow
+// it. It suits small values that are written once, in ascending order. Any other use is correct
+// too.
+const RowKeySpace = 1

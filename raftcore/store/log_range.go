@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // EntryRange identifies consecutive entries of a Log. Unlike the Log, any goroutine may use it.
@@ -47,18 +46,14 @@ func (r EntryRange) Load(v View, bytesWanted uint64) (LoadedEntries, error) {
 // LargeEntryBytes returns the size of the large entry that Load would read, or 0 if it would read none.
 // It reads only the index, and ignores any error, which Load reports.
 func (r EntryRange) LargeEntryBytes(v View, bytesWanted uint64) (largeBytes int) {
-	journaled, ok := v.(*journaledView)
+	indexed, ok := v.(IndexedView)
 	if !ok {
 		return 0
 	}
 
 	size := uint64(0)
 	lo, hi := appendEntryKey(nil, r.keyPrefix, r.lo), appendEntryKey(nil, r.keyPrefix, r.hi)
-	_ = journaled.index.Scan(lo, hi, false, func(_, value []byte) bool {
-		bytes := len(value)
-		if span, isPointer := journal.ParsePointer(value); isPointer {
-			bytes = int(span.Length)
-		}
+	_ = indexed.ScanSizes(lo, hi, func(_ []byte, bytes int) bool {
 		if bytes > raftcore.OrdinaryEntryBytesMax {
 			largeBytes = bytes
 		}

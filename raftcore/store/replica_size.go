@@ -5,16 +5,11 @@ import (
 	"errors"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store/journal"
-	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
 // sizeScanBytesMax limits how much of the index is read to measure a key range. It is enough for
 // about 200,000 log entries.
 const sizeScanBytesMax = 8 << 20
-
-// runKeyScanBytes is what a sealed run counts towards sizeScanBytesMax. It includes the gap before it.
-const runKeyScanBytes = 256
 
 // StoredSize is the total size of some keys and their values.
 type StoredSize struct {
@@ -25,36 +20,19 @@ type StoredSize struct {
 
 // addRange adds the keys in [lo, hi). It reads only the index.
 func (s *StoredSize) addRange(v View, lo, hi []byte) (err error) {
-	journaled, hasJournal := v.(*journaledView)
-	if hasJournal {
-		v = journaled.index.plain
-	}
-
-	scannedBytes := 0
-	addPlain := func(r runindex.Range) (bool, error) {
-		err := v.Scan(r.Lo, r.Hi, false, func(key, value []byte) bool {
-			scannedBytes += len(key) + len(value)
-			if span, ok := journal.ParsePointer(value); ok && hasJournal {
-				s.Bytes += uint64(span.Length)
-			}
-			return scannedBytes < sizeScanBytesMax
-		})
-		return scannedBytes < sizeScanBytesMax, err
-	}
-	addRun := func(run runindex.Run) (bool, error) {
-		s.Bytes += uint64(run.Bytes)
-		scannedBytes += runKeyScanBytes
-		return scannedBytes < sizeScanBytesMax, nil
-	}
-
-	if whole := (runindex.Range{Lo: lo, Hi: hi}); hasJournal {
-		err = journaled.index.runs.Walk(whole, false, runindex.Visitor{Plain: addPlain, Sealed: addRun})
+	var part StoredSize
+	if indexed, ok := v.(IndexedView); ok {
+		part, err = indexed.MeasureRange(lo, hi, sizeScanBytesMax)
 	} else {
-		_, err = addPlain(whole)
+		err = v.Scan(lo, hi, false, func(key, value []byte) bool {
+			part.Bytes += uint64(len(key) + len(value))
+			part.Partial = part.Bytes >= sizeScanBytesMax
+			return !part.Partial
+		})
 	}
 
-	s.Bytes += uint64(scannedBytes)
-	s.Partial = s.Partial || err != nil || scannedBytes >= sizeScanBytesMax
+	s.Bytes += part.Bytes
+	s.Partial = s.Partial || part.Partial || err != nil
 	return err
 }
 

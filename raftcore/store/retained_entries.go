@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // RetainedEntries describes the Raft entries that must not be deleted when the Raft log is
@@ -165,18 +164,10 @@ func (l *Log) FindDeadEntries(v View, entries RetainedEntries, withoutRecords []
 // eachEntrySize calls f with the index and size of each stored entry in r. It does not read the
 // entries from the journal. A corrupt entry of unknown size counts as deadEntryBytesMin.
 func (l *Log) eachEntrySize(v View, r IndexRange, f func(DeadEntry)) error {
-	if journaled, ok := v.(*journaledView); ok {
-		v = journaled.index
-	}
-
 	for r.First < r.End {
 		var keyErr error
-		err := v.Scan(l.entryKeyAt(r.First), l.entryKeyAt(r.End), false, func(key, value []byte) bool {
-			e := DeadEntry{Bytes: int64(len(value))}
-			if span, ok := journal.ParsePointer(value); ok {
-				e.Bytes = int64(span.Length)
-			}
-
+		err := scanSizes(v, l.entryKeyAt(r.First), l.entryKeyAt(r.End), func(key []byte, valueBytes int) bool {
+			e := DeadEntry{Bytes: int64(valueBytes)}
 			e.Index, keyErr = l.parseEntryIndex(key)
 			if keyErr == nil {
 				f(e)

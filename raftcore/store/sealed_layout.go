@@ -6,11 +6,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/runindex"
 )
 
-// RowKeySpace is the first byte of the state machine keys that can be sealed, if eight bytes follow
-// it. It suits small values that are written once, in ascending order. Any other use is correct
-// too.
-const RowKeySpace = 1
-
 // sealedLayout implements runindex.Layout. Each generation has two series: its log entries, and its
 // rows.
 type sealedLayout struct{}

@@ -101,8 +101,7 @@ func TestUnpinnedViewRetainsOnlySealedRows(t *testing.T) {
 
 	v, err := f.kv.View()
 	must(t, err)
-	unpinner := newJournalUnpinner(StateMachineKeyPrefix(2, 1))
-	v, err = unpinner.step(v)
+	v, err = v.(IndexedView).Unpin(StateMachineKeyPrefix(2, 1))
 	must(t, err)
 
 	b := new(Batch)

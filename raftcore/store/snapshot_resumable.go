@@ -28,9 +28,9 @@ const installBacklogBytesMax = 16 << 20
 // An entry that is deleted before its turn is left out too. The receiver then cannot install this
 // snapshot, but needs only the difference to the next one.
 type ResumableSnapshot struct {
-	snapshot *Snapshot // its view is nil once the state machine's data has been read
-	openView func() (View, error)
-	unpinner journalUnpinner
+	snapshot           *Snapshot // its view is nil once the state machine's data has been read
+	openView           func() (View, error)
+	stateMachinePrefix []byte
 
 	// readMore adds the next records to buffered. It is nil at the end of the snapshot.
 	readMore func(bytesWanted int) error
@@ -51,11 +51,11 @@ func NewResumableSnapshot(s *Snapshot, openView func() (View, error)) *Resumable
 	generation := binary.BigEndian.Uint64(s.keyPrefix[generationOffsetInKey:])
 
 	r := &ResumableSnapshot{
-		snapshot:    s,
-		openView:    openView,
-		unpinner:    newJournalUnpinner(StateMachineKeyPrefix(g, generation)),
-		heldEntries: newEntryLister(g, generation, IndexRange{0, s.State.LastTruncated.Index + 1}),
-		stateCursor: SnapshotCursor{keySuffix: []byte{keyKindStateMachine}},
+		snapshot:           s,
+		openView:           openView,
+		stateMachinePrefix: StateMachineKeyPrefix(g, generation),
+		heldEntries:        newEntryLister(g, generation, IndexRange{0, s.State.LastTruncated.Index + 1}),
+		stateCursor:        SnapshotCursor{keySuffix: []byte{keyKindStateMachine}},
 	}
 
 	r.addRecord([]byte{keyKindAppliedState}, s.State.encode())
@@ -99,7 +99,9 @@ func (r *ResumableSnapshot) UnpinJournal() (err error) {
 		}
 	}
 
-	r.snapshot.view, err = r.unpinner.step(r.snapshot.view)
+	if indexed, ok := r.snapshot.view.(IndexedView); ok {
+		r.snapshot.view, err = indexed.Unpin(r.stateMachinePrefix)
+	}
 	return err
 }
 
@@ -126,7 +128,6 @@ func (r *ResumableSnapshot) Close() error {
 	}
 
 	r.snapshot.view = nil
-	r.unpinner = journalUnpinner{}
 	return v.Close()
 }
 
