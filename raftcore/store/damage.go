@@ -22,6 +22,18 @@ func (e *CorruptionError) Error() string { return fmt.Sprintf("%s is corrupt: %v
 // Unwrap returns ErrDamaged and the cause.
 func (e *CorruptionError) Unwrap() []error { return []error{ErrDamaged, e.Err} }
 
+// CorruptFileError marks a KV's error as caused by a corrupt file. Unlike a CorruptionError, it does
+// not identify a key or a Raft group, and it keeps the message of its cause.
+type CorruptFileError struct {
+	File string
+	Err  error
+}
+
+func (e *CorruptFileError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *CorruptFileError) Unwrap() error { return e.Err }
+
 // AsCorruptionError converts an error from reading the data of Raft group g to a CorruptionError.
 // It returns nil if err does not indicate corruption.
 func AsCorruptionError(g raftcore.GroupID, err error) *CorruptionError {
@@ -33,8 +45,8 @@ func AsCorruptionError(g raftcore.GroupID, err error) *CorruptionError {
 		return d
 	}
 
-	if file := corruptPebbleFile(err); file != "" {
-		return &CorruptionError{Group: g, File: file, Err: err}
+	if corrupt, ok := errors.AsType[*CorruptFileError](err); ok {
+		return &CorruptionError{Group: g, File: corrupt.File, Err: err}
 	}
 	if errors.Is(err, ErrDamaged) {
 		return &CorruptionError{Group: g, File: "store", Err: err}

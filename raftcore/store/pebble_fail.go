@@ -25,7 +25,7 @@ import (
 // markFailed records the first failure, wakes waiting callers and calls OnFatal. It returns the
 // first recorded failure.
 func (k *pebbleKV) markFailed(format string, args ...any) error {
-	err := fmt.Errorf("%w: %w", ErrFailed, fmt.Errorf(format, args...))
+	err := fmt.Errorf("%w: %w", ErrFailed, markIfCorrupt(fmt.Errorf(format, args...)))
 	if k.failure.CompareAndSwap(nil, &err) {
 		close(k.failedCh)
 		k.stopReclaimer()
@@ -133,14 +133,14 @@ func isManifestMismatch(err error) bool {
 		strings.Contains(err.Error(), "object size mismatch")
 }
 
-// corruptPebbleFile returns the Pebble file that err reports as corrupt, or "" if err is not a
-// corruption error.
-func corruptPebbleFile(err error) string {
-	if !pebble.IsCorruptionError(err) {
-		return ""
+
+// markIfCorrupt wraps err in a CorruptFileError if Pebble reports corruption with it.
+func markIfCorrupt(err error) error {
+	if err == nil || !pebble.IsCorruptionError(err) {
+		return err
 	}
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
-		return info.Path
+		return &CorruptFileError{File: info.Path, Err: err}
 	}
-	return "store"
+	return &CorruptFileError{File: "store", Err: err}
 }

@@ -20,11 +20,11 @@ func (v *pebbleView) Get(key []byte) ([]byte, error) {
 		return nil, ErrNotFound
 	}
 	if err != nil {
-		return nil, err
+		return nil, markIfCorrupt(err)
 	}
 
 	copied := append([]byte{}, value...)
-	return copied, closer.Close()
+	return copied, markIfCorrupt(closer.Close())
 }
 
 func (v *pebbleView) newIterator(lo, hi []byte) (*pebble.Iterator, error) {
@@ -37,7 +37,7 @@ func (v *pebbleView) newIterator(lo, hi []byte) (*pebble.Iterator, error) {
 func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
 	it, err := v.newIterator(lo, hi)
 	if err != nil {
-		return err
+		return markIfCorrupt(err)
 	}
 
 	start, step := it.First, it.Next
@@ -48,35 +48,35 @@ func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte)
 	for ok := start(); ok; ok = step() {
 		value, err := it.ValueAndErr()
 		if err != nil {
-			return errors.Join(err, it.Close())
+			return errors.Join(markIfCorrupt(err), it.Close())
 		}
 		if !f(it.Key(), value) {
 			break
 		}
 	}
 
-	return it.Close()
+	return markIfCorrupt(it.Close())
 }
 
 // FirstOrLastKey implements FirstOrLastKeyFinder.
 func (v *pebbleView) FirstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
 	it, err := v.newIterator(lo, hi)
 	if err != nil {
-		return nil, err
+		return nil, markIfCorrupt(err)
 	}
 
 	var key []byte
 	if reverse && it.Last() || !reverse && it.First() {
 		key = append(key, it.Key()...)
 	}
-	return key, it.Close()
+	return key, markIfCorrupt(it.Close())
 }
 
 // ScanSmallValues implements SmallValueScanner.
 func (v *pebbleView) ScanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error {
 	it, err := v.newIterator(lo, hi)
 	if err != nil {
-		return err
+		return markIfCorrupt(err)
 	}
 
 	for ok := it.First(); ok; ok = it.Next() {
@@ -85,14 +85,14 @@ func (v *pebbleView) ScanSmallValues(lo, hi []byte, bytesMax int, f func(key, va
 			value, err = it.ValueAndErr()
 		}
 		if err != nil {
-			return errors.Join(err, it.Close())
+			return errors.Join(markIfCorrupt(err), it.Close())
 		}
 		if !f(it.Key(), value) {
 			break
 		}
 	}
 
-	return it.Close()
+	return markIfCorrupt(it.Close())
 }
 
 func (v *pebbleView) Close() error { return v.snapshot.Close() }
@@ -104,7 +104,7 @@ func (v *pebbleView) AppendValue(dst, key []byte) ([]byte, error) {
 		return nil, ErrNotFound
 	}
 	if err != nil {
-		return nil, err
+		return nil, markIfCorrupt(err)
 	}
-	return append(dst, value...), closer.Close()
+	return append(dst, value...), markIfCorrupt(closer.Close())
 }
