@@ -141,10 +141,10 @@ func (s *Space) allowAppendWithoutRoom() bool {
 	return s.pauseMeasurements.CompareAndSwap(measurementsPerAppendWithoutRoom, 0)
 }
 
-// IsWanted implements store.DiskSpace.
+// IsWanted implements engine.DiskSpace.
 func (s *Space) IsWanted() bool { return s.wantedMeasurementsLeft.Load() > 0 }
 
-// SetGarbageBytes implements store.DiskSpace.
+// SetGarbageBytes implements engine.DiskSpace.
 func (s *Space) SetGarbageBytes(bytes uint64) { s.garbageBytes.Store(bytes) }
 
 // GarbageBytes returns the size of the deleted data that the journal has yet to free.

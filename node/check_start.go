@@ -16,6 +16,7 @@ import (
 	"github.com/multiraftd/multiraftd/node/internal/hostcheck"
 	"github.com/multiraftd/multiraftd/node/tracing"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 )
 
 // CheckStart returns a [*UsageError] that lists the problems that would make [Start] fail on this
@@ -108,7 +109,7 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 		hostcheck.CheckDirWritable(c.DataDir),
 		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, storeDir)),
 		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, journalDir)),
-		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, store.SealedDirName)), lockErr); err != nil {
+		hostcheck.CheckDirWritable(filepath.Join(c.DataDir, disk.SealedDirName)), lockErr); err != nil {
 		return isRunning, err
 	}
 
@@ -124,7 +125,7 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	}
 
 	if _, err := os.Stat(filepath.Join(c.DataDir, storeDir)); errors.Is(err, fs.ErrNotExist) {
-		if err := store.CheckComplete(c.readOnlyStoreOptions()); err != nil {
+		if err := disk.CheckComplete(c.readOnlyStoreOptions()); err != nil {
 			return false, storeOpenError(err, c.DataDir, c.ID)
 		}
 		return false, c.checkPeerCertMatchesNode(resolveIdentity(store.Node{}, false, *c))
@@ -132,8 +133,8 @@ func (c *Config) checkDataDirUsable() (isRunning bool, err error) {
 	return false, cmp.Or(hostcheck.CheckFileWritable(lockFile), c.checkStoreOfStoppedNode())
 }
 
-func (c *Config) readOnlyStoreOptions() store.PebbleOptions {
-	return store.PebbleOptions{
+func (c *Config) readOnlyStoreOptions() disk.PebbleOptions {
+	return disk.PebbleOptions{
 		Dir:             filepath.Join(c.DataDir, storeDir),
 		JournalDir:      filepath.Join(c.DataDir, journalDir),
 		ReadWithoutLock: true,
@@ -145,7 +146,7 @@ func (c *Config) readOnlyStoreOptions() store.PebbleOptions {
 // its identity and metadata are valid. It opens the store as Start does, but changes nothing on
 // disk.
 func (c *Config) checkStoreOfStoppedNode() (err error) {
-	kv, err := store.OpenReadOnly(c.readOnlyStoreOptions())
+	kv, err := disk.OpenReadOnly(c.readOnlyStoreOptions())
 	if err != nil {
 		return storeOpenError(err, c.DataDir, c.ID)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 )
 
 // A node refuses to run in two cases of corruption:
@@ -41,7 +42,7 @@ func withNodeReplacementHint(err error, id raftcore.NodeID) error {
 }
 
 func lostTailHint(err error) string {
-	if !errors.Is(err, store.ErrLostTail) {
+	if !errors.Is(err, disk.ErrLostTail) {
 		return ""
 	}
 	return ". Replacing the node needs an intact majority, and loses its partitions with replication factor 1. " +

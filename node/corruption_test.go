@@ -18,6 +18,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/rot"
 )
@@ -404,7 +405,7 @@ func TestReplicaWithMissingEntryIsReplaced(t *testing.T) {
 }
 
 func TestOnlyLostTailCanBeAccepted(t *testing.T) {
-	for cause, want := range map[error]bool{store.ErrDamaged: false, store.ErrLostTail: true} {
+	for cause, want := range map[error]bool{store.ErrDamaged: false, disk.ErrLostTail: true} {
 		message := storeOpenError(errors.Join(store.ErrDamaged, cause), "data", 1).Error()
 		if got := strings.Contains(message, "multiraftd recover"); got != want {
 			t.Errorf("%q offers to give up writes: %t, want %t", message, got, want)

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/multiraftd/multiraftd/internal/portable"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 )
 
 // exclusionMarkerFileName marks the data directory of a node that a disaster recovery has removed
@@ -61,7 +61,7 @@ func checkNotExcludedByRecovery(dir string) error {
 // excluded from the cluster, or that has lost recent writes. Call it after a new recovery has been applied to
 // the directory.
 func ReadmitOffline(dir string) error {
-	err := store.ClearLostTail(store.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
+	err := disk.ClearLostTail(disk.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -17,6 +17,8 @@ import (
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 )
 
 // Subdirectories of the data directory. storeDir holds the key-value store. journalDir holds the
@@ -44,7 +46,7 @@ func isCreatedByFileSystem(name string) bool {
 
 // openStore opens the store in a data directory that has passed checkDataDir. It returns a
 // *DataError or *StorageError on failure. It sets the directories, sizes and loggers of o.
-func openStore(cfg Config, b memoryBudget, o store.PebbleOptions) (store.KV, error) {
+func openStore(cfg Config, b memoryBudget, o disk.PebbleOptions) (store.KV, error) {
 	if cfg.KV != nil {
 		return cfg.KV, nil
 	}
@@ -55,7 +57,7 @@ func openStore(cfg Config, b memoryBudget, o store.PebbleOptions) (store.KV, err
 	// If the disk cannot be measured, the segments get their default size. The disk monitor logs
 	// the error.
 	if _, total, err := freeSpace(cfg.DataDir); err == nil {
-		o.SegmentBytes = store.SegmentBytesForDisk(total)
+		o.SegmentBytes = engine.SegmentBytesForDisk(total)
 	}
 
 	o.Dir, o.JournalDir = filepath.Join(cfg.DataDir, storeDir), filepath.Join(cfg.DataDir, journalDir)
@@ -65,7 +67,7 @@ func openStore(cfg Config, b memoryBudget, o store.PebbleOptions) (store.KV, err
 		cfg.Logger.Warn("the storage engine logged a message", "says", fmt.Sprintf(format, args...))
 	}
 
-	kv, err := store.Open(o)
+	kv, err := disk.Open(o)
 	if err != nil {
 		return nil, storeOpenError(err, cfg.DataDir, cfg.ID)
 	}
@@ -143,7 +145,7 @@ func checkDataDir(dir string) error {
 // name.
 func isAllowedInDataDir(name string) bool {
 	return slices.Contains([]string{
-		storeDir, journalDir, store.SealedDirName, reserveFileName, clusterVersionFileName, exclusionMarkerFileName,
+		storeDir, journalDir, disk.SealedDirName, reserveFileName, clusterVersionFileName, exclusionMarkerFileName,
 	}, name) ||
 		strings.HasPrefix(name, safetycopy.Prefix) || isCreatedByFileSystem(name)
 }

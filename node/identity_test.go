@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -31,7 +32,7 @@ func singleNodeConfig(t *testing.T, dir string) Config {
 func TestStartRejectsNewerStoreFormat(t *testing.T) {
 	dir := t.TempDir()
 	open := func() store.KV {
-		kv, err := store.OpenPebble(store.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
+		kv, err := disk.OpenPebble(disk.PebbleOptions{Dir: filepath.Join(dir, storeDir)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/rebalance"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -456,11 +456,11 @@ var gaugeDefinitions = slices.Concat([]gaugeDefinition{
 	{"store_disk_bytes", "Disk space used by this node's stored data, including Raft logs and records.",
 		nil, collectStoreBytes},
 	{"store_sealed_bytes", "Live data in this node's sealed files.",
-		nil, sealingGauge(func(s store.SealingStatus) int64 { return s.LiveBytes })},
+		nil, sealingGauge(func(s disk.SealingStatus) int64 { return s.LiveBytes })},
 	{"store_sealed_files", "Sealed files of this node.",
-		nil, sealingGauge(func(s store.SealingStatus) int64 { return int64(s.Files) })},
+		nil, sealingGauge(func(s disk.SealingStatus) int64 { return int64(s.Files) })},
 	{"store_sealing_backlog_bytes", "Size of the journal segments that are old enough to be sealed.",
-		nil, sealingGauge(func(s store.SealingStatus) int64 { return s.BacklogBytes })},
+		nil, sealingGauge(func(s disk.SealingStatus) int64 { return s.BacklogBytes })},
 
 	{"group_leading", "1 if this node leads the Raft group, otherwise 0.",
 		raftGroupLabels, raftGroupGauge(func(g *scrapedReplica) float64 {

@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -73,9 +74,9 @@ var metricsTestedElsewhere = map[string]string{
 	"queue_topics_without_series": "metrics_queues_test.go TestQueueGauges",
 	"queue_warnings":              "metrics_queues_test.go TestQueueGauges",
 
-	"store_write_stalls_total":              "../raftcore/store/pebble_counters_test.go TestWriteStallIsCounted",
-	"store_commit_failures_total":           "../raftcore/store/pebble_counters_test.go TestFailedCommitIsCounted",
-	"store_reclaims_total":                  "../raftcore/store/pebble_counters_test.go TestReclaimedRangeIsCounted",
+	"store_write_stalls_total":              "../raftcore/store/disk/counters_test.go TestWriteStallIsCounted",
+	"store_commit_failures_total":           "../raftcore/store/disk/counters_test.go TestFailedCommitIsCounted",
+	"store_reclaims_total":                  "../raftcore/store/disk/counters_test.go TestReclaimedRangeIsCounted",
 	"replica_messages_without_member_total": "../actors/telemetry_test.go TestMetricsCountMessageToUnknownMember",
 	"transport_controls_folded_total":       "../transport/outbox_test.go TestOutboxCoalescesAndCapsControlMessages",
 	"tls_reloads_total":                     "../transport/tlsfiles/files_test.go TestReloadAcceptsOnlyValidFiles",
@@ -186,7 +187,7 @@ func newMetricsFixture(t *testing.T) *metricsFixture {
 	}
 
 	m.proxiedCluster = newProxiedCluster(t, func(a *proxiedCluster) {
-		a.storeOptions = store.PebbleOptions{Counters: &m.storeCounters}
+		a.storeOptions = disk.PebbleOptions{Counters: &m.storeCounters}
 		a.configureNode = func(cfg *Config) {
 			id := cfg.ID
 			cfg.raftGroupMetricSeriesMax = 16 + 8 // the coordinators come before the partitions

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -64,8 +65,8 @@ func TestRemoteStorageMetrics(t *testing.T) {
 // sealingKV reports a fixed sealing status.
 type sealingKV struct{ store.KV }
 
-func (sealingKV) SealingStatus() store.SealingStatus {
-	return store.SealingStatus{Status: sealer.Status{LiveBytes: 1, Files: 2, BacklogBytes: 3}}
+func (sealingKV) SealingStatus() disk.SealingStatus {
+	return disk.SealingStatus{Status: sealer.Status{LiveBytes: 1, Files: 2, BacklogBytes: 3}}
 }
 
 func TestSealingGauges(t *testing.T) {

@@ -28,6 +28,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
@@ -260,7 +261,7 @@ func (n *Node) openStore(context.Context) (err error) {
 	}
 
 	n.startDiskMonitor()
-	n.kv, err = openStore(n.cfg, n.memoryBudget, store.PebbleOptions{
+	n.kv, err = openStore(n.cfg, n.memoryBudget, disk.PebbleOptions{
 		OnFatal: n.onStoreFailure, Counters: &n.counters.store, DiskSpace: &n.diskSpace, Sealing: n.sealingOptions(),
 	})
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 )
 
 // OpenOffline opens the store in the data directory of a stopped node. Pass change=true to write to
@@ -28,7 +29,7 @@ func OpenOffline(dir string, change bool) (store.KV, error) { return openOffline
 // and reports whether they are. The node of such a store cannot start until [ReadmitOffline] is called.
 func OpenForRecovery(dir string, change bool) (kv store.KV, hasLostTail bool, err error) {
 	kv, err = openOffline(dir, change, false)
-	if hasLostTail = errors.Is(err, store.ErrLostTail); hasLostTail {
+	if hasLostTail = errors.Is(err, disk.ErrLostTail); hasLostTail {
 		kv, err = openOffline(dir, change, true)
 	}
 	return kv, hasLostTail, err
@@ -43,10 +44,10 @@ func openOffline(dir string, change, acceptLostTail bool) (store.KV, error) {
 	}
 	if change {
 		cfg := Config{DataDir: dir}
-		return openStore(cfg.withDefaults(), memoryBudgetFor(0), store.PebbleOptions{AcceptLostTail: acceptLostTail})
+		return openStore(cfg.withDefaults(), memoryBudgetFor(0), disk.PebbleOptions{AcceptLostTail: acceptLostTail})
 	}
 
-	kv, err := store.OpenReadOnly(store.PebbleOptions{
+	kv, err := disk.OpenReadOnly(disk.PebbleOptions{
 		Dir:            filepath.Join(dir, storeDir),
 		JournalDir:     filepath.Join(dir, journalDir),
 		OnMissingTail:  warnOffline,
@@ -93,7 +94,7 @@ func CopyOffline(dir, name string) (to string, err error) {
 		return to, err
 	}
 
-	for _, part := range []string{storeDir, journalDir, store.SealedDirName} {
+	for _, part := range []string{storeDir, journalDir, disk.SealedDirName} {
 		if err := copyFiles(filepath.Join(dir, part), filepath.Join(unfinished, part)); err != nil {
 			return to, err
 		}

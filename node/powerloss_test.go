@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -70,7 +71,7 @@ func (c *powerLossCluster) start() {
 	c.t.Helper()
 	c.power = &simulatedPowerSupply{}
 	for id, cfg := range c.Configs {
-		kv, err := store.Open(store.PebbleOptions{
+		kv, err := disk.Open(disk.PebbleOptions{
 			Dir:          "store",
 			JournalDir:   "journal",
 			SegmentBytes: 64 << 10,

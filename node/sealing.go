@@ -5,15 +5,15 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 )
 
 // shortRetentionMax is the retention time up to which a topic's records are not sealed. They are seldom
 // read from the disk, and would be deleted soon after the copy.
 const shortRetentionMax = 30 * time.Minute
 
-func (n *Node) sealingOptions() *store.SealingOptions {
-	return &store.SealingOptions{
+func (n *Node) sealingOptions() *disk.SealingOptions {
+	return &disk.SealingOptions{
 		After: n.cfg.SealAfter,
 		// Until the actors run, the setting is unknown.
 		IsPaused: func() bool { return !n.actorsStarted.Load() || n.core.Table().Meta.IsSealingPaused() },
@@ -30,7 +30,7 @@ func (n *Node) sealingOptions() *store.SealingOptions {
 
 // sealingStatus returns nil if the node does not seal yet.
 func (n *Node) sealingStatus() *multiraftv1.SealingStatus {
-	kv, ok := n.kv.(store.SealingReporter)
+	kv, ok := n.kv.(disk.SealingReporter)
 	if !ok || !n.core.Version().Has(raftcore.FeatureSealedFiles) {
 		return nil
 	}
@@ -51,9 +51,9 @@ func (n *Node) sealingStatus() *multiraftv1.SealingStatus {
 }
 
 // sealingGauge builds a gauge that has no series for an in-memory store.
-func sealingGauge(value func(store.SealingStatus) int64) func(*scrapeSnapshot, emitSeriesFunc) {
+func sealingGauge(value func(disk.SealingStatus) int64) func(*scrapeSnapshot, emitSeriesFunc) {
 	return func(s *scrapeSnapshot, f emitSeriesFunc) {
-		if kv, ok := s.nodeMetrics.kv.(store.SealingReporter); ok {
+		if kv, ok := s.nodeMetrics.kv.(disk.SealingReporter); ok {
 			f(float64(value(kv.SealingStatus())))
 		}
 	}

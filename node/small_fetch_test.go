@@ -13,6 +13,7 @@ import (
 
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -81,8 +82,8 @@ func TestSmallFetchReadsPartOfPack(t *testing.T) {
 		var reads journalReads
 		c := newProxiedCluster(t, func(c *proxiedCluster) {
 			c.configureNode = func(cfg *Config) {
-				options := store.JournalOptions{SegmentDir: observedJournalFS{journal.NewMemFS(), &reads}}
-				kv, err := store.OpenJournaled(store.MemIndex{MemKV: store.NewMem()}, options)
+				options := engine.JournalOptions{SegmentDir: observedJournalFS{journal.NewMemFS(), &reads}}
+				kv, err := engine.OpenJournaled(engine.MemIndex{MemKV: store.NewMem()}, options)
 				must(t, err)
 				cfg.KV = kv
 				c.kvs[cfg.ID] = kv

@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -32,7 +33,7 @@ type proxiedCluster struct {
 	// system at each start. Tests on the fake clock do not use it.
 	disks        map[raftcore.NodeID]vfs.FS
 	kvs          map[raftcore.NodeID]store.KV
-	storeOptions store.PebbleOptions
+	storeOptions disk.PebbleOptions
 	// realDiskDir, if set, replaces disks. With the race detector, Pebble's in-memory file system changes
 	// each byte after writing it, which is so slow that a write of 8 MiB can count as a stalled disk.
 	realDiskDir string
@@ -114,7 +115,7 @@ func (a *proxiedCluster) openStore(id raftcore.NodeID) store.KV {
 	}
 	options.OnFatal = func(err error) { a.t.Errorf("store of node %d failed: %v", id, err) }
 
-	kv, err := store.OpenPebble(options)
+	kv, err := disk.OpenPebble(options)
 	must(a.t, err)
 	return kv
 }

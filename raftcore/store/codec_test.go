@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // Corruption must not be mistaken for valid data. For example, a deleted replica would run again if
@@ -27,22 +29,22 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 		t.Fatalf("decodeState(canonical value) = %v, want success", err)
 	}
 
-	state.AppliedIndex = raftLogIndexMax + 1
+	state.AppliedIndex = layout.RaftLogIndexMax + 1
 	for name, row := range map[string]struct {
 		kind  string
 		value []byte
 	}{
-		"a tombstone flag of 16": {"identity", []byte{valueEncodingVersion, 2, 1, 16}},
-		"a number in two bytes":  {"identity", []byte{valueEncodingVersion, 0x82, 0, 1, 0}},
+		"a tombstone flag of 16": {"identity", []byte{layout.ValueEncodingVersion, 2, 1, 16}},
+		"a number in two bytes":  {"identity", []byte{layout.ValueEncodingVersion, 0x82, 0, 1, 0}},
 		"an entry type beyond its range": {"entry",
-			[]byte{valueEncodingVersion, 0x80, 0x80, 0x80, 0x80, 0x20, 3, 'x'}},
+			[]byte{layout.ValueEncodingVersion, 0x80, 0x80, 0x80, 0x80, 0x20, 3, 'x'}},
 		"a state beyond its range": {"node",
-			[]byte{valueEncodingVersion, 1, 'c', 1, 's', 3, 1, 0x80, 0x80, 0x80, 0x80, 0x20, 0}},
+			[]byte{layout.ValueEncodingVersion, 1, 'c', 1, 's', 3, 1, 0x80, 0x80, 0x80, 0x80, 0x20, 0}},
 		"an applied index near overflow": {"applied state", state.encode()},
 		"members that descend":           {"applied state", members(2, 12, 1, 11)},
 		"a member twice":                 {"applied state", members(1, 11, 1, 12)},
 		"a membership that is left by 2": {"applied state",
-			[]byte{valueEncodingVersion, 9, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0}},
+			[]byte{layout.ValueEncodingVersion, 9, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0}},
 		"a hard state with more behind it":  {"hard state", append(encodeHardState(1, 0, 1), 0)},
 		"a format record in another length": {"format", []byte(formatMagic)},
 	} {
@@ -51,8 +53,9 @@ func TestDecodeRejectsNonCanonicalValues(t *testing.T) {
 		}
 	}
 
-	_, err := new(Log).parseEntryIndex(appendEntryKey(nil, generationDataKey(testGroup, 1, keyKindEntry),
-		raftLogIndexMax+1))
+	_, err := new(Log).parseEntryIndex(layout.AppendEntryKey(nil,
+		layout.GenerationDataKey(testGroup, 1, layout.KeyKindEntry),
+		layout.RaftLogIndexMax+1))
 	if !errors.Is(err, ErrDamaged) {
 		t.Errorf("parseEntryIndex(raftLogIndexMax+1) = %v, want ErrDamaged", err)
 	}

@@ -54,7 +54,8 @@ func (c *Counters) Each(f func(name, label, value, help string, v uint64)) {
 	}
 }
 
-func (c *Counters) recordCommit(b *Batch, sync bool, err error) {
+// RecordCommit counts the result of a KV.Commit.
+func (c *Counters) RecordCommit(b *Batch, sync bool, err error) {
 	if err != nil {
 		c.CommitFailures.Add(1)
 		return

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // CorruptionError describes corrupt data in a store. Group is 0 if the data belongs to no single
@@ -74,25 +75,21 @@ type Mark struct {
 	Reason  string
 }
 
-// keyKindCorruptMark is the byte that identifies the key of a Mark, the record that a replica is
-// corrupt. In the key, the Raft group ID follows this byte.
-const keyKindCorruptMark byte = 'D'
-
 // corruptMarkTextBytesMax limits the stored length of Mark.File and Mark.Reason, in bytes.
 const corruptMarkTextBytesMax = 512
 
 func corruptMarkKey(g raftcore.GroupID) []byte {
-	return binary.BigEndian.AppendUint64(nodeRecordKey(keyKindCorruptMark), uint64(g))
+	return binary.BigEndian.AppendUint64(layout.NodeRecordKey(layout.KeyKindCorruptMark), uint64(g))
 }
 
 // PutCorruptMark adds writes to b that permanently mark a replica as corrupt. Commit b with an
 // fsync, after the replica's last write.
 func PutCorruptMark(b *Batch, m Mark) {
-	v := binary.AppendUvarint(newBufferWithVersion(64), uint64(m.Replica))
-	v = appendLengthPrefixed(v, m.File[:min(len(m.File), corruptMarkTextBytesMax)])
-	v = appendLengthPrefixed(v, m.Reason[:min(len(m.Reason), corruptMarkTextBytesMax)])
+	v := binary.AppendUvarint(layout.NewBufferWithVersion(64), uint64(m.Replica))
+	v = layout.AppendLengthPrefixed(v, m.File[:min(len(m.File), corruptMarkTextBytesMax)])
+	v = layout.AppendLengthPrefixed(v, m.Reason[:min(len(m.Reason), corruptMarkTextBytesMax)])
 	gone := StoredReplica{Group: m.Group, Replica: m.Replica, IsTombstone: true}
-	b.Set(raftGroupKey(m.Group, keyKindReplicaIdentity), gone.encode())
+	b.Set(layout.RaftGroupKey(m.Group, layout.KeyKindReplicaIdentity), gone.encode())
 	b.Set(corruptMarkKey(m.Group), v)
 }
 
@@ -103,7 +100,8 @@ func DeleteCorruptMark(b *Batch, g raftcore.GroupID) { b.Delete(corruptMarkKey(g
 // LoadCorruptMarks returns the Mark of every corrupt replica in the store, sorted by Raft group ID.
 func LoadCorruptMarks(v View) (marks []Mark, err error) {
 	var fault error
-	err = v.Scan(nodeRecordKey(keyKindCorruptMark), nodeRecordKey(keyKindCorruptMark+1), false,
+	err = v.Scan(layout.NodeRecordKey(layout.KeyKindCorruptMark), layout.NodeRecordKey(layout.KeyKindCorruptMark+1),
+		false,
 		func(key, value []byte) bool {
 			if len(key) != len(corruptMarkKey(0)) {
 				fault = fmt.Errorf(
@@ -112,14 +110,14 @@ func LoadCorruptMarks(v View) (marks []Mark, err error) {
 				return false
 			}
 
-			d := newDecoder("corrupt-replica marker", value)
+			d := layout.NewDecoder("corrupt-replica marker", value)
 			m := Mark{
 				Group:   raftcore.GroupID(binary.BigEndian.Uint64(key[2:])),
-				Replica: raftcore.ReplicaID(d.readUvarint()),
+				Replica: raftcore.ReplicaID(d.ReadUvarint()),
 			}
-			m.File, m.Reason = string(d.readBytes()), string(d.readBytes())
+			m.File, m.Reason = string(d.ReadBytes()), string(d.ReadBytes())
 			marks = append(marks, m)
-			fault = d.err()
+			fault = d.Err()
 			return fault == nil
 		})
 	return marks, errors.Join(err, fault)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 func TestCorruptReplicaCannotOpenButKeepsData(t *testing.T) {
@@ -35,7 +36,7 @@ func TestCorruptReplicaCannotOpenButKeepsData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := LoadAppliedState(v, 5, firstKeyGeneration); err != nil {
+	if _, err := LoadAppliedState(v, 5, layout.FirstKeyGeneration); err != nil {
 		t.Errorf("LoadAppliedState(replica marked corrupt) = %v, want success", err)
 	}
 	if err := v.Close(); err != nil {

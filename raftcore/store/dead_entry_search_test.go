@@ -6,6 +6,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
 // Entries 7 and 9 are dead. During the search, the log is truncated past 7, and pack 8 is released.
@@ -17,7 +18,7 @@ func TestDeadEntrySearchWhileLogChanges(t *testing.T) {
 
 		l = openLog(t, kv, 0)
 		search := l.BeginDeadEntrySearch(RetainedEntries{AllFrom: 5, StillNeeded: []raftcore.Index{3, 8}})
-		v := viewOf(t, kv)
+		v := storetest.ViewOf(t, kv)
 		retained := RetainedEntries{AllFrom: 8, StillNeeded: []raftcore.Index{3}}
 		retained.NoLongerNeeded = []DeadEntry{{8, 1000}}
 		truncateRetainingEntries(t, kv, l, raftcore.Version8, 7, retained)

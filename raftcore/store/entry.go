@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // singleAllocationEntry holds an Entry together with the values that its Term, Index and Type
@@ -24,18 +25,18 @@ type singleAllocationEntry struct {
 const entryHeaderBytesMax = 1 + 2*binary.MaxVarintLen64
 
 func appendEntryHeader(dst []byte, e *raftpb.Entry) []byte {
-	dst = append(dst, valueEncodingVersion)
+	dst = append(dst, layout.ValueEncodingVersion)
 	dst = binary.AppendUvarint(dst, uint64(e.GetType()))
 	return binary.AppendUvarint(dst, e.GetTerm())
 }
 
 // parseStoredEntry returns the type, term and data of a stored entry. data aliases value.
 func parseStoredEntry(value []byte) (kind raftpb.EntryType, term uint64, data []byte, err error) {
-	d := newDecoder("entry", value)
-	kind = raftpb.EntryType(d.readEnum())
-	term = d.readUvarint()
-	data = d.remaining
-	if d.invalid {
+	d := layout.NewDecoder("entry", value)
+	kind = raftpb.EntryType(d.ReadEnum())
+	term = d.ReadUvarint()
+	data = d.Remaining
+	if d.Invalid {
 		return 0, 0, nil, fmt.Errorf("%w: cannot decode the header of a stored Raft log entry", ErrDamaged)
 	}
 	return kind, term, data, nil
@@ -97,7 +98,8 @@ func limitEntriesToBytes(ents []*raftpb.Entry, maxBytes uint64) ([]*raftpb.Entry
 // from v, for callers that have no Log. The caller may keep the data. It returns ErrNotFound if the
 // entry is not in the log.
 func ReadEntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (raftcore.Position, []byte, error) {
-	value, err := v.Get(appendEntryKey(make([]byte, 0, entryKeyBytes), generationDataKey(g, gen, keyKindEntry), i))
+	value, err := v.Get(layout.AppendEntryKey(make([]byte, 0, layout.EntryKeyBytes),
+		layout.GenerationDataKey(g, gen, layout.KeyKindEntry), i))
 	if errors.Is(err, ErrNotFound) {
 		return raftcore.Position{}, nil, fmt.Errorf("%w: log entry %d of Raft group %d is not stored",
 			ErrNotFound, i, g)
@@ -128,18 +130,18 @@ func PrefetchEntries(v View, g raftcore.GroupID, gen uint64, first, last raftcor
 	if !ok {
 		return nil
 	}
-	prefix := generationDataKey(g, gen, keyKindEntry)
-	return p.Prefetch(appendEntryKey(nil, prefix, first), appendEntryKey(nil, prefix, last+1), bytesMax)
+	prefix := layout.GenerationDataKey(g, gen, layout.KeyKindEntry)
+	return p.Prefetch(layout.AppendEntryKey(nil, prefix, first), layout.AppendEntryKey(nil, prefix, last+1), bytesMax)
 }
 
 func encodeHardState(term, vote, commit uint64) []byte {
-	v := binary.AppendUvarint(newBufferWithVersion(1+3*binary.MaxVarintLen64), term)
+	v := binary.AppendUvarint(layout.NewBufferWithVersion(1+3*binary.MaxVarintLen64), term)
 	v = binary.AppendUvarint(v, vote)
 	return binary.AppendUvarint(v, commit)
 }
 
 func decodeHardState(value []byte) (*raftpb.HardState, error) {
-	d := newDecoder("Raft hard state", value)
-	hs := &raftpb.HardState{Term: new(d.readUvarint()), Vote: new(d.readUvarint()), Commit: new(d.readUvarint())}
-	return hs, d.err()
+	d := layout.NewDecoder("Raft hard state", value)
+	hs := &raftpb.HardState{Term: new(d.ReadUvarint()), Vote: new(d.ReadUvarint()), Commit: new(d.ReadUvarint())}
+	return hs, d.Err()
 }

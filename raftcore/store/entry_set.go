@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 const (
@@ -110,7 +111,7 @@ func decodeEntrySet(pairs []uint64) (s entrySet, err error) {
 
 	for pair := range slices.Chunk(pairs, 2) {
 		gap, length := pair[0], pair[1]
-		if min(gap, length) == 0 || max(gap, length, uint64(s.end())) > raftLogIndexMax {
+		if min(gap, length) == 0 || max(gap, length, uint64(s.end())) > layout.RaftLogIndexMax {
 			return nil, snapshotContentError("the receiver's list of kept entries has the invalid run %v", pair)
 		}
 
@@ -152,6 +153,6 @@ func (l *entryLister) listMore(v View, found *entrySet) error {
 
 	l.unlisted.First = min(first+listedEntriesMax, l.unlisted.End)
 	return l.keys.eachEntrySize(v, IndexRange{first, l.unlisted.First}, func(e DeadEntry) {
-		found.add(e.Index, e.Index+1, uint64(e.Bytes)+entryKeyBytes)
+		found.add(e.Index, e.Index+1, uint64(e.Bytes)+layout.EntryKeyBytes)
 	})
 }

@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"fmt"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // Errors returned when opening a store.
@@ -34,7 +36,7 @@ var (
 	ErrReplicaDeleted = errors.New("store: the replica was deleted from this node")
 	// ErrDamaged means that stored data is corrupt: it is inconsistent or cannot be decoded. The
 	// replica must not run.
-	ErrDamaged = errors.New("store: corrupt data")
+	ErrDamaged = layout.ErrDamaged
 	// ErrEntryMissing means that an entry of the log is missing from the store. This indicates
 	// corruption unless the entry's write is still in flight.
 	ErrEntryMissing = fmt.Errorf("%w: a Raft log entry is missing", ErrDamaged)

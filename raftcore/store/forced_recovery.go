@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // This file deliberately violates Raft's safety guarantees. It is for offline disaster recovery, on
@@ -84,6 +85,6 @@ func (l *Log) EachUnappliedEntry(f func(*raftpb.Entry) error) error {
 // it joins its Raft group like a new replica. Use it when a disaster recovery continues the Raft
 // group from another replica.
 func ResetReplicaToJoining(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
-	b.DeleteRange(groupDataRange(g))
+	b.DeleteRange(layout.GroupDataRange(g))
 	PutJoiningReplica(b, g, r)
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/multiraftd/multiraftd/proto/decodetest"
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
 // roundTripByRecordType maps each type of stored record to a function that decodes such a record
@@ -42,25 +44,9 @@ var roundTripByRecordType = map[string]func(value []byte) (again []byte, err err
 		}
 		return append(appendEntryHeader(nil, e), e.GetData()...), nil
 	},
-	"pending deletion": func(value []byte) ([]byte, error) {
-		r, err := decodePendingDeletion(value)
-		return encodePendingDeletion(r), err
-	},
-	"segment usage": func(value []byte) ([]byte, error) {
-		u, err := decodeSegmentUsage(value)
-		return u.encode(), err
-	},
-	"ledger state": func(value []byte) ([]byte, error) {
-		s, err := decodeLedgerState(value)
-		return s.encode(), err
-	},
-	"scrub cursor": func(value []byte) ([]byte, error) {
-		c, err := decodeScrubCursor(value)
-		return c.encode(), err
-	},
-	"node": func(value []byte) ([]byte, error) { return roundTripNodeRecord(keyKindNode, value) },
+	"node": func(value []byte) ([]byte, error) { return roundTripNodeRecord(layout.KeyKindNode, value) },
 	"starts": func(value []byte) ([]byte, error) {
-		again, err := roundTripNodeRecord(keyKindBootIDs, value)
+		again, err := roundTripNodeRecord(layout.KeyKindBootIDs, value)
 		// errNotStored is expected if the boot IDs belong to an earlier start of the node, because
 		// LoadNodeRecord ignores those.
 		if errors.Is(err, errNotStored) {
@@ -69,7 +55,7 @@ var roundTripByRecordType = map[string]func(value []byte) (again []byte, err err
 		return again, err
 	},
 	"format": func(value []byte) ([]byte, error) {
-		again, err := roundTripNodeRecord(keyKindFormat, value)
+		again, err := roundTripNodeRecord(layout.KeyKindFormat, value)
 		if errors.Is(err, ErrForeignDirectory) || errors.Is(err, ErrNewerFormat) {
 			// An invalid format record has its own errors; treat them as corruption.
 			err = ErrDamaged
@@ -85,7 +71,7 @@ func roundTripNodeRecord(kind byte, value []byte) ([]byte, error) {
 	good := new(Batch)
 	kv := NewMem()
 	PutNodeRecord(good, Node{Cluster: "c", StoreID: "s", NodeID: 3, Start: 1})
-	good.Set(nodeRecordKey(kind), value)
+	good.Set(layout.NodeRecordKey(kind), value)
 	if err := kv.Commit(good, true); err != nil {
 		return nil, err
 	}
@@ -105,7 +91,7 @@ func roundTripNodeRecord(kind byte, value []byte) ([]byte, error) {
 	b := new(Batch)
 	PutNodeRecord(b, n)
 	for _, op := range b.Ops() {
-		if bytes.Equal(op.Key, nodeRecordKey(kind)) {
+		if bytes.Equal(op.Key, layout.NodeRecordKey(kind)) {
 			return op.Value, v.Close()
 		}
 	}
@@ -155,9 +141,7 @@ func FuzzStoredValue(f *testing.F) {
 	for _, value := range [][]byte{
 		state.encode(), versioned.encode(), identity.encode(), gone.encode(),
 		append(appendEntryHeader(nil, e), e.GetData()...), encodeHardState(1<<40, 2, 300),
-		node.Ops()[0].Value, node.Ops()[1].Value, node.Ops()[2].Value, {}, {valueEncodingVersion, math.MaxUint8},
-		encodePendingDeletion(summaryRange(1)), segmentUsage{1: 500, 7: 0}.encode(),
-		ledgerState{3, keySpaceEnd}.encode(), scrubCursor{1 << 33, 4, []byte("key")}.encode(),
+		node.Ops()[0].Value, node.Ops()[1].Value, node.Ops()[2].Value, {}, {layout.ValueEncodingVersion, math.MaxUint8},
 	} {
 		for i := range names {
 			f.Add(uint8(i), value)
@@ -223,14 +207,14 @@ func FuzzOpenLog(f *testing.F) {
 			id.KeyGeneration = 1
 		}
 
-		b.Set(raftGroupKey(testGroup, keyKindReplicaIdentity), identity)
-		b.Set(raftGroupKey(testGroup, keyKindHardState), hard)
-		b.Set(generationDataKey(testGroup, id.KeyGeneration, keyKindAppliedState), state)
-		prefix := generationDataKey(testGroup, id.KeyGeneration, keyKindEntry)
+		b.Set(layout.RaftGroupKey(testGroup, layout.KeyKindReplicaIdentity), identity)
+		b.Set(layout.RaftGroupKey(testGroup, layout.KeyKindHardState), hard)
+		b.Set(layout.GenerationDataKey(testGroup, id.KeyGeneration, layout.KeyKindAppliedState), state)
+		prefix := layout.GenerationDataKey(testGroup, id.KeyGeneration, layout.KeyKindEntry)
 
 		for i, value := range [][]byte{one, two} {
 			if len(value) > 0 {
-				b.Set(appendEntryKey(nil, prefix, raftcore.Index(first+uint64(i))), value)
+				b.Set(layout.AppendEntryKey(nil, prefix, raftcore.Index(first+uint64(i))), value)
 			}
 		}
 
@@ -272,7 +256,7 @@ func checkOpenedLog(t *testing.T, kv KV, l *Log) {
 	}
 
 	checkRaftCoreStarts(t, l, cs)
-	if last == raftLogIndexMax {
+	if last == layout.RaftLogIndexMax {
 		return
 	}
 
@@ -312,11 +296,12 @@ func checkRaftCoreStarts(t *testing.T, l *Log, cs *raftpb.ConfState) {
 // ErrDamaged.
 func FuzzGroups(f *testing.F) {
 	identity := StoredReplica{Group: testGroup, Replica: 2, KeyGeneration: 1}
-	f.Add(raftGroupKey(testGroup, keyKindReplicaIdentity), identity.encode(), raftGroupKey(testGroup, keyKindHardState),
+	f.Add(layout.RaftGroupKey(testGroup, layout.KeyKindReplicaIdentity), identity.encode(),
+		layout.RaftGroupKey(testGroup, layout.KeyKindHardState),
 		encodeHardState(1, 0, 1))
-	f.Add(raftGroupKey(1, keyKindReplicaIdentity), identity.encode(),
-		raftGroupKey(math.MaxUint64, keyKindReplicaIdentity), identity.encode())
-	f.Add([]byte{keySpaceGroups, 1}, []byte{}, []byte{keySpaceGroups}, []byte{})
+	f.Add(layout.RaftGroupKey(1, layout.KeyKindReplicaIdentity), identity.encode(),
+		layout.RaftGroupKey(math.MaxUint64, layout.KeyKindReplicaIdentity), identity.encode())
+	f.Add([]byte{layout.KeySpaceGroups, 1}, []byte{}, []byte{layout.KeySpaceGroups}, []byte{})
 	f.Fuzz(func(t *testing.T, key1, value1, key2, value2 []byte) {
 		kv := NewMem()
 		b := new(Batch)
@@ -324,7 +309,7 @@ func FuzzGroups(f *testing.F) {
 		b.Set(key2, value2)
 		must(t, kv.Commit(b, true))
 
-		v := viewOf(t, kv)
+		v := storetest.ViewOf(t, kv)
 		decodetest.Bounded(t, len(value1)+len(value2), decodetest.PerByte, func() {
 			groups, err := LoadReplicas(v)
 			if err != nil && !errors.Is(err, ErrDamaged) {
@@ -332,7 +317,7 @@ func FuzzGroups(f *testing.F) {
 			}
 
 			for _, g := range groups {
-				value, err := v.Get(raftGroupKey(g.Group, keyKindReplicaIdentity))
+				value, err := v.Get(layout.RaftGroupKey(g.Group, layout.KeyKindReplicaIdentity))
 				if err != nil || !bytes.Equal(value, g.encode()) {
 					t.Errorf("LoadReplicas() lists %+v, want it to match the stored value %x (error %v)", g, value, err)
 				}
@@ -353,7 +338,8 @@ func FuzzKeys(f *testing.F) {
 	f.Add(uint64(math.MaxUint64), uint64(1), uint64(1), uint64(math.MaxUint64), uint64(2), uint64(1))
 	f.Fuzz(func(t *testing.T, g1, gen1, i1, g2, gen2, i2 uint64) {
 		key := func(g, gen, i uint64) []byte {
-			return appendEntryKey(nil, generationDataKey(raftcore.GroupID(g), gen, keyKindEntry), raftcore.Index(i))
+			return layout.AppendEntryKey(nil, layout.GenerationDataKey(raftcore.GroupID(g), gen, layout.KeyKindEntry),
+				raftcore.Index(i))
 		}
 		one := key(g1, gen1, i1)
 		two := key(g2, gen2, i2)
@@ -363,13 +349,13 @@ func FuzzKeys(f *testing.F) {
 		}
 
 		i, err := new(Log).parseEntryIndex(one)
-		if i1 <= raftLogIndexMax && (err != nil || i != raftcore.Index(i1)) ||
-			i1 > raftLogIndexMax && !errors.Is(err, ErrDamaged) {
+		if i1 <= layout.RaftLogIndexMax && (err != nil || i != raftcore.Index(i1)) ||
+			i1 > layout.RaftLogIndexMax && !errors.Is(err, ErrDamaged) {
 			t.Errorf("parseEntryIndex(key of index %d) = %d, %v, want that index, or ErrDamaged above raftLogIndexMax",
 				i1, i, err)
 		}
 
-		lo, hi := groupDataRange(raftcore.GroupID(g1))
+		lo, hi := layout.GroupDataRange(raftcore.GroupID(g1))
 		inside := func(k []byte) bool { return bytes.Compare(lo, k) <= 0 && bytes.Compare(k, hi) < 0 }
 		machine := StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)
 		if !inside(one) || !inside(machine) || inside(two) != (g1 == g2) {
@@ -378,50 +364,10 @@ func FuzzKeys(f *testing.F) {
 				g1, lo, hi, two, g2, inside(two))
 		}
 
-		end := entryKeysUpperBound(generationDataKey(raftcore.GroupID(g1), gen1, keyKindEntry))
+		end := layout.EntryKeysUpperBound(layout.GenerationDataKey(raftcore.GroupID(g1), gen1, layout.KeyKindEntry))
 		if bytes.Compare(one, end) >= 0 || bytes.Compare(end, StateMachineKeyPrefix(raftcore.GroupID(g1), gen1)) > 0 {
 			t.Errorf("entryKeysUpperBound() = %x, want above entry key %x and at most the state machine prefix",
 				end, one)
 		}
-	})
-}
-
-// FuzzScanLog checks that scanning an arbitrary Pebble WAL file never panics or reports valid data
-// past the end of the file.
-func FuzzScanLog(f *testing.F) {
-	chunk := func(log uint32, kind byte, payload []byte) []byte {
-		b := make([]byte, walSyncHeaderBytes, walSyncHeaderBytes+len(payload))
-		b[4], b[5], b[6] = byte(len(payload)), byte(len(payload)>>8), kind
-		b[7] = byte(log)
-		b = append(b, payload...)
-		sum := walChecksum(b[6:])
-		b[0], b[1], b[2], b[3] = byte(sum), byte(sum>>8), byte(sum>>16), byte(sum>>24)
-		return b
-	}
-
-	noted := append(make([]byte, batchHeaderBytes), batchKindLogData, byte(syncMarkerBytes))
-	noted = walSyncMarker{FileNumber: 3, SyncedBytes: 30}.encode(noted)
-	whole := append(chunk(3, walTypeSyncFull, []byte("batch of some twelve bytes")),
-		chunk(3, walTypeSyncFull, noted)...)
-	f.Add(uint32(3), whole)
-	f.Add(uint32(3), append([]byte{9}, whole...))
-	f.Add(uint32(3), append(slices.Clone(whole), 0, 0, 0, 0, 0, 0, walTypeFull, 4, 0, 0, 0))
-	f.Fuzz(func(t *testing.T, log uint32, data []byte) {
-		// Limit the size, because the scan tries every offset after corruption.
-		data = data[:min(len(data), 4*walBlockBytes)]
-		decodetest.Bounded(t, len(data), decodetest.PerByte, func() {
-			s := &walScanResult{map[uint32]string{}, map[uint32]uint64{}, map[uint32]uint64{}}
-			must(t, s.scanFile(log, "000003.log", bytes.NewReader(data)))
-			if s.validBytes[log] > uint64(len(data)) {
-				t.Errorf("scanFile() found %d valid bytes, want at most the file size %d", s.validBytes[log], len(data))
-			}
-
-			err := s.checkSyncedDataIsValid()
-			if (err != nil) != (s.syncedBytes[log] > s.validBytes[log]) || err != nil && !errors.Is(err, ErrDamaged) {
-				t.Errorf(
-					"checkSyncedDataIsValid(synced %v, valid %v) = %v, want ErrDamaged if synced > valid, else nil",
-					s.syncedBytes, s.validBytes, err)
-			}
-		})
 	})
 }

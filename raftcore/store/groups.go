@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // StoredReplica is the identity record of a replica in this store.
@@ -21,7 +22,7 @@ type StoredReplica struct {
 }
 
 func (s *StoredReplica) encode() []byte {
-	v := binary.AppendUvarint(newBufferWithVersion(24), uint64(s.Replica))
+	v := binary.AppendUvarint(layout.NewBufferWithVersion(24), uint64(s.Replica))
 	v = binary.AppendUvarint(v, s.KeyGeneration)
 	if s.IsTombstone {
 		return append(v, 1)
@@ -30,36 +31,37 @@ func (s *StoredReplica) encode() []byte {
 }
 
 func decodeReplicaIdentity(g raftcore.GroupID, value []byte) (StoredReplica, error) {
-	d := newDecoder("replica identity", value)
+	d := layout.NewDecoder("replica identity", value)
 	s := StoredReplica{
 		Group:         g,
-		Replica:       raftcore.ReplicaID(d.readUvarint()),
-		KeyGeneration: d.readUvarint(),
-		IsTombstone:   d.readBool(),
+		Replica:       raftcore.ReplicaID(d.ReadUvarint()),
+		KeyGeneration: d.ReadUvarint(),
+		IsTombstone:   d.ReadBool(),
 	}
-	return s, d.err()
+	return s, d.Err()
 }
 
 // LoadReplicas returns the replicas in the store, including tombstones, sorted by Raft group ID.
 func LoadReplicas(v View) ([]StoredReplica, error) {
 	var groups []StoredReplica
 	var fault error
-	err := v.Scan([]byte{keySpaceGroups}, []byte{keySpaceGroups + 1}, false, func(key, value []byte) bool {
-		if len(key) != groupKeyBytes {
-			fault = fmt.Errorf("%w: the key of a Raft group record has an invalid length of %d bytes",
-				ErrDamaged, len(key))
-			return false
-		}
+	err := v.Scan([]byte{layout.KeySpaceGroups}, []byte{layout.KeySpaceGroups + 1}, false,
+		func(key, value []byte) bool {
+			if len(key) != layout.GroupKeyBytes {
+				fault = fmt.Errorf("%w: the key of a Raft group record has an invalid length of %d bytes",
+					ErrDamaged, len(key))
+				return false
+			}
 
-		if key[groupKeyBytes-1] != keyKindReplicaIdentity {
-			return true
-		}
+			if key[layout.GroupKeyBytes-1] != layout.KeyKindReplicaIdentity {
+				return true
+			}
 
-		var s StoredReplica
-		s, fault = decodeReplicaIdentity(raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), value)
-		groups = append(groups, s)
-		return fault == nil
-	})
+			var s StoredReplica
+			s, fault = decodeReplicaIdentity(raftcore.GroupID(binary.BigEndian.Uint64(key[1:])), value)
+			groups = append(groups, s)
+			return fault == nil
+		})
 	if err := errors.Join(err, fault); err != nil {
 		return nil, err
 	}
@@ -69,7 +71,7 @@ func LoadReplicas(v View) ([]StoredReplica, error) {
 // loadReplicaIdentity reads the identity record of g. It returns ErrNoGroup or ErrReplicaDeleted if
 // there is no replica to run.
 func loadReplicaIdentity(v View, g raftcore.GroupID) (StoredReplica, error) {
-	value, err := v.Get(raftGroupKey(g, keyKindReplicaIdentity))
+	value, err := v.Get(layout.RaftGroupKey(g, layout.KeyKindReplicaIdentity))
 	if errors.Is(err, ErrNotFound) {
 		return StoredReplica{}, fmt.Errorf("%w: %d", ErrNoGroup, g)
 	}
@@ -123,7 +125,7 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 		cs.Voters = append(cs.Voters, uint64(id))
 	}
 
-	identity := StoredReplica{Group: birth.Group, Replica: birth.Replica, KeyGeneration: firstKeyGeneration}
+	identity := StoredReplica{Group: birth.Group, Replica: birth.Replica, KeyGeneration: layout.FirstKeyGeneration}
 	state := State{
 		AppliedIndex:  bootstrapLogPosition.Index,
 		AppliedTerm:   bootstrapLogPosition.Term,
@@ -132,11 +134,12 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 		Members:       birth.Members,
 	}
 
-	b.Set(raftGroupKey(birth.Group, keyKindReplicaIdentity), identity.encode())
-	b.Set(raftGroupKey(birth.Group, keyKindHardState), encodeHardState(term, 0, uint64(bootstrapLogPosition.Index)))
-	b.Set(generationDataKey(birth.Group, firstKeyGeneration, keyKindAppliedState), state.encode())
+	b.Set(layout.RaftGroupKey(birth.Group, layout.KeyKindReplicaIdentity), identity.encode())
+	b.Set(layout.RaftGroupKey(birth.Group, layout.KeyKindHardState),
+		encodeHardState(term, 0, uint64(bootstrapLogPosition.Index)))
+	b.Set(layout.GenerationDataKey(birth.Group, layout.FirstKeyGeneration, layout.KeyKindAppliedState), state.encode())
 	if birth.InitStateMachine != nil {
-		birth.InitStateMachine(b, StateMachineKeyPrefix(birth.Group, firstKeyGeneration))
+		birth.InitStateMachine(b, StateMachineKeyPrefix(birth.Group, layout.FirstKeyGeneration))
 	}
 }
 
@@ -147,7 +150,7 @@ func PutBirthInTerm(b *Batch, birth Birth, term uint64) {
 //
 // Commit b with an fsync. The store must have no record of the Raft group, not even a tombstone.
 func PutJoiningReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
-	putJoiningReplicaKeys(b, g, r, firstKeyGeneration)
+	putJoiningReplicaKeys(b, g, r, layout.FirstKeyGeneration)
 }
 
 // PutReplacementReplica is like PutJoiningReplica, for a replica that replaces a corrupt replica in
@@ -164,9 +167,9 @@ func PutReplacementReplica(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 func putJoiningReplicaKeys(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, generation uint64) {
 	identity := StoredReplica{Group: g, Replica: r, KeyGeneration: generation}
 	state := State{ConfState: &raftpb.ConfState{}}
-	b.Set(raftGroupKey(g, keyKindReplicaIdentity), identity.encode())
-	b.Set(raftGroupKey(g, keyKindHardState), encodeHardState(0, 0, 0))
-	b.Set(generationDataKey(g, generation, keyKindAppliedState), state.encode())
+	b.Set(layout.RaftGroupKey(g, layout.KeyKindReplicaIdentity), identity.encode())
+	b.Set(layout.RaftGroupKey(g, layout.KeyKindHardState), encodeHardState(0, 0, 0))
+	b.Set(layout.GenerationDataKey(g, generation, layout.KeyKindAppliedState), state.encode())
 }
 
 // PutTombstone adds writes to b that delete a replica's data and leave only a tombstone. Commit b
@@ -174,14 +177,16 @@ func putJoiningReplicaKeys(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID, g
 // the Raft group is missing from a list.
 func PutTombstone(b *Batch, g raftcore.GroupID, r raftcore.ReplicaID) {
 	gone := StoredReplica{Group: g, Replica: r, IsTombstone: true}
-	b.Set(raftGroupKey(g, keyKindReplicaIdentity), gone.encode())
-	b.Delete(raftGroupKey(g, keyKindHardState))
-	b.DeleteRange(groupDataRange(g))
+	b.Set(layout.RaftGroupKey(g, layout.KeyKindReplicaIdentity), gone.encode())
+	b.Delete(layout.RaftGroupKey(g, layout.KeyKindHardState))
+	b.DeleteRange(layout.GroupDataRange(g))
 }
 
 // DeleteTombstone adds a write to b that removes the tombstone of g. The caller must ensure that no
 // replica of g can ever be assigned to this node again, not even by the metadata in the store.
-func DeleteTombstone(b *Batch, g raftcore.GroupID) { b.Delete(raftGroupKey(g, keyKindReplicaIdentity)) }
+func DeleteTombstone(b *Batch, g raftcore.GroupID) {
+	b.Delete(layout.RaftGroupKey(g, layout.KeyKindReplicaIdentity))
+}
 
 // ReplicaSummary summarizes the persisted state of one replica.
 type ReplicaSummary struct {

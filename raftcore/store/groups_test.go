@@ -11,6 +11,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
 func TestReplicaListIncludesTombstones(t *testing.T) {
@@ -23,7 +25,7 @@ func TestReplicaListIncludesTombstones(t *testing.T) {
 
 		PutTombstone(b, 7, 8)
 		must(t, kv.Commit(b, true))
-		v := viewOf(t, kv)
+		v := storetest.ViewOf(t, kv)
 		got, err := LoadReplicas(v)
 		must(t, err)
 
@@ -54,9 +56,9 @@ func TestTombstoneKeepsOtherRaftGroups(t *testing.T) {
 		t.Fatalf("OpenLog(tombstoned replica) = %v, want ErrReplicaDeleted", err)
 	}
 
-	v := viewOf(t, kv)
+	v := storetest.ViewOf(t, kv)
 	keys := 0
-	must(t, v.Scan([]byte{keySpaceGroups}, []byte{keySpaceData + 1}, false, func(_, _ []byte) bool {
+	must(t, v.Scan([]byte{layout.KeySpaceGroups}, []byte{layout.KeySpaceData + 1}, false, func(_, _ []byte) bool {
 		keys++
 		return true
 	}))
@@ -72,7 +74,7 @@ func TestUnknownGroupReturnsErrNoGroup(t *testing.T) {
 		t.Fatalf("OpenLog(unknown group) = %v, want ErrNoGroup", err)
 	}
 
-	v := viewOf(t, kv)
+	v := storetest.ViewOf(t, kv)
 	if _, err := CurrentKeyGeneration(v, testGroup); !errors.Is(err, ErrNoGroup) {
 		t.Fatalf("CurrentKeyGeneration(unknown group) = %v, want ErrNoGroup", err)
 	}
@@ -88,7 +90,7 @@ func TestReadEntryDataFromView(t *testing.T) {
 		commitAppend(t, kv, openLog(t, kv, 0), newStorageAppendMsg(newEntry(2, 3, []byte("data")), newEntry(3, 3, nil)),
 			true)
 
-		v := viewOf(t, kv)
+		v := storetest.ViewOf(t, kv)
 		gen, err := CurrentKeyGeneration(v, testGroup)
 		must(t, err)
 		at, data, err := ReadEntryData(v, testGroup, gen, 2)
@@ -110,7 +112,7 @@ func TestReadEntryDataFromView(t *testing.T) {
 func TestAppliedStateRoundTrip(t *testing.T) {
 	ids := rapid.SliceOfN(rapid.Uint64Min(1), 0, 4)
 	rapid.Check(t, func(t *rapid.T) {
-		applied := rapid.Uint64Max(raftLogIndexMax).Draw(t, "applied")
+		applied := rapid.Uint64Max(layout.RaftLogIndexMax).Draw(t, "applied")
 		want := State{
 			AppliedIndex:       raftcore.Index(applied),
 			AppliedTerm:        rapid.Uint64().Draw(t, "term"),
@@ -160,32 +162,4 @@ func TestAppliedStateRoundTrip(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestCountersCountCommitsAndSyncs(t *testing.T) {
-	c := new(Counters)
-	kv, err := OpenPebble(PebbleOptions{Dir: t.TempDir(), Counters: c})
-	must(t, err)
-	base := c.SyncedCommits.Load()
-	commitKeyValues(t, kv, false, "a", "1", "b", "2")
-	commitKeyValues(t, kv, true, "c", "345")
-	if c.SyncedCommits.Load()-base != 1 || c.Commits.Load()-base != 2 {
-		t.Fatalf("the counters rose by %d synced commits and %d commits, want 1 and 2",
-			c.SyncedCommits.Load()-base, c.Commits.Load()-base)
-	}
-
-	must(t, kv.Close())
-	names := map[string]uint64{}
-	c.Each(func(name, label, value, help string, v uint64) {
-		if label != "" || value != "" || help == "" || names[name] != 0 {
-			t.Fatalf("Each() reported %s{%s=%s} with help %q, want a unique name, no label and a help text",
-				name, label, value, help)
-		}
-		names[name] = v
-	})
-
-	if names["store_commits_total"] != c.Commits.Load() || names["store_committed_bytes_total"] == 0 {
-		t.Fatalf("Each() reported %v, want store_commits_total = %d and store_committed_bytes_total > 0",
-			names, c.Commits.Load())
-	}
 }

@@ -9,6 +9,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
 // truncateRetainingEntries truncates l through the given index, at the given cluster version.
@@ -29,12 +31,12 @@ func truncateRetainingEntries(
 func wantStoredEntries(t *testing.T, kv KV, first uint64, want ...uint64) {
 	t.Helper()
 	l := openLog(t, kv, 0)
-	v := viewOf(t, kv)
+	v := storetest.ViewOf(t, kv)
 	var got []uint64
 
 	// Map order does not matter: got is sorted below.
 	for key := range keyValuesOfGeneration(t, v, l.KeyGeneration()) {
-		if key[0] == keyKindEntry {
+		if key[0] == layout.KeyKindEntry {
 			got = append(got, binary.BigEndian.Uint64([]byte(key[1:])))
 		}
 	}
@@ -136,7 +138,7 @@ func TestFindDeadEntriesAfterReopening(t *testing.T) {
 		truncateRetainingEntries(t, kv, l, raftcore.Version8, 5, RetainedEntries{AllFrom: 2})
 
 		l = openLog(t, kv, 0)
-		v := viewOf(t, kv)
+		v := storetest.ViewOf(t, kv)
 		retained := RetainedEntries{AllFrom: 5, StillNeeded: []raftcore.Index{3, 8}}
 		must(t, l.FindDeadEntries(v, retained, []IndexRange{{7, 10}}))
 		must(t, v.Close())

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // Log is the Raft log and state of one Raft group. It implements raft.Storage for reads, and writes
@@ -77,7 +78,7 @@ func (l *Log) loadFromView(v View) error {
 	}
 
 	l.replica = id.Replica
-	l.hardStateKey = raftGroupKey(l.group, keyKindHardState)
+	l.hardStateKey = layout.RaftGroupKey(l.group, layout.KeyKindHardState)
 	l.setKeyGeneration(id.KeyGeneration)
 	l.appliedState, err = LoadAppliedState(v, l.group, l.keyGeneration)
 	if err != nil {
@@ -105,8 +106,8 @@ func (l *Log) setKeyGeneration(gen uint64) {
 	l.pendingDeletions = pendingDeletions{}
 	l.terms = nil
 	l.keyGeneration = gen
-	l.appliedStateKey = generationDataKey(l.group, gen, keyKindAppliedState)
-	l.entryKeyPrefix = generationDataKey(l.group, gen, keyKindEntry)
+	l.appliedStateKey = layout.GenerationDataKey(l.group, gen, layout.KeyKindAppliedState)
+	l.entryKeyPrefix = layout.GenerationDataKey(l.group, gen, layout.KeyKindEntry)
 	l.stateMachineKeyPrefix = StateMachineKeyPrefix(l.group, gen)
 }
 
@@ -135,7 +136,7 @@ func (l *Log) loadHardState(v View) error {
 // the entries between them.
 func (l *Log) loadFirstAndLastIndex(v View) error {
 	lo := l.entryKeyAt(0)
-	hi := entryKeysUpperBound(l.entryKeyPrefix)
+	hi := layout.EntryKeysUpperBound(l.entryKeyPrefix)
 	if l.appliedState.mayKeepTruncatedEntries() {
 		lo = l.entryKeyAt(l.appliedState.LastTruncated.Index + 1)
 	}
@@ -191,7 +192,7 @@ func FindFirstOrLastKey(v View, lo, hi []byte, reverse bool) ([]byte, error) {
 }
 
 func (l *Log) entryKeyAt(i raftcore.Index) []byte {
-	return appendEntryKey(make([]byte, 0, entryKeyBytes), l.entryKeyPrefix, i)
+	return layout.AppendEntryKey(make([]byte, 0, layout.EntryKeyBytes), l.entryKeyPrefix, i)
 }
 
 // Replica returns the ID of this replica.

@@ -7,14 +7,15 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 func (l *Log) parseEntryIndex(key []byte) (raftcore.Index, error) {
-	if len(key) != entryKeyBytes {
+	if len(key) != layout.EntryKeyBytes {
 		return 0, fmt.Errorf("%w: the key of a Raft log entry has an invalid length of %d bytes", ErrDamaged, len(key))
 	}
-	i := binary.BigEndian.Uint64(key[dataKeyBytes:])
-	if i > raftLogIndexMax {
+	i := binary.BigEndian.Uint64(key[layout.DataKeyBytes:])
+	if i > layout.RaftLogIndexMax {
 		return 0, fmt.Errorf("%w: a stored Raft log entry has the out-of-range index %d", ErrDamaged, i)
 	}
 	return raftcore.Index(i), nil
@@ -86,7 +87,7 @@ func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 	}
 
 	if first <= l.lastIndex {
-		b.DeleteRange(l.entryKeyAt(first), entryKeysUpperBound(l.entryKeyPrefix))
+		b.DeleteRange(l.entryKeyAt(first), layout.EntryKeysUpperBound(l.entryKeyPrefix))
 		l.terms.dropFrom(first)
 	}
 
@@ -99,7 +100,7 @@ func (l *Log) appendEntries(b *Batch, ents []*raftpb.Entry) {
 // addEntriesToBatch adds a Set operation for each entry. All keys and headers share one allocation,
 // and the entry data is not copied.
 func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
-	buf := make([]byte, 0, len(ents)*(entryKeyBytes+entryHeaderBytesMax))
+	buf := make([]byte, 0, len(ents)*(layout.EntryKeyBytes+entryHeaderBytesMax))
 	for i, e := range ents {
 		if e.GetType() == raftpb.EntryNormal {
 			b.Require(raftcore.EntryClusterVersion(e.GetData()))
@@ -110,7 +111,7 @@ func (l *Log) addEntriesToBatch(b *Batch, ents []*raftpb.Entry) {
 		}
 
 		key := len(buf)
-		buf = appendEntryKey(buf, l.entryKeyPrefix, raftcore.Index(e.GetIndex()))
+		buf = layout.AppendEntryKey(buf, l.entryKeyPrefix, raftcore.Index(e.GetIndex()))
 		head := len(buf)
 		buf = appendEntryHeader(buf, e)
 		b.SetParts(buf[key:head:head], buf[head:len(buf):len(buf)], e.GetData())

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // EntryRange identifies consecutive entries of a Log. Unlike the Log, any goroutine may use it.
@@ -52,7 +53,7 @@ func (r EntryRange) LargeEntryBytes(v View, bytesWanted uint64) (largeBytes int)
 	}
 
 	size := uint64(0)
-	lo, hi := appendEntryKey(nil, r.keyPrefix, r.lo), appendEntryKey(nil, r.keyPrefix, r.hi)
+	lo, hi := layout.AppendEntryKey(nil, r.keyPrefix, r.lo), layout.AppendEntryKey(nil, r.keyPrefix, r.hi)
 	_ = indexed.ScanSizes(lo, hi, func(_ []byte, bytes int) bool {
 		if bytes > raftcore.OrdinaryEntryBytesMax {
 			largeBytes = bytes
@@ -67,13 +68,13 @@ func (r EntryRange) LargeEntryBytes(v View, bytesWanted uint64) (largeBytes int)
 // scan calls f with the stored value of each entry until f returns false. A missing entry is an
 // error.
 func (r EntryRange) scan(v View, f func(value []byte) (bool, error)) error {
-	lo := appendEntryKey(nil, r.keyPrefix, r.lo)
-	hi := appendEntryKey(nil, r.keyPrefix, r.hi)
+	lo := layout.AppendEntryKey(nil, r.keyPrefix, r.lo)
+	hi := layout.AppendEntryKey(nil, r.keyPrefix, r.hi)
 	next, more := r.lo, true
 	var wantKey []byte
 	var fault error
 	err := v.Scan(lo, hi, false, func(key, value []byte) bool {
-		wantKey = appendEntryKey(wantKey[:0], r.keyPrefix, next)
+		wantKey = layout.AppendEntryKey(wantKey[:0], r.keyPrefix, next)
 		if !bytes.Equal(key, wantKey) {
 			return false
 		}

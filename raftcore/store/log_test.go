@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 const testGroup raftcore.GroupID = 7
@@ -367,27 +368,28 @@ func TestLogPanicsOnBrokenInvariants(t *testing.T) {
 }
 
 func TestOpenLogRejectsInconsistentData(t *testing.T) {
-	entries := generationDataKey(testGroup, firstKeyGeneration, keyKindEntry)
+	entries := layout.GenerationDataKey(testGroup, layout.FirstKeyGeneration, layout.KeyKindEntry)
 	for name, damage := range map[string]func(b *Batch){
-		"no hard state": func(b *Batch) { b.Delete(raftGroupKey(testGroup, keyKindHardState)) },
+		"no hard state": func(b *Batch) { b.Delete(layout.RaftGroupKey(testGroup, layout.KeyKindHardState)) },
 		"no applied state": func(b *Batch) {
-			b.Delete(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState))
+			b.Delete(layout.GenerationDataKey(testGroup, layout.FirstKeyGeneration, layout.KeyKindAppliedState))
 		},
 		"a torn applied state": func(b *Batch) {
-			b.Set(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState),
-				[]byte{valueEncodingVersion, 1})
+			b.Set(layout.GenerationDataKey(testGroup, layout.FirstKeyGeneration, layout.KeyKindAppliedState),
+				[]byte{layout.ValueEncodingVersion, 1})
 		},
 		"an unknown version": func(b *Batch) {
-			b.Set(raftGroupKey(testGroup, keyKindHardState), []byte{valueEncodingVersion + 1, 1, 0, 1})
+			b.Set(layout.RaftGroupKey(testGroup, layout.KeyKindHardState),
+				[]byte{layout.ValueEncodingVersion + 1, 1, 0, 1})
 		},
 		"committed past the end": func(b *Batch) {
-			b.Set(raftGroupKey(testGroup, keyKindHardState), encodeHardState(1, 0, 9))
+			b.Set(layout.RaftGroupKey(testGroup, layout.KeyKindHardState), encodeHardState(1, 0, 9))
 		},
-		"a gap after truncation": func(b *Batch) { b.Delete(appendEntryKey(nil, entries, 2)) },
+		"a gap after truncation": func(b *Batch) { b.Delete(layout.AppendEntryKey(nil, entries, 2)) },
 		"entries before it": func(b *Batch) {
-			b.Set(appendEntryKey(nil, entries, 1), []byte{valueEncodingVersion, 0, 1})
+			b.Set(layout.AppendEntryKey(nil, entries, 1), []byte{layout.ValueEncodingVersion, 0, 1})
 		},
-		"a foreign key among all": func(b *Batch) { b.Set(append(appendEntryKey(nil, entries, 9), 0), nil) },
+		"a foreign key among all": func(b *Batch) { b.Set(append(layout.AppendEntryKey(nil, entries, 9), 0), nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			kv := NewMem()
@@ -410,7 +412,8 @@ func TestLogReportsMissingEntry(t *testing.T) {
 	commitAppend(t, kv, l, newStorageAppendMsg(newEntries(2, 1, 8, 8)...), true)
 
 	b := new(Batch)
-	b.Delete(appendEntryKey(nil, generationDataKey(testGroup, firstKeyGeneration, keyKindEntry), 5))
+	b.Delete(layout.AppendEntryKey(nil, layout.GenerationDataKey(testGroup, layout.FirstKeyGeneration,
+		layout.KeyKindEntry), 5))
 	must(t, kv.Commit(b, true))
 	if ents, err := l.Entries(2, 10, 1<<20); !errors.Is(err, ErrDamaged) {
 		t.Fatalf("Entries() across a missing entry = %d entries, %v, want ErrDamaged", len(ents), err)

@@ -80,7 +80,7 @@ func (k *MemKV) Commit(b *Batch, sync bool) error {
 	defer k.mu.Unlock()
 
 	if k.closed {
-		k.counters.recordCommit(b, sync, ErrClosed)
+		k.counters.RecordCommit(b, sync, ErrClosed)
 		return ErrClosed
 	}
 
@@ -95,7 +95,7 @@ func (k *MemKV) Commit(b *Batch, sync bool) error {
 		k.syncedBytes = k.bytes
 	}
 
-	k.counters.recordCommit(b, sync, nil)
+	k.counters.RecordCommit(b, sync, nil)
 	return nil
 }
 

@@ -3,14 +3,16 @@ package store
 import (
 	"fmt"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
 func TestMemKVCrashKeepsCommitPrefix(t *testing.T) {
 	for keep := range 5 {
 		kv := NewMem()
-		commitKeyValues(t, kv, true, "a", "1")
-		commitKeyValues(t, kv, false, "a", "2", "b", "2")
-		commitKeyValues(t, kv, false, "c", "3")
+		storetest.CommitKeyValues(t, kv, true, "a", "1")
+		storetest.CommitKeyValues(t, kv, false, "a", "2", "b", "2")
+		storetest.CommitKeyValues(t, kv, false, "c", "3")
 
 		b := new(Batch)
 		b.DeleteRange([]byte("a"), []byte("c"))
@@ -26,17 +28,17 @@ func TestMemKVCrashKeepsCommitPrefix(t *testing.T) {
 
 		want := [][]string{{"a=1"}, {"a=2", "b=2"}, {"a=2", "b=2", "c=3"}, {"c=3"}, {"c=3"}}[keep]
 		t.Run(fmt.Sprint(keep), func(t *testing.T) {
-			wantDump(t, dumpAll(t, after), want...)
+			storetest.WantDump(t, storetest.DumpAll(t, after), want...)
 			// Data that survived one crash is durable and survives the next.
-			commitKeyValues(t, after, false, "d", "4")
-			wantDump(t, dumpAll(t, after.Crash(nil)), want...)
+			storetest.CommitKeyValues(t, after, false, "d", "4")
+			storetest.WantDump(t, storetest.DumpAll(t, after.Crash(nil)), want...)
 		})
 	}
 }
 
 func TestMemCrashClosesStore(t *testing.T) {
 	kv := NewMem()
-	v := viewOf(t, kv)
+	v := storetest.ViewOf(t, kv)
 	kv.Crash(nil)
 	if err := kv.Commit(new(Batch), true); err != ErrClosed {
 		t.Fatalf("Commit() after Crash() = %v, want ErrClosed", err)

@@ -11,6 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // FormatVersion is the format version of a new store. The store keeps it through cluster version 2.
@@ -73,47 +74,47 @@ func PutNodeRecord(b *Batch, n Node) {
 	}
 
 	putFormatVersion(b, n.Format)
-	v := appendLengthPrefixed(newBufferWithVersion(128), n.Cluster)
-	v = appendLengthPrefixed(v, n.StoreID)
+	v := layout.AppendLengthPrefixed(layout.NewBufferWithVersion(128), n.Cluster)
+	v = layout.AppendLengthPrefixed(v, n.StoreID)
 	v = binary.AppendUvarint(v, uint64(n.NodeID))
 	v = binary.AppendUvarint(v, n.Start)
 	v = binary.AppendUvarint(v, uint64(n.State))
-	v = appendLengthPrefixed(v, n.Bootstrap)
+	v = layout.AppendLengthPrefixed(v, n.Bootstrap)
 	if n.Contacts != "" { // omitted when empty, so that older builds can read the record
-		v = appendLengthPrefixed(v, n.Contacts)
+		v = layout.AppendLengthPrefixed(v, n.Contacts)
 	}
 
-	b.Set(nodeRecordKey(keyKindNode), v)
+	b.Set(layout.NodeRecordKey(layout.KeyKindNode), v)
 	if len(n.BootID) > 0 { // boot IDs go in a separate record, which older builds ignore
 		ids := slices.Concat(append([][]byte{n.BootID}, n.EarlierBootIDs...)...)
-		b.Set(nodeRecordKey(keyKindBootIDs), appendLengthPrefixed(
-			binary.AppendUvarint(newBufferWithVersion(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
+		b.Set(layout.NodeRecordKey(layout.KeyKindBootIDs), layout.AppendLengthPrefixed(
+			binary.AppendUvarint(layout.NewBufferWithVersion(len(ids)+2*binary.MaxVarintLen64), n.Start), string(ids)))
 	}
 
 	// This record is valid only while no older build has run, because an older build does not
 	// update it. To detect that case, the record includes the node's start count, which every build
 	// increments. LoadNodeRecord ignores the record if its start count is out of date.
 	if n.Known.Since > 0 {
-		v := binary.AppendUvarint(newBufferWithVersion(4*binary.MaxVarintLen64), n.Start)
+		v := binary.AppendUvarint(layout.NewBufferWithVersion(4*binary.MaxVarintLen64), n.Start)
 		v = binary.AppendUvarint(v, uint64(n.Known.Version))
-		b.Set(nodeRecordKey(keyKindSupportedVersion), binary.AppendUvarint(v, uint64(n.Known.Since)))
+		b.Set(layout.NodeRecordKey(layout.KeyKindSupportedVersion), binary.AppendUvarint(v, uint64(n.Known.Since)))
 	}
 
 	if n.Recovery > 0 {
-		b.Set(nodeRecordKey(keyKindRecovery),
-			binary.AppendUvarint(newBufferWithVersion(1+binary.MaxVarintLen64), n.Recovery))
+		b.Set(layout.NodeRecordKey(layout.KeyKindRecovery),
+			binary.AppendUvarint(layout.NewBufferWithVersion(1+binary.MaxVarintLen64), n.Recovery))
 	}
 }
 
 // LoadNodeRecord reads the node record, and returns false if there is none yet. It returns
 // ErrNewerFormat or ErrDamaged if this build must not use the store.
 func LoadNodeRecord(v View) (Node, bool, error) {
-	format, err := loadFormatVersion(v)
+	format, err := LoadFormatVersion(v)
 	if err != nil {
 		return Node{}, false, err
 	}
 
-	value, err := v.Get(nodeRecordKey(keyKindNode))
+	value, err := v.Get(layout.NodeRecordKey(layout.KeyKindNode))
 	if errors.Is(err, ErrNotFound) {
 		return Node{}, false, nil
 	}
@@ -121,32 +122,32 @@ func LoadNodeRecord(v View) (Node, bool, error) {
 		return Node{}, false, err
 	}
 
-	d := newDecoder("node", value)
+	d := layout.NewDecoder("node", value)
 	n := Node{
 		Format:    format,
-		Cluster:   string(d.readBytes()),
-		StoreID:   string(d.readBytes()),
-		NodeID:    raftcore.NodeID(d.readUvarint()),
-		Start:     d.readUvarint(),
-		State:     raftv1.StoreState(d.readEnum()),
-		Bootstrap: string(d.readBytes()),
+		Cluster:   string(d.ReadBytes()),
+		StoreID:   string(d.ReadBytes()),
+		NodeID:    raftcore.NodeID(d.ReadUvarint()),
+		Start:     d.ReadUvarint(),
+		State:     raftv1.StoreState(d.ReadEnum()),
+		Bootstrap: string(d.ReadBytes()),
 	}
 
-	if len(d.remaining) > 0 {
-		n.Contacts = string(d.readBytes())
+	if len(d.Remaining) > 0 {
+		n.Contacts = string(d.ReadBytes())
 		// The field is optional, and PutNodeRecord omits it when it is empty. An empty field
 		// therefore indicates corruption.
-		d.invalid = d.invalid || n.Contacts == ""
+		d.Invalid = d.Invalid || n.Contacts == ""
 	}
 
-	if err := d.err(); err != nil {
+	if err := d.Err(); err != nil {
 		return Node{}, false, err
 	}
 	return n, true, errors.Join(n.loadBootIDs(v), n.loadSupportedClusterVersion(v), n.loadRecoveryNumber(v))
 }
 
 func (n *Node) loadRecoveryNumber(v View) error {
-	value, err := v.Get(nodeRecordKey(keyKindRecovery))
+	value, err := v.Get(layout.NodeRecordKey(layout.KeyKindRecovery))
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
@@ -154,16 +155,16 @@ func (n *Node) loadRecoveryNumber(v View) error {
 		return err
 	}
 
-	d := newDecoder("recovery", value)
-	n.Recovery = d.readUvarint()
+	d := layout.NewDecoder("recovery", value)
+	n.Recovery = d.ReadUvarint()
 
 	// PutNodeRecord never stores 0, so 0 indicates corruption.
-	d.invalid = d.invalid || n.Recovery == 0
-	return d.err()
+	d.Invalid = d.Invalid || n.Recovery == 0
+	return d.Err()
 }
 
 func (n *Node) loadSupportedClusterVersion(v View) error {
-	value, err := v.Get(nodeRecordKey(keyKindSupportedVersion))
+	value, err := v.Get(layout.NodeRecordKey(layout.KeyKindSupportedVersion))
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
@@ -171,21 +172,21 @@ func (n *Node) loadSupportedClusterVersion(v View) error {
 		return err
 	}
 
-	d := newDecoder("supported version", value)
-	start := d.readUvarint()
-	known := Known{raftcore.Version(d.readUvarintUpTo(math.MaxUint32)), int64(d.readUvarintUpTo(math.MaxInt64))}
-	d.invalid = d.invalid || known.Since == 0
+	d := layout.NewDecoder("supported version", value)
+	start := d.ReadUvarint()
+	known := Known{raftcore.Version(d.ReadUvarintUpTo(math.MaxUint32)), int64(d.ReadUvarintUpTo(math.MaxInt64))}
+	d.Invalid = d.Invalid || known.Since == 0
 	if start == n.Start {
 		n.Known = known
 	}
-	return d.err()
+	return d.Err()
 }
 
 // loadBootIDs reads the boot IDs, the random IDs that the node generated at its recent startups. It
 // ignores them if they were stored with a different start count. That happens when an older build,
 // which has no boot IDs, has run since.
 func (n *Node) loadBootIDs(v View) error {
-	value, err := v.Get(nodeRecordKey(keyKindBootIDs))
+	value, err := v.Get(layout.NodeRecordKey(layout.KeyKindBootIDs))
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
@@ -193,10 +194,10 @@ func (n *Node) loadBootIDs(v View) error {
 		return err
 	}
 
-	d := newDecoder("boot history", value)
-	number := d.readUvarint()
-	ids := slices.Collect(slices.Chunk(bytes.Clone(d.readBytes()), lineage.IDBytes))
-	if err := d.err(); err != nil {
+	d := layout.NewDecoder("boot history", value)
+	number := d.ReadUvarint()
+	ids := slices.Collect(slices.Chunk(bytes.Clone(d.ReadBytes()), lineage.IDBytes))
+	if err := d.Err(); err != nil {
 		return err
 	}
 	if len(ids) == 0 || !(lineage.Start{ID: ids[0], Earlier: ids[1:]}).Valid() {
@@ -210,20 +211,20 @@ func (n *Node) loadBootIDs(v View) error {
 }
 
 // PutFormatVersion adds a write to b that sets the store's format version to the cluster version v,
-// which must be 3 or later.
+// which must be FormatVersion, or 3 or later.
 func PutFormatVersion(b *Batch, v raftcore.Version) { putFormatVersion(b, uint32(v)) }
 
 func putFormatVersion(b *Batch, format uint32) {
-	b.Set(nodeRecordKey(keyKindFormat), binary.BigEndian.AppendUint32([]byte(formatMagic), format))
+	b.Set(layout.NodeRecordKey(layout.KeyKindFormat), binary.BigEndian.AppendUint32([]byte(formatMagic), format))
 }
 
 // Version returns the store's format as a cluster version. The store holds no data that needs a
 // later version.
 func (n *Node) Version() raftcore.Version { return max(raftcore.Version2, raftcore.Version(n.Format)) }
 
-// loadFormatVersion returns the store's format number, or 0 if the store has no format record.
-func loadFormatVersion(v View) (uint32, error) {
-	value, err := v.Get(nodeRecordKey(keyKindFormat))
+// LoadFormatVersion returns the store's format number, or 0 if the store has no format record.
+func LoadFormatVersion(v View) (uint32, error) {
+	value, err := v.Get(layout.NodeRecordKey(layout.KeyKindFormat))
 	if errors.Is(err, ErrNotFound) {
 		return 0, nil
 	}
@@ -231,6 +232,19 @@ func loadFormatVersion(v View) (uint32, error) {
 		return 0, err
 	}
 	return decodeFormatVersion(value)
+}
+
+// FormatVersionSetBy returns the highest format version that b stores, or 0.
+func FormatVersionSetBy(b *Batch) (highest raftcore.Version) {
+	for _, op := range b.Ops() {
+		if op.Kind != Set || !bytes.Equal(op.Key, layout.NodeRecordKey(layout.KeyKindFormat)) {
+			continue
+		}
+		if format, err := decodeFormatVersion(op.Value); err == nil {
+			highest = max(highest, raftcore.Version(format))
+		}
+	}
+	return highest
 }
 
 func decodeFormatVersion(value []byte) (uint32, error) {

@@ -4,17 +4,15 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"reflect"
-	"strings"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
 	"github.com/multiraftd/multiraftd/proto/lineage"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
 func TestNodeRecordRoundTrip(t *testing.T) {
@@ -59,11 +57,11 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 	}
 
 	for what, value := range map[string][]byte{
-		"no id":      appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), ""),
-		"a short id": appendLengthPrefixed(binary.AppendUvarint(newBufferWithVersion(9), 2), "short"),
+		"no id":      layout.AppendLengthPrefixed(binary.AppendUvarint(layout.NewBufferWithVersion(9), 2), ""),
+		"a short id": layout.AppendLengthPrefixed(binary.AppendUvarint(layout.NewBufferWithVersion(9), 2), "short"),
 	} {
 		b := new(Batch)
-		b.Set(nodeRecordKey(keyKindBootIDs), value)
+		b.Set(layout.NodeRecordKey(layout.KeyKindBootIDs), value)
 		must(t, kv.Commit(b, true))
 		if _, _, err := loadNode(t, kv); !errors.Is(err, ErrDamaged) {
 			t.Errorf("loading a boot ID record with %s = %v, want ErrDamaged", what, err)
@@ -72,47 +70,9 @@ func TestLoadNodeIgnoresStaleBootIDs(t *testing.T) {
 }
 
 func loadNode(t *testing.T, kv KV) (Node, bool, error) {
-	v := viewOf(t, kv)
+	v := storetest.ViewOf(t, kv)
 	defer func() { must(t, v.Close()) }()
 	return LoadNodeRecord(v)
-}
-
-func TestOpenRejectsNewerFormat(t *testing.T) {
-	fs := vfs.NewMem()
-	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
-	must(t, err)
-	b := new(Batch)
-	PutNodeRecord(b, Node{Format: uint32(raftcore.LatestSupportedVersion) + 1})
-	must(t, kv.Commit(b, true))
-	if _, _, err := loadNode(t, kv); !errors.Is(err, ErrNewerFormat) {
-		t.Fatalf("loading the node record of a newer format = %v, want ErrNewerFormat", err)
-	}
-
-	must(t, kv.Close())
-	says := fmt.Sprintf("format %d, but this build supports formats up to %d",
-		raftcore.LatestSupportedVersion+1, raftcore.LatestSupportedVersion)
-
-	// The second attempt checks that the failed first attempt released the directory lock.
-	for range 2 {
-		_, err = OpenPebble(PebbleOptions{Dir: "store", FS: fs})
-		if !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), says) {
-			t.Fatalf("OpenPebble() = %v, want ErrNewerFormat with %q", err, says)
-		}
-	}
-}
-
-func TestOpenRejectsMissingFormatRecord(t *testing.T) {
-	fs := vfs.NewMem()
-	kv, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs})
-	must(t, err)
-	b := new(Batch)
-	b.Delete(nodeRecordKey(keyKindFormat))
-	b.Set([]byte("a"), nil)
-	must(t, kv.Commit(b, true))
-	must(t, kv.Close())
-	if _, err := OpenPebble(PebbleOptions{Dir: "store", FS: fs}); !errors.Is(err, ErrForeignDirectory) {
-		t.Fatalf("OpenPebble() without a format record = %v, want ErrForeignDirectory", err)
-	}
 }
 
 func TestLoadNodeRejectsTruncatedRecord(t *testing.T) {
@@ -122,7 +82,7 @@ func TestLoadNodeRejectsTruncatedRecord(t *testing.T) {
 	for cut := range len(record) {
 		kv := NewMem()
 		b := new(Batch)
-		b.Set(nodeRecordKey(keyKindNode), record[:cut])
+		b.Set(layout.NodeRecordKey(layout.KeyKindNode), record[:cut])
 		must(t, kv.Commit(b, true))
 		if _, _, err := loadNode(t, kv); !errors.Is(err, ErrDamaged) {
 			t.Fatalf("loading a node record truncated to %d bytes = %v, want ErrDamaged", cut, err)

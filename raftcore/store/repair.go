@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // ValueRestorer is a KV that can replace a corrupt value with an intact copy.
@@ -25,27 +26,23 @@ type EntryRef struct {
 	Index         raftcore.Index
 }
 
-func (r EntryRef) key() []byte {
-	return appendEntryKey(nil, generationDataKey(r.Group, r.KeyGeneration, keyKindEntry), r.Index)
-}
-
 // CorruptEntryRef returns a reference to the corrupt log entry. It returns false if the error does
 // not identify a log entry.
 func (e *CorruptionError) CorruptEntryRef() (EntryRef, bool) {
 	generation, ok := e.KeyGeneration()
-	if !ok || len(e.Key) != entryKeyBytes || e.Key[dataKeyBytes-1] != keyKindEntry {
+	if !ok || len(e.Key) != layout.EntryKeyBytes || e.Key[layout.DataKeyBytes-1] != layout.KeyKindEntry {
 		return EntryRef{}, false
 	}
-	return EntryRef{e.Group, generation, raftcore.Index(binary.BigEndian.Uint64(e.Key[dataKeyBytes:]))}, true
+	return EntryRef{e.Group, generation, raftcore.Index(binary.BigEndian.Uint64(e.Key[layout.DataKeyBytes:]))}, true
 }
 
 // KeyGeneration returns the generation (the numbered copy of the Raft group's data) that holds the
 // corrupt value. It returns false if that is not known.
 func (e *CorruptionError) KeyGeneration() (uint64, bool) {
-	if len(e.Key) < dataKeyBytes || e.Key[0] != keySpaceData {
+	if len(e.Key) < layout.DataKeyBytes || e.Key[0] != layout.KeySpaceData {
 		return 0, false
 	}
-	return binary.BigEndian.Uint64(e.Key[generationOffsetInKey:]), true
+	return binary.BigEndian.Uint64(e.Key[layout.GenerationOffsetInKey:]), true
 }
 
 // EntryIsCorrupt reports whether an entry is corrupt and still part of its replica's log.
@@ -72,17 +69,17 @@ func EntryIsCorrupt(v View, ref EntryRef) (bool, error) {
 // can be several copies, because the store may still hold the data of an earlier replica of g. The
 // copies may have different terms.
 func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entries []*raftpb.Entry, err error) {
-	for lo, hi := groupDataRange(g); ; {
+	for lo, hi := layout.GroupDataRange(g); ; {
 		first, err := FindFirstOrLastKey(v, lo, hi, false)
 		if err != nil || first == nil {
 			return entries, err
 		}
-		if len(first) < dataKeyBytes {
+		if len(first) < layout.DataKeyBytes {
 			return entries, fmt.Errorf("%w: found a truncated database key (%d bytes) in the data of Raft group %d",
 				ErrDamaged, len(first), g)
 		}
 
-		ref := EntryRef{g, binary.BigEndian.Uint64(first[generationOffsetInKey:]), i}
+		ref := EntryRef{g, binary.BigEndian.Uint64(first[layout.GenerationOffsetInKey:]), i}
 		switch e, err := readEntry(v, ref); {
 		case err == nil:
 			entries = append(entries, e)
@@ -90,7 +87,7 @@ func ReadIntactEntryCopies(v View, g raftcore.GroupID, i raftcore.Index) (entrie
 			return entries, err
 		}
 
-		lo = prefixUpperBound(first[:dataKeyBytes-1])
+		lo = layout.PrefixUpperBound(first[:layout.DataKeyBytes-1])
 	}
 }
 
@@ -112,3 +109,5 @@ func RestoreEntry(kv KV, ref EntryRef, e *raftpb.Entry) (bool, error) {
 	}
 	return r.Restore(ref.key(), append(appendEntryHeader(nil, e), e.GetData()...))
 }
+
+func (r EntryRef) key() []byte { return layout.EntryKey(r.Group, r.KeyGeneration, r.Index) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // IsReplacement reports whether the replica was created by PutReplacementReplica.
@@ -70,18 +71,19 @@ func previousLogEnd(v View, g raftcore.GroupID, before uint64) (generation uint6
 	if err != nil || key == nil {
 		return 0, end, err
 	}
-	if len(key) < dataKeyBytes {
+	if len(key) < layout.DataKeyBytes {
 		return 0, end, fmt.Errorf("%w: Raft group %d has the truncated key %x", ErrDamaged, g, key)
 	}
 
-	generation = binary.BigEndian.Uint64(key[generationOffsetInKey:])
+	generation = binary.BigEndian.Uint64(key[layout.GenerationOffsetInKey:])
 	state, err := LoadAppliedState(v, g, generation)
 	if err != nil {
 		return 0, end, err
 	}
 
 	firstUnapplied := EntryRef{g, generation, state.AppliedIndex + 1}
-	key, err = FindFirstOrLastKey(v, firstUnapplied.key(), generationDataKey(g, generation, keyKindEntry+1), true)
+	key, err = FindFirstOrLastKey(v, firstUnapplied.key(),
+		layout.GenerationDataKey(g, generation, layout.KeyKindEntry+1), true)
 	if err != nil || key == nil {
 		return generation, raftcore.Position{Index: state.AppliedIndex, Term: state.AppliedTerm}, err
 	}

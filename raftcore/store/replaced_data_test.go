@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // The replaced replica has applied entry 20, and has acknowledged the entries up to 30 of term 3.
@@ -28,7 +29,7 @@ func TestReplacedDataNeedsNewerCommittedEntry(t *testing.T) {
 		b := new(Batch)
 		createLogForSnapshot(t, kv, 30, 20, 12, 64)
 		if c.corrupt {
-			b.Delete(generationDataKey(testGroup, firstKeyGeneration, keyKindAppliedState))
+			b.Delete(layout.GenerationDataKey(testGroup, layout.FirstKeyGeneration, layout.KeyKindAppliedState))
 		}
 
 		for i := range c.replacements {

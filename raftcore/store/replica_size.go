@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // sizeScanBytesMax limits how much of the index is read to measure a key range. It is enough for
@@ -38,15 +39,15 @@ func (s *StoredSize) addRange(v View, lo, hi []byte) (err error) {
 
 // Size measures the data that the receiver of the snapshot has to store.
 func (s *Snapshot) Size() (StoredSize, error) {
-	firstUnapplied := binary.BigEndian.AppendUint64([]byte{keyKindEntry}, uint64(s.State.AppliedIndex)+1)
-	stateMachine := s.keyWithSuffix([]byte{keyKindStateMachine})
+	firstUnapplied := binary.BigEndian.AppendUint64([]byte{layout.KeyKindEntry}, uint64(s.State.AppliedIndex)+1)
+	stateMachine := s.keyWithSuffix([]byte{layout.KeyKindStateMachine})
 
 	var size StoredSize
 	if err := size.addRange(s.view, s.keyPrefix, s.keyWithSuffix(firstUnapplied)); err != nil {
 		return size, err
 	}
 
-	err := size.addRange(s.view, stateMachine, prefixUpperBound(stateMachine))
+	err := size.addRange(s.view, stateMachine, layout.PrefixUpperBound(stateMachine))
 	return size, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // A snapshot of a Raft group consists of the replica's current stored records, in key order: the
@@ -57,7 +58,7 @@ func OpenSnapshot(v View, g raftcore.GroupID) (*Snapshot, error) {
 		return nil, err
 	}
 
-	key := generationDataKey(g, id.KeyGeneration, 0)
+	key := layout.GenerationDataKey(g, id.KeyGeneration, 0)
 	return &Snapshot{view: v, keyPrefix: key[:len(key)-1], State: state, SourceReplica: id.Replica}, nil
 }
 
@@ -72,14 +73,15 @@ func (s *Snapshot) Position() raftcore.Position {
 func (s *Snapshot) ReadChunk(at SnapshotCursor, bytesMax int) (data []byte, next SnapshotCursor, last bool, err error) {
 	f := chunkBuilder{data: make([]byte, 0, bytesMax), cursor: at, keyPrefixLen: len(s.keyPrefix)}
 	if at.keySuffix == nil {
-		f.cursor.keySuffix = []byte{keyKindAppliedState}
+		f.cursor.keySuffix = []byte{layout.KeyKindAppliedState}
 	}
 
 	// Scan the keys before and after the unapplied log entries as two separate ranges. Those
 	// entries are not part of the snapshot, and there may be many of them.
 	for _, part := range [...][2][]byte{
-		{{keyKindAppliedState}, binary.BigEndian.AppendUint64([]byte{keyKindEntry}, uint64(s.State.AppliedIndex)+1)},
-		{{keyKindStateMachine}, {keyKindStateMachine + 1}},
+		{{layout.KeyKindAppliedState}, binary.BigEndian.AppendUint64([]byte{layout.KeyKindEntry},
+			uint64(s.State.AppliedIndex)+1)},
+		{{layout.KeyKindStateMachine}, {layout.KeyKindStateMachine + 1}},
 	} {
 		lo := part[0]
 		if bytes.Compare(f.cursor.keySuffix, lo) > 0 {
@@ -143,7 +145,7 @@ func (f *chunkBuilder) addRecord(key, value []byte) bool {
 
 func snapshotRecordHeader(suffix []byte, valueBytes int) []byte {
 	head := make([]byte, 0, len(suffix)+2*binary.MaxVarintLen64)
-	head = appendLengthPrefixed(head, suffix)
+	head = layout.AppendLengthPrefixed(head, suffix)
 	return binary.AppendUvarint(head, uint64(valueBytes))
 }
 

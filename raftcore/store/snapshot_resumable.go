@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // These kinds of records occur only in a resumable snapshot, and are not stored.
@@ -48,17 +49,17 @@ type ResumableSnapshot struct {
 // view of the same store.
 func NewResumableSnapshot(s *Snapshot, openView func() (View, error)) *ResumableSnapshot {
 	g, _, _ := RaftGroupOfKey(s.keyPrefix)
-	generation := binary.BigEndian.Uint64(s.keyPrefix[generationOffsetInKey:])
+	generation := binary.BigEndian.Uint64(s.keyPrefix[layout.GenerationOffsetInKey:])
 
 	r := &ResumableSnapshot{
 		snapshot:           s,
 		openView:           openView,
 		stateMachinePrefix: StateMachineKeyPrefix(g, generation),
 		heldEntries:        newEntryLister(g, generation, IndexRange{0, s.State.LastTruncated.Index + 1}),
-		stateCursor:        SnapshotCursor{keySuffix: []byte{keyKindStateMachine}},
+		stateCursor:        SnapshotCursor{keySuffix: []byte{layout.KeyKindStateMachine}},
 	}
 
-	r.addRecord([]byte{keyKindAppliedState}, s.State.encode())
+	r.addRecord([]byte{layout.KeyKindAppliedState}, s.State.encode())
 	r.readMore = r.omitKeptEntries
 	return r
 }
@@ -143,7 +144,8 @@ func (r *ResumableSnapshot) readEntryRuns() error {
 	}
 
 	for _, run := range held {
-		r.addRecord(appendEntryKey(nil, []byte{recordKindEntryRun}, run.First), appendEntryKey(nil, nil, run.End))
+		r.addRecord(layout.AppendEntryKey(nil, []byte{recordKindEntryRun}, run.First),
+			layout.AppendEntryKey(nil, nil, run.End))
 		r.unread.add(run.First, run.End, 0)
 		r.isCompacted = true
 	}

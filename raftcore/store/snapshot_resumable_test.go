@@ -12,6 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // copyReceiver is the destination of resumable snapshots.
@@ -35,7 +37,7 @@ func (c *copyReceiver) restart() {
 		c.partial = new(PartialCopy)
 	}
 
-	v := viewOf(c.t, c.kv)
+	v := storetest.ViewOf(c.t, c.kv)
 	for !c.partial.IsLoaded() {
 		must(c.t, c.partial.LoadMore(v))
 	}
@@ -44,7 +46,7 @@ func (c *copyReceiver) restart() {
 
 // transfer sends chunks while proceed returns true, and reports whether it installed the snapshot.
 func (c *copyReceiver) transfer(from KV, chunkBytes int, proceed func(chunk int) bool) bool {
-	s, err := OpenSnapshot(viewOf(c.t, from), testGroup)
+	s, err := OpenSnapshot(storetest.ViewOf(c.t, from), testGroup)
 	must(c.t, err)
 	r := NewResumableSnapshot(s, from.View)
 	defer func() { must(c.t, r.Close()) }()
@@ -147,19 +149,25 @@ func TestResumedCopySendsEntriesOnce(t *testing.T) {
 	}
 }
 
-// A transfer that is still sending the state machine's data keeps no journal file on disk.
-func TestResumableSnapshotPinsNoSegment(t *testing.T) {
-	kv := newJournaledFixture(t, 1).kv
+// collectingKV is the part of the engine that checkTransferPinsNoSegment needs.
+type collectingKV interface {
+	KV
+	CollectGarbage(proceed func(bytes int) bool) error
+	DeleteDroppedSegments() error
+	Journal() *journal.Journal
+}
+
+func checkTransferPinsNoSegment(t *testing.T, kv collectingKV) {
 	l := createLogForSnapshot(t, kv, 10, 10, 0, 1000)
 	largeKey := string(stateMachineKey(l.KeyGeneration(), 99))
 	for i := range 100 {
-		commitKeyValues(t, kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
+		storetest.CommitKeyValues(t, kv, true, fmt.Sprintf("k%03d", i), strings.Repeat("x", 2000))
 		if i == 50 {
-			commitKeyValues(t, kv, true, largeKey, strings.Repeat("old", 1000))
+			storetest.CommitKeyValues(t, kv, true, largeKey, strings.Repeat("old", 1000))
 		}
 	}
 
-	want, before := snapshotBytes(t, kv), kv.journal.Bytes()
+	want, before := snapshotBytes(t, kv), kv.Journal().Bytes()
 	c := newCopyReceiver(t)
 	c.transfer(kv, 100, func(chunk int) bool {
 		if chunk > 1 {
@@ -175,7 +183,7 @@ func TestResumableSnapshotPinsNoSegment(t *testing.T) {
 		}
 
 		must(t, kv.DeleteDroppedSegments())
-		if after := kv.journal.Bytes(); after > before/5 {
+		if after := kv.Journal().Bytes(); after > before/5 {
 			t.Errorf("the journal has %d of %d bytes during the transfer, want at most a fifth", after, before)
 		}
 		return true
@@ -207,7 +215,7 @@ func TestResumableSnapshotReportsLostEntry(t *testing.T) {
 	b.Delete(l.entryKeyAt(5))
 	must(t, l.kv.Commit(b, true))
 
-	s, err := OpenSnapshot(viewOf(t, l.kv), testGroup)
+	s, err := OpenSnapshot(storetest.ViewOf(t, l.kv), testGroup)
 	must(t, err)
 	if _, _, err := NewResumableSnapshot(s, l.kv.View).ReadChunk(1 << 10); !errors.Is(err, ErrEntryMissing) {
 		t.Fatalf("ReadChunk() = %v, want ErrEntryMissing", err)
@@ -218,7 +226,7 @@ func TestResumableSnapshotReportsLostEntry(t *testing.T) {
 func FuzzResumeSnapshot(f *testing.F) {
 	l := createLogForSnapshot(f, NewMem(), 9, 8, 0, 5)
 	truncateKeeping(f, l, 5, RetainedEntries{StillNeeded: []raftcore.Index{2, 4}})
-	s, err := OpenSnapshot(viewOf(f, l.kv), testGroup)
+	s, err := OpenSnapshot(storetest.ViewOf(f, l.kv), testGroup)
 	must(f, err)
 	valid, _, err := NewResumableSnapshot(s, l.kv.View).ReadChunk(1 << 10)
 	must(f, err)

@@ -12,6 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
 // laggingReplica is the learner of testGroup that receives the snapshot in these tests.
@@ -65,7 +67,7 @@ func stateMachineKey(gen, i uint64) []byte {
 // readSnapshotChunks reads the snapshot of testGroup in chunks.
 func readSnapshotChunks(t rapid.TB, kv KV, bytesMax int) (*Snapshot, [][]byte) {
 	t.Helper()
-	v := viewOf(t, kv)
+	v := storetest.ViewOf(t, kv)
 	s, err := OpenSnapshot(v, testGroup)
 	must(t, err)
 	var chunks [][]byte
@@ -138,8 +140,8 @@ func receiveSnapshot(t rapid.TB, kv KV, l *Log, s *Snapshot, chunks [][]byte) {
 func keyValuesOfGeneration(t rapid.TB, v View, gen uint64) map[string]string {
 	t.Helper()
 	all := map[string]string{}
-	lo := generationDataKey(testGroup, gen, 0)[:dataKeyBytes-1]
-	must(t, v.Scan(lo, prefixUpperBound(lo), false, func(key, value []byte) bool {
+	lo := layout.GenerationDataKey(testGroup, gen, 0)[:layout.DataKeyBytes-1]
+	must(t, v.Scan(lo, layout.PrefixUpperBound(lo), false, func(key, value []byte) bool {
 		all[string(key[len(lo):])] = string(value)
 		return true
 	}))
@@ -157,12 +159,12 @@ func TestSnapshotHasOnlyAppliedData(t *testing.T) {
 			receiveSnapshot(t, to, l, s, chunks)
 			commitAppend(t, to, l, newSnapshotAppendMsg(s), true)
 
-			v := viewOf(t, from)
-			w := viewOf(t, to)
+			v := storetest.ViewOf(t, from)
+			w := storetest.ViewOf(t, to)
 			want := keyValuesOfGeneration(t, v, 1)
 			got := keyValuesOfGeneration(t, w, 2)
 			for i := uint64(31); i <= 40; i++ {
-				delete(want, string(binary.BigEndian.AppendUint64([]byte{keyKindEntry}, i)))
+				delete(want, string(binary.BigEndian.AppendUint64([]byte{layout.KeyKindEntry}, i)))
 			}
 
 			if len(want) != 1+18+29 || len(got) != len(want) {
@@ -244,7 +246,7 @@ func TestSnapshotReplacesExistingLog(t *testing.T) {
 			t.Fatal("Term(31) succeeded after a snapshot at index 30 replaced the log, want an error")
 		}
 
-		v := viewOf(t, to)
+		v := storetest.ViewOf(t, to)
 		if old := keyValuesOfGeneration(t, v, 1); len(old) != 0 {
 			t.Fatalf("the old generation has %d keys after the snapshot, want 0", len(old))
 		}
@@ -356,7 +358,7 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		createLogForSnapshot(t, from, 30, 30, 12, 64)
 		s, chunks := readSnapshotChunks(t, from, 100)
 		l := createLogForSnapshot(t, to, 20, 10, 1, 8)
-		before := viewOf(t, to)
+		before := storetest.ViewOf(t, to)
 		want := keyValuesOfGeneration(t, before, 1)
 		must(t, before.Close())
 		if l.DropLeftoverData(new(Batch)) {
@@ -374,7 +376,7 @@ func TestStagedSnapshotIsDeletedAfterCrash(t *testing.T) {
 		}
 
 		must(t, to.Commit(b, true))
-		v := viewOf(t, to)
+		v := storetest.ViewOf(t, to)
 		if got := keyValuesOfGeneration(t, v, 2); len(got) != 0 {
 			t.Fatalf("%d staged keys remain after DropLeftoverData(), want 0", len(got))
 		}
@@ -445,7 +447,7 @@ func TestSnapshotInstallIsAtomic(t *testing.T) {
 			}
 
 			newRaftCore(t, log)
-			v := viewOf(t, kv)
+			v := storetest.ViewOf(t, kv)
 			if got := keyValuesOfGeneration(t, v, gen); len(got) != keys {
 				t.Fatalf("after commit %d: %d keys of generation %d, want %d", n, len(got), gen, keys)
 			}

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // StagedSnapshot writes an incoming snapshot to the store without touching the Raft group's current
@@ -101,15 +102,15 @@ func findOtherGenerations(v View, g raftcore.GroupID, gen uint64) (before, after
 // olderGenerationsRange returns the key range of all generations of Raft group g before gen. A
 // generation is one complete copy of the replica's data; each snapshot creates a new one.
 func olderGenerationsRange(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
-	lo, _ = groupDataRange(g)
-	return lo, generationDataKey(g, gen, 0)[:dataKeyBytes-1]
+	lo, _ = layout.GroupDataRange(g)
+	return lo, layout.GenerationDataKey(g, gen, 0)[:layout.DataKeyBytes-1]
 }
 
 // newerGenerationsRange returns the key range of all generations of Raft group g after gen. A
 // generation is one complete copy of the replica's data; each snapshot creates a new one.
 func newerGenerationsRange(g raftcore.GroupID, gen uint64) (lo, hi []byte) {
-	_, hi = groupDataRange(g)
-	return generationDataKey(g, gen+1, 0)[:dataKeyBytes-1], hi
+	_, hi = layout.GroupDataRange(g)
+	return layout.GenerationDataKey(g, gen+1, 0)[:layout.DataKeyBytes-1], hi
 }
 
 // AddChunk consumes the next chunk of the snapshot and adds its complete records to b. last marks
@@ -186,19 +187,19 @@ func (s *StagedSnapshot) addRecord(b *Batch, suffix, value []byte) error {
 		return snapshotContentError("snapshot keys are not in ascending order: key %x follows key %x",
 			suffix, s.lastKeySuffix)
 	}
-	if (suffix[0] == keyKindAppliedState) != (s.lastKeySuffix == nil) {
+	if (suffix[0] == layout.KeyKindAppliedState) != (s.lastKeySuffix == nil) {
 		return snapshotContentError("snapshot key %x is out of place: "+
 			"a snapshot must start with exactly one header record (applied index and membership)", suffix)
 	}
 
 	var err error
 	switch suffix[0] {
-	case keyKindAppliedState:
+	case layout.KeyKindAppliedState:
 		err = s.validateAppliedState(suffix, value)
 		b.Require(s.appliedState.ClusterVersion)
-	case keyKindEntry:
+	case layout.KeyKindEntry:
 		err = s.validateEntry(suffix, value)
-	case keyKindStateMachine:
+	case layout.KeyKindStateMachine:
 	default:
 		err = snapshotContentError("key %x has a type that is not allowed in a snapshot", suffix)
 	}
@@ -213,7 +214,7 @@ func (s *StagedSnapshot) addRecord(b *Batch, suffix, value []byte) error {
 }
 
 func (s *StagedSnapshot) putRecord(b *Batch, suffix, value []byte) {
-	key := generationDataKey(s.log.group, s.log.keyGeneration+1, suffix[0])
+	key := layout.GenerationDataKey(s.log.group, s.log.keyGeneration+1, suffix[0])
 	b.Set(append(key, suffix[1:]...), value)
 }
 
@@ -251,7 +252,7 @@ func (s *StagedSnapshot) validateAppliedState(suffix, value []byte) error {
 }
 
 func parseEntrySuffix(suffix []byte) (raftcore.Index, error) {
-	if len(suffix) != entryKeyBytes-dataKeyBytes+1 {
+	if len(suffix) != layout.EntryKeyBytes-layout.DataKeyBytes+1 {
 		return 0, snapshotContentError("a Raft log entry in the snapshot has the invalid key %x", suffix)
 	}
 	return raftcore.Index(binary.BigEndian.Uint64(suffix[1:])), nil
@@ -323,10 +324,10 @@ func (l *Log) activateSnapshot(b *Batch, at raftcore.Position) {
 			"it is already applied or was not fully received (received: %+v)", l.group, at, s))
 	}
 
-	old := generationDataKey(l.group, l.keyGeneration, 0)[:dataKeyBytes-1]
+	old := layout.GenerationDataKey(l.group, l.keyGeneration, 0)[:layout.DataKeyBytes-1]
 	identity := StoredReplica{Group: l.group, Replica: l.replica, KeyGeneration: l.keyGeneration + 1}
-	b.Set(raftGroupKey(l.group, keyKindReplicaIdentity), identity.encode())
-	b.DeleteRange(old, prefixUpperBound(old))
+	b.Set(layout.RaftGroupKey(l.group, layout.KeyKindReplicaIdentity), identity.encode())
+	b.DeleteRange(old, layout.PrefixUpperBound(old))
 	l.setKeyGeneration(l.keyGeneration + 1)
 	l.appliedState = s.appliedState
 	l.lastIndex = at.Index

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // PartialCopy describes the entries that resumable snapshots have left in a replica's next
@@ -31,7 +32,7 @@ func (l *Log) TakePartialCopy() *PartialCopy {
 	}
 
 	l.hasPartialSnapshot = false
-	return &PartialCopy{lister: newEntryLister(l.group, l.keyGeneration+1, IndexRange{1, raftLogIndexMax})}
+	return &PartialCopy{lister: newEntryLister(l.group, l.keyGeneration+1, IndexRange{1, layout.RaftLogIndexMax})}
 }
 
 // LoadMore lists a limited number of further entries. It may run on any goroutine.
@@ -82,7 +83,7 @@ func DropPartialCopy(kv KV, b *Batch, g raftcore.GroupID) error {
 
 // resumableRecordOrder lists the kinds of records in the order in which they must arrive.
 var resumableRecordOrder = []byte{
-	keyKindAppliedState, recordKindEntryRun, keyKindStateMachine, keyKindEntry, recordKindInstall,
+	layout.KeyKindAppliedState, recordKindEntryRun, layout.KeyKindStateMachine, layout.KeyKindEntry, recordKindInstall,
 }
 
 // resumedStaging is the additional state of a StagedSnapshot that continues a PartialCopy.
@@ -138,9 +139,9 @@ func (s *StagedSnapshot) addResumableRecord(b *Batch, suffix, value []byte) erro
 
 	s.trimPartialCopy(b)
 	switch kind {
-	case keyKindStateMachine:
+	case layout.KeyKindStateMachine:
 		s.putRecord(b, suffix, value)
-	case keyKindEntry:
+	case layout.KeyKindEntry:
 		return s.addMissingEntry(b, suffix, value)
 	}
 	return nil
@@ -177,9 +178,9 @@ func (s *StagedSnapshot) trimPartialCopy(b *Batch) {
 	obsolete := r.partial.entries.without(r.wanted)
 	r.partial.entries = r.partial.entries.without(obsolete)
 
-	prefix := generationDataKey(s.log.group, s.log.keyGeneration+1, keyKindEntry)
+	prefix := layout.GenerationDataKey(s.log.group, s.log.keyGeneration+1, layout.KeyKindEntry)
 	for _, run := range obsolete {
-		b.DeleteRange(appendEntryKey(nil, prefix, run.First), appendEntryKey(nil, prefix, run.End))
+		b.DeleteRange(layout.AppendEntryKey(nil, prefix, run.First), layout.AppendEntryKey(nil, prefix, run.End))
 	}
 }
 
@@ -200,7 +201,7 @@ func (s *StagedSnapshot) addMissingEntry(b *Batch, suffix, value []byte) error {
 	}
 
 	if !entries.contains(i) {
-		entries.add(i, i+1, uint64(len(value))+entryKeyBytes)
+		entries.add(i, i+1, uint64(len(value))+layout.EntryKeyBytes)
 		s.putRecord(b, suffix, value)
 	}
 	return nil

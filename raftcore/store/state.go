@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
 
 // State is a Raft group's applied state, excluding the state machine's own data. It is stored in
@@ -68,7 +69,7 @@ func (s *State) encode() []byte {
 	}
 
 	slices.Sort(ids)
-	v := newBufferWithVersion(64 + 16*len(ids))
+	v := layout.NewBufferWithVersion(64 + 16*len(ids))
 	v = binary.AppendUvarint(v, uint64(s.AppliedIndex))
 	v = binary.AppendUvarint(v, s.AppliedTerm)
 	v = binary.BigEndian.AppendUint64(v, s.AppliedEntriesHash)
@@ -108,25 +109,25 @@ func appendConfState(v []byte, cs *raftpb.ConfState) []byte {
 }
 
 func decodeState(value []byte) (State, error) {
-	d := newDecoder("applied state", value)
+	d := layout.NewDecoder("applied state", value)
 	s := State{
-		AppliedIndex:       raftcore.Index(d.readUvarintUpTo(raftLogIndexMax)),
-		AppliedTerm:        d.readUvarint(),
-		AppliedEntriesHash: d.readUint64(),
+		AppliedIndex:       raftcore.Index(d.ReadUvarintUpTo(layout.RaftLogIndexMax)),
+		AppliedTerm:        d.ReadUvarint(),
+		AppliedEntriesHash: d.ReadUint64(),
 	}
 
-	s.LastTruncated = raftcore.Position{Index: raftcore.Index(d.readUvarint()), Term: d.readUvarint()}
-	s.ConfState = d.readConfState()
-	s.Members = d.readMembers()
-	if !d.invalid && len(d.remaining) > 0 {
-		s.LastAssignmentID = d.readUvarint()
+	s.LastTruncated = raftcore.Position{Index: raftcore.Index(d.ReadUvarint()), Term: d.ReadUvarint()}
+	s.ConfState = readConfState(d)
+	s.Members = readMembers(d)
+	if !d.Invalid && len(d.Remaining) > 0 {
+		s.LastAssignmentID = d.ReadUvarint()
 		// Trailing fields are optional: encode omits a zero LastAssignmentID if no field
 		// follows it. A zero at the end of the value therefore indicates corruption.
-		d.invalid = d.invalid || s.LastAssignmentID == 0 && len(d.remaining) == 0
+		d.Invalid = d.Invalid || s.LastAssignmentID == 0 && len(d.Remaining) == 0
 	}
 
-	if !d.invalid && len(d.remaining) > 0 {
-		s.ClusterVersion = raftcore.Version(d.readUvarintUpTo(math.MaxUint32))
+	if !d.Invalid && len(d.Remaining) > 0 {
+		s.ClusterVersion = raftcore.Version(d.ReadUvarintUpTo(math.MaxUint32))
 		if s.ClusterVersion > raftcore.LatestSupportedVersion {
 			return State{}, &raftcore.NewerVersionError{
 				Operation:       "reading this Raft group's stored state",
@@ -134,13 +135,13 @@ func decodeState(value []byte) (State, error) {
 			}
 		}
 
-		s.StateMachineHash = d.readUint64()
+		s.StateMachineHash = d.ReadUint64()
 		// encode omits ClusterVersion for versions that predate FeatureStoredClusterVersion.
 		// Finding such a version here therefore indicates corruption.
-		d.invalid = d.invalid || !s.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion)
+		d.Invalid = d.Invalid || !s.ClusterVersion.Has(raftcore.FeatureStoredClusterVersion)
 	}
 
-	if err := d.err(); err != nil {
+	if err := d.Err(); err != nil {
 		return State{}, err
 	}
 
@@ -153,37 +154,37 @@ func decodeState(value []byte) (State, error) {
 }
 
 // readMembers reads pairs of replica ID and node ID. The replica IDs must be strictly ascending.
-func (d *decoder) readMembers() map[raftcore.ReplicaID]raftcore.NodeID {
-	n := d.readElementCount()
+func readMembers(d *layout.Decoder) map[raftcore.ReplicaID]raftcore.NodeID {
+	n := d.ReadElementCount()
 	members := make(map[raftcore.ReplicaID]raftcore.NodeID, n)
 	last := raftcore.ReplicaID(0)
 	for i := range n {
-		id := raftcore.ReplicaID(d.readUvarint())
-		d.invalid = d.invalid || i > 0 && id <= last
-		members[id] = raftcore.NodeID(d.readUvarint())
+		id := raftcore.ReplicaID(d.ReadUvarint())
+		d.Invalid = d.Invalid || i > 0 && id <= last
+		members[id] = raftcore.NodeID(d.ReadUvarint())
 		last = id
 	}
 	return members
 }
 
-func (d *decoder) readConfState() *raftpb.ConfState {
-	cs := &raftpb.ConfState{AutoLeave: new(d.readBool())}
-	cs.Voters = d.readReplicaIDs()
-	cs.Learners = d.readReplicaIDs()
-	cs.VotersOutgoing = d.readReplicaIDs()
-	cs.LearnersNext = d.readReplicaIDs()
+func readConfState(d *layout.Decoder) *raftpb.ConfState {
+	cs := &raftpb.ConfState{AutoLeave: new(d.ReadBool())}
+	cs.Voters = readReplicaIDs(d)
+	cs.Learners = readReplicaIDs(d)
+	cs.VotersOutgoing = readReplicaIDs(d)
+	cs.LearnersNext = readReplicaIDs(d)
 	return cs
 }
 
-func (d *decoder) readReplicaIDs() []uint64 {
-	n := d.readElementCount()
+func readReplicaIDs(d *layout.Decoder) []uint64 {
+	n := d.ReadElementCount()
 	if n == 0 {
 		return nil
 	}
 
 	list := make([]uint64, n)
 	for i := range list {
-		list[i] = d.readUvarint()
+		list[i] = d.ReadUvarint()
 	}
 	return list
 }
@@ -191,7 +192,7 @@ func (d *decoder) readReplicaIDs() []uint64 {
 // LoadAppliedState reads the applied state of Raft group g. gen selects the generation (the
 // numbered copy of the replica's data).
 func LoadAppliedState(v View, g raftcore.GroupID, gen uint64) (State, error) {
-	value, err := v.Get(generationDataKey(g, gen, keyKindAppliedState))
+	value, err := v.Get(layout.GenerationDataKey(g, gen, layout.KeyKindAppliedState))
 	if errors.Is(err, ErrNotFound) {
 		return State{}, fmt.Errorf("%w: the record that holds the applied index of Raft group %d is missing",
 			ErrDamaged, g)

@@ -56,6 +56,10 @@ var prohibitions = []prohibition{
 	{"transport/...", "raftcore/...", "raftcore/measure", "the transport does not depend on Raft"},
 	{"raftcore/partition raftcore/metadata raftcore/coordinator",
 		"raftcore/partition raftcore/metadata raftcore/coordinator", "", "state machines do not know each other"},
+	{"raftcore/store", "raftcore/store/engine raftcore/store/disk raftcore/store/journal", "",
+		"the log reaches the engine only through interfaces"},
+	{"actors/... client/... cmd/... mirror/... registry/... router/... transport/...",
+		"raftcore/store/engine raftcore/store/disk", "", "only the node opens a store"},
 	{"raftcore/store/journal", "raftcore/...", "raftcore/store/diskbudget",
 		"the journal knows neither the store's keys nor Raft groups"},
 

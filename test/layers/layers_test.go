@@ -21,7 +21,7 @@ var bannedPackageNames = splitWords("util utils common base types helper helpers
 // exempt unless appliesToTests is true.
 type dependencyRule struct {
 	restrictedImports string
-	allowedImporters  string // directories ("x" or "x/...") and file patterns ("x/name*.go")
+	allowedImporters  string // directories ("x" or "x/...") and files ("x/name.go")
 	appliesToTests    bool
 	reason            string
 }
@@ -40,10 +40,9 @@ var dependencyRules = []dependencyRule{
 		appliesToTests:    true,
 		reason:            "only raftcore runs Raft; actors only forward raftpb messages",
 	},
-	// damage.go distinguishes Pebble's checksum errors from other errors.
 	{
 		restrictedImports: "github.com/cockroachdb/pebble/v2/...",
-		allowedImporters:  "raftcore/store/pebble*.go raftcore/store/damage.go node",
+		allowedImporters:  "raftcore/store/disk/... node",
 		reason:            "only the store accesses the disk; node may pass it a file system",
 	},
 	{restrictedImports: "go.opentelemetry.io/otel/...", allowedImporters: "node/...", appliesToTests: true,
@@ -89,12 +88,11 @@ var determinismRules = []determinismRule{
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else",
 	},
-	// The Pebble files are exempt, because they do the real disk I/O.
 	{appliesToPaths: "raftcore/store raftcore/store/journal raftcore/store/runindex " +
-		"raftcore/store/sealed raftcore/store/sealer", exemptFiles: "raftcore/store/pebble*.go",
+		"raftcore/store/sealed raftcore/store/sealer raftcore/store/engine raftcore/store/internal/layout",
 		bannedImports: "time os net/... log/... context math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
-		reason:        "key layout, log and in-memory store run in the simulator"},
+		reason:        "the log, the engine and the in-memory store run in the simulator"},
 	// actors/clock.go is exempt from the ban on clocks, because it reads the process's monotonic
 	// clock. The simulator never runs that code, because it supplies its own monotonic time.
 	{appliesToPaths: "actors actors/cleaner actors/controller actors/repairer", exemptFiles: "actors/clock.go",
@@ -106,9 +104,11 @@ var determinismRules = []determinismRule{
 		bannedCalls:   wallClockFunctions,
 		reason:        "the Router actor runs in the simulator"},
 	{
-		appliesToPaths: "transport/outbox*.go transport/inproc*.go transport/fifo*.go transport/queue*.go " +
-			"transport/size*.go transport/losses*.go transport/incarnations*.go transport/snapshot_transfer*.go " +
-			"transport/traces*.go transport/frame_encode.go transport/frame_decode.go transport/wire_reader.go",
+		appliesToPaths: "transport/fifo.go transport/frame_decode.go transport/frame_encode.go " +
+			"transport/incarnations.go transport/inproc.go transport/inproc_codec.go " +
+			"transport/inproc_snapshot.go transport/losses.go transport/outbox.go transport/queue.go " +
+			"transport/size.go transport/snapshot_transfer.go transport/traces.go " +
+			"transport/wire_reader.go",
 		bannedImports: "os net/... math/rand/... crypto/rand",
 		bannedCalls:   wallClockFunctions,
 		reason:        "the envelope logic and the in-process network run in the simulator",

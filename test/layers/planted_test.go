@@ -85,7 +85,7 @@ func TestStructureRulesReportEachViolation(t *testing.T) {
 		{"actors in the transport", "transport/a.go", `import _ "github.com/asynkron/protoactor-go/actor"`,
 			"must not depend on the actor library"},
 		{"Raft in the Router", "router/dispatch/a.go", `import _ "go.etcd.io/raft/v3"`, "only raftcore runs Raft"},
-		{"Pebble outside its files", "raftcore/store/log.go", `import _ "github.com/cockroachdb/pebble/v2"`,
+		{"Pebble outside its package", "raftcore/store/log.go", `import _ "github.com/cockroachdb/pebble/v2"`,
 			"which belongs in"},
 		{"a generic package name", "raftcore/util/a.go", "", "raftcore/util: the name is too generic"},
 		{"a helper imports a feature", "internal/x/a.go", ours("registry"), "imports registry;"},
@@ -129,11 +129,12 @@ func TestStructureRulesSkipExemptFiles(t *testing.T) {
 	const sleeper = "package store\nimport (\"os\"; \"time\"; \"github.com/cockroachdb/pebble/v2\")\n" +
 		"func f() { go f(); time.Sleep(1); os.Exit(1); pebble.Open() }\n"
 	tree, err := loadTree(fstest.MapFS{
-		"raftcore/store/doc.go":    {Data: []byte("// Package store.\npackage store\n")},
-		"raftcore/store/pebble.go": {Data: []byte(sleeper)},
-		"raftcore/testdata/bad.go": {Data: []byte("not Go")},
-		"tools/go.mod":             {Data: []byte("module tools\n")},
-		"tools/undocumented.go":    {Data: []byte("package tools\nfunc F() {}\n")},
+		"raftcore/store/doc.go":         {Data: []byte("// Package store.\npackage store\n")},
+		"raftcore/store/disk/doc.go":    {Data: []byte("// Package disk.\npackage disk\n")},
+		"raftcore/store/disk/pebble.go": {Data: []byte(sleeper)},
+		"raftcore/testdata/bad.go":      {Data: []byte("not Go")},
+		"tools/go.mod":                  {Data: []byte("module tools\n")},
+		"tools/undocumented.go":         {Data: []byte("package tools\nfunc F() {}\n")},
 	})
 	if err != nil {
 		t.Fatal(err)

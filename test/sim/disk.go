@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
@@ -223,7 +224,7 @@ type journaledDisk struct {
 	// The writes of sealedFiles are not ordered with those of the journal.
 	sealedFiles *journal.MemFS
 	indexStore  *store.MemKV
-	kv          *store.JournaledKV
+	kv          *engine.JournaledKV
 	// fileWriteCountByCommit and journalEndByCommit each have one element per unsynced commit.
 	// fileWriteCountByCommit holds the total number of file writes after that commit.
 	// journalEndByCommit holds the journal position at which the commit ends.
@@ -278,7 +279,7 @@ func (n *node) openJournal() {
 }
 
 func (j *journaledDisk) open() {
-	kv, err := store.OpenJournaled(meteredIndex{store.MemIndex{MemKV: j.indexStore}, j.node}, store.JournalOptions{
+	kv, err := engine.OpenJournaled(meteredIndex{engine.MemIndex{MemKV: j.indexStore}, j.node}, engine.JournalOptions{
 		SegmentDir: j.fileSystem, SegmentBytes: journalSegmentBytes, LargeValueBytesMin: journaledValueBytesMin,
 		DiskSpace: j.node.diskSpace, SealedDir: j.sealedFiles, SealLimits: simulatedSealLimits,
 	})
@@ -351,7 +352,7 @@ func (j *journaledDisk) crash(keepCommits int) (kept int) {
 	j.sealedFiles = j.sealedFiles.Crash(func(_ uint64, bytes int) int { return j.rnd.IntN(bytes + 1) })
 	j.indexStore = j.indexStore.Crash(nil)
 	j.open()
-	at, err := store.LoadReplayPosition(j.indexStore)
+	at, err := engine.LoadReplayPosition(j.indexStore)
 	if err != nil {
 		j.sim.failf("journal", "%v", err)
 	}

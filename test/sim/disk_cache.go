@@ -5,6 +5,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 )
 
 // blockCache models a node's page cache. It evicts the block that was loaded first.
@@ -72,11 +73,11 @@ func isIndexRowKey(key []byte) bool {
 // meteredIndex charges the reads of a journal's index to the node's disk. It lies below the
 // journaled store, so that the product's code still receives the store's own views.
 type meteredIndex struct {
-	store.MemIndex
+	engine.MemIndex
 	node *node
 }
 
-// View implements store.JournalIndex.
+// View implements engine.JournalIndex.
 func (i meteredIndex) View() (store.View, error) { return i.node.meteredViewOf(i.MemKV) }
 
 func (n *node) meteredViewOf(kv *store.MemKV) (store.View, error) {

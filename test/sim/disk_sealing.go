@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
@@ -20,13 +20,13 @@ var simulatedSealLimits = sealer.Limits{
 func (j *journaledDisk) seal(rounds int) (err error) {
 	written := j.sealedFiles.WriteCount()
 	for hasWorked := true; hasWorked && rounds > 0 && err == nil; rounds-- {
-		hasWorked, err = j.kv.Seal(store.SealOptions{LastSegment: math.MaxUint32})
+		hasWorked, err = j.kv.Seal(engine.SealOptions{LastSegment: math.MaxUint32})
 	}
 
 	if j.sealedFiles.WriteCount() > written {
 		j.sim.recordFault(valuesSealed, "")
 	}
-	if errors.Is(err, store.ErrNoRoomToSeal) {
+	if errors.Is(err, engine.ErrNoRoomToSeal) {
 		return nil
 	}
 	return err

@@ -6,7 +6,7 @@
 //	        │               │ frame │ frame │ …                00000008.seg (active)
 //	        └─ ValueSpan of each value
 //
-// The journal stores frames and values, not keys. Its caller, raftcore/store, keeps an index from
+// The journal stores frames and values, not keys. Its caller, package engine, keeps an index from
 // keys to ValueSpans and brings it up to date from the frames after a crash. A frame holds one
 // commit (sizes in bytes):
 //

@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
@@ -123,7 +124,7 @@ func (l *growingLog) verifyFormsAndRestart(build string) {
 // storedForms reads a partition's Raft log from the disk of a stopped node.
 func (r *upgradeCluster) storedForms(node int, g raftcore.GroupID) map[storedForm]bool {
 	r.t.Helper()
-	kv, err := store.OpenReadOnly(store.PebbleOptions{
+	kv, err := disk.OpenReadOnly(disk.PebbleOptions{
 		Dir:        filepath.Join(r.DataDir(node), "store"),
 		JournalDir: filepath.Join(r.DataDir(node), "journal"),
 	})

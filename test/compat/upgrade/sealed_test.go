@@ -16,7 +16,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -57,7 +58,7 @@ func newSealedCluster(t *testing.T, from release, dir string, nodes, partitions 
 	return c
 }
 
-func (c *sealedCluster) hasRecordsInIndex(keys store.IndexKeyCounts) bool {
+func (c *sealedCluster) hasRecordsInIndex(keys engine.IndexKeyCounts) bool {
 	return slices.ContainsFunc(c.groups, func(g raftcore.GroupID) bool { return g == 0 || keys.InlineEntries[g] > 0 })
 }
 
@@ -133,17 +134,17 @@ func (c *sealedCluster) awaitSealing(state string) {
 }
 
 func (c *sealedCluster) sealedDir(id int) string {
-	return filepath.Join(c.DataDir(id), store.SealedDirName)
+	return filepath.Join(c.DataDir(id), disk.SealedDirName)
 }
 
 // countIndexKeys takes the directory of a stopped node.
-func (c *sealedCluster) countIndexKeys(dir string) store.IndexKeyCounts {
-	kv, err := store.OpenReadOnly(store.PebbleOptions{
+func (c *sealedCluster) countIndexKeys(dir string) engine.IndexKeyCounts {
+	kv, err := disk.OpenReadOnly(disk.PebbleOptions{
 		Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal"),
 	})
 	c.must(err)
 
-	counts, err := kv.(*store.JournaledKV).CountIndexKeys()
+	counts, err := kv.(*engine.JournaledKV).CountIndexKeys()
 	c.must(errors.Join(err, kv.Close()))
 	return counts
 }

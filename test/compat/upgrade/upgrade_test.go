@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
@@ -312,9 +312,9 @@ func testUpgradeRollbackFinalize(t *testing.T, r *upgradeCluster) {
 		// The releases check the names in a data directory before its format version. The first
 		// release stops at the marker file, whose name sorts first.
 		want := r.oldRelease.dataDirTooNewError
-		_, err = os.Stat(filepath.Join(r.DataDir(id), store.SealedDirName))
+		_, err = os.Stat(filepath.Join(r.DataDir(id), disk.SealedDirName))
 		if err == nil && r.oldRelease.clusterVersion > 2 && !r.oldRelease.has(raftcore.FeatureSealedFiles) {
-			want = strconv.Quote(store.SealedDirName)
+			want = strconv.Quote(disk.SealedDirName)
 		}
 
 		if code, err := r.Wait(r.ctx, id); err != nil || code != 3 || !strings.Contains(r.LogTail(id), want) {

@@ -7,13 +7,14 @@ import (
 	"syscall"
 
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // observedIndex, observedView, observedDir and observedFile pass control to the scenario after each
 // read, each deletion of a file, and each write of a sealed file.
 type observedIndex struct {
-	store.MemIndex
+	engine.MemIndex
 	sc *scenario
 }
 

@@ -1,4 +1,4 @@
-// Package journaled tests the garbage collection and sealing of one store.JournaledKV against a
+// Package journaled tests the garbage collection and sealing of one engine.JournaledKV against a
 // store.MemKV.
 //
 // A simulated cluster runs each collection and round without interruption. Here, commits, index

@@ -7,6 +7,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
@@ -35,7 +36,7 @@ type scenario struct {
 
 	files, sealedFiles *journal.MemFS
 	index              *store.MemKV
-	kv                 *store.JournaledKV // nil from a crash until the restart
+	kv                 *engine.JournaledKV // nil from a crash until the restart
 	model              *store.MemKV
 	// unsyncedEnds holds the journal position after each commit that the model has not synced.
 	unsyncedEnds []journal.Position
@@ -195,7 +196,7 @@ func (sc *scenario) restart() {
 		sc.check(sc.index.Commit(b, true))
 	}
 
-	kv, err := store.OpenJournaled(observedIndex{store.MemIndex{MemKV: sc.index}, sc}, store.JournalOptions{
+	kv, err := engine.OpenJournaled(observedIndex{engine.MemIndex{MemKV: sc.index}, sc}, engine.JournalOptions{
 		SegmentDir: observedDir{sc.files, sc,
 			false}, SegmentBytes: segmentBytes, LargeValueBytesMin: largeValueBytesMin,
 		SealedDir: observedDir{sc.sealedFiles, sc, true}, SealLimits: sc.sealLimits, DirectoryCacheBytes: 2 << 10,
@@ -207,7 +208,7 @@ func (sc *scenario) restart() {
 	sc.kv = kv
 	kv.OnCorruption(func(e *store.CorruptionError) { sc.check(e) })
 
-	replayed, err := store.LoadReplayPosition(sc.index)
+	replayed, err := engine.LoadReplayPosition(sc.index)
 	sc.check(err)
 	kept, _ := slices.BinarySearch(sc.unsyncedEnds, replayed+1)
 	sc.model = sc.model.Crash(func(int) int { return kept })

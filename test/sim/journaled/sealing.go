@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
 
@@ -31,18 +31,18 @@ func (sc *scenario) seal() error {
 	defer func() { sc.isSealing = false }()
 
 	faultsBefore := sc.counts.WriteFaults
-	_, err := sc.kv.Seal(store.SealOptions{
+	_, err := sc.kv.Seal(engine.SealOptions{
 		LastSegment: sc.kv.JournalEndPosition().Segment() - uint32(sc.rnd.IntN(2)),
 		Skips:       sc.skips,
 		BeforeStep: func() error {
 			if sc.isInterruptible && sc.rnd.IntN(200) == 0 {
-				return store.ErrSealingStopped
+				return engine.ErrSealingStopped
 			}
 			return nil
 		},
 	})
 
-	if errors.Is(err, store.ErrSealingStopped) ||
+	if errors.Is(err, engine.ErrSealingStopped) ||
 		errors.Is(err, sealer.ErrAbandoned) && sc.counts.WriteFaults > faultsBefore {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (sc *scenario) skips(g raftcore.GroupID) bool { return g == sc.skippedLog }
 
 func (sc *scenario) sealEverything() {
 	for range roundsAtRest {
-		hasWorked, err := sc.kv.Seal(store.SealOptions{LastSegment: math.MaxUint32, Skips: sc.skips})
+		hasWorked, err := sc.kv.Seal(engine.SealOptions{LastSegment: math.MaxUint32, Skips: sc.skips})
 		if !sc.check(err) || !hasWorked {
 			return
 		}

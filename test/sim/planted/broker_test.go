@@ -54,7 +54,7 @@ var guaranteeTests = map[string][2]string{
 	"mirror-tail-too-short":        {"./mirror/convert", "TestConvertComparesLast16Records"},
 	"producer-ids-reused":          {"./node", "TestRecoverySkipsFirstProducerIDs"},
 	"registry-import-no-wait":      {"./node", "TestImportOfReservedIDNeedsAllNodes"},
-	"truncated-tail-accepted":      {"./raftcore/store", "TestOpenRejectsTruncatedNewestSegment"},
+	"truncated-tail-accepted":      {"./raftcore/store/disk", "TestOpenRejectsTruncatedNewestSegment"},
 	"registry-no-reservation":      {"./registry", "TestRecoveryOfUncommittedAppendKeepsIDs"},
 	"registry-single-replica":      {"./node", "TestRegistryReplicasCanBeRaised"},
 	"remote-error-is-final":        {"./router/internal/request", "TestRemoteReadErrorIsRetriable"},

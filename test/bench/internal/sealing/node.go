@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/test/bench/internal/harness"
 	"github.com/multiraftd/multiraftd/test/testkit/cloudvolume"
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
@@ -137,18 +138,18 @@ func (n *node) sealEverything(ctx context.Context) error {
 }
 
 // countIndexKeys restarts the node, which also empties its caches.
-func (n *node) countIndexKeys(ctx context.Context) (c store.IndexKeyCounts, err error) {
+func (n *node) countIndexKeys(ctx context.Context) (c engine.IndexKeyCounts, err error) {
 	if _, err := n.Stop(1); err != nil {
 		return c, err
 	}
 
-	kv, err := store.OpenReadOnly(store.PebbleOptions{
+	kv, err := disk.OpenReadOnly(disk.PebbleOptions{
 		Dir: filepath.Join(n.DataDir(1), "store"), JournalDir: filepath.Join(n.DataDir(1), "journal"),
 	})
 	if err != nil {
 		return c, err
 	}
 
-	c, err = kv.(*store.JournaledKV).CountIndexKeys()
+	c, err = kv.(*engine.JournaledKV).CountIndexKeys()
 	return c, errors.Join(err, kv.Close(), n.start(ctx))
 }

@@ -1,0 +1,58 @@
+package disk
+
+import (
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sys/unix"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
+)
+
+// pwritevBuffersMax is the kernel's limit on the number of buffers in one pwritev call
+// (UIO_MAXIOV).
+const pwritevBuffersMax = 1024
+
+// writeParts writes parts with pwritev, which avoids copying them into one buffer first.
+func writeParts(f vfs.File, parts [][]byte, at int64) error {
+	if f.Fd() == vfs.InvalidFd { // an in-memory file
+		return writePartsOneByOne(f, parts, at)
+	}
+
+	for len(parts) > 0 {
+		n, err := unix.Pwritev(int(f.Fd()), parts[:min(len(parts), pwritevBuffersMax)], at)
+		if err == unix.EINTR {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		at += int64(n)
+		for len(parts) > 0 && n >= len(parts[0]) {
+			n -= len(parts[0])
+			parts = parts[1:]
+		}
+
+		if n > 0 {
+			parts[0] = parts[0][n:]
+		}
+	}
+
+	return nil
+}
+
+// DropCache implements journal.CacheDropper.
+func (f *segmentFile) DropCache() error {
+	if f.Fd() == vfs.InvalidFd { // an in-memory file
+		return nil
+	}
+	return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+}
+
+// hasOtherLinks reports whether a segment's file has more than one hard link. A file that cannot be
+// examined, such as one in memory, counts as having none.
+func (f *segmentFS) hasOtherLinks(segment uint32) bool {
+	var stat unix.Stat_t
+	err := unix.Stat(f.PathJoin(f.dir, journal.SegmentFileName(segment)), &stat)
+
+	return err == nil && stat.Nlink > 1
+}

@@ -1,0 +1,113 @@
+package disk
+
+import (
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/engine"
+)
+
+type pebbleView struct{ snapshot *pebble.Snapshot }
+
+var (
+	_ store.FirstOrLastKeyFinder = (*pebbleView)(nil)
+	_ engine.SmallValueScanner   = (*pebbleView)(nil)
+	_ store.ValueAppender        = (*pebbleView)(nil)
+)
+
+func (v *pebbleView) Get(key []byte) ([]byte, error) {
+	value, closer, err := v.snapshot.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, store.ErrNotFound
+	}
+	if err != nil {
+		return nil, markIfCorrupt(err)
+	}
+
+	copied := append([]byte{}, value...)
+	return copied, markIfCorrupt(closer.Close())
+}
+
+func (v *pebbleView) newIterator(lo, hi []byte) (*pebble.Iterator, error) {
+	if len(lo) == 0 {
+		lo = nil // with the race detector, Pebble panics on a bound that is empty but not nil
+	}
+	return v.snapshot.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+}
+
+func (v *pebbleView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
+	it, err := v.newIterator(lo, hi)
+	if err != nil {
+		return markIfCorrupt(err)
+	}
+
+	start, step := it.First, it.Next
+	if reverse {
+		start, step = it.Last, it.Prev
+	}
+
+	for ok := start(); ok; ok = step() {
+		value, err := it.ValueAndErr()
+		if err != nil {
+			return errors.Join(markIfCorrupt(err), it.Close())
+		}
+		if !f(it.Key(), value) {
+			break
+		}
+	}
+
+	return markIfCorrupt(it.Close())
+}
+
+// FirstOrLastKey implements FirstOrLastKeyFinder.
+func (v *pebbleView) FirstOrLastKey(lo, hi []byte, reverse bool) ([]byte, error) {
+	it, err := v.newIterator(lo, hi)
+	if err != nil {
+		return nil, markIfCorrupt(err)
+	}
+
+	var key []byte
+	if reverse && it.Last() || !reverse && it.First() {
+		key = append(key, it.Key()...)
+	}
+	return key, markIfCorrupt(it.Close())
+}
+
+// ScanSmallValues implements SmallValueScanner.
+func (v *pebbleView) ScanSmallValues(lo, hi []byte, bytesMax int, f func(key, value []byte) bool) error {
+	it, err := v.newIterator(lo, hi)
+	if err != nil {
+		return markIfCorrupt(err)
+	}
+
+	for ok := it.First(); ok; ok = it.Next() {
+		var value []byte
+		if lazy := it.LazyValue(); lazy.Len() <= bytesMax {
+			value, err = it.ValueAndErr()
+		}
+		if err != nil {
+			return errors.Join(markIfCorrupt(err), it.Close())
+		}
+		if !f(it.Key(), value) {
+			break
+		}
+	}
+
+	return markIfCorrupt(it.Close())
+}
+
+func (v *pebbleView) Close() error { return v.snapshot.Close() }
+
+// AppendValue implements ValueAppender.
+func (v *pebbleView) AppendValue(dst, key []byte) ([]byte, error) {
+	value, closer, err := v.snapshot.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, store.ErrNotFound
+	}
+	if err != nil {
+		return nil, markIfCorrupt(err)
+	}
+	return append(dst, value...), markIfCorrupt(closer.Close())
+}

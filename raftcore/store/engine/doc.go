@@ -1,0 +1,14 @@
+// Package engine implements [JournaledKV], the store.KV of a node.
+//
+//	     JournaledKV
+//	    /     |      \
+//	journal  index   sealed files
+//
+// The journal is append-only and keeps the large values. The index has the keys, the small values and
+// pointers into the journal. Sealing later moves old log entries into sorted files.
+//
+// The engine also counts the live bytes (ledger.go), collects garbage (gc.go), verifies checksums
+// (scrub.go) and seals (seal.go). It is deterministic and runs in the simulator: it reads no clock, starts
+// no goroutine, and reaches files only through its interfaces. Package disk supplies those, and schedules
+// the maintenance.
+package engine

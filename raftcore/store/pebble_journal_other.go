@@ -1,9 +1,0 @@
-//go:build !linux
-
-package store
-
-import "github.com/cockroachdb/pebble/v2/vfs"
-
-func writeParts(f vfs.File, parts [][]byte, at int64) error { return writePartsOneByOne(f, parts, at) }
-
-func (*segmentFS) hasOtherLinks(uint32) bool { return false }
