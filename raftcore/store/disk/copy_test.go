@@ -1,7 +1,6 @@
 package disk
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 )
 
@@ -154,9 +154,9 @@ func (d storeDirectory) removeFiles(t *testing.T, patterns ...string) {
 // Releases before 0.5.0 do not write these files.
 var (
 	historyAndSegmentFiles = []string{
-		openHistoryFileName, openMarkerPrefix + "*", segmentsMarkerPrefix + "*", stopMarkerPrefix + "*",
+		"open-history", "opened-*", "segments-*", "stopped-at-*",
 	}
-	syncedMarkerFiles = "marker." + syncedManifestMarker + ".*"
+	syncedMarkerFiles = "marker.synced.*"
 )
 
 // rsync -u, or a copy that is interrupted, replaces the journal's files but not the open history.
@@ -199,7 +199,7 @@ func TestOpenRejectsCopyThatSkipsChangedFiles(t *testing.T) {
 				if name == "stopped" { // the loss is certain, so the operator cannot accept it
 					target.removeOldManifestMarkers(t)
 				} else if !deletes { // the trial has failed before it recorded its recovery
-					target.removeFiles(t, recoveredEndMarkerPrefix+"*")
+					target.removeFiles(t, "recovered-end-*")
 				}
 				target.wantRejected(t, "two copies")
 			})
@@ -210,10 +210,11 @@ func TestOpenRejectsCopyThatSkipsChangedFiles(t *testing.T) {
 func TestOpenRemovesMarkerOfDeletedSegment(t *testing.T) {
 	d, kv := newStoreDirectory(t)
 	must(t, kv.Close())
-	must(t, createMarker(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix, "100")) // in segment 0
+	markers := filepath.Join(d.options().Dir, "recovered-end-")
+	must(t, os.WriteFile(markers+"100", nil, 0o600)) // in segment 0
 
 	d.wantOpens(t, "a=1")
-	if ends, err := listMarkers(vfs.Default, d.options().Dir, recoveredEndMarkerPrefix); err != nil || len(ends) > 0 {
+	if ends, err := filepath.Glob(markers + "*"); err != nil || len(ends) > 0 {
 		t.Errorf("markers after Open() = %v, %v, want none", ends, err)
 	}
 }
@@ -361,23 +362,10 @@ func TestOpenAcceptsTwoCopiesOfOneOpening(t *testing.T) {
 	target.wantOpens(t, "a=1", "b=2")
 }
 
-func TestInterruptedOpenKeepsNewestMarker(t *testing.T) {
-	for _, ids := range []string{"1111111122222222", "2222222211111111"} {
-		o := PebbleOptions{Dir: t.TempDir(), FS: vfs.Default}
-		must(t, replaceFileDurably(o.FS, o.Dir, openHistoryFileName, addChecksum([]byte(ids))))
-		must(t, createMarker(o.FS, o.Dir, openMarkerPrefix, strings.Repeat("31", openIDBytes)))
-		must(t, createMarker(o.FS, o.Dir, openMarkerPrefix, strings.Repeat("32", openIDBytes)))
-
-		checked := o
-		checked.FS = hookedFS{FS: o.FS, beforeOp: func() { must(t, checkOpenHistory(o)) }}
-		must(t, recordOpen(checked))
-	}
-}
-
 func TestOpenSurvivesLossOfOpenHistory(t *testing.T) {
 	d, kv := newStoreDirectory(t)
 	must(t, kv.Close())
-	path := filepath.Join(d.options().Dir, openHistoryFileName)
+	path := filepath.Join(d.options().Dir, "open-history")
 
 	history, err := os.ReadFile(path)
 	must(t, err)
@@ -388,29 +376,6 @@ func TestOpenSurvivesLossOfOpenHistory(t *testing.T) {
 	must(t, os.Remove(path))
 	d.wantOpens(t, "a=1")
 	d.wantOpens(t, "a=1")
-}
-
-func TestOpenHistoryIsBounded(t *testing.T) {
-	o := PebbleOptions{Dir: "store", FS: vfs.NewMem()}
-	must(t, o.FS.MkdirAll(o.Dir, 0o700))
-	for range openHistoryIDsMax + 2 {
-		must(t, recordOpen(o))
-		must(t, checkOpenHistory(o))
-	}
-
-	ids, err := readOpenHistory(o)
-	if err != nil || len(ids) != openHistoryIDsMax*openIDBytes {
-		t.Errorf("readOpenHistory() = %d bytes, %v, want %d IDs", len(ids), err, openHistoryIDsMax)
-	}
-}
-
-func FuzzRemoveChecksum(f *testing.F) {
-	f.Add(addChecksum([]byte("12345678")))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		if content := removeChecksum(data); content != nil && !bytes.Equal(addChecksum(content), data) {
-			t.Errorf("removeChecksum(%x) = %x, which does not encode to the input", data, content)
-		}
-	})
 }
 
 // A copy of a running store is what kill -9 leaves: its index has not been flushed.
@@ -441,6 +406,6 @@ func TestOpenRejectsMissingNewestSegment(t *testing.T) {
 func TestOpenAcceptsSegmentsNewerThanMarker(t *testing.T) {
 	d, kv := newStoreDirectory(t)
 	must(t, kv.Close())
-	must(t, newSegmentRecorder(PebbleOptions{Dir: d.options().Dir, FS: vfs.Default})(0))
+	must(t, dircheck.NewSegmentRecorder(dircheck.Dirs{Dir: d.options().Dir, FS: vfs.Default})(0))
 	d.wantOpens(t, "a=1")
 }

@@ -10,7 +10,7 @@
 // Fatalf method that Pebble calls blocks forever instead of returning.
 //
 // Corruption that Pebble would mistake for the end of its write-ahead log (WAL) is detected before
-// Pebble is opened (wal.go), and so are incomplete and mixed copies (checkBeforeOpen). If a
+// Pebble is opened, and so are incomplete and mixed copies (package dircheck). If a
 // store cannot be trusted as a whole, opening it fails and the node must be replaced.
 //
 // # Compatibility

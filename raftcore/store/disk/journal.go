@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/portable"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
@@ -29,15 +30,7 @@ func (f *segmentFS) createDirDurably() error {
 	if err := f.MkdirAll(f.dir, 0o700); err != nil {
 		return err
 	}
-	return syncDir(f.FS, f.PathDir(f.dir))
-}
-
-func syncDir(fsys vfs.FS, name string) error {
-	d, err := fsys.OpenDir(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return dircheck.SyncDir(f.FS, f.PathDir(f.dir))
 }
 
 func (f *segmentFS) listNames() ([]string, error) {
@@ -87,7 +80,7 @@ func (f *segmentFS) List() (map[string]int64, error) {
 func (f *segmentFS) Remove(name string) error { return f.FS.Remove(f.PathJoin(f.dir, name)) }
 
 // SyncDir implements journal.FS.
-func (f *segmentFS) SyncDir() error { return syncDir(f.FS, f.dir) }
+func (f *segmentFS) SyncDir() error { return dircheck.SyncDir(f.FS, f.dir) }
 
 // segmentFile implements journal.File, and records the bytes written and the fsync latency.
 type segmentFile struct {

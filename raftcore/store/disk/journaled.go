@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
@@ -75,7 +76,7 @@ func openIndexAndJournal(o PebbleOptions) (*engine.JournaledKV, *pebbleKV, error
 
 	segments := &segmentFS{FS: o.FS, dir: o.JournalDir, counters: o.Counters}
 	sealedFiles := newSealedFS(o)
-	synced, err := requiredJournalEnd(o)
+	synced, err := dircheck.RequiredJournalEnd(o.dirs(), o.AcceptLostTail)
 	err = errors.Join(err, segments.createDirDurably())
 	if err == nil {
 		var k *engine.JournaledKV
@@ -96,7 +97,7 @@ func openIndexAndJournal(o PebbleOptions) (*engine.JournaledKV, *pebbleKV, error
 			Counters:     o.Counters,
 			KnownSynced:  synced,
 			OnTornTail:   onCut,
-			OnNewSegment: newSegmentRecorder(o),
+			OnNewSegment: dircheck.NewSegmentRecorder(o.dirs()),
 			Logf:         o.Logf,
 			DiskSpace:    o.DiskSpace,
 			Budget:       diskbudget.New(),
@@ -110,7 +111,9 @@ func openIndexAndJournal(o PebbleOptions) (*engine.JournaledKV, *pebbleKV, error
 			},
 		})
 		if err == nil {
-			if err := errors.Join(recordRecoveredEnd(o, k.Journal(), tornEnd), removeSyncedPosition(o)); err != nil {
+			err := errors.Join(dircheck.RecordRecoveredEnd(o.dirs(), k.Journal(), tornEnd),
+				dircheck.RemoveSyncedPosition(o.dirs()))
+			if err != nil {
 				return nil, nil, fmt.Errorf("open the journal in %s: %w", o.JournalDir, errors.Join(err, k.Close()))
 			}
 
@@ -158,7 +161,7 @@ func (p *journaledPebble) Close() error {
 
 	var markerErr error
 	if isFirstClose && p.FailureErr() == nil {
-		markerErr = recordStopPosition(p.options, p.Journal().SyncedPosition())
+		markerErr = dircheck.RecordStopPosition(p.options.dirs(), p.Journal().SyncedPosition())
 	}
 	return errors.Join(markerErr, p.JournaledKV.Close())
 }

@@ -31,18 +31,7 @@ type previousOpening struct {
 	hasFlushed bool // set only with isLegacy
 }
 
-// readPreviousOpening must run before the index is opened, which starts a new manifest.
-func readPreviousOpening(o PebbleOptions) (previousOpening, error) {
-	name, syncedBytes, err := readManifestMarkers(o.Dir, o.FS)
-	if err != nil || name == "" || syncedBytes > 0 {
-		return previousOpening{}, err
-	}
-
-	manifest, err := readFile(o.FS, o.FS.PathJoin(o.Dir, name))
-	return previousOpening{isLegacy: true, hasFlushed: containsFlush(manifest)}, err
-}
-
-// containsFlush stops at the first invalid record, which checkManifest has found to be a torn tail.
+// containsFlush stops at the first invalid record, which dircheck.Judge has found to be a torn tail.
 func containsFlush(manifest []byte) bool {
 	records := record.NewReader(bytes.NewReader(manifest), 0)
 	for {

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"bytes"
 	"maps"
 	"os"
 	"path/filepath"
@@ -40,10 +41,10 @@ func (d storeDirectory) openWithoutCompactions(t *testing.T) store.KV {
 func (d storeDirectory) copyAsEarlierRelease(t *testing.T) storeDirectory {
 	target := storeDirectory(t.TempDir())
 	files := d.files(t)
-	maps.DeleteFunc(files, func(name, _ string) bool { return strings.Contains(name, stopMarkerPrefix) })
+	maps.DeleteFunc(files, func(name, _ string) bool { return strings.Contains(name, "stopped-at-") })
 	delete(files, syncedPositionFile)
 	target.writeFiles(t, files)
-	target.removeFiles(t, openHistoryFileName, openMarkerPrefix+"*", segmentsMarkerPrefix+"*", syncedMarkerFiles)
+	target.removeFiles(t, "open-history", "opened-*", "segments-*", syncedMarkerFiles)
 	return target
 }
 
@@ -115,4 +116,13 @@ func TestOpenIsSilentAfterCleanStopOfEarlierRelease(t *testing.T) {
 		}
 		d.restart(t, 1)
 	}
+}
+
+func FuzzContainsFlush(f *testing.F) {
+	f.Add([]byte{0, 0, 0, 0, 9, 0, 1})
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		if (isFlush(raw) || containsFlush(raw)) && bytes.IndexByte(raw, manifestTagNewTable) < 0 {
+			t.Error("a record without a new table counts as a flush")
+		}
+	})
 }

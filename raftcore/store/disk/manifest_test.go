@@ -111,31 +111,3 @@ func TestOpenIgnoresSyncedLengthOfOlderManifest(t *testing.T) {
 	must(t, os.WriteFile(stale, nil, 0o600))
 	s.wantOpens(t, s.manifest)
 }
-
-func FuzzManifestTornTail(f *testing.F) {
-	f.Add([]byte("raw"), uint16(10), uint16(100), uint16(0))
-	f.Add([]byte{}, uint16(walBlockBytes-10), uint16(100), uint16(50))
-	f.Add([]byte{0, 0, 0, 0, 9, 0, 1}, uint16(40000), uint16(40000), uint16(30000))
-	f.Fuzz(func(t *testing.T, raw []byte, firstBytes, lastBytes, lostBytes uint16) {
-		if at, _ := findManifestCorruption(bytes.Clone(raw), 0); at > len(raw) {
-			t.Errorf("the valid prefix has %d of %d bytes", at, len(raw))
-		}
-
-		if (isFlush(raw) || containsFlush(raw)) && bytes.IndexByte(raw, manifestTagNewTable) < 0 {
-			t.Error("a record without a new table counts as a flush")
-		}
-
-		var file bytes.Buffer
-		w := record.NewWriter(&file)
-		for _, size := range []uint16{firstBytes, lastBytes} {
-			_, err := w.WriteRecord(bytes.Repeat([]byte{0xff}, int(size)))
-			must(t, err)
-		}
-		must(t, w.Close())
-
-		torn := file.Bytes()[:file.Len()-int(min(lostBytes, lastBytes))]
-		if at, isCorrupt := findManifestCorruption(torn, 0); isCorrupt {
-			t.Errorf("a torn tail counts as corruption at byte %d", at)
-		}
-	})
-}

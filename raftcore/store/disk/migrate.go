@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/sealer"
 )
@@ -113,14 +114,8 @@ func findParts(o PebbleOptions) (hasJournal bool, err error) {
 		return false, err
 	}
 
-	if _, err := o.FS.Stat(o.Dir); hasJournal && errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("%w: there is a journal, but its index %s is missing", store.ErrDamaged, o.Dir)
-	}
-	if hasSealedFiles && !hasJournal {
-		return false, fmt.Errorf("%w: there are sealed files, but the journal %s is missing or empty", store.ErrDamaged,
-			o.JournalDir)
-	}
-	return hasJournal, nil
+	_, err = o.FS.Stat(o.Dir)
+	return hasJournal, dircheck.JudgeParts(o.dirs(), !errors.Is(err, fs.ErrNotExist), hasJournal, hasSealedFiles)
 }
 
 // diskKV is the interface that a node needs from an on-disk store.

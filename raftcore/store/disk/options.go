@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 )
 
@@ -162,4 +163,8 @@ func (k *pebbleKV) pebbleOptions(o PebbleOptions) *pebble.Options {
 		}
 	}
 	return opts
+}
+
+func (o PebbleOptions) dirs() dircheck.Dirs {
+	return dircheck.Dirs{FS: o.FS, Dir: o.Dir, JournalDir: o.JournalDir}
 }

@@ -2,13 +2,10 @@ package disk
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -16,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 	"github.com/multiraftd/multiraftd/raftcore/store/engine"
 	"github.com/multiraftd/multiraftd/raftcore/store/internal/layout"
 )
@@ -37,7 +35,7 @@ type pebbleKV struct {
 	openCompleted       atomic.Bool
 	failure             atomic.Pointer[error]
 	failedCh            chan struct{} // closed when failure is set
-	lastWALSyncMarker   atomic.Pointer[walSyncMarker]
+	lastWALSyncMarker   atomic.Pointer[dircheck.WALSyncMarker]
 	backgroundSyncCount atomic.Uint64 // number of file syncs done by flushes and compactions
 	newestManifest      *manifestFile // guarded by Pebble's manifest lock
 
@@ -127,13 +125,10 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 			return err
 		}
 		if opts.Lock != nil {
-			err = checkBeforeOpen(o)
-		}
-		if err == nil && opts.Lock != nil {
-			k.previous, err = readPreviousOpening(o)
+			k.previous, err = checkBeforeOpen(o)
 		}
 		if err == nil && k.syncJournal == nil {
-			err = checkWAL(o.Dir, o.FS)
+			err = dircheck.CheckWAL(o.Dir, o.FS)
 		}
 		if err == nil {
 			k.db, err = pebble.Open(o.Dir, opts)
@@ -154,37 +149,25 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 	if err := k.checkFormatVersion(); err != nil {
 		return errors.Join(err, k.Close())
 	}
-	if err := recordOpen(o); err != nil {
+	if err := dircheck.RecordOpen(o.dirs()); err != nil {
 		return errors.Join(err, k.Close())
 	}
 	return nil
 }
 
-// checkBeforeOpen finds the damage that Pebble or the journal would take for an older, valid state. It
-// must run first, because opening deletes the files that such a state does not use.
-func checkBeforeOpen(o PebbleOptions) error {
-	if err := cmp.Or(checkOpenHistory(o), checkJournalMarkers(o), checkNoCopiedManifestMarker(o)); err != nil {
-		return err
-	}
-	return errors.Join(checkManifestMarker(o), checkManifest(o.Dir, o.FS))
-}
-
-// checkManifestMarker rejects a store that has tables or a journal, but no file that names a manifest.
-// Pebble would create a new database there, and delete the tables as obsolete.
-func checkManifestMarker(o PebbleOptions) error {
-	names, err := o.FS.List(o.Dir)
+func checkBeforeOpen(o PebbleOptions) (previousOpening, error) {
+	facts, err := dircheck.Read(o.dirs())
 	if err != nil {
-		return err
+		return previousOpening{}, err
 	}
 
-	hasTables := slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") })
-	hasMarker := slices.ContainsFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, "marker.manifest.") || name == "CURRENT"
-	})
-	if (hasTables || o.syncJournal != nil) && !hasMarker {
-		return fmt.Errorf("%w: the file marker.manifest.* is missing", store.ErrDamaged)
+	facts.IsJournaled = o.syncJournal != nil
+	if err := dircheck.Judge(facts); err != nil {
+		return previousOpening{}, err
 	}
-	return nil
+
+	manifest, isLegacy := facts.LegacyManifest()
+	return previousOpening{isLegacy: isLegacy, hasFlushed: isLegacy && containsFlush(manifest)}, nil
 }
 
 // lockDirIfExists locks the directory if it exists, so that its WAL can be checked before Pebble
@@ -316,17 +299,17 @@ func (k *pebbleKV) buildPebbleBatch(b *store.Batch) error {
 }
 
 // addWALSyncMarker starts the Pebble batch with a sync marker, which records how much of the WAL
-// has been fsynced. checkWAL uses the marker to detect corruption.
+// has been fsynced. CheckWAL uses the marker to detect corruption.
 //
 // The marker also ensures that the batch is never empty. Pebble would skip the fsync for an empty
 // batch, which would leave earlier commits unsynced.
 func (k *pebbleKV) addWALSyncMarker() error {
-	var buf [syncMarkerBytes]byte
-	var note walSyncMarker
+	var buf [dircheck.SyncMarkerBytes]byte
+	var note dircheck.WALSyncMarker
 	if last := k.lastWALSyncMarker.Load(); last != nil {
 		note = *last
 	}
-	return k.reusedBatch.LogData(note.encode(buf[:0]), nil)
+	return k.reusedBatch.LogData(note.Encode(buf[:0]), nil)
 }
 
 func (k *pebbleKV) addOpToBatch(op store.Op) error {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 )
 
 // blockOnErrorFS wraps the file system that Pebble uses, for two purposes:
@@ -36,7 +38,8 @@ func (f *blockOnErrorFS) ReuseForWrite(oldname, newname string, category vfs.Dis
 // would take the marker for a file of another copy.
 func (f *blockOnErrorFS) Remove(name string) error {
 	err := f.FS.Remove(name)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(f.PathBase(name), manifestMarkerPrefix) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) &&
+		strings.HasPrefix(f.PathBase(name), dircheck.ManifestMarkerPrefix) {
 		f.kv.failAndBlockForever("cannot replace the Pebble database's MANIFEST file: %w", err)
 	}
 	return err
@@ -51,7 +54,7 @@ func (f *blockOnErrorFS) OpenDir(name string) (vfs.File, error) {
 }
 
 func (f *blockOnErrorFS) wrapFileByType(name string, file vfs.File, err error) (vfs.File, error) {
-	log, ok := parseWALNumber(f.PathBase(name))
+	log, ok := dircheck.ParseWALNumber(f.PathBase(name))
 	switch {
 	case !ok && err != nil:
 		return file, err
@@ -142,7 +145,7 @@ func (f *blockOnErrorFile) syncAndUpdateWALMarker(start time.Time, sync func() e
 		f.kv.counters.FsyncLatency.Observe(time.Since(start).Nanoseconds())
 	}
 	if err == nil && f.isWAL {
-		f.kv.lastWALSyncMarker.Store(&walSyncMarker{FileNumber: f.walNumber, SyncedBytes: f.writtenBytes})
+		f.kv.lastWALSyncMarker.Store(&dircheck.WALSyncMarker{FileNumber: f.walNumber, SyncedBytes: f.writtenBytes})
 	}
 	return f.blockOnError("fsync", err)
 }

@@ -14,12 +14,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/multiraftd/multiraftd/raftcore/store"
+	"github.com/multiraftd/multiraftd/raftcore/store/disk/internal/dircheck"
 	"github.com/multiraftd/multiraftd/raftcore/store/internal/storetest"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const (
-	syncedPositionFile = "store/" + syncedPositionFileName
+	syncedPositionFile = "store/journal-synced"
 	secondSegmentFile  = "journal/00000002.seg"
 )
 
@@ -90,9 +91,9 @@ func TestStoreSurvivesCrashAfterAcceptedLoss(t *testing.T) {
 	d := directoryWithReplacedFile(t, filesAfterKill(t), secondSegmentFile, "")
 	o := d.options()
 	o.FS = vfs.Default
-	synced, err := readSyncedPosition(o)
+	synced, err := dircheck.RequiredJournalEnd(o.dirs(), false)
 	must(t, err)
-	must(t, recordStopPosition(o, synced))
+	must(t, dircheck.RecordStopPosition(o.dirs(), synced))
 
 	kv := d.openDespiteLostTail(t)
 	must(t, ClearLostTail(o))
@@ -149,7 +150,7 @@ func TestFailedWriteOfSyncedPositionIsRetried(t *testing.T) {
 		o := d.options()
 		o.Logf = func(string, ...any) { messages.Add(1) }
 		o.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			isWrite := op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, syncedPositionFileName)
+			isWrite := op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, "journal-synced")
 			if isWrite && attempts.Add(1) <= 2 {
 				return errorfs.ErrInjected
 			}

@@ -1,4 +1,4 @@
-package disk
+package dircheck
 
 import (
 	"encoding/binary"
@@ -24,23 +24,25 @@ import (
 // tests, Pebble mistook corruption for the end of the WAL in the last 32 KiB, or in the last
 // megabyte with 100 KB entries.
 //
-// Each commit therefore includes a walSyncMarker, which records how far the WAL was fsynced before
-// the commit. Before Pebble is opened, checkWAL looks for such markers after the first invalid
+// Each commit therefore includes a WALSyncMarker, which records how far the WAL was fsynced before
+// the commit. Before Pebble is opened, CheckWAL looks for such markers after the first invalid
 // chunk. A marker is written only after the fsync that it describes, so a torn tail is never
 // mistaken for corruption.
 
-// walSyncMarker records that the first SyncedBytes bytes of a WAL file were fsynced.
-type walSyncMarker struct {
+// WALSyncMarker records that the first SyncedBytes bytes of a WAL file were fsynced.
+type WALSyncMarker struct {
 	FileNumber  uint32 // low 32 bits of the WAL file's number, as in Pebble's chunk headers
 	SyncedBytes uint64
 }
 
 const (
 	syncMarkerMagic = "mrsync01"
-	syncMarkerBytes = len(syncMarkerMagic) + 4 + 8
+	// SyncMarkerBytes is the encoded size of a marker.
+	SyncMarkerBytes = len(syncMarkerMagic) + 4 + 8
 )
 
-func (n walSyncMarker) encode(dst []byte) []byte {
+// Encode appends the marker to dst.
+func (n WALSyncMarker) Encode(dst []byte) []byte {
 	dst = append(dst, syncMarkerMagic...)
 	dst = binary.LittleEndian.AppendUint32(dst, n.FileNumber)
 	return binary.LittleEndian.AppendUint64(dst, n.SyncedBytes)
@@ -71,8 +73,8 @@ func walChecksum(b []byte) uint32 {
 }
 
 // parseWALChunk returns the length of the WAL chunk at the start of b, or 0 if the chunk is
-// invalid. It also returns the chunk's walSyncMarker, if it has one.
-func parseWALChunk(b []byte, fileNumber uint32) (size int, marker walSyncMarker, hasMarker bool) {
+// invalid. It also returns the chunk's WALSyncMarker, if it has one.
+func parseWALChunk(b []byte, fileNumber uint32) (size int, marker WALSyncMarker, hasMarker bool) {
 	if len(b) < walHeaderBytes || b[6] < walTypeFull || b[6] > walTypeLast ||
 		binary.LittleEndian.Uint32(b[7:]) != fileNumber {
 		return 0, marker, false
@@ -90,18 +92,18 @@ func parseWALChunk(b []byte, fileNumber uint32) (size int, marker walSyncMarker,
 
 	payload := b[header:size]
 	starts := b[6] == walTypeFull || b[6] == walTypeFirst || b[6] == walTypeSyncFull || b[6] == walTypeSyncFirst
-	if !starts || len(payload) < batchHeaderBytes+2+syncMarkerBytes {
+	if !starts || len(payload) < batchHeaderBytes+2+SyncMarkerBytes {
 		return size, marker, false
 	}
 
 	data := payload[batchHeaderBytes:]
-	if data[0] != batchKindLogData || int(data[1]) != syncMarkerBytes ||
+	if data[0] != batchKindLogData || int(data[1]) != SyncMarkerBytes ||
 		string(data[2:2+len(syncMarkerMagic)]) != syncMarkerMagic {
 		return size, marker, false
 	}
 
 	data = data[2+len(syncMarkerMagic):]
-	return size, walSyncMarker{binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint64(data[4:])}, true
+	return size, WALSyncMarker{binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint64(data[4:])}, true
 }
 
 // walScanResult holds the results of scanning the WAL files, by file number: how many bytes of each
@@ -182,9 +184,9 @@ func isWALPadding(b []byte) bool {
 	return len(b) < walSyncHeaderBytes
 }
 
-// checkWAL returns ErrDamaged if any WAL file in dir has invalid data in a part that is known to
+// CheckWAL returns ErrDamaged if any WAL file in dir has invalid data in a part that is known to
 // have been fsynced. The directory must be locked. A missing directory counts as empty.
-func checkWAL(dir string, fsys vfs.FS) error {
+func CheckWAL(dir string, fsys vfs.FS) error {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -195,7 +197,7 @@ func checkWAL(dir string, fsys vfs.FS) error {
 
 	s := &walScanResult{map[uint32]string{}, map[uint32]uint64{}, map[uint32]uint64{}}
 	for _, name := range names {
-		number, ok := parseWALNumber(name)
+		number, ok := ParseWALNumber(name)
 		if !ok {
 			continue
 		}
@@ -224,7 +226,8 @@ func (s *walScanResult) checkSyncedDataIsValid() error {
 	return errors.Join(faults...)
 }
 
-func parseWALNumber(name string) (uint32, bool) {
+// ParseWALNumber returns the number in the name of a WAL file.
+func ParseWALNumber(name string) (uint32, bool) {
 	number, ok := strings.CutSuffix(name, ".log")
 	n, err := strconv.ParseUint(number, 10, 64)
 	return uint32(n), ok && err == nil

@@ -1,4 +1,4 @@
-package disk
+package dircheck
 
 import (
 	"encoding/binary"
@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// readFile returns the contents of a file.
 func readFile(fsys vfs.FS, path string) ([]byte, error) {
 	f, err := fsys.Open(path)
 	if err != nil {
@@ -60,7 +61,7 @@ func replaceFileDurably(fsys vfs.FS, dir, name string, data []byte) error {
 	if err := fsys.Rename(path+".new", path); err != nil {
 		return err
 	}
-	return syncDir(fsys, dir)
+	return SyncDir(fsys, dir)
 }
 
 // createMarker creates an empty file whose name is prefix and value. Unlike Pebble's markers, it needs
@@ -73,25 +74,28 @@ func createMarker(fsys vfs.FS, dir, prefix, value string) error {
 	return f.Close()
 }
 
-func listMarkers(fsys vfs.FS, dir, prefix string) (values []string, err error) {
+func listMarkers(fsys vfs.FS, dir, prefix string) ([]string, error) {
 	names, err := fsys.List(dir)
+	return markerValues(names, prefix), err
+}
+
+func markerValues(names []string, prefix string) (values []string) {
 	for _, name := range names {
 		if value, ok := strings.CutPrefix(name, prefix); ok {
 			values = append(values, value)
 		}
 	}
-	return values, err
+	return values
 }
 
-// listNumberedFiles returns the numbers of the files whose name is prefix and a decimal number.
-func listNumberedFiles(fsys vfs.FS, dir, prefix string) (numbers []uint64, err error) {
-	values, err := listMarkers(fsys, dir, prefix)
-	for _, value := range values {
+// fileNumbers returns the numbers of the files whose name is prefix and a decimal number.
+func fileNumbers(names []string, prefix string) (numbers []uint64) {
+	for _, value := range markerValues(names, prefix) {
 		if n, err := strconv.ParseUint(value, 10, 64); err == nil {
 			numbers = append(numbers, n)
 		}
 	}
-	return numbers, err
+	return numbers
 }
 
 func removeMarkers(fsys vfs.FS, dir, prefix string) error {
@@ -100,4 +104,13 @@ func removeMarkers(fsys vfs.FS, dir, prefix string) error {
 		err = errors.Join(err, fsys.Remove(fsys.PathJoin(dir, prefix+value)))
 	}
 	return err
+}
+
+// SyncDir fsyncs a directory.
+func SyncDir(fsys vfs.FS, name string) error {
+	d, err := fsys.OpenDir(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
 }

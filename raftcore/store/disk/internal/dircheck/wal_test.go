@@ -1,4 +1,4 @@
-package disk
+package dircheck
 
 import (
 	"bytes"
@@ -23,8 +23,8 @@ func FuzzScanLog(f *testing.F) {
 		return b
 	}
 
-	noted := append(make([]byte, batchHeaderBytes), batchKindLogData, byte(syncMarkerBytes))
-	noted = walSyncMarker{FileNumber: 3, SyncedBytes: 30}.encode(noted)
+	noted := append(make([]byte, batchHeaderBytes), batchKindLogData, byte(SyncMarkerBytes))
+	noted = WALSyncMarker{FileNumber: 3, SyncedBytes: 30}.Encode(noted)
 	whole := append(chunk(3, walTypeSyncFull, []byte("batch of some twelve bytes")),
 		chunk(3, walTypeSyncFull, noted)...)
 	f.Add(uint32(3), whole)
