@@ -17,15 +17,16 @@ import (
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
 	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
 )
 
 // withPromotedTopic runs a test after "orders" was promoted with the cut 2 in partition 0.
 func withPromotedTopic(t *testing.T, test func(t *testing.T, old, here *testCluster)) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "a", "b")
+		old.Produce("orders", "a", "b")
 		stop := here.follow(old, RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		stop()
 
 		_, err := here.promote(old)
@@ -95,7 +96,7 @@ func wantFinding(t *testing.T, findings []Finding, text string) {
 func TestBackTranslatesOffsetsAcrossGaps(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
 		here.beginTransaction("orders", "aborted")(kgo.TryAbort)
-		here.produce("orders", "c")
+		here.Produce("orders", "c")
 		here.beginTransaction("orders", "committed")(kgo.TryCommit)
 		translated := []int64{0, 1, 2, 2, 2, 3, 4, 4}
 		for offset := range translated {
@@ -108,12 +109,12 @@ func TestBackTranslatesOffsetsAcrossGaps(t *testing.T) {
 			old.wantCommitted(fmt.Sprint(offset), want)
 		}
 
-		here.produce("orders", "d")
+		here.Produce("orders", "d")
 		here.goBack(old, 1, 2)
 		old.wantOrders(here.ordersWithoutOffsets())
 
 		// A repeated call does not disturb the clients that have resumed at the source.
-		old.produce("orders", "later")
+		old.Produce("orders", "later")
 		old.commit("7", 6)
 		wantFinding(t, here.goBack(old, 0, 3).Notes, "later records")
 		old.wantCommitted("7", 6)
@@ -131,7 +132,7 @@ func TestBackPreparesBothTopics(t *testing.T) {
 
 		wantFinding(t, here.goBack(old, 1, 0).Notes, "message.timestamp.type=LogAppendTime")
 		wantFinding(t, here.goBack(old, 0, 1).Notes, "min.compaction.lag.ms=0")
-		old.awaitCopyOf(here, "orders")
+		old.AwaitCopyOf(here, "orders")
 		if d := here.describe("orders"); d.GetCompacting() || d.GetRetentionMs() != 0 {
 			t.Fatalf("topic = %v, want neither compaction nor retention", d)
 		}
@@ -142,7 +143,7 @@ func TestBackKeepsCompression(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
 		for i, codec := range []string{"zstd", "uncompressed", "lz4", "gzip", "snappy"} {
 			here.configureOrders(map[string]string{"compression.type": codec})
-			here.produce("orders", strings.Repeat("compressible", 100))
+			here.Produce("orders", strings.Repeat("compressible", 100))
 			here.goBack(old, 1, int64(i))
 
 			cfg := client.ReadConfig{From: client.Offset(int64(2 + i)), Compressed: true}
@@ -164,7 +165,7 @@ func TestBackKeepsCompression(t *testing.T) {
 func TestBackResumesAfterFailure(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
 		old.configureOrders(map[string]string{"max.message.bytes": "90"})
-		here.produce("orders", "c", "c", "a record that is too large for the source", "c")
+		here.Produce("orders", "c", "c", "a record that is too large for the source", "c")
 		_, err := Back(t.Context(), here.withSource(old), nil)
 		wantErrorWith(t, err, "offset 4 needs a higher max.message.bytes")
 
@@ -178,7 +179,7 @@ func TestBackResumesAfterFailure(t *testing.T) {
 // A caller that read the source's end before another caller's writes must not store a duplicate.
 func TestBackDeduplicatesStaleCaller(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
-		here.produce("orders", slices.Repeat([]string{"same"}, 3)...)
+		here.Produce("orders", slices.Repeat([]string{"same"}, 3)...)
 		stale := &rollback{Clusters: here.withSource(old)}
 		testkit.Must(t, stale.selectTopics(t.Context(), nil))
 		testkit.Must(t, stale.prepare(t.Context(), stale.topics[0]))
@@ -195,15 +196,15 @@ func TestBackDeduplicatesStaleCaller(t *testing.T) {
 
 func TestBackRefusesForeignRecords(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
-		here.produce("orders", "c", "d")
-		old.produce("orders", "c")
+		here.Produce("orders", "c", "d")
+		old.Produce("orders", "c")
 		here.wantBackError(old, "another producer has written")
 	})
 }
 
 func TestBackReportsDeletedRecords(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
-		here.produce("orders", "c", "c", "c")
+		here.Produce("orders", "c", "c", "c")
 		here.deleteOrdersBefore(3)
 		wantFinding(t, here.goBack(old, 2, 0).Notes, "offsets 2 to 2 were deleted")
 
@@ -224,7 +225,7 @@ func TestBackRefusesActiveProducers(t *testing.T) {
 		defer cancel()
 		producer.Go(func() {
 			for sleep.For(ctx, backQuietPeriod/3) {
-				here.produce("orders", "c")
+				here.Produce("orders", "c")
 			}
 		})
 		here.wantBackError(old, "still writing")
@@ -234,14 +235,14 @@ func TestBackRefusesActiveProducers(t *testing.T) {
 func TestBackSkipsGroupWithMembers(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
 		member, err := kgo.NewClient(
-			kgo.SeedBrokers(old.nodes.Configs[1].KafkaAddrs...),
+			kgo.SeedBrokers(old.Nodes.Configs[1].KafkaAddrs...),
 			kgo.Dialer(testkit.NetworkOf(t).DialContext),
 			kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
 		testkit.Must(t, err)
 		defer member.Close()
 		testkit.Must(t, member.PollFetches(testkit.Context(t)).Err())
 
-		here.produce("orders", "c")
+		here.Produce("orders", "c")
 		here.commit("billing", 3)
 		wantFinding(t, here.goBack(old, 1, 0).Problems, "members at the source")
 
@@ -263,11 +264,11 @@ func TestBackReportsExpiredTombstones(t *testing.T) {
 		testkit.Must(t, err)
 		_, err = here.AppendOnce(t.Context(), "orders", 0, client.Record{Key: []byte("a")})
 		testkit.Must(t, err)
-		here.produce("orders", "c")
+		here.Produce("orders", "c")
 		testkit.Eventually(t, "the tombstone has expired", func() bool {
 			testkit.AdvanceClock(t, roundInterval)
 			return len(here.ordersWithoutOffsets()) == 2
-		}, 10*reportDeadline)
+		}, 10*mirrortest.ReportDeadline)
 
 		if result := here.goBack(old, 1, 0); !strings.Contains(fmt.Sprint(result.Problems), "tombstones") {
 			t.Errorf("problems = %v, want one about tombstones", result.Problems)

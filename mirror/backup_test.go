@@ -24,11 +24,11 @@ func (c *testCluster) backUpAndRestore(options backup.Options, wantEnd int64) *t
 	_, err = backup.Restore(ctx, restored.Client, backup.RestoreOptions{Dir: options.Dir})
 	testkit.Must(c.t, err)
 
-	want, err := c.dump("orders")
+	want, err := c.Dump("orders")
 	testkit.Must(c.t, err)
 	want = strings.Replace(want, fmt.Sprintf(",%d)", c.firstPartition().GetHighWatermark()), fmt.Sprintf(",%d)",
 		wantEnd), 1)
-	if got, err := restored.dump("orders"); got != want {
+	if got, err := restored.Dump("orders"); got != want {
 		c.t.Fatalf("restored topic = %s, %v, want %s", got, err, want)
 	}
 
@@ -64,14 +64,14 @@ func TestBackupContinuesAcrossMissedRange(t *testing.T) {
 		testkit.Must(t, err)
 
 		stop()
-		old.produce("orders", "missed", "missed too")
+		old.Produce("orders", "missed", "missed too")
 		old.produceWithGaps()
 		old.deleteRecords(8)
 		testkit.AdvanceClock(t, time.Second)
 
 		here.follow(old, RunConfig{})
 		here.awaitProblem("orders", "offsets 6 to 7")
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		here.backUpAndRestore(withPoints, 12)
 
 		_, err = backup.Backup(t.Context(), here.Client, contiguous)

@@ -40,7 +40,7 @@ func checkAllRecords(c *checker, ctx context.Context, topics []*sourceTopic) {
 
 func startNodeWith(t *testing.T, options ...nodes.Option) *testCluster {
 	c := nodes.Start(t, 1, options...)
-	return &testCluster{c.Client(client.Config{}), t, c, nil}
+	return newTestCluster(t, c, client.Config{})
 }
 
 func (c *testCluster) produceSized(partition int, sizes ...int) {
@@ -112,7 +112,7 @@ func TestCheckIgnoresCopiedRecords(t *testing.T) {
 		wantFinding(t, before.Notes, "about 3 MiB")
 
 		stop := here.follow(old, RunConfig{})
-		here.await("the record is copied", func() error {
+		here.Await("the record is copied", func() error {
 			desc, err := here.Describe(t.Context(), "orders", true)
 			if err == nil && desc.GetPartitions()[0].GetHighWatermark() == 0 {
 				return fmt.Errorf("the topic is %v", desc)
@@ -178,7 +178,7 @@ func TestCheckWarnsOfHiddenTopics(t *testing.T) {
 		old.createTopic("orders", 1)
 		old.createTopic("salaries", 1)
 
-		cfg := source.Config{Dial: testkit.NetworkOf(t).Dial, Brokers: old.nodes.Configs[1].KafkaAddrs}
+		cfg := source.Config{Dial: testkit.NetworkOf(t).Dial, Brokers: old.Nodes.Configs[1].KafkaAddrs}
 		kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
 		testkit.Must(t, err)
 		defer kafka.Close()

@@ -23,7 +23,7 @@ func TestCheckSeparatesProblemsFromNotes(t *testing.T) {
 			return r
 		}
 
-		old.produce("orders", "a")
+		old.Produce("orders", "a")
 		check(0, 0)
 
 		here.createTopic("orders", 1)

@@ -23,25 +23,12 @@ func (c *testCluster) deleteRecords(before int64) {
 	testkit.Must(c.t, errors.Join(err, resp.Error()))
 }
 
-// addLostRecord stores a record in a following topic, as if the source had lost it since.
-func (c *testCluster) addLostRecord(offset int64) {
-	c.t.Helper()
-	batch, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, []client.Record{{Offset: offset}})
-	testkit.Must(c.t, err)
-	testkit.Must(c.t, c.Mirrors().Append(c.t.Context(), 0, []*multiraftv1.AppendItem{{
-		TopicId:        c.describe("orders").GetTopicId(),
-		Content:        &multiraftv1.AppendItem_Batch{Batch: batch},
-		ExpectedOffset: &offset,
-		KeepOffsets:    true,
-	}}))
-}
-
 // withRunningMirror runs a test once one record of "orders" has been copied.
 func withRunningMirror(t *testing.T, test func(t *testing.T, old, here *testCluster, stop func())) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "first")
+		old.Produce("orders", "first")
 		stop := here.follow(old, RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		test(t, old, here, stop)
 	})
 }
@@ -50,16 +37,16 @@ func TestReportsMissedRecords(t *testing.T) {
 	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
 		stop()
 		here.awaitProblem("orders", "no copier has sent a report")
-		old.produce("orders", "missed", "missed too", "kept")
+		old.Produce("orders", "missed", "missed too", "kept")
 		old.deleteRecords(3)
 
 		stop = here.follow(old, RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
 		// The finding outlives the copier and the node.
 		stop()
-		here.nodes.Stop(1)
-		here.nodes.Start(1)
+		here.Nodes.Stop(1)
+		here.Nodes.Start(1)
 		here.awaitProblem("partition 0 of mirrored topic orders", "offsets 1 to 2")
 	})
 }
@@ -67,17 +54,17 @@ func TestReportsMissedRecords(t *testing.T) {
 func TestReportsDivergence(t *testing.T) {
 	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
 		stop()
-		here.addLostRecord(1)
+		here.AddLostRecord(1)
 		stop = here.follow(old, RunConfig{})
 		here.awaitProblem("orders", "the source ends at offset 1, and the copy at offset 2")
 
 		// Promote compares the logs itself.
 		stop()
-		old.produce("orders", "other")
+		old.Produce("orders", "other")
 		_, err := here.promote(old)
 		wantErrorWith(t, err, "differ at offset 1")
 
-		old.produce("orders", "later")
+		old.Produce("orders", "later")
 		stop = here.follow(old, RunConfig{})
 		here.awaitProblem("orders has diverged", "offset 1")
 
@@ -92,14 +79,14 @@ func TestReportsDivergence(t *testing.T) {
 
 		_, err = here.DeleteTopic(t.Context(), "orders")
 		testkit.Must(t, err)
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		here.awaitNoProblem()
 	})
 }
 
 func TestReportsRecreatedSourceTopic(t *testing.T) {
 	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
-		want, err := here.dump("orders")
+		want, err := here.Dump("orders")
 		testkit.Must(t, err)
 
 		_, err = old.DeleteTopic(t.Context(), "orders")
@@ -107,12 +94,12 @@ func TestReportsRecreatedSourceTopic(t *testing.T) {
 		here.awaitProblem("orders", "source topic was deleted")
 
 		old.createTopic("orders", 2)
-		old.produce("orders", "x", "y", "z")
+		old.Produce("orders", "x", "y", "z")
 		old.deleteRecords(2)
 		here.awaitProblem("orders", "created again")
 		testkit.AdvanceClock(t, 2*roundInterval)
 
-		if got, err := here.dump("orders"); got != want {
+		if got, err := here.Dump("orders"); got != want {
 			t.Errorf("copy = %s, %v, want it unchanged: %s", got, err, want)
 		}
 		_, err = here.promote(old)
@@ -125,7 +112,7 @@ func TestReportsWriteAfterPromotion(t *testing.T) {
 		_, err := here.promote(old)
 		testkit.Must(t, err)
 
-		old.produce("orders", "late", "later")
+		old.Produce("orders", "late", "later")
 		old.commit("billing", 3)
 		here.awaitProblem("orders was written at the source", "2 offsets")
 		here.awaitGroupState(groupReady)
@@ -140,7 +127,7 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 	withRunningMirror(t, func(t *testing.T, old, here *testCluster, _ func()) {
 		old.commit("billing", 0)
 		here.awaitGroupState(groupReady)
-		old.nodes.Stop(1)
+		old.Nodes.Stop(1)
 		here.awaitProblem("list the source's topics")
 
 		_, err := ForcePromote(t.Context(), here.Client, PromoteConfig{Topics: []string{"orders", "typo"}})
@@ -151,11 +138,11 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 		if got := result.Topics[0]; got.GetCut()[0] != 1 || got.GetReport() == nil {
 			t.Fatalf("promoted topic = %v, want the cut 1 and the last report", got)
 		}
-		here.produce("orders", "new")
+		here.Produce("orders", "new")
 		here.awaitNoProblem()
 
-		old.nodes.Start(1)
-		old.produce("orders", "output")
+		old.Nodes.Start(1)
+		old.Produce("orders", "output")
 		old.commit("billing", 1)
 		here.awaitProblem("orders was written at the source")
 		testkit.AdvanceClock(t, 2*roundInterval)
@@ -165,7 +152,7 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 
 func TestReportsExistingTopic(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "a", "b")
+		old.Produce("orders", "a", "b")
 		here.createTopic("orders", 2)
 		end := here.beginTransaction("orders", "other")
 
@@ -177,7 +164,7 @@ func TestReportsExistingTopic(t *testing.T) {
 		here.awaitProblem("orders is not mirrored", "open transaction")
 		end(kgo.TryCommit)
 		here.awaitProblem("orders is not mirrored", "differ at offset 0")
-		here.produce("orders", "still writable")
+		here.Produce("orders", "still writable")
 	})
 }
 
@@ -197,10 +184,10 @@ func TestReportsExpiringTombstones(t *testing.T) {
 // Following the source would delete records that nothing has shown to be copies.
 func TestExistingNeedsCommonRecord(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "a", "b", "c")
+		old.Produce("orders", "a", "b", "c")
 		old.deleteRecords(2)
 		here.createTopic("orders", 2)
-		here.produce("orders", "unrelated")
+		here.Produce("orders", "unrelated")
 
 		here.follow(old, RunConfig{Existing: true})
 		here.awaitProblem("orders is not mirrored", "no longer has any of the last records")
@@ -233,7 +220,7 @@ func TestPromoteOutdatesCheckpoint(t *testing.T) {
 func TestItemsDependOnEachOther(t *testing.T) {
 	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
 		stop()
-		here.addLostRecord(1)
+		here.AddLostRecord(1)
 
 		var items []convert.Item
 		for _, offset := range []int64{1, 2} {

@@ -3,7 +3,6 @@ package mirror
 import (
 	"context"
 	"encoding/binary"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
 )
 
 // proxiedFetch is a Fetch request that a fetchProxy has received.
@@ -49,7 +49,7 @@ func (c *testCluster) withProxiedSource(other *testCluster, p *fetchProxy) *Clus
 	c.t.Cleanup(connections.Wait)
 
 	network := testkit.NetworkOf(c.t)
-	cfg := source.Config{Brokers: other.nodes.Configs[1].KafkaAddrs}
+	cfg := source.Config{Brokers: other.Nodes.Configs[1].KafkaAddrs}
 	cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		node, err := network.Dial(ctx, addr)
 		if err != nil {
@@ -67,20 +67,6 @@ func (c *testCluster) withProxiedSource(other *testCluster, p *fetchProxy) *Clus
 	return NewClusters(kafka, c.Client)
 }
 
-// readKafkaFrame returns nil if the connection has ended.
-func readKafkaFrame(conn net.Conn) []byte {
-	var size uint32
-	if binary.Read(conn, binary.BigEndian, &size) != nil {
-		return nil
-	}
-
-	frame := make([]byte, size)
-	if _, err := io.ReadFull(conn, frame); err != nil {
-		return nil
-	}
-	return frame
-}
-
 func (p *fetchProxy) serve(client, node net.Conn) {
 	defer client.Close()
 	defer node.Close()
@@ -89,7 +75,7 @@ func (p *fetchProxy) serve(client, node net.Conn) {
 	frames := make(chan []byte, 100)
 	go func() {
 		defer close(frames)
-		for frame := readKafkaFrame(client); frame != nil; frame = readKafkaFrame(client) {
+		for frame := mirrortest.ReadKafkaFrame(client); frame != nil; frame = mirrortest.ReadKafkaFrame(client) {
 			frames <- frame
 		}
 	}()
@@ -113,7 +99,7 @@ func (p *fetchProxy) respond(node net.Conn, frame []byte) (response []byte, mute
 		if _, err := node.Write(request); err != nil {
 			return nil
 		}
-		return readKafkaFrame(node)
+		return mirrortest.ReadKafkaFrame(node)
 	}
 
 	if key != kmsg.Fetch && (key != kmsg.Metadata || !p.hidesTopicIDs) {

@@ -33,7 +33,7 @@ type fetchFixture struct {
 func withFetchProxy(t *testing.T, proxy *fetchProxy, test func(*testing.T, *fetchFixture)) {
 	testkit.Integration(t)
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "first")
+		old.Produce("orders", "first")
 		f := &fetchFixture{Clusters: here.withProxiedSource(old, proxy), t: t, old: old, here: here, proxy: proxy}
 
 		testkit.Eventually(t, "both partitions serve fetches", func() error {
@@ -111,9 +111,9 @@ func TestFetchWithoutTopicIDs(t *testing.T) {
 		}
 
 		f.startCopier()
-		f.here.awaitCopyOf(f.old, "orders")
-		f.old.produce("orders", "second")
-		f.here.awaitCopyOf(f.old, "orders")
+		f.here.AwaitCopyOf(f.old, "orders")
+		f.old.Produce("orders", "second")
+		f.here.AwaitCopyOf(f.old, "orders")
 	})
 }
 
@@ -150,7 +150,7 @@ func TestFetchFromTieredStorage(t *testing.T) {
 		_, err := f.old.AppendOnce(t.Context(), "orders", 1, client.Record{})
 		testkit.Must(t, err)
 		f.startCopier()
-		f.here.awaitCopyOf(f.old, "orders")
+		f.here.AwaitCopyOf(f.old, "orders")
 	})
 }
 
@@ -387,7 +387,7 @@ func TestFetcherIsolatesOversizedBatch(t *testing.T) {
 		other.request(0)
 		testkit.AdvanceClock(t, 3*idleFetchWait)
 
-		f.old.produce("orders", "large")
+		f.old.Produce("orders", "large")
 		f.wantResult(large, "rejected")
 
 		_, err := f.old.AppendOnce(t.Context(), "orders", 1, client.Record{})

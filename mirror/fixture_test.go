@@ -9,63 +9,41 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
-// reportDeadline is the time within which every failure must appear in the health report.
-const reportDeadline = testkit.WaitTimeout(90 * time.Second)
-
-// testCluster is a multiraftd cluster that can be a source or a mirror.
+// testCluster adds the steps of a migration to a cluster.
 type testCluster struct {
-	*client.Client
-	t     *testing.T
-	nodes *nodes.Cluster
-	dial  func(ctx context.Context, addr string) (net.Conn, error) // for its use as a source; may be nil
+	*mirrortest.Cluster
+	t    *testing.T
+	dial func(ctx context.Context, addr string) (net.Conn, error) // for its use as a source; may be nil
 }
 
-// withTwoClusters runs a test on the fake clock with two clusters of the given size. The cluster
-// "old" has the topic "orders" with two partitions.
-func withTwoClusters(t *testing.T, size int, test func(t *testing.T, old, here *testCluster)) {
-	t.Helper()
-	t.Parallel()
-	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
-		old, here := startTestCluster(t, size), startTestCluster(t, size)
-		old.createTopic("orders", 2)
-		test(t, old, here)
-	})
+func newTestCluster(t *testing.T, running *nodes.Cluster, cfg client.Config) *testCluster {
+	return &testCluster{Cluster: mirrortest.NewCluster(t, running, running.Client(cfg)), t: t}
 }
 
 func startTestCluster(t *testing.T, size int) *testCluster {
-	c := nodes.Start(t, size)
-	return &testCluster{c.Client(client.Config{Logger: slog.New(slog.DiscardHandler)}), t, c, nil}
+	return &testCluster{Cluster: mirrortest.Start(t, size), t: t}
+}
+
+// withTwoClusters is like mirrortest.WithTwoClusters.
+func withTwoClusters(t *testing.T, size int, test func(t *testing.T, old, here *testCluster)) {
+	t.Helper()
+	mirrortest.WithTwoClusters(t, size, func(t *testing.T, old, here *mirrortest.Cluster) {
+		test(t, &testCluster{Cluster: old, t: t}, &testCluster{Cluster: here, t: t})
+	})
 }
 
 func (c *testCluster) createTopic(name string, partitions uint32) {
 	c.t.Helper()
-	_, _, err := c.CreateTopic(c.t.Context(), name, partitions, uint32(len(c.nodes.IDs())))
-	testkit.Must(c.t, err)
-}
-
-// produce appends one batch to partition 0.
-func (c *testCluster) produce(topic string, values ...string) {
-	c.t.Helper()
-	var records []client.Record
-	for _, v := range values {
-		records = append(records, client.Record{
-			Key:     []byte(v),
-			Value:   []byte(v),
-			Headers: []recordbatch.Header{{Key: v}},
-		})
-	}
-
-	_, err := c.AppendOnce(testkit.Context(c.t), topic, 0, records...)
+	_, _, err := c.CreateTopic(c.t.Context(), name, partitions, uint32(len(c.Nodes.IDs())))
 	testkit.Must(c.t, err)
 }
 
@@ -92,62 +70,10 @@ func (c *testCluster) wantCommitted(group string, want int64) {
 	}
 }
 
-// dump returns the bounds and the committed records of all partitions of a topic.
-func (c *testCluster) dump(topic string) (string, error) {
-	desc, err := c.Describe(c.t.Context(), topic, true)
-	if err != nil {
-		return "", err
-	}
-
-	var text strings.Builder
-	for _, p := range desc.GetPartitions() {
-		fmt.Fprintf(&text, "[%d,%d)", p.GetLogStart(), p.GetHighWatermark())
-		r, err := c.NewReader(c.t.Context(), topic, client.ReadConfig{Partition: p.GetPartition()})
-		if err != nil {
-			return "", err
-		}
-
-		for rec, err := range r.All(c.t.Context()) {
-			if err != nil {
-				return "", err
-			}
-			fmt.Fprintf(&text, " %d@%d:%s=%s%v", rec.Offset, rec.TimestampMillis, rec.Key, rec.Value, rec.Headers)
-		}
-	}
-	return text.String(), nil
-}
-
-// awaitCopyOf waits until a topic is the same as in the other cluster.
-func (c *testCluster) awaitCopyOf(other *testCluster, topic string) {
-	c.t.Helper()
-	want, err := other.dump(topic)
-	testkit.Must(c.t, err)
-
-	c.await("the copy equals the source", func() error {
-		got, err := c.dump(topic)
-		if err == nil && got != want {
-			err = fmt.Errorf("got %.500s, want %.500s", got, want)
-		}
-		return err
-	})
-}
-
-// await polls once per second, which saves CPU time in waits of a minute.
-func (c *testCluster) await(what string, check func() error) {
-	c.t.Helper()
-	testkit.Eventually(c.t, what, func() error {
-		err := check()
-		if err != nil {
-			testkit.AdvanceClock(c.t, time.Second)
-		}
-		return err
-	}, reportDeadline)
-}
-
 // awaitProblem waits until the health report has a problem that contains all the texts.
 func (c *testCluster) awaitProblem(texts ...string) {
 	c.t.Helper()
-	c.await(fmt.Sprintf("health reports %q", texts), func() error {
+	c.Await(fmt.Sprintf("health reports %q", texts), func() error {
 		health, err := c.ClusterHealth(c.t.Context())
 		for _, r := range health.GetReasons() {
 			lacks := func(text string) bool { return !strings.Contains(r.GetWhat()+" "+r.GetWhy(), text) }
@@ -161,7 +87,7 @@ func (c *testCluster) awaitProblem(texts ...string) {
 
 func (c *testCluster) awaitStatus(what string, holds func(*multiraftv1.ListMirrorsResponse) bool) {
 	c.t.Helper()
-	c.await(what, func() error {
+	c.Await(what, func() error {
 		status, err := c.Mirrors().List(c.t.Context())
 		if err == nil && !holds(status) {
 			err = fmt.Errorf("status = %v", status)
@@ -190,8 +116,8 @@ func (c *testCluster) withSource(other *testCluster) *Clusters {
 	if other.dial != nil {
 		cfg.Dial = other.dial
 	}
-	for _, id := range other.nodes.IDs() {
-		cfg.Brokers = append(cfg.Brokers, other.nodes.Configs[id].KafkaAddrs...)
+	for _, id := range other.Nodes.IDs() {
+		cfg.Brokers = append(cfg.Brokers, other.Nodes.Configs[id].KafkaAddrs...)
 	}
 
 	kafka, err := cfg.Open()

@@ -27,7 +27,7 @@ func (c *testCluster) produceWithGaps() {
 	c.t.Helper()
 	ctx := testkit.Context(c.t)
 	producer, err := kgo.NewClient(
-		kgo.SeedBrokers(c.nodes.Configs[1].KafkaAddrs...),
+		kgo.SeedBrokers(c.Nodes.Configs[1].KafkaAddrs...),
 		kgo.Dialer(testkit.NetworkOf(c.t).DialContext),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.DefaultProduceTopic("orders"),
@@ -36,7 +36,7 @@ func (c *testCluster) produceWithGaps() {
 	defer producer.Close()
 
 	for _, key := range []string{"a", "b"} {
-		c.produce("orders", key)
+		c.Produce("orders", key)
 		testkit.Must(c.t, producer.BeginTransaction())
 		testkit.Must(c.t, producer.ProduceSync(ctx, kgo.KeyStringRecord(key, "aborted")).FirstErr())
 		testkit.Must(c.t, producer.EndTransaction(ctx, kgo.TryAbort))
@@ -62,7 +62,7 @@ func withGaps(t *testing.T, size int, test func(t *testing.T, old, here *testClu
 		old.produceWithGaps()
 
 		stop := here.follow(old, RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		test(t, old, here, stop)
 	})
 }
@@ -79,7 +79,7 @@ func (c *testCluster) wantWorkingMirror(old *testCluster) {
 	}
 
 	old.produceWithGaps()
-	c.awaitCopyOf(old, "orders")
+	c.AwaitCopyOf(old, "orders")
 	c.awaitNoProblem()
 	_, err = c.promote(old)
 	testkit.Must(c.t, err)
@@ -93,7 +93,7 @@ func (c *testCluster) wantWorkingMirror(old *testCluster) {
 func (c *testCluster) installedSnapshots(id raftcore.NodeID) string {
 	c.t.Helper()
 	transport := &http.Transport{DialContext: testkit.NetworkOf(c.t).DialContext, DisableKeepAlives: true}
-	resp, err := (&http.Client{Transport: transport}).Get("http://" + c.nodes.Configs[id].HTTPAddr + "/metrics")
+	resp, err := (&http.Client{Transport: transport}).Get("http://" + c.Nodes.Configs[id].HTTPAddr + "/metrics")
 	testkit.Must(c.t, err)
 
 	page, err := io.ReadAll(resp.Body)
@@ -106,15 +106,15 @@ func TestMirrorSurvivesReplicaMove(t *testing.T) {
 	withGaps(t, 1, func(t *testing.T, old, here *testCluster, _ func()) {
 		old.produceWithGaps()
 		old.deleteRecords(5) // inside a gap
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
-		here.nodes.AddNode()
+		here.Nodes.AddNode()
 		testkit.AdvanceClock(t, 20*time.Second) // the node receives the internal Raft groups
 		before := here.installedSnapshots(2)
 
 		_, err := here.MovePartition(t.Context(), "orders", 0, []uint64{2})
 		testkit.Must(t, err)
-		here.await("node 2 leads, and has installed a snapshot", func() error {
+		here.Await("node 2 leads, and has installed a snapshot", func() error {
 			p, after := here.firstPartition(), here.installedSnapshots(2)
 			if p.GetLeader() != 2 || after == before {
 				return fmt.Errorf("partition = %v, metric = %q", p, after)
@@ -122,18 +122,18 @@ func TestMirrorSurvivesReplicaMove(t *testing.T) {
 			return nil
 		})
 
-		here.awaitCopyOf(old, "orders")
-		here.nodes.Stop(2)
-		here.nodes.Start(2)
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
+		here.Nodes.Stop(2)
+		here.Nodes.Start(2)
+		here.AwaitCopyOf(old, "orders")
 		here.wantWorkingMirror(old)
 	})
 }
 
 func (c *testCluster) awaitRecordCount(want int) {
 	c.t.Helper()
-	c.await(fmt.Sprintf("%d records remain", want), func() error {
-		got, err := c.dump("orders")
+	c.Await(fmt.Sprintf("%d records remain", want), func() error {
+		got, err := c.Dump("orders")
 		if err == nil && strings.Count(got, "@") != want {
 			err = fmt.Errorf("topic = %s", got)
 		}
@@ -167,7 +167,7 @@ func TestMirrorSurvivesCompaction(t *testing.T) {
 					old.awaitRecordCount(2)
 				}
 
-				old.produce("orders", "c")
+				old.Produce("orders", "c")
 				here.follow(old, RunConfig{})
 				testkit.Eventually(t, "the copier continues", func() bool {
 					return here.firstPartition().GetHighWatermark() == old.firstPartition().GetHighWatermark()
@@ -175,7 +175,7 @@ func TestMirrorSurvivesCompaction(t *testing.T) {
 
 				old.configureOrders(eager)
 				old.awaitRecordCount(3)
-				here.awaitCopyOf(old, "orders")
+				here.AwaitCopyOf(old, "orders")
 				here.awaitNoProblem()
 				_, err := here.promote(old)
 				testkit.Must(t, err)
@@ -194,7 +194,7 @@ func TestMirrorSurvivesUndelete(t *testing.T) {
 
 		_, err = here.UndeleteTopic(t.Context(), client.Undelete{ID: id})
 		testkit.Must(t, err)
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
 		here.follow(old, RunConfig{})
 		here.wantWorkingMirror(old)
@@ -204,20 +204,20 @@ func TestMirrorSurvivesUndelete(t *testing.T) {
 // A running copier creates a deleted topic again, so the earlier copy needs another name.
 func TestMirrorUndeletedUnderOtherName(t *testing.T) {
 	withGaps(t, 1, func(t *testing.T, old, here *testCluster, _ func()) {
-		want, err := here.dump("orders")
+		want, err := here.Dump("orders")
 		testkit.Must(t, errors.Join(err, here.KeepDeletedTopics(t.Context(), time.Hour)))
 		id, err := here.DeleteTopic(t.Context(), "orders")
 		testkit.Must(t, err)
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
 		_, err = here.UndeleteTopic(t.Context(), client.Undelete{ID: id, As: "earlier"})
 		testkit.Must(t, err)
 		old.produceWithGaps()
-		if got, err := here.dump("earlier"); got != want {
+		if got, err := here.Dump("earlier"); got != want {
 			t.Fatalf("undeleted topic = %s, %v, want %s", got, err, want)
 		}
 
-		here.produce("earlier", "an ordinary topic")
+		here.Produce("earlier", "an ordinary topic")
 		here.wantWorkingMirror(old)
 	})
 }
@@ -228,11 +228,11 @@ func TestMirrorSurvivesFullDisk(t *testing.T) {
 		var freeBytes atomic.Uint64
 		freeBytes.Store(diskBytes)
 
-		cfg := here.nodes.Configs[1]
+		cfg := here.Nodes.Configs[1]
 		cfg.FreeSpace = func(string) (uint64, uint64, error) { return freeBytes.Load(), diskBytes, nil }
-		here.nodes.Configs[1] = cfg
-		here.nodes.Stop(1)
-		here.nodes.Start(1)
+		here.Nodes.Configs[1] = cfg
+		here.Nodes.Stop(1)
+		here.Nodes.Start(1)
 
 		freeBytes.Store(1 << 20)
 		testkit.AdvanceClock(t, time.Second)
@@ -246,7 +246,7 @@ func TestMirrorSurvivesFullDisk(t *testing.T) {
 		}
 
 		freeBytes.Store(diskBytes)
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		here.wantWorkingMirror(old)
 	})
 }

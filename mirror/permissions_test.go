@@ -32,7 +32,7 @@ func startWithAuthorization(t *testing.T, acls ...*multiraftv1.AccessRule) *test
 		cfg.AuditLog = filepath.Join(t.TempDir(), "audit.log")
 	})
 
-	c := &testCluster{cluster.Client(client.Config{User: "root", Password: testPassword}), t, cluster, nil}
+	c := newTestCluster(t, cluster, client.Config{User: "root", Password: testPassword})
 	c.addACLs(client.Allow("ANONYMOUS", "all", "topic:*"), client.Allow("ANONYMOUS", "all", "transactional-id:*"))
 	testkit.Must(t, c.CreateUser(t.Context(), copierUser, testPassword, acls...))
 	return c
@@ -41,7 +41,7 @@ func startWithAuthorization(t *testing.T, acls ...*multiraftv1.AccessRule) *test
 // copierAuditLines returns the audit log's lines for requests of copierUser.
 func (c *testCluster) copierAuditLines() (lines string) {
 	c.t.Helper()
-	log, err := os.ReadFile(c.nodes.Configs[1].AuditLog)
+	log, err := os.ReadFile(c.Nodes.Configs[1].AuditLog)
 	testkit.Must(c.t, err)
 
 	for line := range strings.Lines(string(log)) {
@@ -54,11 +54,11 @@ func (c *testCluster) copierAuditLines() (lines string) {
 
 // followAsCopierUser runs a copier until the test ends, and returns its clients.
 func (c *testCluster) followAsCopierUser(old *testCluster) *Clusters {
-	cfg := source.Config{Dial: testkit.NetworkOf(c.t).Dial, Brokers: old.nodes.Configs[1].KafkaAddrs}
+	cfg := source.Config{Dial: testkit.NetworkOf(c.t).Dial, Brokers: old.Nodes.Configs[1].KafkaAddrs}
 	kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
 	testkit.Must(c.t, err)
 	c.t.Cleanup(kafka.Close)
-	clusters := NewClusters(kafka, c.nodes.Client(client.Config{User: copierUser, Password: testPassword}))
+	clusters := NewClusters(kafka, c.Nodes.Client(client.Config{User: copierUser, Password: testPassword}))
 
 	result := make(chan error)
 	go func() {
@@ -88,12 +88,12 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 
 		old.createTopic("orders", 1)
 		clusters := here.followAsCopierUser(old)
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
 		_, _, err := old.AddPartitions(t.Context(), "orders", 2)
 		testkit.Must(t, err)
 		old.produceWithGaps()
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		old.deleteRecords(2)
 		old.configureOrders(map[string]string{"retention.ms": "7200000"})
 		testkit.AdvanceClock(t, settingsInterval+roundInterval)
@@ -105,7 +105,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 			testkit.AdvanceClock(t, roundInterval)
 		}
 
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		testkit.AdvanceClock(t, roundInterval)
 		here.awaitNoProblem()
 		here.wantCommitted("billing", 66)

@@ -24,7 +24,7 @@ func TestPromoteWithOneStoppedCopier(t *testing.T) {
 	testkit.Integration(t)
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		only := func(name string) Filter { return Filter{Include: patterns(t, name)} }
-		old.produce("orders", "a", "b")
+		old.Produce("orders", "a", "b")
 		old.commit("billing", 1)
 
 		stop := here.follow(old, RunConfig{Topics: only("orders")})
@@ -33,7 +33,7 @@ func TestPromoteWithOneStoppedCopier(t *testing.T) {
 
 		old.commit("billing", 2)
 		old.createTopic("events", 1)
-		old.produce("events", "a")
+		old.Produce("events", "a")
 		inEvents := &multiraftv1.OffsetToCommit{TopicId: old.describe("events").GetTopicId(), Offset: 1}
 		for _, group := range []string{"audit", "billing"} {
 			testkit.Must(t, old.CommitOffsets(t.Context(), group, inEvents))
@@ -82,10 +82,10 @@ func TestPromoteRefusesSecondAttempt(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.configureOrders(map[string]string{"cleanup.policy": "compact"})
 		s.mustPromote()
-		s.here.produce("orders", "rehearsal")
+		s.here.Produce("orders", "rehearsal")
 		s.stop()
 		s.here.goBack(s.old, 1, 0)
-		s.old.produce("orders", "newer")
+		s.old.Produce("orders", "newer")
 
 		s.wantRefusal("has gone back to the source", "--existing")
 		checked, err := Check(s.t.Context(), s.here.withSource(s.old), CheckConfig{})
@@ -176,7 +176,7 @@ func TestPromoteWaitsForPendingOffset(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.commit("billing", 1)
 		s.old.createTopic("events", 1)
-		s.here.awaitCopyOf(s.old, "events")
+		s.here.AwaitCopyOf(s.old, "events")
 		s.old.commitInTransaction("billing", 2)
 
 		s.wait(2 * roundInterval)
@@ -220,7 +220,7 @@ func TestPromoteHoldsRetention(t *testing.T) {
 		s.here.copyToOrders(map[string]string{"retention.ms": "5000"})
 		s.force()
 
-		s.here.produce("orders", "new")
+		s.here.Produce("orders", "new")
 		s.wait(time.Minute)
 		if got := s.here.firstPartition().GetLogStart(); got != 0 {
 			s.t.Fatalf("log start a minute after the promotion = %d, want 0", got)
@@ -260,7 +260,7 @@ func TestPromoteRefusesIncompleteCopy(t *testing.T) {
 				result, err := ForcePromoteWithSource(s.t.Context(), s.here.withSource(s.old), s.cfg)
 				testkit.Must(s.t, err)
 				wantText(s.t, result.Obstacles, text)
-				s.here.produce("orders", "writable")
+				s.here.Produce("orders", "writable")
 			})
 		})
 	}
@@ -276,7 +276,7 @@ func TestPromoteNamesGroupsAtSource(t *testing.T) {
 
 // join adds a member to a consumer group that reads "orders", and commits nothing.
 func (c *testCluster) join(group string) (leave func()) {
-	member, err := kgo.NewClient(kgo.SeedBrokers(c.nodes.Configs[1].KafkaAddrs...),
+	member, err := kgo.NewClient(kgo.SeedBrokers(c.Nodes.Configs[1].KafkaAddrs...),
 		kgo.Dialer(testkit.NetworkOf(c.t).DialContext),
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
 	testkit.Must(c.t, err)
@@ -342,12 +342,12 @@ func TestOperationalTopicsAreExcluded(t *testing.T) {
 			s.old.createTopic(topic, 1)
 		}
 		s.old.keepWriting("__amazon_msk_canary")
-		s.here.awaitCopyOf(s.old, "heartbeats")
+		s.here.AwaitCopyOf(s.old, "heartbeats")
 
 		// A topic that is mirrored already stays mirrored.
 		s.run(RunConfig{})
-		s.old.produce("heartbeats", "later")
-		s.here.awaitCopyOf(s.old, "heartbeats")
+		s.old.Produce("heartbeats", "later")
+		s.here.AwaitCopyOf(s.old, "heartbeats")
 		s.here.awaitStatus("the canary is listed", func(status *multiraftv1.ListMirrorsResponse) bool {
 			return slices.Equal(status.GetExcludedTopics(), []string{"__amazon_msk_canary"})
 		})

@@ -151,7 +151,7 @@ func (s *scene) enableAuthorization() {
 	s.here.createTopic("orders", 1)
 	testkit.Must(s.t, s.here.CreateUser(s.t.Context(), "root", testPassword))
 	s.here.restartWith(func(cfg *node.Config) { cfg.Admins = []string{"User:root"} })
-	s.here.Client = s.here.nodes.Client(client.Config{User: "root", Password: testPassword})
+	s.here.Client = s.here.Nodes.Client(client.Config{User: "root", Password: testPassword})
 	testkit.Must(s.t, s.here.SetAuthorization(s.t.Context(), true))
 }
 
@@ -166,8 +166,8 @@ func (s *scene) wantAccess(user string, want bool) {
 	}
 
 	s.wait(roundInterval)
-	reader := &testCluster{s.here.nodes.Client(client.Config{User: user, Password: testPassword}), s.t, nil, nil}
-	_, err = reader.dump("orders")
+	reader := newTestCluster(s.t, s.here.Nodes, client.Config{User: user, Password: testPassword})
+	_, err = reader.Dump("orders")
 	if want && err != nil || !want && !errors.Is(err, client.NotAllowed) {
 		s.t.Fatalf("read as %s = %v, want access = %t", user, err, want)
 	}

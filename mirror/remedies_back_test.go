@@ -34,18 +34,18 @@ func TestBackFixesWork(t *testing.T) {
 		"diverged": func(s *scene) {
 			s.old.createTopic("events", 1)
 			s.run(RunConfig{})
-			s.here.awaitCopyOf(s.old, "events")
-			s.here.awaitCopyOf(s.old, "orders")
+			s.here.AwaitCopyOf(s.old, "events")
+			s.here.AwaitCopyOf(s.old, "orders")
 			s.diverge()
 			s.awaitFinding(safety.Resync.For("orders"))
 			s.stop()
 			s.force()
-			s.here.produce("events", "new")
+			s.here.Produce("events", "new")
 			s.here.wantBackError(s.old, "name the other topics")
 
 			_, err := Back(s.t.Context(), s.here.withSource(s.old), []string{"events"})
 			testkit.Must(s.t, err)
-			s.old.awaitCopyOf(s.here, "events")
+			s.old.AwaitCopyOf(s.here, "events")
 		},
 		"open transaction": func(s *scene) {
 			s.migrateAndWrite()
@@ -140,12 +140,12 @@ func TestBackFixesWork(t *testing.T) {
 		"cleanup here": func(s *scene) {
 			s.old.configureOrders(eagerCompaction(3_600_000))
 			s.migrateAndWrite()
-			s.here.produce("orders", "c")
+			s.here.Produce("orders", "c")
 			s.here.commit("billing", 4)
 			s.wantFix(s.runBack().Notes, "turn them on with mrctl topic alter")
 
 			testkit.Must(s.t, s.here.SetCompaction(s.t.Context(), "orders", true))
-			s.here.produce("orders", "c")
+			s.here.Produce("orders", "c")
 			s.here.awaitRecordCount(3)
 			s.here.configureOrders(map[string]string{"retention.ms": "1000"})
 			s.here.awaitRecordCount(0)
@@ -165,7 +165,7 @@ func TestBackFixesWork(t *testing.T) {
 			s.here.configureOrders(eagerCompaction(1))
 			s.here.put("a", nil)
 			s.wait(roundInterval)
-			s.here.produce("orders", "d")
+			s.here.Produce("orders", "d")
 			s.here.awaitRecordCount(3)
 
 			result := s.runBack()
@@ -188,7 +188,7 @@ func TestBackFixesWork(t *testing.T) {
 			ends := map[uint32]int64{0: s.old.firstPartition().GetHighWatermark()}
 			toLatest := &multiraftv1.ResetQueueRequest{Group: "jobs", Topic: "orders", Offsets: ends}
 			testkit.Must(s.t, s.old.Queues().Reset(s.t.Context(), toLatest))
-			s.old.produce("orders", "new")
+			s.old.Produce("orders", "new")
 			resp, err := s.old.Queues().Receive(s.t.Context(),
 				&multiraftv1.ReceiveRequest{Group: "jobs", MaxRecords: 10, WaitMs: 5000})
 			if got := resp.GetRecords(); err != nil || len(got) != 1 || !strings.Contains(got[0].String(), `"new"`) {
@@ -201,7 +201,7 @@ func TestBackFixesWork(t *testing.T) {
 			s.migrateAndWrite()
 			s.here.commit("billing", 3)
 
-			restricted := s.here.nodes.Client(client.Config{User: copierUser, Password: testPassword})
+			restricted := s.here.Nodes.Client(client.Config{User: copierUser, Password: testPassword})
 			result, err := Back(s.t.Context(), NewClusters(s.here.withSource(s.old).source.client, restricted), nil)
 			testkit.Must(s.t, err)
 			s.wantFix(result.Notes, "resync each topic before a second attempt")
@@ -239,7 +239,7 @@ func TestCutoverFixesWork(t *testing.T) {
 		// A new partition starts the quiet period again.
 		"quiet period": func(s *scene) {
 			s.run(RunConfig{})
-			s.here.awaitCopyOf(s.old, "orders")
+			s.here.AwaitCopyOf(s.old, "orders")
 			s.cfg.Quiet, s.cfg.Timeout = 30*time.Second, 2*time.Second
 			s.addPartitionsSoon(3)
 			s.wantRefusal("the source must stay unchanged for 30s", "raise --timeout")
@@ -247,17 +247,17 @@ func TestCutoverFixesWork(t *testing.T) {
 			s.cfg.Timeout = time.Minute
 			s.addPartitionsSoon(4)
 			s.mustPromote()
-			s.here.awaitCopyOf(s.old, "orders")
+			s.here.AwaitCopyOf(s.old, "orders")
 		},
 		"source down during the wait": func(s *scene) {
 			s.run(RunConfig{})
-			s.here.awaitCopyOf(s.old, "orders")
+			s.here.AwaitCopyOf(s.old, "orders")
 			s.cfg.Timeout = time.Minute
-			stopSource := sync.OnceFunc(func() { s.old.nodes.Stop(1) })
+			stopSource := sync.OnceFunc(func() { s.old.Nodes.Stop(1) })
 			s.cfg.OnWait = func(string) { stopSource() }
 			s.wantRefusal("the clusters cannot be inspected", safety.FixCause.For(""))
 
-			s.old.nodes.Start(1)
+			s.old.Nodes.Start(1)
 			s.finish()
 		},
 		"group on both sides": func(s *scene) {
@@ -283,10 +283,10 @@ func TestCutoverFixesWork(t *testing.T) {
 // migrateAndWrite promotes "orders", stops the copier, and appends the record "c" here.
 func (s *scene) migrateAndWrite() {
 	s.run(RunConfig{})
-	s.here.awaitCopyOf(s.old, "orders")
+	s.here.AwaitCopyOf(s.old, "orders")
 	s.stop()
 	s.mustPromote()
-	s.here.produce("orders", "c")
+	s.here.Produce("orders", "c")
 }
 
 func (s *scene) runBack() *BackResult {

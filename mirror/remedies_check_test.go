@@ -27,8 +27,8 @@ func TestCheckFixesWork(t *testing.T) {
 			topics := Filter{Include: patterns(s.t, "heartbeats", ".*")}
 			s.wantSolved(s.runCheck(CheckConfig{Topics: topics}).Findings, "excluded")
 			s.run(RunConfig{Topics: topics})
-			s.here.awaitCopyOf(s.old, "heartbeats")
-			s.here.awaitCopyOf(s.old, "orders")
+			s.here.AwaitCopyOf(s.old, "heartbeats")
+			s.here.AwaitCopyOf(s.old, "orders")
 		},
 		"no topic": func(s *scene) {
 			s.wantFix(s.runCheck(s.selecting("order")).Notes, "check --topic")
@@ -125,7 +125,7 @@ func TestCheckFixesWork(t *testing.T) {
 			s.wantFix(s.runCheck(CheckConfig{}).Problems, "Up to 3 nodes, each new node also adds a replica")
 			for range 3 {
 				s.wantFix(s.runCheck(CheckConfig{}).Problems, "add disk space or nodes")
-				s.here.nodes.AddNode(withUsableBytes(8 << 20))
+				s.here.Nodes.AddNode(withUsableBytes(8 << 20))
 				s.wait(2 * roundInterval)
 			}
 			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "too little")
@@ -143,7 +143,7 @@ func TestCheckFixesWork(t *testing.T) {
 		},
 		"share group with members": func(s *scene) {
 			s.old.createQueue("jobs")
-			worker, err := kgo.NewClient(kgo.SeedBrokers(s.old.nodes.Configs[1].KafkaAddrs...),
+			worker, err := kgo.NewClient(kgo.SeedBrokers(s.old.Nodes.Configs[1].KafkaAddrs...),
 				kgo.Dialer(testkit.NetworkOf(s.t).DialContext), kgo.ShareGroup("jobs"), kgo.ConsumeTopics("orders"))
 			testkit.Must(s.t, err)
 			s.t.Cleanup(worker.Close)

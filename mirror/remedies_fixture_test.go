@@ -23,6 +23,7 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
 )
 
 // runFixCases runs each case in a new scene without a copier. Its source has the topic "orders"
@@ -36,7 +37,7 @@ func runFixCases(t *testing.T, start func(*testing.T) *testCluster, cases map[st
 			testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
 				s := newScene(t, start(t), startOpenCluster(t))
 				s.old.createTopic("orders", 2)
-				s.old.produce("orders", "a", "b")
+				s.old.Produce("orders", "a", "b")
 				test(s)
 			})
 		})
@@ -49,7 +50,7 @@ func startRestrictedCluster(t *testing.T) *testCluster { return startWithAuthori
 
 // asCopierUser opens the clients with the permissions that copierUser has at the source.
 func (s *scene) asCopierUser() *Clusters {
-	cfg := source.Config{Dial: testkit.NetworkOf(s.t).Dial, Brokers: s.old.nodes.Configs[1].KafkaAddrs}
+	cfg := source.Config{Dial: testkit.NetworkOf(s.t).Dial, Brokers: s.old.Nodes.Configs[1].KafkaAddrs}
 	if s.old.dial != nil {
 		cfg.Dial = s.old.dial
 	}
@@ -91,11 +92,11 @@ func (s *scene) wantSolved(f Findings, text string) {
 }
 
 func (c *testCluster) restartWith(change func(*node.Config)) {
-	cfg := c.nodes.Configs[1]
+	cfg := c.Nodes.Configs[1]
 	change(&cfg)
-	c.nodes.Configs[1] = cfg
-	c.nodes.Stop(1)
-	c.nodes.Start(1)
+	c.Nodes.Configs[1] = cfg
+	c.Nodes.Stop(1)
+	c.Nodes.Start(1)
 	testkit.AdvanceClock(c.t, 2*roundInterval)
 }
 
@@ -168,7 +169,7 @@ func (c *editingConn) Read(p []byte) (int, error) {
 		return c.unread.Read(p)
 	}
 
-	frame := readKafkaFrame(c.Conn)
+	frame := mirrortest.ReadKafkaFrame(c.Conn)
 	if frame == nil {
 		return 0, io.EOF
 	}

@@ -32,7 +32,7 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"Resync/shorter source": func(s *scene) {
 		s.stop()
-		s.here.addLostRecord(2)
+		s.here.AddLostRecord(2)
 		s.run(RunConfig{})
 		s.wantAdvice(safety.Resync)
 		s.resync()
@@ -77,7 +77,7 @@ var remedyCases = map[string]func(s *scene){
 		s.recreateSource()
 		s.wantAdvice(safety.ResyncOrKeep)
 		s.force("orders")
-		s.here.produce("orders", "writable")
+		s.here.Produce("orders", "writable")
 		s.here.awaitRecordCount(3)
 	},
 	"FollowAgain/resync": func(s *scene) {
@@ -122,7 +122,7 @@ var remedyCases = map[string]func(s *scene){
 		s.stop()
 		s.old = startTestCluster(s.t, 1)
 		s.old.createTopic("orders", 2)
-		s.old.produce("orders", "rebuilt")
+		s.old.Produce("orders", "rebuilt")
 		s.run(RunConfig{})
 
 		s.cfg.Topics = []string{"orders"}
@@ -134,7 +134,7 @@ var remedyCases = map[string]func(s *scene){
 		s.deleteSource()
 		s.force("orders")
 		s.here.awaitNoProblem()
-		s.here.produce("orders", "writable")
+		s.here.Produce("orders", "writable")
 	},
 	"KeepOrDelete/delete": func(s *scene) {
 		s.deleteSource()
@@ -159,22 +159,22 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"StartCopier/start": func(s *scene) {
 		s.stop()
-		s.old.produce("orders", "c")
+		s.old.Produce("orders", "c")
 		s.wantAdvice(safety.StartCopier)
 		s.run(RunConfig{})
 		s.finish()
 	},
 	"StartCopier/force": func(s *scene) {
 		s.stop()
-		s.old.nodes.Stop(1)
+		s.old.Nodes.Stop(1)
 		s.awaitFinding(safety.StartCopier.For("orders"))
 		s.force("orders")
-		s.here.produce("orders", "writable")
+		s.here.Produce("orders", "writable")
 	},
 	"AwaitCopier": func(s *scene) {
 		s.run(RunConfig{BytesPerSecond: 3000})
 		for range 30 {
-			s.old.produce("orders", strings.Repeat("x", 1000))
+			s.old.Produce("orders", strings.Repeat("x", 1000))
 		}
 		s.wantRefusal(safety.AwaitCopier.For("orders"))
 		s.finish()
@@ -248,9 +248,9 @@ var remedyCases = map[string]func(s *scene){
 		s.finish()
 	},
 	"FixCause": func(s *scene) {
-		s.old.nodes.Stop(1)
+		s.old.Nodes.Stop(1)
 		s.awaitFinding(safety.FixCause.For("orders"))
-		s.old.nodes.Start(1)
+		s.old.Nodes.Start(1)
 		s.finish()
 	},
 	"SkipRecords/skip": func(s *scene) {
@@ -303,10 +303,10 @@ var remedyCases = map[string]func(s *scene){
 	"AdvanceOrExclude/exclude": func(s *scene) {
 		s.rewindAfterPromotion()
 		s.old.createTopic("events", 1)
-		s.here.awaitCopyOf(s.old, "events")
+		s.here.AwaitCopyOf(s.old, "events")
 		s.cfg.ExcludeTopics = patterns(s.t, "orders")
 		s.mustPromote()
-		s.here.produce("events", "writable")
+		s.here.Produce("events", "writable")
 		s.here.wantCommitted("billing", 1)
 	},
 	"FixOrExcludeGroup/fix": func(s *scene) {
@@ -358,7 +358,7 @@ func TestPermissionRemediesWork(t *testing.T) {
 		here := startWithAuthorization(t, client.Allow(copierUser, "alter", "cluster"),
 			client.Allow(copierUser, "describe", "topic:*"), client.Allow(copierUser, "describe", "group:*"))
 		old.createTopic("orders", 1)
-		old.produce("orders", "a")
+		old.Produce("orders", "a")
 		here.followAsCopierUser(old)
 
 		s := newScene(t, old, here)
@@ -368,7 +368,7 @@ func TestPermissionRemediesWork(t *testing.T) {
 
 		s.awaitFinding(safety.GrantHere.For("orders"))
 		here.addACLs(client.Allow(copierUser, "all", "topic:orders"))
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		here.awaitNoProblem()
 	})
 }
@@ -408,9 +408,9 @@ func (s *scene) exclude(topic string) {
 	s.cfg.ExcludeTopics = patterns(s.t, topic)
 	s.run(RunConfig{Topics: Filter{Exclude: s.cfg.ExcludeTopics}})
 	s.old.createTopic("other", 1)
-	s.here.awaitCopyOf(s.old, "other")
+	s.here.AwaitCopyOf(s.old, "other")
 	s.mustPromote()
-	s.here.produce("other", "writable")
+	s.here.Produce("other", "writable")
 }
 
 func (s *scene) deleteHere() {
@@ -430,7 +430,7 @@ func (s *scene) takeName(values ...string) {
 	s.deleteHere()
 	s.here.createTopic("orders", 2)
 	for _, v := range values {
-		s.here.produce("orders", v)
+		s.here.Produce("orders", v)
 	}
 
 	s.run(RunConfig{})
@@ -439,7 +439,7 @@ func (s *scene) takeName(values ...string) {
 
 func (s *scene) writeAfterPromotion() {
 	s.mustPromote()
-	s.old.produce("orders", "late")
+	s.old.Produce("orders", "late")
 	s.wantAdvice(safety.FollowAgainOrMove)
 }
 
@@ -481,8 +481,8 @@ func (s *scene) loseGroupFilter() RunConfig {
 
 func (s *scene) corruptBatch() {
 	s.rewriteResponses("intact", "broken")
-	s.old.produce("orders", "intact", "c")
-	s.old.produce("orders", "d")
+	s.old.Produce("orders", "intact", "c")
+	s.old.Produce("orders", "d")
 	s.wantAdvice(safety.SkipRecords)
 }
 

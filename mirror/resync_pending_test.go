@@ -27,7 +27,7 @@ func (m *memoryPending) Clear() error { return m.Store(nil) }
 // failCalls makes one method of this cluster fail, until undo is called.
 func (s *scene) failCalls(name string) (undo func()) {
 	current := s.here.Client
-	s.here.Client = s.here.nodes.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
+	s.here.Client = s.here.Nodes.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker,
 			options ...grpc.CallOption,
 		) error {
@@ -77,7 +77,7 @@ func TestRepeatedResyncKeepsMovedGroup(t *testing.T) {
 		s.old.commit("moved", 1)
 		s.here.commit("moved", 2)
 		s.mustPromote()
-		s.here.produce("orders", "rehearsal")
+		s.here.Produce("orders", "rehearsal")
 
 		undo := s.failCalls("DeleteTopic")
 		_, _, err := s.tryResync(func(*ResyncPlan) error { return nil })

@@ -33,10 +33,10 @@ func (s *scene) wantDifference(plan *ResyncPlan, offset int64) {
 // Both clusters have many more records after the cut than the comparison of the last ones covers.
 func TestResyncSavesFromFirstDifference(t *testing.T) {
 	withScene(t, func(s *scene) {
-		s.old.produce("orders", numbered("common", 121)...)
+		s.old.Produce("orders", numbered("common", 121)...)
 		s.mustPromote()
-		s.here.produce("orders", numbered("lost", 500)...)
-		s.old.produce("orders", numbered("new", 600)...)
+		s.here.Produce("orders", numbered("lost", 500)...)
+		s.old.Produce("orders", numbered("new", 600)...)
 
 		s.old.commit("shared", 130)
 		for group, offset := range map[string]int64{"shared": 600, "early": 100, "late": 400} {
@@ -66,9 +66,9 @@ func TestRunRecordsFirstDifference(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.stop()
 		for offset := range int64(40) {
-			s.here.addLostRecord(2 + offset)
+			s.here.AddLostRecord(2 + offset)
 		}
-		s.old.produce("orders", numbered("new", 50)...)
+		s.old.Produce("orders", numbered("new", 50)...)
 
 		s.run(RunConfig{})
 		s.here.awaitProblem("orders has diverged", "differ at offset 2,")
@@ -80,8 +80,8 @@ func TestExistingRefusesCompactedDifference(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.configureOrders(eagerCompaction(3_600_000))
 		s.mustPromote()
-		s.here.produce("orders", "only here")
-		s.old.produce("orders", "c", "c")
+		s.here.Produce("orders", "only here")
+		s.old.Produce("orders", "c", "c")
 		s.old.awaitRecordCount(3)
 
 		s.run(RunConfig{Existing: true})
@@ -123,7 +123,7 @@ func TestResyncKeepsTieredStorage(t *testing.T) {
 		s.here.restartWith(func(cfg *node.Config) { cfg.RemoteStorage = store })
 
 		tiering := map[string]string{"remote.storage.enable": "true", "local.retention.ms": "60000"}
-		s.here.await("the topic is tiered", func() error {
+		s.here.Await("the topic is tiered", func() error {
 			_, err := s.here.AlterTopicWith(s.t.Context(), "orders", client.TopicChange{Settings: tiering})
 			return err
 		})
@@ -181,7 +181,7 @@ func TestResyncAfterRehearsalDecidesOffsets(t *testing.T) {
 				s.force()
 				s.wait(time.Second)
 				if hasTestRecords {
-					s.here.produce("orders", "test")
+					s.here.Produce("orders", "test")
 				}
 				for _, group := range []string{"rehearsed", "kept", "partial", "local"} {
 					s.here.commit(group, 2)
@@ -221,11 +221,11 @@ func TestResyncStopsForProducer(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.mustPromote()
 		_, _, err := s.tryResync(func(*ResyncPlan) error {
-			s.here.produce("orders", "not in the file")
+			s.here.Produce("orders", "not in the file")
 			return nil
 		})
 		wantErrorWith(s.t, err, "producers are still writing")
-		s.here.produce("orders", "still writable")
+		s.here.Produce("orders", "still writable")
 
 		if _, saved := s.resync(); !slices.Equal(saved, []int64{2, 3}) {
 			s.t.Errorf("saved offsets = %v, want [2 3]", saved)
@@ -240,7 +240,7 @@ func TestResyncResolvesHarmlessGap(t *testing.T) {
 		s.old.configureOrders(eagerCompaction(1000))
 		s.wait(settingsInterval + roundInterval)
 		s.stop()
-		s.old.produce("orders", "a", "a", "a")
+		s.old.Produce("orders", "a", "a", "a")
 		s.old.awaitRecordCount(2)
 
 		s.run(RunConfig{})
@@ -277,7 +277,7 @@ func TestDeletedMirrorKeepsItsName(t *testing.T) {
 func TestExistingEmptyTopicMissesNothing(t *testing.T) {
 	testkit.Integration(t)
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "a", "b", "c")
+		old.Produce("orders", "a", "b", "c")
 		old.deleteRecords(2)
 		here.createTopic("orders", 2)
 
@@ -325,11 +325,11 @@ func (c *testCluster) allowLargeRecords() {
 }
 
 func (s *scene) limitMemory(bytes int64) {
-	cfg := s.here.nodes.Configs[1]
+	cfg := s.here.Nodes.Configs[1]
 	cfg.MemoryBytes = bytes
-	s.here.nodes.Configs[1] = cfg
-	s.here.nodes.Stop(1)
-	s.here.nodes.Start(1)
+	s.here.Nodes.Configs[1] = cfg
+	s.here.Nodes.Stop(1)
+	s.here.Nodes.Start(1)
 	s.wait(2 * roundInterval)
 }
 

@@ -26,7 +26,7 @@ const (
 func (c *testCluster) beginTransaction(topic, value string) (end func(kgo.TransactionEndTry)) {
 	c.t.Helper()
 	producer, err := kgo.NewClient(
-		kgo.SeedBrokers(c.nodes.Configs[1].KafkaAddrs...),
+		kgo.SeedBrokers(c.Nodes.Configs[1].KafkaAddrs...),
 		kgo.Dialer(testkit.NetworkOf(c.t).DialContext),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.TransactionalID(value),
@@ -47,13 +47,13 @@ func (c *testCluster) beginTransaction(topic, value string) (end func(kgo.Transa
 
 func TestMigration(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "a", "b")
+		old.Produce("orders", "a", "b")
 		old.beginTransaction("orders", "committed")(kgo.TryCommit)
 		old.beginTransaction("orders", "aborted")(kgo.TryAbort)
 		old.commit("billing", 1)
 
 		stop := here.follow(old, RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		here.awaitGroupState(groupReady)
 		here.wantCommitted("billing", 1)
 
@@ -83,19 +83,19 @@ func TestMigration(t *testing.T) {
 func TestRunFollowsTopicChanges(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		here.follow(old, RunConfig{Topics: Filter{Include: patterns(t, "order|orders", "pay.*")}})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
 		old.createTopic("payments", 1)
 		old.createTopic("orders-old", 1)
-		old.produce("orders", "a", "b", "c")
-		old.produce("payments", "p")
+		old.Produce("orders", "a", "b", "c")
+		old.Produce("payments", "p")
 		_, _, err := old.AddPartitions(t.Context(), "orders", 3)
 		testkit.Must(t, err)
-		here.awaitCopyOf(old, "payments")
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "payments")
+		here.AwaitCopyOf(old, "orders")
 
 		old.deleteRecords(2)
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
 		change := client.TopicChange{Settings: map[string]string{"retention.ms": "7200000"}}
 		_, err = old.AlterTopicWith(t.Context(), "orders", change)
@@ -115,14 +115,14 @@ func TestRunFollowsTopicChanges(t *testing.T) {
 // An input offset waits for the output, even in a topic that was created just before the commit.
 func TestRunHoldsOffsetsForOutput(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.produce("orders", "a", "b", "c")
+		old.Produce("orders", "a", "b", "c")
 		old.commit("billing", 1)
 		here.follow(old, RunConfig{})
 		here.awaitGroupState(groupReady)
 
 		old.createTopic("invoices", 1)
 		end := old.beginTransaction("invoices", "blocks the mirror")
-		old.produce("invoices", "output")
+		old.Produce("invoices", "output")
 		old.commit("billing", 2)
 		testkit.AdvanceClock(t, 3*roundInterval)
 		here.awaitGroupState(groupWaiting)
@@ -145,7 +145,7 @@ func TestRunHoldsOffsetsForOutput(t *testing.T) {
 func TestRunLimitsRateAndShowsProgress(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		for range 30 {
-			old.produce("orders", strings.Repeat("x", 1000)) // 3 KB
+			old.Produce("orders", strings.Repeat("x", 1000)) // 3 KB
 		}
 
 		start := time.Now()
@@ -159,7 +159,7 @@ func TestRunLimitsRateAndShowsProgress(t *testing.T) {
 			return r.GetLag() > 10 && r.GetSourceOffsets() == 30 && (end-30*time.Second).Abs() < 5*time.Second
 		})
 
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		if took := time.Since(start); took < 27*time.Second {
 			t.Errorf("the copy took %v, want about 30s", took)
 		}
@@ -171,19 +171,19 @@ func TestTwoCopiersThroughRestarts(t *testing.T) {
 	withTwoClusters(t, 3, func(t *testing.T, old, here *testCluster) {
 		here.follow(old, RunConfig{})
 		here.follow(old, RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 
 		for _, cluster := range []*testCluster{here, old} {
-			for _, id := range cluster.nodes.IDs() {
-				old.produce("orders", "before")
-				cluster.nodes.Stop(id)
+			for _, id := range cluster.Nodes.IDs() {
+				old.Produce("orders", "before")
+				cluster.Nodes.Stop(id)
 				for i := range 5 {
 					testkit.AdvanceClock(t, time.Second)
-					old.produce("orders", fmt.Sprint(id, i))
+					old.Produce("orders", fmt.Sprint(id, i))
 				}
 
-				here.awaitCopyOf(old, "orders")
-				cluster.nodes.Start(id)
+				here.AwaitCopyOf(old, "orders")
+				cluster.Nodes.Start(id)
 			}
 		}
 
@@ -201,12 +201,12 @@ func TestTwoCopiersThroughRestarts(t *testing.T) {
 func TestExistingSwitchesOverAndBack(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, primary, standby *testCluster) {
 		for round := range int64(3) {
-			primary.produce("orders", fmt.Sprint(round))
+			primary.Produce("orders", fmt.Sprint(round))
 			primary.commit("billing", round+1)
 			testkit.AdvanceClock(t, time.Second)
 
 			stop := standby.follow(primary, RunConfig{Existing: true})
-			standby.awaitCopyOf(primary, "orders")
+			standby.AwaitCopyOf(primary, "orders")
 			standby.awaitGroupState(groupReady)
 			_, err := standby.promote(primary)
 			testkit.Must(t, err)

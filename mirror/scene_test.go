@@ -34,9 +34,9 @@ func withScene(t *testing.T, test func(s *scene)) {
 	testkit.Integration(t)
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		s := newScene(t, old, here)
-		old.produce("orders", "a", "b")
+		old.Produce("orders", "a", "b")
 		s.run(RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		test(s)
 	})
 }
@@ -112,10 +112,10 @@ func (s *scene) awaitFinding(text string) {
 // finish checks that the migration of "orders" can be completed.
 func (s *scene) finish() {
 	s.t.Helper()
-	s.here.awaitCopyOf(s.old, "orders")
+	s.here.AwaitCopyOf(s.old, "orders")
 	s.here.awaitNoProblem()
 	s.mustPromote()
-	s.here.produce("orders", "writable")
+	s.here.Produce("orders", "writable")
 }
 
 // tryResync returns the offsets of the saved records of "orders".
@@ -150,8 +150,8 @@ func (s *scene) force(topics ...string) *Promotion {
 // diverge gives offset 2 of "orders" another record here than at the source.
 func (s *scene) diverge() {
 	s.stop()
-	s.here.addLostRecord(2)
-	s.old.produce("orders", "other", "later")
+	s.here.AddLostRecord(2)
+	s.old.Produce("orders", "other", "later")
 	s.run(RunConfig{})
 }
 
@@ -164,7 +164,7 @@ func (s *scene) recreateSource() {
 	_, err := s.old.DeleteTopic(s.t.Context(), "orders")
 	testkit.Must(s.t, err)
 	s.old.createTopic("orders", 2)
-	s.old.produce("orders", "x", "y", "z")
+	s.old.Produce("orders", "x", "y", "z")
 }
 
 // eagerCompaction makes a source compact within seconds.
@@ -189,7 +189,7 @@ func (s *scene) expireUncopiedTombstone() {
 	s.stop()
 
 	s.old.put("a", nil)
-	s.old.produce("orders", "c")
+	s.old.Produce("orders", "c")
 	s.old.awaitRecordCount(2)
 }
 
@@ -205,7 +205,7 @@ func (s *scene) reportVersion9() (undo func()) {
 // changeResponses edits the responses of this cluster, until undo is called.
 func (s *scene) changeResponses(change func(resp any)) (undo func()) {
 	current := s.here.Client
-	s.here.Client = s.here.nodes.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
+	s.here.Client = s.here.Nodes.Client(client.Config{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker,
 			options ...grpc.CallOption,
 		) error {

@@ -14,7 +14,7 @@ func TestShareGroupsAreNamedWithOffsets(t *testing.T) {
 		const want = "mrctl queue create --topic orders 'my jobs' && " +
 			"mrctl queue reset --topic orders --partition 0 --to 2 'my jobs'"
 		ctx := t.Context()
-		old.produce("orders", "a", "b", "c")
+		old.Produce("orders", "a", "b", "c")
 		old.commit("billing", 1)
 		_, err := old.Queues().Create(ctx, "my jobs", []string{"orders"}, nil)
 		testkit.Must(t, err)
@@ -28,7 +28,7 @@ func TestShareGroupsAreNamedWithOffsets(t *testing.T) {
 		wantFinding(t, checked.Notes, want)
 
 		stop := here.follow(old, RunConfig{})
-		here.awaitCopyOf(old, "orders")
+		here.AwaitCopyOf(old, "orders")
 		here.awaitGroupState(multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY)
 		here.awaitNoProblem()
 

@@ -48,14 +48,14 @@ func TestHiddenCoordinatorRemediesWork(t *testing.T) {
 	refusedUntil := func(s *scene, fix func()) {
 		s.grantOrders()
 		s.run(RunConfig{})
-		s.here.awaitCopyOf(s.old, "orders")
+		s.here.AwaitCopyOf(s.old, "orders")
 		_, err := Promote(s.t.Context(), s.asCopierUser(), s.cfg)
 		wantErrorWith(s.t, err, safety.ShowCoordinators.For(""))
 
 		fix()
 		_, err = Promote(s.t.Context(), s.asCopierUser(), s.cfg)
 		testkit.Must(s.t, err)
-		s.here.produce("orders", "writable")
+		s.here.Produce("orders", "writable")
 	}
 
 	runFixCases(t, startRestrictedCluster, map[string]func(*scene){

@@ -13,7 +13,7 @@ import (
 func TestOpenTransactionHoldsNoOtherTopic(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.createTopic("held", 1)
-		s.old.produce("held", "before")
+		s.old.Produce("held", "before")
 		s.old.beginTransaction("held", "hangs")
 		s.old.commit("billing", 2)
 		inHeld := &multiraftv1.OffsetToCommit{TopicId: s.old.describe("held").GetTopicId(), Offset: 1}
@@ -52,12 +52,12 @@ func TestLagIsUnknownWithoutSource(t *testing.T) {
 			return len(safety.Assess(status.GetTopics()[0], nil)) == 0
 		})
 
-		s.old.nodes.Stop(1)
+		s.old.Nodes.Stop(1)
 		s.wait(70 * time.Second)
 		if r := s.status().GetTopics()[0].GetReport(); !r.GetLagUnknown() || r.GetLagMs() < 60_000 {
 			s.t.Errorf("report after 70 s without the source = %v, want an unknown lag of over a minute", r)
 		}
-		s.old.nodes.Start(1)
+		s.old.Nodes.Start(1)
 	})
 }
 
@@ -89,11 +89,11 @@ func TestStandbyCopiesCompactionSwitch(t *testing.T) {
 		s.old.configureOrders(map[string]string{"cleanup.policy": "compact"})
 		testkit.Must(s.t, s.old.SetCompaction(s.t.Context(), "orders", false))
 		s.old.configureOrders(map[string]string{"max.compaction.lag.ms": "1000"})
-		s.old.produce("orders", "a", "a", "a")
+		s.old.Produce("orders", "a", "a", "a")
 
 		s.run(RunConfig{})
 		s.wait(time.Minute)
-		s.here.awaitCopyOf(s.old, "orders")
+		s.here.AwaitCopyOf(s.old, "orders")
 
 		testkit.Must(s.t, s.old.SetCompaction(s.t.Context(), "orders", true))
 		s.here.awaitRecordCount(2)
@@ -103,8 +103,8 @@ func TestStandbyCopiesCompactionSwitch(t *testing.T) {
 // Kafka does not compact its active segment, which can be much older than the head here.
 func TestMirrorKeepsSourcesActiveSegment(t *testing.T) {
 	withScene(t, func(s *scene) {
-		s.old.produce("orders", "a", "a", "b")
-		s.here.awaitCopyOf(s.old, "orders")
+		s.old.Produce("orders", "a", "a", "b")
+		s.here.AwaitCopyOf(s.old, "orders")
 		s.stop()
 
 		compact := map[string]string{"cleanup.policy": "compact"}
@@ -122,8 +122,8 @@ func TestMirrorKeepsTombstoneOfIdleTopic(t *testing.T) {
 		t.Run("max.compaction.lag.ms="+maxLag, func(t *testing.T) {
 			withScene(t, func(s *scene) {
 				s.old.put("a", nil)
-				s.old.produce("orders", "c")
-				s.here.awaitCopyOf(s.old, "orders")
+				s.old.Produce("orders", "c")
+				s.here.AwaitCopyOf(s.old, "orders")
 				s.stop()
 
 				s.here.copyToOrders(map[string]string{"cleanup.policy": "compact", "segment.ms": "10000",
@@ -140,8 +140,8 @@ func TestMirrorKeepsExpiredTombstoneOfClosedSegment(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.put("a", nil)
 		s.wait(time.Minute)
-		s.old.produce("orders", "c")
-		s.here.awaitCopyOf(s.old, "orders")
+		s.old.Produce("orders", "c")
+		s.here.AwaitCopyOf(s.old, "orders")
 		s.stop()
 
 		s.here.copyToOrders(map[string]string{"cleanup.policy": "compact", "segment.ms": "2000",

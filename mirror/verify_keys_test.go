@@ -17,7 +17,7 @@ func TestCopierFindsTombstoneLostWhileItWasDown(t *testing.T) {
 
 				s.old.configureOrders(eagerCompaction(1000))
 				s.old.put("a", nil)
-				s.old.produce("orders", "c")
+				s.old.Produce("orders", "c")
 				s.old.awaitRecordCount(2)
 				s.old.configureOrders(map[string]string{"delete.retention.ms": "86400000", "cleanup.policy": policy})
 
@@ -34,6 +34,6 @@ func (s *scene) compactUncopiedValue() {
 	s.stop()
 	s.old.put("a", []byte("first"))
 	s.old.put("a", []byte("second"))
-	s.old.produce("orders", "c")
+	s.old.Produce("orders", "c")
 	s.old.awaitRecordCount(3)
 }
