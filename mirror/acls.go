@@ -47,7 +47,7 @@ func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, erro
 		return nil, err
 	}
 
-	result, err := c.planACLs(ctx)
+	result, err := planACLs(ctx, c)
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return nil, fmt.Errorf("%w; at the source, allow the user to Describe the cluster", err)
 	}
@@ -67,7 +67,7 @@ func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, erro
 	}
 
 	for chunk := range slices.Chunk(result.rules, aclsPerRequest) {
-		added, err := c.addACLs(ctx, chunk)
+		added, err := addACLs(ctx, c, chunk)
 		if err != nil {
 			return nil, err
 		}
@@ -76,7 +76,7 @@ func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, erro
 	return result, nil
 }
 
-func (c *Clusters) addACLs(ctx context.Context, rules []acl.Rule) (added int, err error) {
+func addACLs(ctx context.Context, c *Clusters, rules []acl.Rule) (added int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -128,7 +128,7 @@ func (s *sourceCluster) listSCRAMUsers(ctx context.Context) (names []string, err
 	return names, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-func (c *Clusters) planACLs(ctx context.Context) (*ACLResult, error) {
+func planACLs(ctx context.Context, c *Clusters) (*ACLResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -143,7 +143,7 @@ func (c *Clusters) planACLs(ctx context.Context) (*ACLResult, error) {
 	if scramErr != nil {
 		result.addNote("users", "list the source's SCRAM users: "+scramErr.Error(), "compare the users by hand")
 	}
-	return result, c.findMissingUsers(ctx, result)
+	return result, findMissingUsers(ctx, c, result)
 }
 
 func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []string) *ACLResult {
@@ -247,7 +247,7 @@ func isPortableHost(host string) bool {
 }
 
 // findMissingUsers lists the source's SCRAM users and ACL principals that are not users here.
-func (c *Clusters) findMissingUsers(ctx context.Context, result *ACLResult) error {
+func findMissingUsers(ctx context.Context, c *Clusters, result *ACLResult) error {
 	names := maps.Clone(result.users)
 	local, err := c.local.ListUsers(ctx)
 	if err != nil {

@@ -163,7 +163,7 @@ func (r *rollback) noteUnmirroredTopics(ctx context.Context, mirrors *multiraftv
 		isMirrored[t.GetName()] = true
 	}
 
-	local, err := r.listLocalTopics(ctx)
+	local, err := listLocalTopics(ctx, r.Clusters)
 	for _, t := range local {
 		if !isMirrored[t.GetName()] {
 			r.result.addNote("topic "+t.GetName(), "the topic was created in this cluster, and stays here",

@@ -122,7 +122,7 @@ func (r *rollback) commitGroups(ctx context.Context, groups map[string]*backGrou
 // client retries while a coordinator is down, and may then return nothing but a timeout.
 func (m *sourceMetadata) explainCoordinatorError(err error) error {
 	_, isNetworkError := errors.AsType[net.Error](err) // includes context.DeadlineExceeded
-	if !isNetworkError && !isAnyOf(err, kerr.CoordinatorNotAvailable, kerr.NotCoordinator) {
+	if !isNetworkError && !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.NotCoordinator) {
 		return err
 	}
 

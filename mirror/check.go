@@ -42,13 +42,13 @@ type CheckConfig struct {
 }
 
 // Check inspects the selected topics and consumer groups, and the ACLs. It changes neither cluster.
-func Check(ctx context.Context, clusters *Clusters, cfg CheckConfig) (*CheckResult, error) {
-	meta, mirrors, err := clusters.describeBoth(ctx)
+func Check(ctx context.Context, pair *Clusters, cfg CheckConfig) (*CheckResult, error) {
+	meta, mirrors, err := pair.describeBoth(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	c := &checker{Clusters: clusters, meta: meta, mirrors: mirrors}
+	c := &checker{Clusters: pair, meta: meta, mirrors: mirrors}
 	c.result = CheckResult{ExcludedTopics: []string{}, Findings: newFindings()}
 	if cfg.ScanTime > 0 {
 		c.scanDeadline = time.Now().Add(cfg.ScanTime)
@@ -59,7 +59,7 @@ func Check(ctx context.Context, clusters *Clusters, cfg CheckConfig) (*CheckResu
 		return nil, err
 	}
 
-	c.result.addRisks(newInspector(clusters, cfg.Groups, 0).inspect(ctx, meta, mirrors, mirrored).risks())
+	c.result.addRisks(newInspector(pair, cfg.Groups, 0).inspect(ctx, meta, mirrors, mirrored).risks())
 	if err := c.checkGroups(ctx, cfg.Topics, cfg.Groups); err != nil {
 		c.result.addError("consumer groups", err)
 	}
@@ -69,7 +69,7 @@ func Check(ctx context.Context, clusters *Clusters, cfg CheckConfig) (*CheckResu
 	return &c.result, ctx.Err()
 }
 
-func (c *Clusters) listLocalTopics(ctx context.Context) ([]*multiraftv1.TopicSummary, error) {
+func listLocalTopics(ctx context.Context, c *Clusters) ([]*multiraftv1.TopicSummary, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -106,7 +106,7 @@ func (c *checker) selectTopics(filter Filter) (topics []*sourceTopic, mirrored [
 }
 
 func (c *checker) checkTopics(ctx context.Context, topics []*sourceTopic) error {
-	local, err := c.listLocalTopics(ctx)
+	local, err := listLocalTopics(ctx, c.Clusters)
 	if err != nil {
 		return err
 	}
@@ -192,12 +192,12 @@ func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filt
 		}
 	}
 
-	c.result.merge(c.source.reviewShareGroups(ctx, listed, topicFilter.Matches))
+	c.result.merge(reviewShareGroups(ctx, c.source, listed, topicFilter.Matches))
 	return nil
 }
 
 func (c *checker) checkACLs(ctx context.Context) {
-	plan, err := c.planACLs(ctx)
+	plan, err := planACLs(ctx, c.Clusters)
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		c.result.addNote("ACLs", "not checked; the source may also hide topics and groups from this user",

@@ -19,8 +19,6 @@ import (
 const (
 	offsetRetentionSetting = "offsets.retention.minutes"
 	autoCreateSetting      = "auto.create.topics.enable"
-
-	topicLookupsPerRequest = 1000
 )
 
 // checkCluster reports the differences that belong to no single topic: broker settings, disk space,
@@ -181,6 +179,8 @@ func (c *checker) checkHiddenTopics(ctx context.Context, broker int32) error {
 func isInternalTopicName(name string) bool {
 	return slices.Contains([]string{offsetsTopic, "__transaction_state", "__share_group_state"}, name)
 }
+
+const topicLookupsPerRequest = 1000
 
 // findDeniedTopics returns the names that the user may not describe. It creates no topic.
 func (s *sourceCluster) findDeniedTopics(ctx context.Context, broker int32, names []string) ([]string, error) {

@@ -21,13 +21,13 @@ import (
 
 // runCheckStep runs one step of Check with all topics of the source, and returns its findings.
 func runCheckStep(
-	t *testing.T, clusters *Clusters, scanDeadline time.Time, step func(*checker, context.Context, []*sourceTopic),
+	t *testing.T, pair *Clusters, scanDeadline time.Time, step func(*checker, context.Context, []*sourceTopic),
 ) Findings {
 	t.Helper()
-	meta, mirrors, err := clusters.describeBoth(t.Context())
+	meta, mirrors, err := pair.describeBoth(t.Context())
 	testkit.Must(t, err)
 
-	c := &checker{Clusters: clusters, meta: meta, mirrors: mirrors, scanDeadline: scanDeadline}
+	c := &checker{Clusters: pair, meta: meta, mirrors: mirrors, scanDeadline: scanDeadline}
 	step(c, t.Context(), slices.Collect(maps.Values(meta.topics)))
 	return c.result.Findings
 }

@@ -30,7 +30,7 @@ func (c *checker) checkDiskSpace(ctx context.Context, topics []*sourceTopic) {
 		return
 	}
 
-	free, err := c.readFreeBytes(ctx)
+	free, err := readFreeBytes(ctx, c.Clusters)
 	if err != nil {
 		c.result.addNote("disk space",
 			fmt.Sprintf("each replica of the copy needs about %.0f MiB, but the free space here is unknown: %v",
@@ -155,7 +155,7 @@ func (s *sourceCluster) describeLogDirs(
 
 // readFreeBytes returns the disk space that records can still use, on each node that accepts new
 // replicas.
-func (c *Clusters) readFreeBytes(ctx context.Context) (free []float64, err error) {
+func readFreeBytes(ctx context.Context, c *Clusters) (free []float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 

@@ -15,10 +15,6 @@ import (
 )
 
 const (
-	// requestTimeout limits one request to either cluster, including its retries.
-	requestTimeout = 15 * time.Second
-	// concurrentRequestsMax limits the requests of one administrative step.
-	concurrentRequestsMax = 8
 	// readsPerSecond keeps the reads for comparisons below the nodes' limit on canceled calls.
 	readsPerSecond = 200
 	// concurrentConversionsMax limits the memory for decompressed batches.
@@ -95,3 +91,10 @@ func forEachWithin[T any](
 	calls.Wait()
 	return errs
 }
+
+const (
+	// requestTimeout limits one request to either cluster, including its retries.
+	requestTimeout = 15 * time.Second
+	// concurrentRequestsMax limits the requests of one administrative step.
+	concurrentRequestsMax = 8
+)

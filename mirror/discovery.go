@@ -186,7 +186,7 @@ func (d *discovery) updateTopic(
 func (c *Clusters) planTopic(
 	ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, source *sourceTopic,
 ) (t client.NewTopic, err error) {
-	settings, err := c.source.wantedSettings(ctx, source.name, cluster)
+	settings, err := c.wantedSettings(ctx, source.name, cluster)
 	if err != nil {
 		return t, err
 	}
@@ -234,7 +234,7 @@ func (d *discovery) alterTopic(ctx context.Context, cluster *multiraftv1.ListMir
 		d.logger.Info("added partitions", "topic", name, "partitions", count)
 	}
 
-	wanted, err := d.source.wantedSettings(ctx, name, cluster)
+	wanted, err := d.wantedSettings(ctx, name, cluster)
 	if err != nil {
 		return err
 	}

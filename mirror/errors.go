@@ -20,19 +20,12 @@ import (
 )
 
 var (
-	errOtherCluster         = errors.New("the source has another cluster ID")
-	errSourceTopicDeleted   = errors.New("the source topic was deleted, or the user may no longer describe it")
-	errSourceTopicRecreated = errors.New("the source topic was deleted and created again")
-	errExtraPartitions      = errors.New("the topic has more partitions here than at the source")
-	errTopicExists          = errors.New("this cluster already has a topic of that name")
-	errNoCommonRecord       = errors.New("the source no longer has any of the last records of the partition")
-	errOpenTransaction      = errors.New("the topic has an open transaction in this cluster")
-	errLocalTopicReplaced   = errors.New("the topic was deleted and created again in this cluster")
-	errSourceTransaction    = errors.New("the source has an open transaction there")
-	errNoSourceLeader       = errors.New("the partition has no leader at the source")
-	// errThrottled stands for the empty response that a broker sends while a client is over its
-	// quota.
-	errThrottled = errors.New("the broker is enforcing a quota")
+	errExtraPartitions    = errors.New("the topic has more partitions here than at the source")
+	errTopicExists        = errors.New("this cluster already has a topic of that name")
+	errNoCommonRecord     = errors.New("the source no longer has any of the last records of the partition")
+	errOpenTransaction    = errors.New("the topic has an open transaction in this cluster")
+	errLocalTopicReplaced = errors.New("the topic was deleted and created again in this cluster")
+	errSourceTransaction  = errors.New("the source has an open transaction there")
 )
 
 // temporaryErrorPeriod is how long an error must last before it is reported, unless it is known to
@@ -83,12 +76,10 @@ type diagnosis struct {
 	reportAfter   time.Duration
 }
 
-func isAnyOf(err error, targets ...error) bool {
-	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
-}
-
 func diagnose(err error) diagnosis {
-	is := func(targets ...error) bool { return isAnyOf(err, targets...) }
+	is := func(targets ...error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	}
 	permanent := func(advice safety.Remedy) diagnosis { return diagnosis{advice: advice, needsOperator: true} }
 	// A broker with stale metadata can cause these errors for a moment.
 	ifLasting := func(advice safety.Remedy) diagnosis { return diagnosis{advice, true, temporaryErrorPeriod} }
@@ -131,8 +122,9 @@ func diagnose(err error) diagnosis {
 
 // needsSkip reports whether err is about source records that cannot be copied.
 func needsSkip(err error) bool {
-	return isUncopyableBatch(err) || isAnyOf(err, source.ErrResponseRejected, recordbatch.ErrRecordTooLarge,
-		recordbatch.ErrBatchTooLarge, recordbatch.ErrMalformed, recordbatch.ErrCorrupt)
+	return isUncopyableBatch(err) || errors.Is(err, source.ErrResponseRejected) ||
+		errors.Is(err, recordbatch.ErrRecordTooLarge) || errors.Is(err, recordbatch.ErrBatchTooLarge) ||
+		errors.Is(err, recordbatch.ErrMalformed) || errors.Is(err, recordbatch.ErrCorrupt)
 }
 
 // riskOfError returns the obstacle that an error is for the named topic or consumer group.
@@ -201,3 +193,13 @@ func (f failure) isStalled() bool {
 	return f.err != nil && !isLocal && !errors.Is(f.err, context.DeadlineExceeded) &&
 		time.Since(f.since).Milliseconds() > safety.TransactionWaitMillisMax
 }
+
+var (
+	errOtherCluster         = errors.New("the source has another cluster ID")
+	errSourceTopicDeleted   = errors.New("the source topic was deleted, or the user may no longer describe it")
+	errSourceTopicRecreated = errors.New("the source topic was deleted and created again")
+	errNoSourceLeader       = errors.New("the partition has no leader at the source")
+	// errThrottled stands for the empty response that a broker sends while a client is over its
+	// quota.
+	errThrottled = errors.New("the broker is enforcing a quota")
+)

@@ -5,9 +5,11 @@ import (
 	"encoding/binary"
 	"net"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
@@ -42,13 +44,13 @@ func (p *fetchProxy) handle(handler func(*proxiedFetch) *kmsg.FetchResponse) {
 	p.handler = handler
 }
 
-// withProxiedSource is like withSource, for a source of one node that is reached through p.
-func (c *testCluster) withProxiedSource(other *testCluster, p *fetchProxy) *Clusters {
-	p.ctx = c.t.Context()
+// open returns a client of a source of one node, which it reaches through p.
+func (p *fetchProxy) open(t *testing.T, other *mirrortest.Cluster) *kgo.Client {
+	p.ctx = t.Context()
 	var connections sync.WaitGroup
-	c.t.Cleanup(connections.Wait)
+	t.Cleanup(connections.Wait)
 
-	network := testkit.NetworkOf(c.t)
+	network := testkit.NetworkOf(t)
 	cfg := source.Config{Brokers: other.Nodes.Configs[1].KafkaAddrs}
 	cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		node, err := network.Dial(ctx, addr)
@@ -62,9 +64,9 @@ func (c *testCluster) withProxiedSource(other *testCluster, p *fetchProxy) *Clus
 	}
 
 	kafka, err := cfg.Open()
-	testkit.Must(c.t, err)
-	c.t.Cleanup(kafka.Close)
-	return NewClusters(kafka, c.Client)
+	testkit.Must(t, err)
+	t.Cleanup(kafka.Close)
+	return kafka
 }
 
 func (p *fetchProxy) serve(client, node net.Conn) {

@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
 )
 
 // fetchFixture is a source whose topic "orders" has one record in partition 0 and none in
@@ -25,16 +26,18 @@ import (
 type fetchFixture struct {
 	*Clusters
 	t          *testing.T
-	old, here  *testCluster
+	old, here  *mirrortest.Cluster
 	proxy      *fetchProxy
 	partitions []sourcePartition
+	fetcher    *fetcher // set by startFetcher
 }
 
 func withFetchProxy(t *testing.T, proxy *fetchProxy, test func(*testing.T, *fetchFixture)) {
 	testkit.Integration(t)
-	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+	mirrortest.WithTwoClusters(t, 1, func(t *testing.T, old, here *mirrortest.Cluster) {
 		old.Produce("orders", "first")
-		f := &fetchFixture{Clusters: here.withProxiedSource(old, proxy), t: t, old: old, here: here, proxy: proxy}
+		both := NewClusters(proxy.open(t, old), here.Client)
+		f := &fetchFixture{Clusters: both, t: t, old: old, here: here, proxy: proxy}
 
 		testkit.Eventually(t, "both partitions serve fetches", func() error {
 			meta, err := f.source.metadata(t.Context(), 0)
@@ -63,9 +66,9 @@ func (f *fetchFixture) startCopier() {
 }
 
 func (f *fetchFixture) startFetcher() *fetcher {
-	fetcher := newFetcher(f.t.Context(), f.source, 0)
-	f.t.Cleanup(fetcher.goroutines.Wait)
-	return fetcher
+	f.fetcher = newFetcher(f.t.Context(), f.source, 0)
+	f.t.Cleanup(f.fetcher.wait)
+	return f.fetcher
 }
 
 // summarizeResults shows each result as its high watermark, with "+" if it has records.
@@ -94,7 +97,7 @@ func (f *fetchFixture) wantResult(s *subscription, want string) {
 	f.t.Helper()
 	select {
 	case r := <-s.results:
-		s.fetcher.release(&r)
+		f.fetcher.release(&r)
 		if got := summarizeResults(r); got != want {
 			f.t.Fatalf("result of the subscription = %s (%v), want %s", got, r.err, want)
 		}

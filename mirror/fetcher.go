@@ -66,6 +66,9 @@ func newFetcher(ctx context.Context, source *sourceCluster, bytesPerSecond int) 
 	}
 }
 
+// wait returns when the goroutines of f have ended. The context of newFetcher must have ended.
+func (f *fetcher) wait() { f.goroutines.Wait() }
+
 // subscribe starts to fetch at position. The caller must close the subscription.
 func (f *fetcher) subscribe(position fetchPosition) *subscription {
 	s := &subscription{

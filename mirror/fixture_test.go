@@ -129,12 +129,12 @@ func (c *testCluster) withSource(other *testCluster) *Clusters {
 // follow starts a copier, which runs until stop is called or the test ends.
 func (c *testCluster) follow(other *testCluster, cfg RunConfig) (stop func()) {
 	cfg.Logger = slog.New(slog.NewTextHandler(c.t.Output(), nil))
-	clusters := c.withSource(other)
+	pair := c.withSource(other)
 	ctx, cancel := context.WithCancel(c.t.Context())
 
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := Run(ctx, clusters, cfg); err != nil {
+		if err := Run(ctx, pair, cfg); err != nil {
 			c.t.Errorf("Run failed: %v", err)
 		}
 	})

@@ -171,7 +171,7 @@ func supportsRepair(cluster *multiraftv1.ListMirrorsResponse) bool {
 func (in *inspector) readSettings(
 	ctx context.Context, t *inspectedTopic, cluster *multiraftv1.ListMirrorsResponse,
 ) error {
-	wanted, err := in.source.wantedSettings(ctx, t.GetName(), cluster)
+	wanted, err := in.wantedSettings(ctx, t.GetName(), cluster)
 	if err != nil || t.local == nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
 		}
 	} else if len(r.following()) > 0 {
-		risks := in.source.risksOfHiddenCoordinators(ctx, r.meta)
+		risks := risksOfHiddenCoordinators(ctx, in.source, r.meta)
 		for _, t := range r.following() {
 			t.Errors = append(t.Errors, risks...)
 		}
@@ -168,4 +168,27 @@ func riskOfGroupError(group string, err error) safety.Risk {
 		r.Try = safety.FixOrExcludeGroup.For(group)
 	}
 	return r
+}
+
+func risksOfHiddenCoordinators(ctx context.Context, s *sourceCluster, m *sourceMetadata) safety.Risks {
+	if m.offsetsTopic != nil {
+		return nil
+	}
+
+	isHidden, err := s.hidesOffsetsTopic(ctx)
+	if err != nil {
+		return safety.Risks{riskOfError("the group coordinators cannot be checked", "", err)}
+	}
+	if !isHidden {
+		return nil
+	}
+
+	err = s.probeCoordinators(ctx)
+	if err == nil {
+		return nil
+	}
+
+	risk := riskOfError("the source may omit consumer groups whose coordinator is down", "", err)
+	risk.Try = safety.ShowCoordinators.For("")
+	return safety.Risks{risk}
 }

@@ -58,14 +58,14 @@ func (c *testCluster) followAsCopierUser(old *testCluster) *Clusters {
 	kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
 	testkit.Must(c.t, err)
 	c.t.Cleanup(kafka.Close)
-	clusters := NewClusters(kafka, c.Nodes.Client(client.Config{User: copierUser, Password: testPassword}))
+	pair := NewClusters(kafka, c.Nodes.Client(client.Config{User: copierUser, Password: testPassword}))
 
 	result := make(chan error)
 	go func() {
-		result <- Run(c.t.Context(), clusters, RunConfig{Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil))})
+		result <- Run(c.t.Context(), pair, RunConfig{Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil))})
 	}()
 	c.t.Cleanup(func() { testkit.Must(c.t, <-result) })
-	return clusters
+	return pair
 }
 
 // The ACLs are those of the table "Permissions" in docs/mirror.md.
@@ -87,7 +87,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 		auditLines := func() string { return old.copierAuditLines() + here.copierAuditLines() }
 
 		old.createTopic("orders", 1)
-		clusters := here.followAsCopierUser(old)
+		pair := here.followAsCopierUser(old)
 		here.AwaitCopyOf(old, "orders")
 
 		_, _, err := old.AddPartitions(t.Context(), "orders", 2)
@@ -113,7 +113,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 			t.Errorf("a minute of copying has extended the audit logs from\n%sto\n%s", before, after)
 		}
 
-		_, err = Promote(t.Context(), clusters, testPromoteConfig())
+		_, err = Promote(t.Context(), pair, testPromoteConfig())
 		testkit.Must(t, err)
 		testkit.AdvanceClock(t, roundInterval)
 

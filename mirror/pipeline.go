@@ -28,10 +28,10 @@ type pipeline struct {
 	slots, slotsAfterTimeout slots
 }
 
-func newPipeline(ctx context.Context, clusters *Clusters, bytesPerSecond int) *pipeline {
+func newPipeline(ctx context.Context, pair *Clusters, bytesPerSecond int) *pipeline {
 	return &pipeline{
-		Clusters:          clusters,
-		fetcher:           newFetcher(ctx, clusters.source, bytesPerSecond),
+		Clusters:          pair,
+		fetcher:           newFetcher(ctx, pair.source, bytesPerSecond),
 		slots:             newSlots(concurrentAppendsMax),
 		slotsAfterTimeout: newSlots(concurrentRequestsMax),
 	}
@@ -40,7 +40,7 @@ func newPipeline(ctx context.Context, clusters *Clusters, bytesPerSecond int) *p
 // wait returns when the goroutines of p have ended. The context of newPipeline must have ended,
 // and so must the partitions' goroutines.
 func (p *pipeline) wait() {
-	p.fetcher.goroutines.Wait()
+	p.fetcher.wait()
 	p.streams.Close()
 }
 

@@ -406,18 +406,21 @@ func TestFollowingTopicRefusesChanges(t *testing.T) {
 
 func TestPromoteWaitsForCoordinators(t *testing.T) {
 	withScene(t, func(s *scene) {
-		c := s.here.withSource(s.old)
-		resp, err := c.source.requestAllTopics(s.t.Context())
-		testkit.Must(s.t, err)
-		resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{
-			Topic:      new(offsetsTopic),
-			IsInternal: true,
-			Partitions: []kmsg.MetadataResponseTopicPartition{{Partition: 0, Leader: 1}, {Partition: 1, Leader: -1}},
+		s.old.editKafkaResponses(func(resp kmsg.Response) {
+			if resp, ok := resp.(*kmsg.MetadataResponse); ok && len(resp.Topics) > 0 {
+				resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{
+					Topic:      new(offsetsTopic),
+					IsInternal: true,
+					Partitions: []kmsg.MetadataResponseTopicPartition{
+						{Partition: 0, Leader: 1}, {Partition: 1, Leader: -1},
+					},
+				})
+			}
 		})
 
-		meta, err := newSourceMetadata(resp)
+		c := s.here.withSource(s.old)
+		meta, err := c.source.metadata(s.t.Context(), 0)
 		testkit.Must(s.t, err)
-		meta.coordinatorErr = c.source.checkCoordinators(s.t.Context(), meta)
 		mirrors := s.status()
 		found := newInspector(c, Filter{}, 0).inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())
 		wantText(s.t, found.risks().Obstacles(), "a group coordinator is down: topic __consumer_offsets, partition 1")

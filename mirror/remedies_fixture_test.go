@@ -61,9 +61,9 @@ func (s *scene) asCopierUser() *Clusters {
 	return NewClusters(kafka, s.here.Client)
 }
 
-func (s *scene) checkWith(clusters *Clusters, cfg CheckConfig) *CheckResult {
+func (s *scene) checkWith(pair *Clusters, cfg CheckConfig) *CheckResult {
 	s.t.Helper()
-	result, err := Check(s.t.Context(), clusters, cfg)
+	result, err := Check(s.t.Context(), pair, cfg)
 	testkit.Must(s.t, err)
 	return result
 }

@@ -117,7 +117,7 @@ func (r *resync) describeTopic(ctx context.Context) (err error) {
 		}
 	}
 
-	summaries, err := r.listLocalTopics(ctx)
+	summaries, err := listLocalTopics(ctx, r.Clusters)
 	for _, t := range summaries {
 		if t.GetTopicId() == r.described.GetTopicId() {
 			r.replicas, r.tiering = t.GetReplicas(), tieringSettingsOf(t.GetSettings())
@@ -153,7 +153,7 @@ func (r *resync) addNotes(ctx context.Context) error {
 			"them. While mrctl topic list --deleted shows the old topic, you can restore it under another name")
 
 	// If the free space is unknown, describeDiskSpace reports that.
-	if free, err := r.readFreeBytes(ctx); err == nil && slices.Contains(free, 0) {
+	if free, err := readFreeBytes(ctx, r.Clusters); err == nil && slices.Contains(free, 0) {
 		return errors.New("a disk is nearly full, so the old topic would be purged at once, and the new copy " +
 			"could not finish; free or add disk space first")
 	}

@@ -42,7 +42,7 @@ type logScan struct {
 }
 
 func (r *resync) scan(ctx context.Context) error {
-	settings, err := r.source.wantedSettings(ctx, r.cfg.Topic, r.mirrors)
+	settings, err := r.wantedSettings(ctx, r.cfg.Topic, r.mirrors)
 	if err != nil {
 		return err
 	}

@@ -32,8 +32,8 @@ type RunConfig struct {
 // Run copies topics and committed offsets until ctx ends, and then returns nil. It returns an error
 // if a cluster cannot be used at the start, or if this cluster is replaced by another. It reports
 // and retries all other errors.
-func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
-	meta, _, err := clusters.describeBoth(ctx)
+func Run(ctx context.Context, pair *Clusters, cfg RunConfig) error {
+	meta, _, err := pair.describeBoth(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -43,7 +43,7 @@ func Run(ctx context.Context, clusters *Clusters, cfg RunConfig) error {
 	cfg.Logger.Info("connected to the source", "cluster_id", meta.clusterID)
 
 	ctx, cancel := context.WithCancel(ctx)
-	c := newCopier(ctx, clusters, cfg)
+	c := newCopier(ctx, pair, cfg)
 	c.sourceClusterID = meta.clusterID
 	var reporting sync.WaitGroup
 	reporting.Go(func() { c.reporter.run(ctx) })
@@ -92,12 +92,12 @@ type roundResult struct {
 	finishedAt             time.Time
 }
 
-func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig) *copier {
+func newCopier(ctx context.Context, pair *Clusters, cfg RunConfig) *copier {
 	return &copier{
-		Clusters: clusters,
+		Clusters: pair,
 		cfg:      cfg,
 		discovery: discovery{
-			Clusters:     clusters,
+			Clusters:     pair,
 			topics:       cfg.Topics,
 			selection:    &multiraftv1.MirrorSelection{Topics: cfg.Topics.toStored(), Groups: cfg.Groups.toStored()},
 			existing:     cfg.Existing,
@@ -106,10 +106,10 @@ func newCopier(ctx context.Context, clusters *Clusters, cfg RunConfig) *copier {
 			hasFollowed:  map[uint64]bool{},
 			hasSelection: map[uint64]bool{},
 		},
-		pool:         copierPool{pipeline: newPipeline(ctx, clusters, cfg.BytesPerSecond)},
-		verifier:     keyVerifier{Clusters: clusters, logger: cfg.Logger},
-		checkpointer: checkpointer{local: clusters.local, appliedAt: time.Now()},
-		reporter:     newReporter(clusters.local, cfg.Logger),
+		pool:         copierPool{pipeline: newPipeline(ctx, pair, cfg.BytesPerSecond)},
+		verifier:     keyVerifier{Clusters: pair, logger: cfg.Logger},
+		checkpointer: checkpointer{local: pair.local, appliedAt: time.Now()},
+		reporter:     newReporter(pair.local, cfg.Logger),
 	}
 }
 

@@ -56,13 +56,13 @@ type topicSettings struct {
 	isCompacting bool
 }
 
-func (s *sourceCluster) wantedSettings(
+func (c *Clusters) wantedSettings(
 	ctx context.Context, topic string, cluster *multiraftv1.ListMirrorsResponse,
 ) (wanted topicSettings, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	described, err := s.describeTopicConfig(ctx, topic)
+	described, err := c.source.describeTopicConfig(ctx, topic)
 	if err != nil {
 		return wanted, err
 	}

@@ -24,8 +24,8 @@ func isShareGroup(g kadm.ListedGroup) bool { return strings.EqualFold(g.GroupTyp
 // reviewShareGroups returns a note for each share group that reads a selected topic, with the
 // commands that continue from its start offsets. A mirror cannot copy more delivery state, because
 // Kafka does not expose the acknowledgements above a start offset.
-func (s *sourceCluster) reviewShareGroups(
-	ctx context.Context, listed []kadm.ListedGroup, selectsTopic func(string) bool,
+func reviewShareGroups(
+	ctx context.Context, s *sourceCluster, listed []kadm.ListedGroup, selectsTopic func(string) bool,
 ) (f Findings) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -126,7 +126,7 @@ func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (note
 		isSelected[t.GetName()] = true
 	}
 
-	review := p.source.reviewShareGroups(ctx, listed, func(topic string) bool { return isSelected[topic] })
+	review := reviewShareGroups(ctx, p.source, listed, func(topic string) bool { return isSelected[topic] })
 	for _, f := range slices.Concat(review.Problems, review.Notes) {
 		notes = append(notes, safety.Risk{Severity: safety.Note, What: f.Subject, Why: f.Message, Try: f.Fix})
 	}

@@ -46,7 +46,7 @@ func Skip(
 
 	var ranges []SkippedRange
 	for i := range min(len(from.leaders), int(t.GetPartitions())) {
-		r, err := c.findUncopyable(ctx, newComparison(t, from.partition(i), limitsOf(mirrors)))
+		r, err := findUncopyable(ctx, c, newComparison(t, from.partition(i), limitsOf(mirrors)))
 		if err != nil {
 			return nil, fmt.Errorf("read %v: %w", from.partition(i).topicPartition, err)
 		}
@@ -64,7 +64,7 @@ func Skip(
 	}
 
 	for i, r := range ranges {
-		if err := c.skipRange(ctx, t.GetTopicId(), r); err != nil {
+		if err := skipRange(ctx, c, t.GetTopicId(), r); err != nil {
 			return ranges[:i], fmt.Errorf("skip offsets %d to %d of partition %d: %w", r.From, r.To-1, r.Partition, err)
 		}
 	}
@@ -73,7 +73,7 @@ func Skip(
 
 // findUncopyable returns the consecutive offsets after the end of a copy that cannot be copied. It
 // fails unless the copy matches its source, because a skip ends the comparison of earlier records.
-func (c *Clusters) findUncopyable(ctx context.Context, p comparison) (r SkippedRange, err error) {
+func findUncopyable(ctx context.Context, c *Clusters, p comparison) (r SkippedRange, err error) {
 	result, err := c.compare(ctx, p)
 	if err == nil || !needsSkip(err) {
 		return r, err
@@ -119,7 +119,7 @@ func (c *Clusters) findUncopyableEnd(ctx context.Context, p comparison, offset i
 }
 
 // skipRange records the fault first, so that no gap is ever unexplained.
-func (c *Clusters) skipRange(ctx context.Context, topicID uint64, r SkippedRange) error {
+func skipRange(ctx context.Context, c *Clusters, topicID uint64, r SkippedRange) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 

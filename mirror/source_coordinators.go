@@ -8,8 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/multiraftd/multiraftd/internal/safety"
 )
 
 const (
@@ -70,24 +68,9 @@ func (s *sourceCluster) hidesOffsetsTopic(ctx context.Context) (bool, error) {
 	return len(resp.Topics) == 1 && resp.Topics[0].ErrorCode == kerr.TopicAuthorizationFailed.Code, nil
 }
 
-func (s *sourceCluster) risksOfHiddenCoordinators(ctx context.Context, m *sourceMetadata) safety.Risks {
-	if m.offsetsTopic != nil {
-		return nil
-	}
-
-	isHidden, err := s.hidesOffsetsTopic(ctx)
-	switch {
-	case err != nil:
-		return safety.Risks{riskOfError("the group coordinators cannot be checked", "", err)}
-	case isHidden:
-		return s.probeCoordinators(ctx)
-	}
-	return nil
-}
-
 // probeCoordinators covers a broker that is down, and has no replica that the user may see. Kafka
 // omits its consumer groups from a listing without an error.
-func (s *sourceCluster) probeCoordinators(ctx context.Context) safety.Risks {
+func (s *sourceCluster) probeCoordinators(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -96,13 +79,7 @@ func (s *sourceCluster) probeCoordinators(ctx context.Context) safety.Risks {
 	if err == nil {
 		err = s.findCoordinators(ctx, groups)
 	}
-	if err == nil {
-		return nil
-	}
-
-	risk := riskOfError("the source may omit consumer groups whose coordinator is down", "", err)
-	risk.Try = safety.ShowCoordinators.For("")
-	return safety.Risks{risk}
+	return err
 }
 
 // probeGroups returns names with consecutive Java hash codes. Kafka assigns a consumer group by that

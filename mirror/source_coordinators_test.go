@@ -18,27 +18,36 @@ func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
 	testkit.WithFakeClockUpTo(t, 30*time.Minute, func(t *testing.T) {
 		old := startWithAuthorization(t, client.Allow(copierUser, "describe", "topic:orders"))
 		old.createTopic("orders", 1)
-		source := newScene(t, old, old).asCopierUser().source
+		s := newScene(t, old, old)
+		from := s.asCopierUser().source
 
 		check := func(change func(*kmsg.MetadataResponse)) error {
-			resp, err := source.requestAllTopics(t.Context())
+			undo := old.editKafkaResponses(func(resp kmsg.Response) {
+				if resp, ok := resp.(*kmsg.MetadataResponse); ok && len(resp.Topics) > 0 {
+					change(resp)
+				}
+			})
+			defer undo()
+
+			meta, err := s.asCopierUser().source.metadata(t.Context(), 0)
 			testkit.Must(t, err)
-			change(resp)
-			meta, err := newSourceMetadata(resp)
-			testkit.Must(t, err)
-			return source.checkCoordinators(t.Context(), meta)
+			return meta.coordinatorErr
 		}
-		addDownBroker := func(resp *kmsg.MetadataResponse) { resp.Topics[0].Partitions[0].Replicas = []int32{1, 7} }
+		addDownBroker := func(resp *kmsg.MetadataResponse) {
+			if partitions := resp.Topics[0].Partitions; len(partitions) > 0 {
+				partitions[0].Replicas = []int32{1, 7}
+			}
+		}
 
 		testkit.Must(t, check(func(*kmsg.MetadataResponse) {}))
 		wantErrorWith(t, check(addDownBroker), "broker 7 of the source is down, and may be a group coordinator")
 
-		risks := source.risksOfHiddenCoordinators(t.Context(), &sourceMetadata{})
+		risks := risksOfHiddenCoordinators(t.Context(), from, &sourceMetadata{})
 		wantText(t, risks.Obstacles(), "Describe its topic "+offsetsTopic)
 
 		old.addACLs(client.Allow(copierUser, "describe", "topic:"+offsetsTopic))
 		testkit.Must(t, check(addDownBroker))
-		if risks := source.risksOfHiddenCoordinators(t.Context(), &sourceMetadata{}); len(risks) > 0 {
+		if risks := risksOfHiddenCoordinators(t.Context(), from, &sourceMetadata{}); len(risks) > 0 {
 			t.Errorf("risks with the permission = %v, want none", risks)
 		}
 	})
