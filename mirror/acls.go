@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -77,7 +78,7 @@ func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, erro
 }
 
 func addACLs(ctx context.Context, c *Clusters, rules []acl.Rule) (added int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	var add []*multiraftv1.AccessRule
@@ -97,47 +98,16 @@ func addACLs(ctx context.Context, c *Clusters, rules []acl.Rule) (added int, err
 	return int(resp.GetAdded()), err
 }
 
-func (s *sourceCluster) listACLs(ctx context.Context) ([]kmsg.DescribeACLsResponseResource, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
-	req := kmsg.NewPtrDescribeACLsRequest()
-	req.ResourceType = kmsg.ACLResourceTypeAny
-	req.ResourcePatternType = kmsg.ACLResourcePatternTypeAny
-	req.Operation = kmsg.ACLOperationAny
-	req.PermissionType = kmsg.ACLPermissionTypeAny
-	resp, err := req.RequestWith(ctx, s.client)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("list the source's ACLs: %w", err)
-	}
-	return resp.Resources, nil
-}
-
-func (s *sourceCluster) listSCRAMUsers(ctx context.Context) (names []string, err error) {
-	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, s.client)
-	if err != nil {
-		return nil, err
-	}
-
-	for _, u := range resp.Results {
-		names = append(names, u.User)
-	}
-	return names, kerr.ErrorForCode(resp.ErrorCode)
-}
-
 func planACLs(ctx context.Context, c *Clusters) (*ACLResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	resources, err := c.source.listACLs(ctx)
+	resources, err := c.Source.ListACLs(ctx)
 	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
 		return nil, err
 	}
 
-	scramUsers, scramErr := c.source.listSCRAMUsers(ctx)
+	scramUsers, scramErr := c.Source.ListSCRAMUsers(ctx)
 	result := convertACLs(resources, scramUsers)
 	result.HasAuthorizer = err == nil
 	if scramErr != nil {

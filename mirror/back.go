@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -113,7 +115,7 @@ func (r *rollback) selectTopics(ctx context.Context, names []string) error {
 		return err
 	}
 
-	selected, err := selectMirrors(mirrors, names, meta.clusterID)
+	selected, err := selectMirrors(mirrors, names, meta.ClusterID)
 	if err != nil {
 		return err
 	}
@@ -133,16 +135,16 @@ func (r *rollback) selectTopics(ctx context.Context, names []string) error {
 	return r.noteUnmirroredTopics(ctx, mirrors)
 }
 
-func (r *rollback) addTopic(ctx context.Context, meta *sourceMetadata, m *multiraftv1.MirroredTopic) error {
-	source, err := meta.sourceOf(m)
+func (r *rollback) addTopic(ctx context.Context, meta *source.Metadata, m *multiraftv1.MirroredTopic) error {
+	from, err := meta.SourceOf(m)
 	if err != nil {
 		return err
 	}
-	if m.GetPromoted() && len(source.leaders) > int(m.GetPartitions()) {
-		return fmt.Errorf("the source has %d partitions; add the missing ones here first", len(source.leaders))
+	if m.GetPromoted() && len(from.Leaders) > int(m.GetPartitions()) {
+		return fmt.Errorf("the source has %d partitions; add the missing ones here first", len(from.Leaders))
 	}
 	if slices.ContainsFunc(m.GetFaults(), (*multiraftv1.MirrorFault).GetDiverged) {
-		return fmt.Errorf("the copy has diverged from cluster %s; name the other topics", meta.clusterID)
+		return fmt.Errorf("the copy has diverged from cluster %s; name the other topics", meta.ClusterID)
 	}
 
 	t := &backTopic{MirroredTopic: m}
@@ -151,7 +153,7 @@ func (r *rollback) addTopic(ctx context.Context, meta *sourceMetadata, m *multir
 	}
 
 	for i := range t.described.GetPartitions() {
-		t.partitions = append(t.partitions, newBackPartition(r.Clusters, t, i, i >= len(source.leaders)))
+		t.partitions = append(t.partitions, newBackPartition(r.Clusters, t, i, i >= len(from.Leaders)))
 	}
 	r.topics = append(r.topics, t)
 	return nil
@@ -175,7 +177,7 @@ func (r *rollback) noteUnmirroredTopics(ctx context.Context, mirrors *multiraftv
 
 // refresh describes t again. It returns an error if a producer has written since the last call.
 func (r *rollback) refresh(ctx context.Context, t *backTopic) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	now, err := r.local.Describe(ctx, t.GetName(), true)
@@ -224,7 +226,7 @@ func (r *rollback) forEachPartition(ctx context.Context, f func(*backPartition, 
 		for _, p := range t.partitions {
 			calls.Go(func() error {
 				if err := f(p, ctx); err != nil {
-					return fmt.Errorf("copy %v back: %w", p.topicPartition, err)
+					return fmt.Errorf("copy %v back: %w", p.TopicPartition, err)
 				}
 				return nil
 			})

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -23,20 +23,20 @@ type backGroup struct {
 }
 
 type backOffset struct {
-	committedOffset
+	source.CommittedOffset
 	translated int64 // the source's offset of the same position
 }
 
 // readLocalGroups returns the consumer groups by name, and registers their offsets for translation.
 func (r *rollback) readLocalGroups(ctx context.Context) (map[string]*backGroup, error) {
-	partitions := map[topicPartition]*backPartition{}
+	partitions := map[source.TopicPartition]*backPartition{}
 	for _, t := range r.topics {
 		for _, p := range t.partitions {
-			partitions[p.topicPartition] = p
+			partitions[p.TopicPartition] = p
 		}
 	}
 
-	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	listCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	listed, err := r.local.ListConsumerGroups(listCtx)
@@ -56,15 +56,15 @@ func (r *rollback) readLocalGroups(ctx context.Context) (map[string]*backGroup, 
 	}
 
 	for _, p := range partitions {
-		slices.SortFunc(p.positions, func(a, b *backOffset) int { return cmp.Compare(a.offset, b.offset) })
+		slices.SortFunc(p.positions, func(a, b *backOffset) int { return cmp.Compare(a.Offset, b.Offset) })
 	}
 	return groups, nil
 }
 
 func (r *rollback) readLocalGroup(
-	ctx context.Context, name string, partitions map[topicPartition]*backPartition,
+	ctx context.Context, name string, partitions map[source.TopicPartition]*backPartition,
 ) (*backGroup, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	desc, err := r.local.DescribeConsumerGroup(ctx, name)
@@ -74,14 +74,19 @@ func (r *rollback) readLocalGroup(
 
 	g := &backGroup{hasMembers: len(desc.GetMembers()) > 0}
 	for _, at := range desc.GetPositions() {
-		p := partitions[topicPartition{at.GetTopic(), int32(at.GetPartition())}]
+		p := partitions[source.TopicPartition{Topic: at.GetTopic(), Partition: int32(at.GetPartition())}]
 		if p == nil || at.Committed == nil || at.GetTopicId() != p.parent.GetTopicId() {
 			continue
 		}
 
-		o := &backOffset{committedOffset{p.topicPartition, at.GetCommitted(), at.GetMetadata()}, at.GetCommitted()}
+		committed := source.CommittedOffset{
+			TopicPartition: p.TopicPartition,
+			Offset:         at.GetCommitted(),
+			Metadata:       at.GetMetadata(),
+		}
+		o := &backOffset{committed, at.GetCommitted()}
 		g.offsets = append(g.offsets, o)
-		if o.offset > p.cut {
+		if o.Offset > p.cut {
 			p.positions = append(p.positions, o)
 		}
 	}
@@ -89,7 +94,7 @@ func (r *rollback) readLocalGroup(
 }
 
 func (r *rollback) commitGroups(ctx context.Context, groups map[string]*backGroup) error {
-	meta, err := r.source.metadata(ctx, 0)
+	meta, err := r.Source.Metadata(ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -97,20 +102,20 @@ func (r *rollback) commitGroups(ctx context.Context, groups map[string]*backGrou
 	// A listing omits the groups of a coordinator that is down. If they counted as new, a commit
 	// could lower their offsets.
 	names := slices.Sorted(maps.Keys(groups))
-	listed, err := r.source.consumerGroups(ctx, func(name string) bool { return groups[name] != nil }, names...)
+	listed, err := r.Source.ConsumerGroups(ctx, func(name string) bool { return groups[name] != nil }, names...)
 	if err != nil {
-		return meta.explainCoordinatorError(err)
+		return meta.ExplainCoordinatorError(err)
 	}
 
-	atSource := map[string]sourceGroup{}
+	atSource := map[string]source.Group{}
 	for _, g := range listed {
-		atSource[g.name] = g
+		atSource[g.Name] = g
 	}
 
 	for _, name := range names {
 		if err := r.commitGroup(ctx, name, groups[name], atSource[name]); err != nil {
 			r.result.addError("group "+name,
-				fmt.Errorf("copy the committed offsets: %w", meta.explainCoordinatorError(err)))
+				fmt.Errorf("copy the committed offsets: %w", meta.ExplainCoordinatorError(err)))
 			continue
 		}
 		r.result.Groups = append(r.result.Groups, name)
@@ -118,40 +123,26 @@ func (r *rollback) commitGroups(ctx context.Context, groups map[string]*backGrou
 	return ctx.Err()
 }
 
-// explainCoordinatorError adds the cause to an error of a request to a group coordinator. The Kafka
-// client retries while a coordinator is down, and may then return nothing but a timeout.
-func (m *sourceMetadata) explainCoordinatorError(err error) error {
-	_, isNetworkError := errors.AsType[net.Error](err) // includes context.DeadlineExceeded
-	if !isNetworkError && !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.NotCoordinator) {
-		return err
-	}
-
-	// The source hides its offsets topic from a user who may not describe it.
-	cause := cmp.Or(m.coordinatorErr,
-		errors.New("a group coordinator of the source does not respond; make sure that all its brokers are running"))
-	return fmt.Errorf("%w (%w)", cause, err)
-}
-
 // commitGroup never lowers an offset, because the group may have resumed at the source since an
 // earlier call, or may never have left it.
-func (r *rollback) commitGroup(ctx context.Context, name string, g *backGroup, source sourceGroup) error {
-	current := map[topicPartition]int64{}
-	for _, o := range source.offsets {
-		current[o.topicPartition] = o.offset
+func (r *rollback) commitGroup(ctx context.Context, name string, g *backGroup, atSource source.Group) error {
+	current := map[source.TopicPartition]int64{}
+	for _, o := range atSource.Offsets {
+		current[o.TopicPartition] = o.Offset
 	}
 
 	var commits kadm.Offsets
 	isAhead := false
 	for _, o := range g.offsets {
-		at, exists := current[o.topicPartition]
+		at, exists := current[o.TopicPartition]
 		isAhead = isAhead || at > o.translated
 		if !exists || at < o.translated {
 			commits.Add(kadm.Offset{
-				Topic:       o.topic,
-				Partition:   o.partition,
+				Topic:       o.Topic,
+				Partition:   o.Partition,
 				At:          o.translated,
 				LeaderEpoch: -1,
-				Metadata:    o.metadata,
+				Metadata:    o.Metadata,
 			})
 		}
 	}
@@ -164,20 +155,20 @@ func (r *rollback) commitGroup(ctx context.Context, name string, g *backGroup, s
 	switch {
 	case g.hasMembers:
 		return errors.New("the group has members in this cluster, which must be stopped")
-	case source.err != nil || len(commits) == 0:
-		return source.err
-	case source.hasMembers:
+	case atSource.Err != nil || len(commits) == 0:
+		return atSource.Err
+	case atSource.HasMembers:
 		return errors.New("the group has members at the source, which must be stopped")
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	return kadm.NewClient(r.source.client).CommitAllOffsets(ctx, name, commits)
+	return kadm.NewClient(r.Source.Client).CommitAllOffsets(ctx, name, commits)
 }
 
 func (r *rollback) listLocalTransactions(ctx context.Context) ([]*multiraftv1.TransactionSummary, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	resp, err := r.local.ListTransactions(ctx, "", false)
@@ -187,7 +178,9 @@ func (r *rollback) listLocalTransactions(ctx context.Context) ([]*multiraftv1.Tr
 // checkNoPendingOffsets fails if one of the transactions is still open, and has offsets. A transaction
 // does not reveal its consumer groups, but those of a running application end within a moment.
 func (r *rollback) checkNoPendingOffsets(ctx context.Context, earlier []*multiraftv1.TransactionSummary) error {
-	return cmp.Or(forEach(ctx, earlier, func(ctx context.Context, _ int, t *multiraftv1.TransactionSummary) error {
+	return cmp.Or(bounded.ForEach(ctx, earlier, func(
+		ctx context.Context, _ int, t *multiraftv1.TransactionSummary,
+	) error {
 		now, err := r.local.DescribeTransaction(ctx, t.GetTransactionalId())
 		if err != nil || !now.GetHasOffsets() || now.GetTransaction().GetStartMs() != t.GetStartMs() {
 			return err

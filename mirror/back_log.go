@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -35,11 +35,11 @@ type sourceLog struct {
 
 func (p *backPartition) openSourceLog(ctx context.Context) (*sourceLog, error) {
 	l := &sourceLog{p: p, next: p.cut}
-	err := l.withLeader(ctx, func(ctx context.Context, at sourcePartition) error {
-		starts, startErr := p.source.listOffsets(ctx, logStart, at)
-		ends, endErr := p.source.listOffsets(ctx, highWatermark, at)
-		l.start = starts[p.topicPartition]
-		l.end = ends[p.topicPartition]
+	err := l.withLeader(ctx, func(ctx context.Context, at source.LedPartition) error {
+		starts, startErr := p.Source.ListOffsets(ctx, source.LogStart, at)
+		ends, endErr := p.Source.ListOffsets(ctx, source.HighWatermark, at)
+		l.start = starts[p.TopicPartition]
+		l.end = ends[p.TopicPartition]
 		return errors.Join(startErr, endErr)
 	})
 
@@ -57,7 +57,7 @@ func (p *backPartition) openSourceLog(ctx context.Context) (*sourceLog, error) {
 }
 
 // withLeader calls f with the partition's current leader, and retries temporary errors.
-func (l *sourceLog) withLeader(ctx context.Context, f func(context.Context, sourcePartition) error) error {
+func (l *sourceLog) withLeader(ctx context.Context, f func(context.Context, source.LedPartition) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*temporaryErrorPeriod)
 	defer cancel()
 
@@ -75,20 +75,20 @@ func (l *sourceLog) withLeader(ctx context.Context, f func(context.Context, sour
 	}
 }
 
-func (l *sourceLog) locate(ctx context.Context, ageMax time.Duration) (sourcePartition, error) {
-	meta, err := l.p.source.metadata(ctx, ageMax)
+func (l *sourceLog) locate(ctx context.Context, ageMax time.Duration) (source.LedPartition, error) {
+	meta, err := l.p.Source.Metadata(ctx, ageMax)
 	if err != nil {
-		return sourcePartition{}, err
+		return source.LedPartition{}, err
 	}
 
-	t, err := meta.sourceOf(l.p.parent.MirroredTopic)
+	t, err := meta.SourceOf(l.p.parent.MirroredTopic)
 	if err != nil {
-		return sourcePartition{}, err
+		return source.LedPartition{}, err
 	}
-	if int(l.p.partition) >= len(t.leaders) {
-		return sourcePartition{}, kerr.UnknownTopicOrPartition
+	if int(l.p.Partition) >= len(t.Leaders) {
+		return source.LedPartition{}, kerr.UnknownTopicOrPartition
 	}
-	return t.partition(int(l.p.partition)), nil
+	return t.Partition(int(l.p.Partition)), nil
 }
 
 // expect returns an error unless the source's next record is want. It only counts a record that the
@@ -127,13 +127,14 @@ func (l *sourceLog) firstBatch() []byte {
 	return nil
 }
 
-func (l *sourceLog) fetch(ctx context.Context, at sourcePartition) error {
-	r := l.p.source.fetchStored(ctx, fetchPosition{at, l.next}, partitionFetchBytesMax)
+func (l *sourceLog) fetch(ctx context.Context, at source.LedPartition) error {
+	position := source.FetchPosition{LedPartition: at, Offset: l.next}
+	r := l.p.Source.FetchStored(ctx, position, source.PartitionFetchBytesMax)
 	l.fetched = r.Batches
-	if r.err == nil && l.firstBatch() == nil {
+	if r.Err == nil && l.firstBatch() == nil {
 		return errors.New("the source returns no records; check it for an open transaction")
 	}
-	return r.err
+	return r.Err
 }
 
 func (l *sourceLog) readBatch(ctx context.Context) error {
@@ -199,8 +200,8 @@ func (l *sourceLog) flush(ctx context.Context) error {
 	}
 
 	var got int64
-	err = l.withLeader(ctx, func(ctx context.Context, at sourcePartition) (err error) {
-		got, err = l.p.source.produce(ctx, at, batch)
+	err = l.withLeader(ctx, func(ctx context.Context, at source.LedPartition) (err error) {
+		got, err = l.p.Source.Produce(ctx, at, batch)
 		return err
 	})
 
@@ -243,27 +244,4 @@ func (l *sourceLog) encodePending(offset int64) ([]byte, error) {
 		return recordbatch.Compress(plain, recordbatch.Gzip)
 	}
 	return batch, err
-}
-
-// produce appends a batch with acks=all, and returns its base offset.
-func (s *sourceCluster) produce(ctx context.Context, p sourcePartition, batch []byte) (int64, error) {
-	req := kmsg.NewPtrProduceRequest()
-	req.Acks = -1
-	req.TimeoutMillis = int32(requestTimeout.Milliseconds())
-	req.Topics = []kmsg.ProduceRequestTopic{{
-		Topic:      p.topic,
-		TopicID:    p.topicID,
-		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: p.partition, Records: batch}},
-	}}
-
-	resp, err := req.RequestWith(ctx, s.client.Broker(int(p.leader.broker)))
-	if err != nil {
-		return 0, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return 0, errors.New("the response omits the partition")
-	}
-
-	result := resp.Topics[0].Partitions[0]
-	return result.BaseOffset, kerr.ErrorForCode(result.ErrorCode)
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -31,7 +32,7 @@ var (
 // once, even if two callers race, or if the request of an interrupted caller arrives late.
 type backPartition struct {
 	*Clusters
-	topicPartition
+	source.TopicPartition
 	parent    *backTopic
 	cut       int64
 	isNew     bool          // the source lacked the partition at the start
@@ -46,7 +47,8 @@ type backPartition struct {
 }
 
 func newBackPartition(c *Clusters, t *backTopic, index int, isNew bool) *backPartition {
-	p := &backPartition{Clusters: c, topicPartition: topicPartition{t.GetName(), int32(index)}, parent: t, isNew: isNew}
+	at := source.TopicPartition{Topic: t.GetName(), Partition: int32(index)}
+	p := &backPartition{Clusters: c, TopicPartition: at, parent: t, isNew: isNew}
 	switch {
 	case !t.GetPromoted():
 		p.cut = math.MaxInt64 // all offsets are the same at the source
@@ -58,17 +60,17 @@ func newBackPartition(c *Clusters, t *backTopic, index int, isNew bool) *backPar
 
 // start and end are the range of local offsets to copy.
 func (p *backPartition) start() int64 {
-	return max(p.cut, p.parent.described.GetPartitions()[p.partition].GetLogStart())
+	return max(p.cut, p.parent.described.GetPartitions()[p.Partition].GetLogStart())
 }
 
 func (p *backPartition) end() int64 {
-	return p.parent.described.GetPartitions()[p.partition].GetHighWatermark()
+	return p.parent.described.GetPartitions()[p.Partition].GetHighWatermark()
 }
 
 // producerAt returns the producer fields of the batch at a source offset. The ID is far above the
 // ones that Kafka assigns. It depends on the start, because counting from another start is invalid.
 func (p *backPartition) producerAt(offset int64) recordbatch.Producer {
-	sum := sha256.Sum256(fmt.Append(nil, p.parent.GetTopicId(), p.parent.GetStartMs(), p.partition, p.start()))
+	sum := sha256.Sum256(fmt.Append(nil, p.parent.GetTopicId(), p.parent.GetStartMs(), p.Partition, p.start()))
 	return recordbatch.Producer{
 		ID:       int64(1<<62 | binary.BigEndian.Uint64(sum[:])>>3),
 		Sequence: int32((offset - p.cut) & math.MaxInt32),
@@ -81,8 +83,8 @@ func (p *backPartition) localRecords(ctx context.Context) iter.Seq2[client.Recor
 			return
 		}
 
-		r, err := p.local.NewReader(ctx, p.topic, client.ReadConfig{
-			Partition:    uint32(p.partition),
+		r, err := p.local.NewReader(ctx, p.Topic, client.ReadConfig{
+			Partition:    uint32(p.Partition),
 			From:         client.Offset(p.start()),
 			To:           client.Offset(p.end()),
 			Compressed:   true,
@@ -206,7 +208,7 @@ func (p *backPartition) copyRecords(ctx context.Context) error {
 }
 
 func (p *backPartition) translateUpTo(localOffset, sourceOffset int64) {
-	for len(p.positions) > 0 && p.positions[0].offset <= localOffset {
+	for len(p.positions) > 0 && p.positions[0].Offset <= localOffset {
 		p.positions[0].translated = sourceOffset
 		p.positions = p.positions[1:]
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -24,11 +25,11 @@ import (
 // prepare adds the missing partitions at the source. It also keeps both clusters from changing the
 // records after the cut, because a repeated call finds its position by comparing them.
 func (r *rollback) prepare(ctx context.Context, t *backTopic) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	if t.GetPromoted() && t.partitions[len(t.partitions)-1].isNew {
-		resp, err := kadm.NewClient(r.source.client).UpdatePartitions(ctx, len(t.partitions), t.GetName())
+		resp, err := kadm.NewClient(r.Source.Client).UpdatePartitions(ctx, len(t.partitions), t.GetName())
 		if err = cmp.Or(err, resp.Error()); err != nil {
 			return fmt.Errorf("add partitions at the source: %w", err)
 		}
@@ -55,7 +56,7 @@ func (r *rollback) recordReturn(ctx context.Context) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	err := r.local.Mirrors().Promote(ctx, req)
@@ -68,7 +69,7 @@ func (r *rollback) recordReturn(ctx context.Context) error {
 }
 
 func (r *rollback) overrideSourceSettings(ctx context.Context, t *backTopic) error {
-	described, err := r.source.describeSettings(ctx, t.GetName())
+	described, err := r.Source.DescribeSettings(ctx, t.GetName())
 	if err != nil {
 		return err
 	}
@@ -115,7 +116,7 @@ func (r *rollback) overrideSourceSettings(ctx context.Context, t *backTopic) err
 		return nil
 	}
 
-	responses, err := kadm.NewClient(r.source.client).AlterTopicConfigs(ctx, changes, t.GetName())
+	responses, err := kadm.NewClient(r.Source.Client).AlterTopicConfigs(ctx, changes, t.GetName())
 	for _, resp := range responses {
 		err = cmp.Or(err, resp.Err)
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
-	_ "github.com/multiraftd/multiraftd/test/testkit/zstdinit" // for zstd on the fake clock
 )
 
 // withPromotedTopic runs a test after "orders" was promoted with the cut 2 in partition 0.
@@ -81,7 +80,7 @@ func (c *testCluster) configureOrders(settings map[string]string) {
 func (c *testCluster) deleteOrdersBefore(offset int64) {
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, offset, -1)
-	resp, err := kadm.NewClient(c.withSource(c).source.client).DeleteRecords(c.t.Context(), offsets)
+	resp, err := kadm.NewClient(c.withSource(c).Source.Client).DeleteRecords(c.t.Context(), offsets)
 	testkit.Must(c.t, err)
 	testkit.Must(c.t, resp.Error())
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -28,7 +30,7 @@ type CheckResult struct {
 
 type checker struct {
 	*Clusters
-	meta         *sourceMetadata
+	meta         *source.Metadata
 	mirrors      *multiraftv1.ListMirrorsResponse
 	result       CheckResult
 	scanDeadline time.Time
@@ -70,7 +72,7 @@ func Check(ctx context.Context, pair *Clusters, cfg CheckConfig) (*CheckResult, 
 }
 
 func listLocalTopics(ctx context.Context, c *Clusters) ([]*multiraftv1.TopicSummary, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	return c.local.ListTopicsFromLeader(ctx)
@@ -78,20 +80,20 @@ func listLocalTopics(ctx context.Context, c *Clusters) ([]*multiraftv1.TopicSumm
 
 // selectTopics returns the source topics that a copier with the same filter would copy, and the
 // selected mirrors.
-func (c *checker) selectTopics(filter Filter) (topics []*sourceTopic, mirrored []*multiraftv1.MirroredTopic) {
+func (c *checker) selectTopics(filter Filter) (topics []*source.Topic, mirrored []*multiraftv1.MirroredTopic) {
 	isMirrored := map[string]bool{}
 	for _, t := range c.mirrors.GetTopics() {
 		isMirrored[t.GetName()] = true
-		isRelated := t.GetSource().GetClusterId() == c.meta.clusterID || c.meta.topics[t.GetName()] != nil
+		isRelated := t.GetSource().GetClusterId() == c.meta.ClusterID || c.meta.Topics[t.GetName()] != nil
 		if isRelated && filter.Matches(t.GetName()) {
 			mirrored = append(mirrored, t)
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(c.meta.topics)) {
+	for _, name := range slices.Sorted(maps.Keys(c.meta.Topics)) {
 		switch {
 		case filter.selectsNewTopic(c.meta, name), filter.Matches(name) && isMirrored[name]:
-			topics = append(topics, c.meta.topics[name])
+			topics = append(topics, c.meta.Topics[name])
 		case filter.includes(name):
 			c.result.ExcludedTopics = append(c.result.ExcludedTopics, name)
 		}
@@ -105,7 +107,7 @@ func (c *checker) selectTopics(filter Filter) (topics []*sourceTopic, mirrored [
 	return topics, mirrored
 }
 
-func (c *checker) checkTopics(ctx context.Context, topics []*sourceTopic) error {
+func (c *checker) checkTopics(ctx context.Context, topics []*source.Topic) error {
 	local, err := listLocalTopics(ctx, c.Clusters)
 	if err != nil {
 		return err
@@ -124,16 +126,16 @@ func (c *checker) checkTopics(ctx context.Context, topics []*sourceTopic) error 
 	}
 
 	for _, t := range topics {
-		name := t.name
+		name := t.Name
 		c.result.Topics++
-		c.result.Partitions += len(t.leaders)
-		total += max(0, len(t.leaders)-partitionsHere[name])
-		if err := cmp.Or(t.err, conflicts[name], metadata.ValidateTopicName(name)); err != nil {
+		c.result.Partitions += len(t.Leaders)
+		total += max(0, len(t.Leaders)-partitionsHere[name])
+		if err := cmp.Or(t.Err, conflicts[name], metadata.ValidateTopicName(name)); err != nil {
 			c.result.addError("topic "+name, withoutInternalPrefix(err))
 		}
-		if len(t.leaders) > metadata.PartitionsMax {
+		if len(t.Leaders) > metadata.PartitionsMax {
 			c.result.addProblem("topic "+name,
-				fmt.Sprintf("%d partitions exceed the limit of %d", len(t.leaders), metadata.PartitionsMax),
+				fmt.Sprintf("%d partitions exceed the limit of %d", len(t.Leaders), metadata.PartitionsMax),
 				"leave the topic out with --exclude-topic, and copy its records to a topic with fewer partitions")
 			continue
 		}
@@ -155,29 +157,29 @@ func (c *checker) checkTopics(ctx context.Context, topics []*sourceTopic) error 
 }
 
 func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filter) error {
-	listed, err := c.source.listGroups(ctx, groupFilter.Matches)
+	listed, err := c.Source.ListGroups(ctx, groupFilter.Matches)
 	if err != nil {
 		return err
 	}
 
-	groups, err := c.source.readConsumerGroups(ctx, listed)
+	groups, err := c.Source.ReadConsumerGroups(ctx, listed)
 	if err != nil {
 		return err
 	}
 
-	if err := c.meta.coordinatorErr; err != nil {
+	if err := c.meta.CoordinatorErr; err != nil {
 		c.result.addError("consumer groups", err)
 	}
 
 	c.result.Groups = len(groups)
 	for _, g := range groups {
 		switch {
-		case errors.Is(g.err, kerr.GroupAuthorizationFailed):
-			c.result.addProblem("group "+g.name, g.err.Error(),
+		case errors.Is(g.Err, kerr.GroupAuthorizationFailed):
+			c.result.addProblem("group "+g.Name, g.Err.Error(),
 				"at the source, allow the user to Describe the group, or leave it out with --exclude-group")
-		case g.err != nil:
-			c.result.addProblem("group "+g.name, c.meta.explainCoordinatorError(g.err).Error(),
-				safety.FixOrExcludeGroup.For(g.name))
+		case g.Err != nil:
+			c.result.addProblem("group "+g.Name, c.meta.ExplainCoordinatorError(g.Err).Error(),
+				safety.FixOrExcludeGroup.For(g.Name))
 		}
 	}
 
@@ -192,7 +194,7 @@ func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filt
 		}
 	}
 
-	c.result.merge(reviewShareGroups(ctx, c.source, listed, topicFilter.Matches))
+	c.result.merge(reviewShareGroups(ctx, c.Source, listed, topicFilter.Matches))
 	return nil
 }
 

@@ -21,18 +21,18 @@ import (
 
 // runCheckStep runs one step of Check with all topics of the source, and returns its findings.
 func runCheckStep(
-	t *testing.T, pair *Clusters, scanDeadline time.Time, step func(*checker, context.Context, []*sourceTopic),
+	t *testing.T, pair *Clusters, scanDeadline time.Time, step func(*checker, context.Context, []*source.Topic),
 ) Findings {
 	t.Helper()
 	meta, mirrors, err := pair.describeBoth(t.Context())
 	testkit.Must(t, err)
 
 	c := &checker{Clusters: pair, meta: meta, mirrors: mirrors, scanDeadline: scanDeadline}
-	step(c, t.Context(), slices.Collect(maps.Values(meta.topics)))
+	step(c, t.Context(), slices.Collect(maps.Values(meta.Topics)))
 	return c.result.Findings
 }
 
-func checkAllRecords(c *checker, ctx context.Context, topics []*sourceTopic) {
+func checkAllRecords(c *checker, ctx context.Context, topics []*source.Topic) {
 	for _, t := range topics {
 		c.checkRecords(ctx, t)
 	}
@@ -98,7 +98,7 @@ func TestCheckIgnoresCopiedRecords(t *testing.T) {
 		old.produceSized(0, 3<<20)
 		check := func() Findings {
 			return runCheckStep(t, here.withSource(old), time.Now(), func(
-				c *checker, ctx context.Context, topics []*sourceTopic,
+				c *checker, ctx context.Context, topics []*source.Topic,
 			) {
 				// With this limit, reading the record would be a problem.
 				c.mirrors.RecordBytesMax = 1 << 20

@@ -1,17 +1,12 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
-	"slices"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 )
@@ -19,7 +14,7 @@ import (
 const mebibyte = 1 << 20
 
 // checkDiskSpace compares the size of the records that are not copied yet with the free space here.
-func (c *checker) checkDiskSpace(ctx context.Context, topics []*sourceTopic) {
+func (c *checker) checkDiskSpace(ctx context.Context, topics []*source.Topic) {
 	bytes, err := c.estimateUncopiedBytes(ctx, topics)
 	if err != nil {
 		c.result.addNote("disk space", "not checked: "+err.Error(),
@@ -67,8 +62,8 @@ func reviewDiskSpace(bytes float64, replicas uint32, free []float64) (f Findings
 
 // estimateUncopiedBytes assumes that all offsets of a partition take the same space. It returns a
 // float, so that no size in a response can cause an overflow.
-func (c *checker) estimateUncopiedBytes(ctx context.Context, topics []*sourceTopic) (bytes float64, err error) {
-	sizes, err := c.source.readPartitionSizes(ctx, partitionsOf(topics...))
+func (c *checker) estimateUncopiedBytes(ctx context.Context, topics []*source.Topic) (bytes float64, err error) {
+	sizes, err := c.Source.ReadPartitionSizes(ctx, source.PartitionsOf(topics...))
 	if err != nil {
 		return 0, err
 	}
@@ -81,82 +76,21 @@ func (c *checker) estimateUncopiedBytes(ctx context.Context, topics []*sourceTop
 			}
 		}
 
-		for i, p := range partitionsOf(t) {
+		for i, p := range source.PartitionsOf(t) {
 			share := 1.0
 			if ranges != nil {
 				share = float64(ranges[i].end-ranges[i].from) / float64(max(1, ranges[i].end-ranges[i].logStart))
 			}
-			bytes += share * float64(sizes[p.topicPartition])
+			bytes += share * float64(sizes[p.TopicPartition])
 		}
 	}
 	return bytes, nil
 }
 
-// readPartitionSizes returns the size of each partition on its leader's disk.
-func (s *sourceCluster) readPartitionSizes(
-	ctx context.Context, partitions []sourcePartition,
-) (map[topicPartition]int64, error) {
-	byBroker := map[int32][]sourcePartition{}
-	for _, p := range partitions {
-		byBroker[p.leader.broker] = append(byBroker[p.leader.broker], p)
-	}
-
-	sizes := map[topicPartition]int64{}
-	for _, broker := range slices.Sorted(maps.Keys(byBroker)) {
-		found, err := s.describeLogDirs(ctx, broker, byBroker[broker])
-		for _, p := range byBroker[broker] {
-			size, ok := found[p.topicPartition]
-			if !ok {
-				return nil, fmt.Errorf("read the size of %v at the source: %w", p.topicPartition,
-					cmp.Or(err, errors.New("the response omits the partition")))
-			}
-			sizes[p.topicPartition] = size
-		}
-	}
-	return sizes, nil
-}
-
-func (s *sourceCluster) describeLogDirs(
-	ctx context.Context, broker int32, led []sourcePartition,
-) (map[topicPartition]int64, error) {
-	if broker < 0 {
-		return nil, kerr.LeaderNotAvailable
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
-	req := kmsg.NewPtrDescribeLogDirsRequest()
-	for i, p := range led {
-		if i == 0 || led[i-1].topic != p.topic {
-			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: p.topic})
-		}
-		last := &req.Topics[len(req.Topics)-1]
-		last.Partitions = append(last.Partitions, p.partition)
-	}
-
-	resp, err := req.RequestWith(ctx, s.client.Broker(int(broker)))
-	if err != nil {
-		return nil, err
-	}
-
-	// A partition that is moving between two directories is listed in both.
-	sizes := map[topicPartition]int64{}
-	for _, dir := range resp.Dirs {
-		for _, t := range dir.Topics {
-			for _, p := range t.Partitions {
-				at := topicPartition{t.Topic, p.Partition}
-				sizes[at] = max(sizes[at], p.Size)
-			}
-		}
-	}
-	return sizes, kerr.ErrorForCode(resp.ErrorCode)
-}
-
 // readFreeBytes returns the disk space that records can still use, on each node that accepts new
 // replicas.
 func readFreeBytes(ctx context.Context, c *Clusters) (free []float64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	cluster, err := c.local.ClusterStatus(ctx)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -19,7 +20,7 @@ const scanRetryPause = 100 * time.Millisecond
 
 // uncopiedRange is the part of a source partition that this cluster does not have yet.
 type uncopiedRange struct {
-	sourcePartition
+	source.LedPartition
 	logStart, from, end int64
 }
 
@@ -32,8 +33,8 @@ type partitionCheck struct {
 
 // checkRecords converts the first batch of each partition that is not copied yet. If the topic
 // allows larger records than this cluster, it converts the other batches too, until c.scanDeadline.
-func (c *checker) checkRecords(ctx context.Context, t *sourceTopic) {
-	subject := "topic " + t.name
+func (c *checker) checkRecords(ctx context.Context, t *source.Topic) {
+	subject := "topic " + t.Name
 	ranges, err := c.findUncopied(ctx, t)
 	if err != nil {
 		c.result.addError(subject, err)
@@ -41,14 +42,14 @@ func (c *checker) checkRecords(ctx context.Context, t *sourceTopic) {
 	}
 
 	checks := make([]partitionCheck, len(ranges))
-	forEachWithin(ctx, comparisonTimeout, ranges, func(ctx context.Context, i int, r uncopiedRange) error {
+	bounded.ForEachWithin(ctx, comparisonTimeout, ranges, func(ctx context.Context, i int, r uncopiedRange) error {
 		fetched, err := c.convertNext(ctx, r, limitsOf(c.mirrors).newCursorAt(r.from), 1)
-		checks[i].hasTransaction = fetched.hasOpenTransaction()
+		checks[i].hasTransaction = fetched.HasOpenTransaction()
 		checks[i].err = err
 		return nil
 	})
 
-	isScanned := !c.scanDeadline.IsZero() && c.mayHaveLargeRecords(ctx, t.name)
+	isScanned := !c.scanDeadline.IsZero() && c.mayHaveLargeRecords(ctx, t.Name)
 	if isScanned {
 		c.scanPartitions(ctx, ranges, checks)
 	}
@@ -60,7 +61,7 @@ func (c *checker) reportPartitions(subject string, checks []partitionCheck, isSc
 	var unscanned int64
 	for i, check := range checks {
 		unscanned += check.unscanned
-		if needsSkip(check.err) {
+		if source.NeedsSkip(check.err) {
 			c.result.addError(subject, fmt.Errorf("partition %d: %w", i, check.err))
 		} else {
 			otherErr = cmp.Or(otherErr, check.err)
@@ -86,42 +87,37 @@ func (c *checker) reportPartitions(subject string, checks []partitionCheck, isSc
 	}
 }
 
-func isUncopyableBatch(err error) bool {
-	_, ok := errors.AsType[*convert.UncopyableError](err)
-	return ok
-}
-
 // isMirrored reports whether this cluster has a copy of t.
-func (c *checker) isMirrored(t *sourceTopic) bool {
+func (c *checker) isMirrored(t *source.Topic) bool {
 	return slices.ContainsFunc(c.mirrors.GetTopics(), func(m *multiraftv1.MirroredTopic) bool {
-		if m.GetName() != t.name {
+		if m.GetName() != t.Name {
 			return false
 		}
 
-		_, err := c.meta.sourceOf(m) // the inspection reports the error
+		_, err := c.meta.SourceOf(m) // the inspection reports the error
 		return err == nil
 	})
 }
 
 // findUncopied returns a range for each partition of t.
-func (c *checker) findUncopied(ctx context.Context, t *sourceTopic) ([]uncopiedRange, error) {
-	partitions := partitionsOf(t)
-	starts, err := c.source.listOffsets(ctx, logStart, partitions...)
+func (c *checker) findUncopied(ctx context.Context, t *source.Topic) ([]uncopiedRange, error) {
+	partitions := source.PartitionsOf(t)
+	starts, err := c.Source.ListOffsets(ctx, source.LogStart, partitions...)
 	if err != nil {
 		return nil, err
 	}
 
-	ends, err := c.source.listOffsets(ctx, highWatermark, partitions...)
+	ends, err := c.Source.ListOffsets(ctx, source.HighWatermark, partitions...)
 	if err != nil {
 		return nil, err
 	}
 
 	copiedEnds := map[int32]int64{}
 	if c.isMirrored(t) {
-		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 		defer cancel()
 
-		local, err := c.local.Describe(ctx, t.name, true)
+		local, err := c.local.Describe(ctx, t.Name, true)
 		if err != nil {
 			return nil, err
 		}
@@ -132,8 +128,8 @@ func (c *checker) findUncopied(ctx context.Context, t *sourceTopic) ([]uncopiedR
 
 	ranges := make([]uncopiedRange, len(partitions))
 	for i, p := range partitions {
-		start, end := starts[p.topicPartition], ends[p.topicPartition]
-		ranges[i] = uncopiedRange{p, start, min(max(start, copiedEnds[p.partition]), end), end}
+		start, end := starts[p.TopicPartition], ends[p.TopicPartition]
+		ranges[i] = uncopiedRange{p, start, min(max(start, copiedEnds[p.Partition]), end), end}
 	}
 	return ranges, nil
 }
@@ -141,17 +137,13 @@ func (c *checker) findUncopied(ctx context.Context, t *sourceTopic) ([]uncopiedR
 // convertNext advances a cursor by one fetch, and discards the converted records.
 func (c *checker) convertNext(
 	ctx context.Context, r uncopiedRange, cursor *convert.Cursor, bytesMax int,
-) (fetched fetchResult, err error) {
+) (fetched source.FetchResult, err error) {
 	offset := cursor.FetchOffset()
-	_, fetched, err = c.advanceCursor(ctx, r.sourcePartition, cursor, bytesMax)
+	_, fetched, err = c.advanceCursor(ctx, r.LedPartition, cursor, bytesMax)
 	if errors.Is(err, source.ErrResponseRejected) {
 		err = fmt.Errorf("read the batch at offset %d: %w", offset, err)
 	}
 	return fetched, err
-}
-
-func (r *fetchResult) hasOpenTransaction() bool {
-	return r.err == nil && r.lastStableOffset >= 0 && r.lastStableOffset < r.HighWatermark
 }
 
 // scanPartitions reads one partition at a time. A batch above the limit for a response closes the
@@ -161,13 +153,13 @@ func (c *checker) scanPartitions(ctx context.Context, ranges []uncopiedRange, ch
 	defer cancel()
 
 	for i, r := range ranges {
-		if isUncopyableBatch(checks[i].err) || r.from == r.end {
+		if source.IsUncopyableBatch(checks[i].err) || r.from == r.end {
 			continue
 		}
 
 		cursor := limitsOf(c.mirrors).newCursorAt(r.from)
 		err := c.scanPartition(ctx, r, cursor, &checks[i])
-		if err != nil && !isUncopyableBatch(err) && !time.Now().Before(c.scanDeadline) {
+		if err != nil && !source.IsUncopyableBatch(err) && !time.Now().Before(c.scanDeadline) {
 			checks[i].unscanned = r.end - cursor.FetchOffset()
 		} else {
 			checks[i].err = err
@@ -185,12 +177,12 @@ func (c *checker) scanPartition(
 		}
 
 		offset := cursor.FetchOffset()
-		fetched, err := c.convertNext(ctx, r, cursor, partitionFetchBytesMax)
+		fetched, err := c.convertNext(ctx, r, cursor, source.PartitionFetchBytesMax)
 		switch {
 		case err != nil:
 			return err
 		case cursor.FetchOffset() > offset:
-		case fetched.hasOpenTransaction() && offset >= fetched.lastStableOffset:
+		case fetched.HasOpenTransaction() && offset >= fetched.LastStableOffset:
 			check.hasTransaction = true
 			return nil
 		default:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
@@ -19,10 +20,10 @@ import (
 )
 
 func (c *checker) checkSettings(ctx context.Context, topic string) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	described, err := c.source.describeSettings(ctx, topic)
+	described, err := c.Source.DescribeSettings(ctx, topic)
 	if err != nil {
 		c.result.addError("topic "+topic, err)
 		return
@@ -33,10 +34,10 @@ func (c *checker) checkSettings(ctx context.Context, topic string) {
 // mayHaveLargeRecords reports whether a topic's max.message.bytes is above the record limit here.
 // That limit is the lowest, so it also covers the limits on batches.
 func (c *checker) mayHaveLargeRecords(ctx context.Context, topic string) bool {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	described, err := c.source.describeSettings(ctx, topic)
+	described, err := c.Source.DescribeSettings(ctx, topic)
 	if err != nil {
 		c.result.addError("topic "+topic, err)
 	}

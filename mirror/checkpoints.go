@@ -10,6 +10,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -69,10 +71,11 @@ func newCheckpoint(r *sourceReading, round *roundResult) *checkpoint {
 		topicIDs[t.GetName()] = id
 		for i := range t.GetPartitions() {
 			p := convert.Partition{TopicID: id, Index: i}
-			if end, ok := r.highWatermarks[topicPartition{t.GetName(), int32(i)}]; ok {
+			if end, ok := r.highWatermarks[source.TopicPartition{Topic: t.GetName(), Partition: int32(i)}]; ok {
 				c.HighWatermarks[p] = end
 			} else if !t.GetPromoted() && !topics.progressOf(p).IsStopped {
-				c.lacks = fmt.Sprintf("the source's end offset of %v is unknown", topicPartition{t.GetName(), int32(i)})
+				c.lacks = fmt.Sprintf("the source's end offset of %v is unknown",
+					source.TopicPartition{Topic: t.GetName(), Partition: int32(i)})
 			}
 		}
 	}
@@ -111,13 +114,14 @@ func (c *checkpoint) dropDeletedOffsets(later *checkpoint) {
 }
 
 // waitExplainer returns a function that names what a consumer group's offsets are waiting for.
-func (c *checkpoint) waitExplainer(round *roundResult) func(*sourceGroup) string {
+func (c *checkpoint) waitExplainer(round *roundResult) func(*source.Group) string {
 	general := cmp.Or(c.lacks, "the next round of the copier stores its last offsets")
-	stopped := map[topicPartition]bool{}
+	stopped := map[source.TopicPartition]bool{}
 	var longestLag int64
 	for id, t := range round.topics {
 		for i := range t.copiers {
-			p, at := convert.Partition{TopicID: id, Index: uint32(i)}, topicPartition{t.GetName(), int32(i)}
+			p := convert.Partition{TopicID: id, Index: uint32(i)}
+			at := source.TopicPartition{Topic: t.GetName(), Partition: int32(i)}
 			progress := round.topics.progressOf(p)
 			if progress.IsStopped || progress.IsBlocked {
 				stopped[at] = true
@@ -133,10 +137,10 @@ func (c *checkpoint) waitExplainer(round *roundResult) func(*sourceGroup) string
 		}
 	}
 
-	return func(g *sourceGroup) string {
-		for _, o := range g.offsets {
-			if _, isSkipped := round.skipped[o.topic]; isSkipped || stopped[o.topicPartition] {
-				return fmt.Sprintf("%v is not being copied", o.topicPartition)
+	return func(g *source.Group) string {
+		for _, o := range g.Offsets {
+			if _, isSkipped := round.skipped[o.Topic]; isSkipped || stopped[o.TopicPartition] {
+				return fmt.Sprintf("%v is not being copied", o.TopicPartition)
 			}
 		}
 		return general
@@ -216,7 +220,7 @@ func (c *checkpointer) advanceLogStarts(
 		}
 	}
 
-	return cmp.Or(forEach(ctx, deletions, func(ctx context.Context, _ int, d deletion) error {
+	return cmp.Or(bounded.ForEach(ctx, deletions, func(ctx context.Context, _ int, d deletion) error {
 		err := c.local.Mirrors().AdvanceLogStart(ctx, d.copier.topic.GetTopicId(), uint32(d.copier.index), d.before)
 		if err == nil {
 			d.copier.tracker.setLogStart(d.before)

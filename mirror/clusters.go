@@ -3,14 +3,14 @@ package mirror
 import (
 	"context"
 	"errors"
-	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -23,17 +23,17 @@ const (
 
 // Clusters holds the clients of the source and of this cluster. The caller closes both.
 type Clusters struct {
-	source          *sourceCluster
+	Source          *source.Cluster
 	local           *client.Client
 	readLimiter     *rate.Limiter
 	conversionSlots *semaphore.Weighted
 }
 
-// NewClusters returns the Clusters for two clients. source must come from package source, which
+// NewClusters returns the Clusters for two clients. kafka must come from package source, which
 // limits the memory for responses.
-func NewClusters(source *kgo.Client, local *client.Client) *Clusters {
+func NewClusters(kafka *kgo.Client, local *client.Client) *Clusters {
 	return &Clusters{
-		source:          &sourceCluster{client: source},
+		Source:          &source.Cluster{Client: kafka},
 		local:           local,
 		readLimiter:     rate.NewLimiter(readsPerSecond, readsPerSecond),
 		conversionSlots: semaphore.NewWeighted(concurrentConversionsMax),
@@ -41,60 +41,25 @@ func NewClusters(source *kgo.Client, local *client.Client) *Clusters {
 }
 
 // describeBoth returns the current topics of the source, and the mirrors of this cluster.
-func (c *Clusters) describeBoth(ctx context.Context) (*sourceMetadata, *multiraftv1.ListMirrorsResponse, error) {
+func (c *Clusters) describeBoth(ctx context.Context) (*source.Metadata, *multiraftv1.ListMirrorsResponse, error) {
 	mirrors, err := c.listMirrors(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	meta, err := c.source.metadata(ctx, 0)
+	meta, err := c.Source.Metadata(ctx, 0)
 	if err != nil {
 		return nil, nil, err
 	}
-	if meta.clusterID == mirrors.GetClusterId() {
+	if meta.ClusterID == mirrors.GetClusterId() {
 		return nil, nil, errors.New("the source is this cluster itself; check bootstrap.servers and --addr")
 	}
 	return meta, mirrors, nil
 }
 
 func (c *Clusters) listMirrors(ctx context.Context) (*multiraftv1.ListMirrorsResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	return c.local.Mirrors().List(ctx)
 }
-
-// forEach calls f for all items, a few at a time and each with requestTimeout. It returns the error
-// of each call.
-func forEach[T any](ctx context.Context, items []T, f func(ctx context.Context, i int, item T) error) []error {
-	return forEachWithin(ctx, requestTimeout, items, f)
-}
-
-// forEachWithin is like forEach, with another timeout.
-func forEachWithin[T any](
-	ctx context.Context, timeout time.Duration, items []T, f func(ctx context.Context, i int, item T) error,
-) []error {
-	errs := make([]error, len(items))
-	slots := make(chan struct{}, concurrentRequestsMax)
-	var calls sync.WaitGroup
-	for i, item := range items {
-		slots <- struct{}{}
-		calls.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, timeout)
-			defer cancel()
-
-			errs[i] = f(ctx, i, item)
-			<-slots
-		})
-	}
-
-	calls.Wait()
-	return errs
-}
-
-const (
-	// requestTimeout limits one request to either cluster, including its retries.
-	requestTimeout = 15 * time.Second
-	// concurrentRequestsMax limits the requests of one administrative step.
-	concurrentRequestsMax = 8
-)

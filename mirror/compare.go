@@ -13,13 +13,15 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
 const (
 	// comparisonTimeout limits the comparison of one partition, which a quota at the source can slow.
-	comparisonTimeout = 8 * requestTimeout
+	comparisonTimeout = 8 * bounded.RequestTimeout
 	// comparisonFetchBytesMax is small, because a comparison needs few records.
 	comparisonFetchBytesMax = 64 << 10
 )
@@ -33,11 +35,11 @@ type localPartition struct {
 
 // readLocalPartition returns the current end of a partition, with its last records.
 func (c *Clusters) readLocalPartition(ctx context.Context, of comparison) (*localPartition, error) {
-	p := of.source.topicPartition
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	p := of.source.TopicPartition
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	desc, err := c.local.Describe(ctx, p.topic, true, uint32(p.partition))
+	desc, err := c.local.Describe(ctx, p.Topic, true, uint32(p.Partition))
 	if err != nil {
 		return nil, err
 	}
@@ -69,13 +71,13 @@ func (c *Clusters) readLocalPartition(ctx context.Context, of comparison) (*loca
 }
 
 // readTail adds the records from l.tail.From up to the given offset to l.tail.
-func (c *Clusters) readTail(ctx context.Context, p topicPartition, l *localPartition, to int64) error {
+func (c *Clusters) readTail(ctx context.Context, p source.TopicPartition, l *localPartition, to int64) error {
 	if err := c.readLimiter.Wait(ctx); err != nil {
 		return err
 	}
 
-	r, err := c.local.NewReader(ctx, p.topic, client.ReadConfig{
-		Partition: uint32(p.partition),
+	r, err := c.local.NewReader(ctx, p.Topic, client.ReadConfig{
+		Partition: uint32(p.Partition),
 		From:      client.Offset(l.tail.From),
 		To:        client.Offset(to),
 		LogTimes:  true,
@@ -137,7 +139,7 @@ func (l sizeLimits) newCursorAt(offset int64) *convert.Cursor {
 
 // comparison selects a partition to compare with its source.
 type comparison struct {
-	source  sourcePartition
+	source  source.LedPartition
 	topicID uint64
 	limits  sizeLimits
 	skipped *multiraftv1.MirrorFault // the offsets that an operator has skipped, or nil
@@ -145,9 +147,9 @@ type comparison struct {
 	needsMatch bool
 }
 
-func newComparison(t *multiraftv1.MirroredTopic, source sourcePartition, limits sizeLimits) comparison {
-	skipped := skippedRange(t, uint32(source.partition))
-	return comparison{source: source, topicID: t.GetTopicId(), limits: limits, skipped: skipped}
+func newComparison(t *multiraftv1.MirroredTopic, from source.LedPartition, limits sizeLimits) comparison {
+	skipped := skippedRange(t, uint32(from.Partition))
+	return comparison{source: from, topicID: t.GetTopicId(), limits: limits, skipped: skipped}
 }
 
 func skippedRange(t *multiraftv1.MirroredTopic, partition uint32) *multiraftv1.MirrorFault {
@@ -184,7 +186,7 @@ func (c *Clusters) compare(ctx context.Context, p comparison) (result comparison
 	for {
 		offset := cursor.FetchOffset()
 		_, r, err := c.advanceCursor(ctx, p.source, cursor, comparisonFetchBytesMax)
-		if p.needsMatch && (err == nil || needsSkip(err)) && cursor.IsVerified() {
+		if p.needsMatch && (err == nil || source.NeedsSkip(err)) && cursor.IsVerified() {
 			err = checkLastRecordMatched(cursor, &local.tail)
 		}
 		if err != nil {
@@ -192,10 +194,10 @@ func (c *Clusters) compare(ctx context.Context, p comparison) (result comparison
 		}
 
 		if cursor.IsVerified() && (offset >= result.end || r.HighWatermark <= result.end) {
-			result.awaitsTransaction = r.awaitsTransactionAt(result.end)
+			result.awaitsTransaction = r.AwaitsTransactionAt(result.end)
 			return result, nil
 		}
-		if cursor.FetchOffset() == offset && !sleep.For(ctx, idleFetchWait) {
+		if cursor.FetchOffset() == offset && !sleep.For(ctx, source.IdleFetchWait) {
 			return result, fmt.Errorf("the source returns no records at offset %d: %w", offset, ctx.Err())
 		}
 	}
@@ -213,19 +215,14 @@ func checkLastRecordMatched(cursor *convert.Cursor, tail *convert.Tail) error {
 	return nil
 }
 
-// awaitsTransactionAt reports whether an open transaction keeps a copy from advancing beyond end.
-func (r *fetchResult) awaitsTransactionAt(end int64) bool {
-	return r.err == nil && r.lastStableOffset >= 0 && r.lastStableOffset <= end && end < r.HighWatermark
-}
-
 // advanceCursor fetches once at a cursor's offset, and converts the response.
 func (c *Clusters) advanceCursor(
-	ctx context.Context, p sourcePartition, cursor *convert.Cursor, bytesMax int,
-) (items []convert.Item, r fetchResult, err error) {
-	r = c.source.fetchStored(ctx, fetchPosition{p, cursor.FetchOffset()}, bytesMax)
-	switch err = r.err; {
+	ctx context.Context, p source.LedPartition, cursor *convert.Cursor, bytesMax int,
+) (items []convert.Item, r source.FetchResult, err error) {
+	r = c.Source.FetchStored(ctx, source.FetchPosition{LedPartition: p, Offset: cursor.FetchOffset()}, bytesMax)
+	switch err = r.Err; {
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		items, err = c.source.handleOutOfRange(ctx, p, cursor)
+		items, err = c.Source.HandleOutOfRange(ctx, p, cursor)
 	case err == nil:
 		items, err = c.convert(ctx, cursor, r.Fetched)
 	}

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -44,7 +46,7 @@ type discovery struct {
 
 // topicPair is a source topic and its counterpart in this cluster.
 type topicPair struct {
-	source   *sourceTopic
+	source   *source.Topic
 	mirrored *multiraftv1.MirroredTopic // nil unless the topic is following or promoted
 	local    *multiraftv1.TopicSummary  // nil if the topic does not exist
 }
@@ -52,9 +54,9 @@ type topicPair struct {
 // update applies the source's changes, and returns the resulting mirrors. It records the errors of
 // single topics in d.failures.
 func (d *discovery) update(
-	ctx context.Context, meta *sourceMetadata, mirrors *multiraftv1.ListMirrorsResponse,
+	ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse,
 ) (*multiraftv1.ListMirrorsResponse, error) {
-	maps.DeleteFunc(d.failures, func(name string, _ failure) bool { return meta.topics[name] == nil })
+	maps.DeleteFunc(d.failures, func(name string, _ failure) bool { return meta.Topics[name] == nil })
 	includesSettings := time.Since(d.settingsCopiedAt) >= settingsInterval
 	pairs := d.selectTopics(meta, mirrors, includesSettings)
 	if len(pairs) == 0 {
@@ -64,7 +66,7 @@ func (d *discovery) update(
 		return nil, err
 	}
 
-	errs := forEach(ctx, pairs, func(ctx context.Context, _ int, p *topicPair) error {
+	errs := bounded.ForEach(ctx, pairs, func(ctx context.Context, _ int, p *topicPair) error {
 		return d.updateTopic(ctx, meta, mirrors, p)
 	})
 	for i, p := range pairs {
@@ -75,7 +77,7 @@ func (d *discovery) update(
 		if errs[i] == nil && p.mirrored != nil {
 			d.hasSelection[p.mirrored.GetTopicId()] = supportsRepair(mirrors)
 		}
-		d.failures[p.source.name] = d.failures[p.source.name].after(errs[i])
+		d.failures[p.source.Name] = d.failures[p.source.Name].after(errs[i])
 	}
 
 	if includesSettings {
@@ -94,7 +96,7 @@ func (d *discovery) markFollowing(t *multiraftv1.MirroredTopic) {
 
 // selectTopics returns the topics that may need a change.
 func (d *discovery) selectTopics(
-	meta *sourceMetadata, mirrors *multiraftv1.ListMirrorsResponse, includesSettings bool,
+	meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse, includesSettings bool,
 ) (pairs []*topicPair) {
 	byName := map[string]*multiraftv1.MirroredTopic{}
 	for _, t := range mirrors.GetTopics() {
@@ -102,11 +104,11 @@ func (d *discovery) selectTopics(
 	}
 
 	d.excluded = nil
-	for _, name := range slices.Sorted(maps.Keys(meta.topics)) {
-		p := &topicPair{source: meta.topics[name], mirrored: byName[name]}
-		isFinished := p.mirrored.GetPromoted() && p.mirrored.GetSource().GetClusterId() == meta.clusterID &&
+	for _, name := range slices.Sorted(maps.Keys(meta.Topics)) {
+		p := &topicPair{source: meta.Topics[name], mirrored: byName[name]}
+		isFinished := p.mirrored.GetPromoted() && p.mirrored.GetSource().GetClusterId() == meta.ClusterID &&
 			(!d.existing || d.hasFollowed[p.mirrored.GetTopicId()])
-		hasGrown := int(p.mirrored.GetPartitions()) < len(p.source.leaders)
+		hasGrown := int(p.mirrored.GetPartitions()) < len(p.source.Leaders)
 
 		isSelected := d.topics.Matches(name) && (p.mirrored != nil || d.topics.selectsNewTopic(meta, name))
 		if !isSelected && d.topics.includes(name) && len(d.excluded) < excludedTopicsMax {
@@ -127,7 +129,7 @@ func (d *discovery) selectTopics(
 }
 
 func (d *discovery) addLocalTopics(ctx context.Context, pairs []*topicPair) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	all, err := d.local.ListTopicsFromLeader(ctx)
@@ -140,25 +142,25 @@ func (d *discovery) addLocalTopics(ctx context.Context, pairs []*topicPair) erro
 		byName[t.GetName()] = t
 	}
 	for _, p := range pairs {
-		p.local = byName[p.source.name]
+		p.local = byName[p.source.Name]
 	}
 	return nil
 }
 
 func (d *discovery) updateTopic(
-	ctx context.Context, meta *sourceMetadata, cluster *multiraftv1.ListMirrorsResponse, p *topicPair,
+	ctx context.Context, meta *source.Metadata, cluster *multiraftv1.ListMirrorsResponse, p *topicPair,
 ) error {
 	switch {
-	case p.source.err != nil:
-		return fmt.Errorf("describe the source topic: %w", p.source.err)
+	case p.source.Err != nil:
+		return fmt.Errorf("describe the source topic: %w", p.source.Err)
 	case p.local == nil:
 		return d.createTopic(ctx, meta, cluster, p.source)
 	case p.mirrored.GetTopicId() != p.local.GetTopicId() || p.mirrored.GetPromoted():
 		return errTopicExists
 	}
 
-	_, err := meta.sourceOf(p.mirrored)
-	if errors.Is(err, errSourceTopicRecreated) {
+	_, err := meta.SourceOf(p.mirrored)
+	if errors.Is(err, source.ErrTopicRecreated) {
 		return nil // the partitions report this error
 	}
 	if err != nil {
@@ -184,41 +186,41 @@ func (d *discovery) updateTopic(
 
 // planTopic returns an empty copy of a source topic.
 func (c *Clusters) planTopic(
-	ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, source *sourceTopic,
+	ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, from *source.Topic,
 ) (t client.NewTopic, err error) {
-	settings, err := c.wantedSettings(ctx, source.name, cluster)
+	settings, err := c.wantedSettings(ctx, from.Name, cluster)
 	if err != nil {
 		return t, err
 	}
 
-	partitions := partitionsOf(source)
-	starts, err := c.source.listOffsets(ctx, logStart, partitions...)
+	partitions := source.PartitionsOf(from)
+	starts, err := c.Source.ListOffsets(ctx, source.LogStart, partitions...)
 	if err != nil {
 		return t, err
 	}
 
 	t = client.NewTopic{
-		Name:       source.name,
+		Name:       from.Name,
 		Partitions: uint32(len(partitions)),
 		Replicas:   cluster.GetDefaultReplicas(),
 		Settings:   settings.values,
 		Compacting: &settings.isCompacting,
 	}
 	for _, p := range partitions {
-		t.FirstOffsets = append(t.FirstOffsets, starts[p.topicPartition])
+		t.FirstOffsets = append(t.FirstOffsets, starts[p.TopicPartition])
 	}
 	return t, nil
 }
 
 func (d *discovery) createTopic(
-	ctx context.Context, meta *sourceMetadata, cluster *multiraftv1.ListMirrorsResponse, source *sourceTopic,
+	ctx context.Context, meta *source.Metadata, cluster *multiraftv1.ListMirrorsResponse, from *source.Topic,
 ) error {
-	t, err := d.planTopic(ctx, cluster, source)
+	t, err := d.planTopic(ctx, cluster, from)
 	if err != nil {
 		return err
 	}
 
-	if err := d.local.Mirrors().CreateTopic(ctx, t, meta.identify(source, d.selection)); err != nil {
+	if err := d.local.Mirrors().CreateTopic(ctx, t, meta.Identify(from, d.selection)); err != nil {
 		return err
 	}
 	d.logger.Info("created mirrored topic", "topic", t.Name, "partitions", t.Partitions)
@@ -226,8 +228,8 @@ func (d *discovery) createTopic(
 }
 
 func (d *discovery) alterTopic(ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, p *topicPair) error {
-	name, id := p.source.name, p.local.GetTopicId()
-	if count := uint32(len(p.source.leaders)); count > p.local.GetPartitions() {
+	name, id := p.source.Name, p.local.GetTopicId()
+	if count := uint32(len(p.source.Leaders)); count > p.local.GetPartitions() {
 		if err := d.local.Mirrors().AddPartitions(ctx, id, count); err != nil {
 			return err
 		}
@@ -249,39 +251,39 @@ func (d *discovery) alterTopic(ctx context.Context, cluster *multiraftv1.ListMir
 
 // followWithExisting makes an existing topic follow the source, if the source continues its log.
 func (d *discovery) followWithExisting(
-	ctx context.Context, meta *sourceMetadata, cluster *multiraftv1.ListMirrorsResponse, p *topicPair,
+	ctx context.Context, meta *source.Metadata, cluster *multiraftv1.ListMirrorsResponse, p *topicPair,
 ) error {
-	if int(p.local.GetPartitions()) > len(p.source.leaders) {
+	if int(p.local.GetPartitions()) > len(p.source.Leaders) {
 		return errExtraPartitions
 	}
 
-	partitions := partitionsOf(p.source)[:p.local.GetPartitions()]
+	partitions := source.PartitionsOf(p.source)[:p.local.GetPartitions()]
 	ends := make([]int64, len(partitions))
-	compare := func(ctx context.Context, i int, s sourcePartition) error {
+	compare := func(ctx context.Context, i int, s source.LedPartition) error {
 		c := newComparison(p.mirrored, s, limitsOf(cluster))
 		c.topicID, c.needsMatch = p.local.GetTopicId(), true
 		result, err := d.compare(ctx, c)
 		if err != nil {
-			return fmt.Errorf("compare %v with the source: %w", s.topicPartition, err)
+			return fmt.Errorf("compare %v with the source: %w", s.TopicPartition, err)
 		}
 
 		ends[i] = result.end
 		return nil
 	}
-	if err := cmp.Or(forEachWithin(ctx, comparisonTimeout, partitions, compare)...); err != nil {
+	if err := cmp.Or(bounded.ForEachWithin(ctx, comparisonTimeout, partitions, compare)...); err != nil {
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	if err := d.startUnusedPartitions(ctx, p, ends); err != nil {
 		return err
 	}
-	if err := d.local.Mirrors().Start(ctx, p.local.GetTopicId(), meta.identify(p.source, d.selection)); err != nil {
+	if err := d.local.Mirrors().Start(ctx, p.local.GetTopicId(), meta.Identify(p.source, d.selection)); err != nil {
 		return err
 	}
-	d.logger.Info("existing topic now follows the source", "topic", p.source.name)
+	d.logger.Info("existing topic now follows the source", "topic", p.source.Name)
 
 	// Until this call returns, the metadata leader may still take the topic for promoted.
 	if _, err := d.listMirrors(ctx); err != nil {
@@ -297,14 +299,14 @@ func (d *discovery) startUnusedPartitions(ctx context.Context, p *topicPair, end
 		return nil
 	}
 
-	partitions := partitionsOf(p.source)[:len(ends)]
-	starts, err := d.source.listOffsets(ctx, logStart, partitions...)
+	partitions := source.PartitionsOf(p.source)[:len(ends)]
+	starts, err := d.Source.ListOffsets(ctx, source.LogStart, partitions...)
 	if err != nil {
 		return err
 	}
 
-	return cmp.Or(forEach(ctx, partitions, func(ctx context.Context, i int, at sourcePartition) error {
-		if start := starts[at.topicPartition]; ends[i] == 0 && start > 0 {
+	return cmp.Or(bounded.ForEach(ctx, partitions, func(ctx context.Context, i int, at source.LedPartition) error {
+		if start := starts[at.TopicPartition]; ends[i] == 0 && start > 0 {
 			return d.appendGap(ctx, p.local.GetTopicId(), uint32(i), 0, start)
 		}
 		return nil

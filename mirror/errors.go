@@ -90,11 +90,11 @@ func diagnose(err error) diagnosis {
 		return permanent(safety.Resync)
 	case is(convert.ErrSourceBehind, errExtraPartitions):
 		return ifLasting(safety.Resync)
-	case is(errSourceTopicRecreated):
+	case is(source.ErrTopicRecreated):
 		return ifLasting(safety.ResyncOrKeep)
-	case is(errSourceTopicDeleted):
+	case is(source.ErrTopicDeleted):
 		return ifLasting(safety.KeepOrDelete)
-	case is(errOtherCluster):
+	case is(source.ErrOtherCluster):
 		return permanent(safety.CheckSource)
 	case is(errTopicExists):
 		return permanent(safety.FollowAgain)
@@ -106,7 +106,7 @@ func diagnose(err error) diagnosis {
 		return permanent(safety.RaiseLimitOrSkip)
 	case is(source.ErrResponseRejected):
 		return ifLasting(safety.SkipRecords)
-	case needsSkip(err):
+	case source.NeedsSkip(err):
 		return permanent(safety.SkipRecords)
 	case isInvalidSetting, is(client.InvalidArgument, client.InvalidBatch):
 		return ifLasting(safety.ChangeSource)
@@ -118,13 +118,6 @@ func diagnose(err error) diagnosis {
 		return permanent(safety.Finalize)
 	}
 	return diagnosis{advice: safety.FixCause, reportAfter: temporaryErrorPeriod}
-}
-
-// needsSkip reports whether err is about source records that cannot be copied.
-func needsSkip(err error) bool {
-	return isUncopyableBatch(err) || errors.Is(err, source.ErrResponseRejected) ||
-		errors.Is(err, recordbatch.ErrRecordTooLarge) || errors.Is(err, recordbatch.ErrBatchTooLarge) ||
-		errors.Is(err, recordbatch.ErrMalformed) || errors.Is(err, recordbatch.ErrCorrupt)
 }
 
 // riskOfError returns the obstacle that an error is for the named topic or consumer group.
@@ -193,13 +186,3 @@ func (f failure) isStalled() bool {
 	return f.err != nil && !isLocal && !errors.Is(f.err, context.DeadlineExceeded) &&
 		time.Since(f.since).Milliseconds() > safety.TransactionWaitMillisMax
 }
-
-var (
-	errOtherCluster         = errors.New("the source has another cluster ID")
-	errSourceTopicDeleted   = errors.New("the source topic was deleted, or the user may no longer describe it")
-	errSourceTopicRecreated = errors.New("the source topic was deleted and created again")
-	errNoSourceLeader       = errors.New("the partition has no leader at the source")
-	// errThrottled stands for the empty response that a broker sends while a client is over its
-	// quota.
-	errThrottled = errors.New("the broker is enforcing a quota")
-)

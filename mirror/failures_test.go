@@ -19,7 +19,7 @@ func (c *testCluster) deleteRecords(before int64) {
 	c.t.Helper()
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, before, -1)
-	resp, err := kadm.NewClient(c.withSource(c).source.client).DeleteRecords(c.t.Context(), offsets)
+	resp, err := kadm.NewClient(c.withSource(c).Source.Client).DeleteRecords(c.t.Context(), offsets)
 	testkit.Must(c.t, errors.Join(err, resp.Error()))
 }
 

@@ -3,10 +3,10 @@ package mirror
 import (
 	"regexp"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -58,28 +58,11 @@ func (f Filter) Matches(name string) bool { return f.includes(name) && !f.Exclud
 
 func (f Filter) includes(name string) bool { return len(f.Include) == 0 || f.Include.match(name) }
 
-// operationalTopic matches the topics that brokers, their monitoring and MirrorMaker 2 keep writing.
-// They describe the source cluster, and would keep a promotion from ever seeing an idle source.
-var operationalTopic = regexp.MustCompile(`^(` + strings.Join([]string{
-	`__amazon_msk_canary(_state)?`, `__strimzi_canary`, `__remote_log_metadata`,
-	`__CruiseControlMetrics`, `__KafkaCruiseControl.*`, `strimzi\.cruisecontrol\..*`,
-	`_confluent-(metrics|telemetry-metrics|monitoring|link-metadata|tier-state|controlcenter.*)`,
-	`_confluent_balancer_.*`, `__?redpanda\..*`,
-	`heartbeats`, `mm2-.*\.internal`, `.+\.checkpoints\.internal`,
-}, "|") + `)$`)
-
-// isOperational reports whether a topic is excluded by default.
-func (m *sourceMetadata) isOperational(topic string) bool {
-	// Applications also name topics "X.heartbeats", but only MirrorMaker 2 creates both.
-	alias, isHeartbeats := strings.CutSuffix(topic, ".heartbeats")
-	return operationalTopic.MatchString(topic) || isHeartbeats && m.topics[alias+".checkpoints.internal"] != nil
-}
-
 // selectsNewTopic reports whether f selects a source topic that is not mirrored yet. An operational
 // topic is selected only by its exact name.
-func (f Filter) selectsNewTopic(source *sourceMetadata, name string) bool {
+func (f Filter) selectsNewTopic(meta *source.Metadata, name string) bool {
 	isExactName := func(text string) bool { return text == name || text == regexp.QuoteMeta(name) }
-	return f.Matches(name) && (!source.isOperational(name) || slices.ContainsFunc(f.Include.texts(), isExactName))
+	return f.Matches(name) && (!meta.IsOperational(name) || slices.ContainsFunc(f.Include.texts(), isExactName))
 }
 
 // toStored returns nil if f is too large to be stored with a topic.

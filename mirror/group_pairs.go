@@ -9,6 +9,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
@@ -17,7 +19,7 @@ import (
 type localGroups []*multiraftv1.DescribeConsumerGroupResponse
 
 func (c *Clusters) describeLocalGroups(ctx context.Context, selects func(string) bool) (localGroups, error) {
-	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	listCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	listed, err := c.local.ListConsumerGroups(listCtx)
@@ -27,7 +29,9 @@ func (c *Clusters) describeLocalGroups(ctx context.Context, selects func(string)
 
 	listed = slices.DeleteFunc(listed, func(g *multiraftv1.ConsumerGroupSummary) bool { return !selects(g.GetGroup()) })
 	groups := make(localGroups, len(listed))
-	errs := forEach(ctx, listed, func(ctx context.Context, i int, g *multiraftv1.ConsumerGroupSummary) (err error) {
+	errs := bounded.ForEach(ctx, listed, func(
+		ctx context.Context, i int, g *multiraftv1.ConsumerGroupSummary,
+	) (err error) {
 		groups[i], err = c.local.Mirrors().DescribeOffsets(ctx, g.GetGroup())
 		if errors.Is(err, client.UnknownConsumerGroup) {
 			return nil // deleted since the listing
@@ -65,19 +69,19 @@ type offsetMetadata struct{ source, local string }
 type groupPairs map[uint64][]*groupPair
 
 // pairGroups omits the consumer groups whose offsets could not be read at the source.
-func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []sourceGroup, here localGroups) groupPairs {
+func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []source.Group, here localGroups) groupPairs {
 	byName := map[string]*multiraftv1.MirroredTopic{}
 	for _, t := range topics {
 		byName[t.GetName()] = t
 	}
 
 	type sides struct {
-		source sourceGroup
+		source source.Group
 		local  *multiraftv1.DescribeConsumerGroupResponse
 	}
 	groups := map[string]sides{}
 	for _, g := range atSource {
-		groups[g.name] = sides{source: g}
+		groups[g.Name] = sides{source: g}
 	}
 	for _, g := range here {
 		groups[g.GetGroup()] = sides{groups[g.GetGroup()].source, g}
@@ -85,7 +89,7 @@ func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []sourceGroup, her
 
 	all := groupPairs{}
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
-		if g := groups[name]; g.source.err == nil {
+		if g := groups[name]; g.source.Err == nil {
 			all.add(name, byName, &g.source, g.local)
 		}
 	}
@@ -93,18 +97,18 @@ func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []sourceGroup, her
 }
 
 func (all groupPairs) add(
-	name string, topics map[string]*multiraftv1.MirroredTopic, source *sourceGroup,
+	name string, topics map[string]*multiraftv1.MirroredTopic, atSource *source.Group,
 	local *multiraftv1.DescribeConsumerGroupResponse,
 ) {
-	group := safety.Group{Name: name, HasMembers: len(local.GetMembers()) > 0, HasSourceMembers: source.hasMembers}
-	indexes := map[topicPartition]int{}
+	group := safety.Group{Name: name, HasMembers: len(local.GetMembers()) > 0, HasSourceMembers: atSource.HasMembers}
+	indexes := map[source.TopicPartition]int{}
 	find := func(t *multiraftv1.MirroredTopic, partition int32) (*safety.Offset, *offsetMetadata) {
 		id := t.GetTopicId()
 		if len(all[id]) == 0 || all[id][len(all[id])-1].Name != name {
 			all[id] = append(all[id], &groupPair{Group: group})
 		}
 
-		g, at := all[id][len(all[id])-1], topicPartition{t.GetName(), partition}
+		g, at := all[id][len(all[id])-1], source.TopicPartition{Topic: t.GetName(), Partition: partition}
 		if _, ok := indexes[at]; !ok {
 			indexes[at] = len(g.Offsets)
 			g.Offsets = append(g.Offsets,
@@ -114,10 +118,10 @@ func (all groupPairs) add(
 		return &g.Offsets[indexes[at]], &g.metadata[indexes[at]]
 	}
 
-	for _, committed := range source.offsets {
-		if t := topics[committed.topic]; t != nil && committed.partition >= 0 {
-			o, metadata := find(t, committed.partition)
-			o.Source, metadata.source = committed.offset, committed.metadata
+	for _, committed := range atSource.Offsets {
+		if t := topics[committed.Topic]; t != nil && committed.Partition >= 0 {
+			o, metadata := find(t, committed.Partition)
+			o.Source, metadata.source = committed.Offset, committed.Metadata
 		}
 	}
 
@@ -192,7 +196,7 @@ func (c *Clusters) commitOffsets(ctx context.Context, offsets offsetsByName) map
 func (all offsetsByName) forEachGroup(ctx context.Context, f func(context.Context, string) error) map[string]error {
 	names := slices.Collect(maps.Keys(all))
 	failed := map[string]error{}
-	errs := forEach(ctx, names, func(ctx context.Context, _ int, name string) error { return f(ctx, name) })
+	errs := bounded.ForEach(ctx, names, func(ctx context.Context, _ int, name string) error { return f(ctx, name) })
 	for i, err := range errs {
 		if err != nil {
 			failed[names[i]] = err

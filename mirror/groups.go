@@ -11,6 +11,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -18,16 +20,16 @@ const offsetsPerRequest = 1000
 
 // offsetsByGroup converts the source's offsets in the topics that topicIDs lists. It omits the
 // consumer groups that have none there.
-func offsetsByGroup(groups []sourceGroup, topicIDs map[string]uint64) map[string][]*multiraftv1.OffsetToCommit {
+func offsetsByGroup(groups []source.Group, topicIDs map[string]uint64) map[string][]*multiraftv1.OffsetToCommit {
 	byGroup := map[string][]*multiraftv1.OffsetToCommit{}
 	for _, g := range groups {
-		for _, o := range g.offsets {
-			if id, ok := topicIDs[o.topic]; ok {
-				byGroup[g.name] = append(byGroup[g.name], &multiraftv1.OffsetToCommit{
+		for _, o := range g.Offsets {
+			if id, ok := topicIDs[o.Topic]; ok {
+				byGroup[g.Name] = append(byGroup[g.Name], &multiraftv1.OffsetToCommit{
 					TopicId:   id,
-					Partition: uint32(o.partition),
-					Offset:    o.offset,
-					Metadata:  o.metadata,
+					Partition: uint32(o.Partition),
+					Offset:    o.Offset,
+					Metadata:  o.Metadata,
 				})
 			}
 		}
@@ -49,7 +51,7 @@ func storeOffsets(
 ) map[string]storedGroup {
 	names := slices.Collect(maps.Keys(c.Offsets))
 	results := make([]storedGroup, len(names))
-	errs := forEach(ctx, names, func(ctx context.Context, i int, name string) (err error) {
+	errs := bounded.ForEach(ctx, names, func(ctx context.Context, i int, name string) (err error) {
 		offsets := c.OffsetsToStore(name, progressOf)
 		results[i].hasMoved, err = copyGroupOffsets(ctx, local, name, offsets)
 		if err == nil && len(offsets) == len(c.Offsets[name]) {
@@ -88,32 +90,32 @@ type groupTracker struct {
 
 // buildReports compares the source's current offsets with the stored ones.
 func (t *groupTracker) buildReports(
-	groups []sourceGroup, current map[string][]*multiraftv1.OffsetToCommit, explainWait func(*sourceGroup) string,
+	groups []source.Group, current map[string][]*multiraftv1.OffsetToCommit, explainWait func(*source.Group) string,
 ) (reports []*multiraftv1.MirrorGroupReport) {
 	failures := map[string]failure{}
 	waitingSince := map[string]time.Time{}
 	for _, g := range groups {
-		if g.err == nil && len(current[g.name]) == 0 {
+		if g.Err == nil && len(current[g.Name]) == 0 {
 			continue
 		}
 
-		stored := t.stored[g.name]
-		r := &multiraftv1.MirrorGroupReport{Group: reportText(g.name), State: stored.state(&g, current[g.name])}
-		f := t.failures[g.name].after(cmp.Or(g.err, stored.err))
+		stored := t.stored[g.Name]
+		r := &multiraftv1.MirrorGroupReport{Group: reportText(g.Name), State: stored.state(&g, current[g.Name])}
+		f := t.failures[g.Name].after(cmp.Or(g.Err, stored.err))
 		if f.isDue() {
 			r.Error = reportText(f.err.Error())
 		}
 
 		if r.State == multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING {
-			waitingSince[g.name] = cmp.Or(t.waitingSince[g.name], time.Now())
-			r.WaitingMs = time.Since(waitingSince[g.name]).Milliseconds()
+			waitingSince[g.Name] = cmp.Or(t.waitingSince[g.Name], time.Now())
+			r.WaitingMs = time.Since(waitingSince[g.Name]).Milliseconds()
 			r.WaitingReason = reportText(explainWait(&g))
 			if f.err != nil {
 				r.WaitingReason = reportText(f.err.Error())
 			}
 		}
 
-		failures[g.name] = f
+		failures[g.Name] = f
 		reports = append(reports, r)
 	}
 
@@ -122,16 +124,18 @@ func (t *groupTracker) buildReports(
 	return reports
 }
 
-func (s *storedGroup) state(source *sourceGroup, current []*multiraftv1.OffsetToCommit) multiraftv1.MirrorGroupState {
+func (s *storedGroup) state(
+	atSource *source.Group, current []*multiraftv1.OffsetToCommit,
+) multiraftv1.MirrorGroupState {
 	isEqual := func(a, b *multiraftv1.OffsetToCommit) bool { return proto.Equal(a, b) }
 	switch {
-	case s.hasMoved && source.hasMembers:
+	case s.hasMoved && atSource.HasMembers:
 		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_ON_BOTH_SIDES
 	case s.hasMoved:
 		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_MOVED
-	case source.hasMembers:
+	case atSource.HasMembers:
 		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_AT_SOURCE
-	case source.err == nil && slices.EqualFunc(s.offsets, current, isEqual):
+	case atSource.Err == nil && slices.EqualFunc(s.offsets, current, isEqual):
 		return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY
 	}
 	return multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING

@@ -10,6 +10,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -38,12 +40,12 @@ type partitionHistory struct {
 
 	// The latest successful comparison is valid for one leader epoch at the source.
 	compared       *comparisonResult
-	comparedLeader leader
+	comparedLeader source.Leader
 }
 
 // inspection holds the facts of one moment.
 type inspection struct {
-	meta    *sourceMetadata
+	meta    *source.Metadata
 	mirrors *multiraftv1.ListMirrorsResponse
 	topics  []*inspectedTopic
 	groups  groupPairs
@@ -53,7 +55,7 @@ type inspection struct {
 type inspectedTopic struct {
 	*multiraftv1.MirroredTopic
 	safety.Observation
-	source         *sourceTopic // nil if the topic has no source
+	source         *source.Topic // nil if the topic has no source
 	local          *multiraftv1.DescribeResponse
 	settingsChange settingsChange
 }
@@ -71,7 +73,7 @@ func newInspector(c *Clusters, groups Filter, writtenFor time.Duration) *inspect
 // inspect observes the given mirrors. It reads this cluster before the source, so that progress of
 // the copier in between cannot look like records or deletions that the source lacks.
 func (in *inspector) inspect(
-	ctx context.Context, meta *sourceMetadata, mirrors *multiraftv1.ListMirrorsResponse,
+	ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse,
 	selected []*multiraftv1.MirroredTopic,
 ) *inspection {
 	result := &inspection{meta: meta, mirrors: mirrors}
@@ -80,34 +82,34 @@ func (in *inspector) inspect(
 	}
 
 	in.inspectGroups(ctx, result)
-	forEach(ctx, result.withOffsets(), func(ctx context.Context, _ int, t *inspectedTopic) error {
+	bounded.ForEach(ctx, result.withOffsets(), func(ctx context.Context, _ int, t *inspectedTopic) error {
 		t.addError("cannot be described", in.readLocalTopic(ctx, t, mirrors))
 		t.addError("has settings that cannot be copied", in.readSettings(ctx, t, mirrors))
 		return nil
 	})
 
-	in.readSourceBounds(ctx, result, logStart)
-	in.readSourceBounds(ctx, result, highWatermark)
+	in.readSourceBounds(ctx, result, source.LogStart)
+	in.readSourceBounds(ctx, result, source.HighWatermark)
 	in.compareLogs(ctx, result)
 	return result
 }
 
-func newInspectedTopic(meta *sourceMetadata, m *multiraftv1.MirroredTopic) *inspectedTopic {
+func newInspectedTopic(meta *source.Metadata, m *multiraftv1.MirroredTopic) *inspectedTopic {
 	t := &inspectedTopic{MirroredTopic: m}
 	t.ChecksPromoted = true
-	source, err := meta.sourceOf(m)
+	from, err := meta.SourceOf(m)
 	switch {
 	case m.GetPromoted():
 		t.Errors = risksOfPromotedSource(m, err)
-	case err == nil && int(m.GetPartitions()) > len(source.leaders):
+	case err == nil && int(m.GetPartitions()) > len(from.Leaders):
 		t.addError("cannot match its source", errExtraPartitions)
 	default:
 		t.addError("cannot match its source", err)
 	}
 
-	if source != nil {
-		t.source = source
-		t.Observation.Partitions = make([]safety.Partition, len(source.leaders))
+	if from != nil {
+		t.source = from
+		t.Observation.Partitions = make([]safety.Partition, len(from.Leaders))
 	}
 	return t
 }
@@ -182,31 +184,31 @@ func (in *inspector) readSettings(
 }
 
 // readSourceBounds reads one bound of all source partitions.
-func (in *inspector) readSourceBounds(ctx context.Context, r *inspection, bound logBound) {
-	var all []sourcePartition
+func (in *inspector) readSourceBounds(ctx context.Context, r *inspection, bound source.LogBound) {
+	var all []source.LedPartition
 	for _, t := range r.topics {
 		if t.source != nil {
-			all = append(all, partitionsOf(t.source)...)
+			all = append(all, source.PartitionsOf(t.source)...)
 		}
 	}
 
-	offsets, err := in.source.listOffsets(ctx, bound, all...)
+	offsets, err := in.Source.ListOffsets(ctx, bound, all...)
 	for _, t := range r.topics {
 		isComplete := true
 		for i := range t.Observation.Partitions {
 			p := &t.Observation.Partitions[i]
-			offset, ok := offsets[topicPartition{t.GetName(), int32(i)}]
+			offset, ok := offsets[source.TopicPartition{Topic: t.GetName(), Partition: int32(i)}]
 			isComplete = isComplete && ok
 
-			if bound == logStart {
+			if bound == source.LogStart {
 				p.SourceStart, p.HasSourceStart = offset, ok
 			} else if p.SourceEnd, p.HasSourceEnd = offset, ok; ok {
 				in.trackWrites(t, i)
 			}
 		}
 
-		if !isComplete && bound == highWatermark {
-			t.addError("has an unknown lag", cmp.Or(t.source.leaderlessError(), err))
+		if !isComplete && bound == source.HighWatermark {
+			t.addError("has an unknown lag", cmp.Or(t.source.LeaderlessError(), err))
 		}
 	}
 }
@@ -243,7 +245,7 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 				continue
 			}
 
-			isCurrent := h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.leaders[i]
+			isCurrent := h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.Leaders[i]
 			if h.compared == nil || p.End >= p.SourceEnd && !isCurrent || p.End < p.SourceEnd && p.End == h.end {
 				tasks = append(tasks, task{t, i})
 			}
@@ -251,10 +253,10 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 		}
 	}
 
-	errs := forEachWithin(ctx, comparisonTimeout, tasks, func(ctx context.Context, _ int, task task) error {
-		from, h := task.topic.source.partition(task.index), in.history[task.topic.partitionID(task.index)]
+	errs := bounded.ForEachWithin(ctx, comparisonTimeout, tasks, func(ctx context.Context, _ int, task task) error {
+		from, h := task.topic.source.Partition(task.index), in.history[task.topic.partitionID(task.index)]
 		result, err := in.compare(ctx, newComparison(task.topic.MirroredTopic, from, limitsOf(r.mirrors)))
-		h.compared, h.comparedLeader = nil, from.leader
+		h.compared, h.comparedLeader = nil, from.Leader
 		if err == nil {
 			h.compared = &result
 		}
@@ -278,7 +280,7 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 	for _, t := range r.following() {
 		for i := range t.partitions() {
 			p, h := &t.partitions()[i], in.history[t.partitionID(i)]
-			if h != nil && h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.leaders[i] {
+			if h != nil && h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.Leaders[i] {
 				p.IsCompared, p.AwaitsTransaction = true, h.compared.awaitsTransaction
 			}
 		}
@@ -287,7 +289,7 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 
 func comparisonPredicate(err error) string {
 	switch {
-	case needsSkip(err):
+	case source.NeedsSkip(err):
 		return "has stopped at records that cannot be copied"
 	case isDiverged(err), errors.Is(err, convert.ErrSourceBehind):
 		return "differs from its source"

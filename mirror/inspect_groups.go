@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -75,20 +76,20 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 		return
 	}
 
-	if err := r.meta.coordinatorErr; err != nil {
+	if err := r.meta.CoordinatorErr; err != nil {
 		for _, t := range r.following() {
 			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
 		}
 	} else if len(r.following()) > 0 {
-		risks := risksOfHiddenCoordinators(ctx, in.source, r.meta)
+		risks := risksOfHiddenCoordinators(ctx, in.Source, r.meta)
 		for _, t := range r.following() {
 			t.Errors = append(t.Errors, risks...)
 		}
 	}
 
 	r.groups = pairGroups(topics, atSource, here)
-	unread := slices.DeleteFunc(slices.Clone(atSource), func(g sourceGroup) bool {
-		return g.err == nil && len(g.unstableTopics) == 0
+	unread := slices.DeleteFunc(slices.Clone(atSource), func(g source.Group) bool {
+		return g.Err == nil && len(g.UnstableTopics) == 0
 	})
 	for _, t := range r.withOffsets() {
 		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
@@ -108,12 +109,12 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 
 		// A consumer group that cannot be read may have offsets in any topic.
 		for _, g := range unread {
-			err := g.err
-			if g.unstableTopics[t.GetName()] {
-				err = cmp.Or(err, unstableOffsetError(t.GetName()))
+			err := g.Err
+			if g.UnstableTopics[t.GetName()] {
+				err = cmp.Or(err, source.UnstableOffsetError(t.GetName()))
 			}
-			if isSelected, isKnown := selector.selects(t, g.name); err != nil && (isSelected || !isKnown) {
-				t.Errors = append(t.Errors, riskOfGroupError(g.name, err))
+			if isSelected, isKnown := selector.selects(t, g.Name); err != nil && (isSelected || !isKnown) {
+				t.Errors = append(t.Errors, riskOfGroupError(g.Name, err))
 			}
 		}
 		t.HasGroups, t.Groups = true, r.groups.groupsOf(t.GetTopicId())
@@ -122,20 +123,20 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 
 func (in *inspector) readGroups(
 	ctx context.Context, r *inspection, selector *groupSelector, topics []*multiraftv1.MirroredTopic,
-) (atSource []sourceGroup, here localGroups, err error) {
+) (atSource []source.Group, here localGroups, err error) {
 	here, err = in.describeLocalGroups(ctx, selector.mayMatter)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	listed, err := in.source.listGroups(ctx, func(string) bool { return true })
+	listed, err := in.Source.ListGroups(ctx, func(string) bool { return true })
 	if err != nil {
 		return nil, nil, err
 	}
 
 	var omitted []string
 	listed = slices.DeleteFunc(listed, func(g kadm.ListedGroup) bool {
-		if !isShareGroup(g) && (g.Group == "" || !selector.mayMatter(g.Group)) {
+		if !source.IsShareGroup(g) && (g.Group == "" || !selector.mayMatter(g.Group)) {
 			omitted = append(omitted, reportText(g.Group))
 			return true
 		}
@@ -149,16 +150,16 @@ func (in *inspector) readGroups(
 		})
 	}
 
-	var sources []*sourceTopic
+	var sources []*source.Topic
 	for _, t := range r.withOffsets() {
 		sources = append(sources, t.source)
 	}
-	sources, err = in.source.topicsToLookUp(ctx, r.meta, len(listed), sources)
+	sources, err = in.Source.TopicsToLookUp(ctx, r.meta, len(listed), sources)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	atSource, err = in.source.readGroupsIn(ctx, sources, listed, here.withCopiedOffsets(topics))
+	atSource, err = in.Source.ReadGroupsIn(ctx, sources, listed, here.withCopiedOffsets(topics))
 	return atSource, here, err
 }
 
@@ -170,12 +171,12 @@ func riskOfGroupError(group string, err error) safety.Risk {
 	return r
 }
 
-func risksOfHiddenCoordinators(ctx context.Context, s *sourceCluster, m *sourceMetadata) safety.Risks {
-	if m.offsetsTopic != nil {
+func risksOfHiddenCoordinators(ctx context.Context, s *source.Cluster, m *source.Metadata) safety.Risks {
+	if m.OffsetsTopic != nil {
 		return nil
 	}
 
-	isHidden, err := s.hidesOffsetsTopic(ctx)
+	isHidden, err := s.HidesOffsetsTopic(ctx)
 	if err != nil {
 		return safety.Risks{riskOfError("the group coordinators cannot be checked", "", err)}
 	}
@@ -183,7 +184,7 @@ func risksOfHiddenCoordinators(ctx context.Context, s *sourceCluster, m *sourceM
 		return nil
 	}
 
-	err = s.probeCoordinators(ctx)
+	err = s.ProbeCoordinators(ctx)
 	if err == nil {
 		return nil
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -39,15 +41,15 @@ func (c *Clusters) openLogPair(ctx context.Context, p comparison) (*logPair, err
 		return nil, err
 	}
 
-	starts, startErr := c.source.listOffsets(ctx, logStart, p.source)
-	ends, endErr := c.source.listOffsets(ctx, highWatermark, p.source)
+	starts, startErr := c.Source.ListOffsets(ctx, source.LogStart, p.source)
+	ends, endErr := c.Source.ListOffsets(ctx, source.HighWatermark, p.source)
 	return &logPair{
 		Clusters:    c,
 		comparison:  p,
 		start:       local.info.GetLogStart(),
 		end:         local.tail.End,
-		sourceStart: starts[p.source.topicPartition],
-		sourceEnd:   ends[p.source.topicPartition],
+		sourceStart: starts[p.source.TopicPartition],
+		sourceEnd:   ends[p.source.TopicPartition],
 		cleanEnd:    local.tail.CleanEnd,
 	}, cmp.Or(startErr, endErr)
 }
@@ -104,8 +106,8 @@ func (l *logPair) localRecords(ctx context.Context, from, to int64) iter.Seq2[cl
 		err := l.readLimiter.Wait(ctx)
 		var r *client.Reader
 		if err == nil {
-			r, err = l.local.NewReader(ctx, l.comparison.source.topic, client.ReadConfig{
-				Partition:    uint32(l.comparison.source.partition),
+			r, err = l.local.NewReader(ctx, l.comparison.source.Topic, client.ReadConfig{
+				Partition:    uint32(l.comparison.source.Partition),
 				From:         client.Offset(from),
 				To:           client.Offset(to),
 				RetryTimeout: temporaryErrorPeriod,
@@ -131,12 +133,12 @@ func (l *logPair) sourceRecords(ctx context.Context, from, to int64) iter.Seq2[c
 		cursor := l.limits.newCursorAt(from)
 		for progressAt := time.Now(); cursor.FetchOffset() < to; {
 			offset := cursor.FetchOffset()
-			items, _, err := l.advanceCursor(ctx, l.comparison.source, cursor, partitionFetchBytesMax)
+			items, _, err := l.advanceCursor(ctx, l.comparison.source, cursor, source.PartitionFetchBytesMax)
 			if !yieldRecords(items, to, yield) || cursor.End() >= to {
 				return
 			}
 
-			if needsSkip(err) {
+			if source.NeedsSkip(err) {
 				var next int64
 				next, err = l.findUncopyableEnd(ctx, l.comparison, cursor.FetchOffset(), err)
 				cursor = l.limits.newCursorAt(next)
@@ -144,7 +146,8 @@ func (l *logPair) sourceRecords(ctx context.Context, from, to int64) iter.Seq2[c
 
 			if cursor.FetchOffset() != offset {
 				progressAt = time.Now()
-			} else if err == nil && (time.Since(progressAt) > requestTimeout || !sleep.For(ctx, idleFetchWait)) {
+			} else if err == nil && (time.Since(progressAt) > bounded.RequestTimeout ||
+				!sleep.For(ctx, source.IdleFetchWait)) {
 				err = fmt.Errorf("the source returns no records at offset %d: %w", offset,
 					cmp.Or(ctx.Err(), errSourceTransaction))
 			}

@@ -13,6 +13,8 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -96,11 +98,11 @@ func (p *partitionCopier) recordDivergence(ctx context.Context, cause error) err
 
 // copyAttempt is the state between two errors, during which the source has one leader epoch.
 type copyAttempt struct {
-	from         sourcePartition
+	from         source.LedPartition
 	localLeader  uint64
 	cursor       *convert.Cursor
 	sequencer    *convert.Sequencer
-	subscription *subscription
+	subscription *source.Subscription
 	// backlogEnd is the source's first high watermark, if the partition had records. No copier may have
 	// watched the source's settings while the records below it arrived.
 	backlogEnd int64
@@ -114,13 +116,13 @@ func (p *partitionCopier) copyUntilError(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer a.subscription.close()
+	defer a.subscription.Close()
 
 	for err == nil {
 		select {
-		case r := <-a.subscription.results:
+		case r := <-a.subscription.Results:
 			err = p.handleResult(ctx, a, &r)
-			p.fetcher.release(&r)
+			p.fetcher.Release(&r)
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
@@ -156,40 +158,40 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 		a.backlogEnd = unknownBacklogEnd
 	}
 
-	a.subscription = p.fetcher.subscribe(fetchPosition{from, a.cursor.FetchOffset()})
+	a.subscription = p.fetcher.Subscribe(source.FetchPosition{LedPartition: from, Offset: a.cursor.FetchOffset()})
 	return a, nil
 }
 
-func (p *partitionCopier) findSource(ctx context.Context) (none sourcePartition, err error) {
-	meta, err := p.source.metadata(ctx, time.Second)
+func (p *partitionCopier) findSource(ctx context.Context) (none source.LedPartition, err error) {
+	meta, err := p.Source.Metadata(ctx, time.Second)
 	if err != nil {
 		return none, err
 	}
 
-	t, err := meta.sourceOf(p.topic)
+	t, err := meta.SourceOf(p.topic)
 	switch {
 	case err != nil:
 		return none, err
-	case p.index >= len(t.leaders):
+	case p.index >= len(t.Leaders):
 		return none, errExtraPartitions
-	case t.leaders[p.index].broker < 0:
-		return none, errNoSourceLeader
+	case t.Leaders[p.index].Broker < 0:
+		return none, source.ErrNoLeader
 	}
-	return t.partition(p.index), nil
+	return t.Partition(p.index), nil
 }
 
-func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *fetchResult) error {
+func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *source.FetchResult) error {
 	slot, err := p.currentSlots().acquireAppend(ctx)
 	if err != nil {
 		return err
 	}
 	defer slot.release()
 
-	if errors.Is(r.err, kerr.OffsetOutOfRange) {
+	if errors.Is(r.Err, kerr.OffsetOutOfRange) {
 		return p.skipDeletedRecords(ctx, a)
 	}
-	if r.err != nil {
-		return r.err
+	if r.Err != nil {
+		return r.Err
 	}
 
 	p.tracker.setSourceEnd(r.HighWatermark)
@@ -200,7 +202,7 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 	items, convertErr := p.convert(ctx, a.cursor, r.Fetched)
 	slot.shrinkTo(items)
 	if convertErr == nil {
-		a.subscription.request(a.cursor.FetchOffset()) // the next fetch overlaps with the append
+		a.subscription.Request(a.cursor.FetchOffset()) // the next fetch overlaps with the append
 	}
 	if len(items) > 0 {
 		p.tracker.setVerifiedEnd(items[0].Expected) // holds even if another copier stores the items first
@@ -217,8 +219,8 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *f
 
 	if a.cursor.IsVerified() {
 		p.tracker.setVerifiedEnd(a.cursor.End())
-		p.tracker.setAwaitsTransaction(r.awaitsTransactionAt(a.cursor.End()))
-		if len(items) > 0 || a.cursor.End() >= r.lastStableOffset {
+		p.tracker.setAwaitsTransaction(r.AwaitsTransactionAt(a.cursor.End()))
+		if len(items) > 0 || a.cursor.End() >= r.LastStableOffset {
 			p.tracker.setResult(nil)
 		}
 	}
@@ -253,7 +255,7 @@ func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []conver
 
 // skipDeletedRecords continues at the source's log start offset.
 func (p *partitionCopier) skipDeletedRecords(ctx context.Context, a *copyAttempt) error {
-	items, err := p.source.handleOutOfRange(ctx, a.from, a.cursor)
+	items, err := p.Source.HandleOutOfRange(ctx, a.from, a.cursor)
 	if err != nil {
 		return err
 	}
@@ -274,12 +276,12 @@ func (p *partitionCopier) skipDeletedRecords(ctx context.Context, a *copyAttempt
 		}
 	}
 
-	a.subscription.request(a.cursor.FetchOffset())
+	a.subscription.Request(a.cursor.FetchOffset())
 	return p.store(ctx, a, items)
 }
 
 func (p *partitionCopier) recordFault(ctx context.Context, fault *multiraftv1.MirrorFault) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	fault.Partition = uint32(p.index)

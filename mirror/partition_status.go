@@ -23,7 +23,7 @@ const (
 type partitionStatus struct {
 	logStart, end          int64 // in this cluster
 	sourceStart, sourceEnd int64
-	isStarted              bool // logStart and end are known
+	isStarted              bool // source.LogStart and end are known
 	isVerified             bool // the log has matched the source since the last error
 	hasDiverged            bool
 	failure                failure

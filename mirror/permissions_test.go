@@ -76,7 +76,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 		old := startWithAuthorization(t,
 			client.Allow(copierUser, "read", "topic:orders"),
 			client.Allow(copierUser, "describe-configs", "topic:orders"),
-			client.Allow(copierUser, "describe", "topic:"+offsetsTopic),
+			client.Allow(copierUser, "describe", "topic:"+source.OffsetsTopic),
 			client.Allow(copierUser, "describe", "group:billing"))
 		here := startWithAuthorization(t,
 			client.Allow(copierUser, "alter", "cluster"),

@@ -7,6 +7,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -22,7 +24,7 @@ const (
 // pipeline holds what the copiers of all partitions share.
 type pipeline struct {
 	*Clusters
-	fetcher *fetcher
+	fetcher *source.Fetcher
 	streams client.AppendStreams
 	// slotsAfterTimeout keeps the partitions that are unavailable here from delaying the others.
 	slots, slotsAfterTimeout slots
@@ -31,16 +33,16 @@ type pipeline struct {
 func newPipeline(ctx context.Context, pair *Clusters, bytesPerSecond int) *pipeline {
 	return &pipeline{
 		Clusters:          pair,
-		fetcher:           newFetcher(ctx, pair.source, bytesPerSecond),
+		fetcher:           source.NewFetcher(ctx, pair.Source, bytesPerSecond),
 		slots:             newSlots(concurrentAppendsMax),
-		slotsAfterTimeout: newSlots(concurrentRequestsMax),
+		slotsAfterTimeout: newSlots(bounded.ConcurrentRequestsMax),
 	}
 }
 
 // wait returns when the goroutines of p have ended. The context of newPipeline must have ended,
 // and so must the partitions' goroutines.
 func (p *pipeline) wait() {
-	p.fetcher.wait()
+	p.fetcher.Wait()
 	p.streams.Close()
 }
 
@@ -48,7 +50,7 @@ func (p *pipeline) wait() {
 type slots struct{ starts, appends *semaphore.Weighted }
 
 func newSlots(appends int64) slots {
-	return slots{semaphore.NewWeighted(concurrentRequestsMax), semaphore.NewWeighted(appends * partsPerSlot)}
+	return slots{semaphore.NewWeighted(bounded.ConcurrentRequestsMax), semaphore.NewWeighted(appends * partsPerSlot)}
 }
 
 // appendSlot is a partition's share of the memory for converted records.
@@ -92,7 +94,7 @@ func (p *partitionCopier) store(ctx context.Context, a *copyAttempt, items []con
 }
 
 func (p *partitionCopier) send(ctx context.Context, a *copyAttempt, items []convert.Item) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	appends := make([]*multiraftv1.AppendItem, len(items))

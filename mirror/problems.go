@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -68,7 +69,7 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 		o.Errors = append(o.Errors, f.toRisk(fmt.Sprintf("topic %s cannot be updated from its source", name), name))
 	}
 	if t.GetPromoted() {
-		if errors.Is(t.sourceErr, errSourceTopicRecreated) {
+		if errors.Is(t.sourceErr, source.ErrTopicRecreated) {
 			o.Errors = append(o.Errors, risksOfPromotedSource(t.MirroredTopic, t.sourceErr)...)
 		}
 		return o
@@ -86,7 +87,7 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 		o.IsSourceWritten = o.IsSourceWritten || time.Since(s.sourceWrittenAt) < writtenPeriod
 	}
 	if t.lacksPartitions() {
-		o.Partitions = append(o.Partitions, make([]safety.Partition, len(t.source.leaders)-len(statuses))...)
+		o.Partitions = append(o.Partitions, make([]safety.Partition, len(t.source.Leaders)-len(statuses))...)
 	}
 	return o
 }
@@ -95,9 +96,9 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 // source topic is the last step of a migration.
 func risksOfPromotedSource(t *multiraftv1.MirroredTopic, err error) safety.Risks {
 	switch {
-	case err == nil || errors.Is(err, errSourceTopicDeleted):
+	case err == nil || errors.Is(err, source.ErrTopicDeleted):
 		return nil
-	case errors.Is(err, errSourceTopicRecreated):
+	case errors.Is(err, source.ErrTopicRecreated):
 		return safety.Risks{safety.WrittenAfterPromotion(t.GetName(),
 			"the source topic was created again, perhaps by a client that has not moved")}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -91,7 +92,7 @@ func ForcePromoteWithSource(ctx context.Context, c *Clusters, cfg PromoteConfig)
 // ForcePromote promotes whatever has arrived, without contacting the source. The obstacles come from
 // the copier's last reports.
 func ForcePromote(ctx context.Context, local *client.Client, cfg PromoteConfig) (*Promotion, error) {
-	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	listCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	mirrors, err := local.Mirrors().List(listCtx)
@@ -177,7 +178,7 @@ func readLocalEnds(
 	ctx context.Context, local *client.Client, topics []*multiraftv1.MirroredTopic,
 ) ([]*multiraftv1.MirrorCut, error) {
 	cuts := make([]*multiraftv1.MirrorCut, len(topics))
-	errs := forEach(ctx, topics, func(ctx context.Context, i int, t *multiraftv1.MirroredTopic) error {
+	errs := bounded.ForEach(ctx, topics, func(ctx context.Context, i int, t *multiraftv1.MirroredTopic) error {
 		desc, err := local.Describe(ctx, t.GetName(), true)
 		if err != nil {
 			return err
@@ -201,7 +202,7 @@ func promoteAt(
 	ctx context.Context, local *client.Client, cuts []*multiraftv1.MirrorCut, isForced bool,
 	selected []*multiraftv1.MirroredTopic,
 ) ([]*multiraftv1.MirroredTopic, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	for _, t := range selected {

@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 )
 
 // adjust copies the settings, committed offsets and deletions that the copier has not copied yet, so
 // that applications can start as soon as the promotion returns. It returns what it could not copy.
 func (p *promoter) adjust(ctx context.Context, r *inspection) (failed safety.Risks) {
 	topics := r.following()
-	errs := forEach(ctx, topics, func(ctx context.Context, _ int, t *inspectedTopic) error {
+	errs := bounded.ForEach(ctx, topics, func(ctx context.Context, _ int, t *inspectedTopic) error {
 		return p.copySettings(ctx, t.GetTopicId(), t.settingsChange)
 	})
 	for i, err := range errs {
@@ -91,7 +92,7 @@ func (p *promoter) followDeletions(ctx context.Context, topics []*inspectedTopic
 		}
 	}
 
-	errs := forEach(ctx, all, func(ctx context.Context, _ int, d deletion) error {
+	errs := bounded.ForEach(ctx, all, func(ctx context.Context, _ int, d deletion) error {
 		start := d.topic.partitions()[d.index].SourceStart
 		return p.local.Mirrors().AdvanceLogStart(ctx, d.topic.GetTopicId(), uint32(d.index), start)
 	})

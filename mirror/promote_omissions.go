@@ -14,9 +14,9 @@ import (
 // risksOfUnmirrored covers the source topics that a promotion of all topics would leave behind. Such
 // a topic is an obstacle unless it was left out on purpose.
 func (p *promoter) risksOfUnmirrored(r *inspection) (risks safety.Risks) {
-	omitted := maps.Clone(r.meta.topics)
+	omitted := maps.Clone(r.meta.Topics)
 	for _, t := range r.mirrors.GetTopics() {
-		if t.GetSource().GetClusterId() == r.meta.clusterID && !p.cfg.ExcludeTopics.match(t.GetName()) {
+		if t.GetSource().GetClusterId() == r.meta.ClusterID && !p.cfg.ExcludeTopics.match(t.GetName()) {
 			delete(omitted, t.GetName())
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -153,7 +154,7 @@ func TestResetKeepsProgressInPromotedTopic(t *testing.T) {
 
 // commitInTransaction leaves the transaction "app" open, with an offset in "orders".
 func (c *testCluster) commitInTransaction(group string, offset int64) {
-	producer := c.withSource(c).source.client
+	producer := c.withSource(c).Source.Client
 
 	session := kmsg.NewPtrInitProducerIDRequest()
 	session.TransactionalID, session.TransactionTimeoutMillis = new("app"), 30_000
@@ -409,7 +410,7 @@ func TestPromoteWaitsForCoordinators(t *testing.T) {
 		s.old.editKafkaResponses(func(resp kmsg.Response) {
 			if resp, ok := resp.(*kmsg.MetadataResponse); ok && len(resp.Topics) > 0 {
 				resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{
-					Topic:      new(offsetsTopic),
+					Topic:      new(source.OffsetsTopic),
 					IsInternal: true,
 					Partitions: []kmsg.MetadataResponseTopicPartition{
 						{Partition: 0, Leader: 1}, {Partition: 1, Leader: -1},
@@ -419,7 +420,7 @@ func TestPromoteWaitsForCoordinators(t *testing.T) {
 		})
 
 		c := s.here.withSource(s.old)
-		meta, err := c.source.metadata(s.t.Context(), 0)
+		meta, err := c.Source.Metadata(s.t.Context(), 0)
 		testkit.Must(s.t, err)
 		mirrors := s.status()
 		found := newInspector(c, Filter{}, 0).inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())

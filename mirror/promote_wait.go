@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -48,7 +49,7 @@ func (p *promoter) assess(ctx context.Context) (*assessment, error) {
 		return nil, err
 	}
 
-	selected, err := p.cfg.selectTopics(mirrors, meta.clusterID)
+	selected, err := p.cfg.selectTopics(mirrors, meta.ClusterID)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +137,7 @@ func (p *promoter) settle(
 	}
 
 	if isQuiet {
-		p.readSourceBounds(ctx, found.inspection, highWatermark) // the inspection has taken time
+		p.readSourceBounds(ctx, found.inspection, source.HighWatermark) // the inspection has taken time
 		if obstacles := found.risks().Obstacles(); len(obstacles) > 0 || p.writtenAt.Equal(quietSince) {
 			return obstacles
 		}

@@ -20,7 +20,7 @@ func TestPromotionTestFindsFaults(t *testing.T) {
 		{"compacted difference", "compare.go", "if p.needsMatch && (", "if false && (", "reads"},
 		{"stale settings", "inspect.go", "t.settingsChange = wanted.changeFrom(", "_ = wanted.changeFrom(",
 			"the settings are"},
-		{"deleted group", "group_pairs.go", "p.Committed != nil {", "p.Committed != nil && source.name != \"\" {",
+		{"deleted group", "group_pairs.go", "p.Committed != nil {", "p.Committed != nil && atSource.Name != \"\" {",
 			"has offset"},
 	} {
 		t.Run(m.name, func(t *testing.T) {

@@ -202,7 +202,7 @@ func TestBackFixesWork(t *testing.T) {
 			s.here.commit("billing", 3)
 
 			restricted := s.here.Nodes.Client(client.Config{User: copierUser, Password: testPassword})
-			result, err := Back(s.t.Context(), NewClusters(s.here.withSource(s.old).source.client, restricted), nil)
+			result, err := Back(s.t.Context(), NewClusters(s.here.withSource(s.old).Source.Client, restricted), nil)
 			testkit.Must(s.t, err)
 			s.wantFix(result.Notes, "resync each topic before a second attempt")
 

@@ -284,7 +284,7 @@ func (s *scene) wantAutoCreation(topic string, want bool) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = true
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-	_, err := req.RequestWith(s.t.Context(), s.here.withSource(s.here).source.client)
+	_, err := req.RequestWith(s.t.Context(), s.here.withSource(s.here).Source.Client)
 	testkit.Must(s.t, err)
 
 	s.wait(roundInterval)

@@ -209,7 +209,7 @@ func withLeaderlessOffsetsTopic(resp kmsg.Response) {
 	withoutCoordinator(resp)
 	if resp, ok := resp.(*kmsg.MetadataResponse); ok && len(resp.Topics) > 0 {
 		resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{
-			Topic:      new(offsetsTopic),
+			Topic:      new(source.OffsetsTopic),
 			IsInternal: true,
 			Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: -1}},
 		})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -101,7 +102,7 @@ func (r *reporter) buildTopicReports(result *roundResult) (reports []*multiraftv
 }
 
 func (r *reporter) send(ctx context.Context, topics []*multiraftv1.MirrorTopicReport, result *roundResult) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	for chunk := range slices.Chunk(topics, reportsPerRequest) {

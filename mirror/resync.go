@@ -9,6 +9,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -42,9 +44,9 @@ type ResyncPlan struct {
 type resync struct {
 	*Clusters
 	cfg         ResyncConfig
-	meta        *sourceMetadata
+	meta        *source.Metadata
 	mirrors     *multiraftv1.ListMirrorsResponse
-	sourceTopic *sourceTopic
+	sourceTopic *source.Topic
 	described   *multiraftv1.DescribeResponse
 	replicas    uint32
 	tiering     map[string]string          // the topic's settings of tiered storage, which the source does not provide
@@ -91,14 +93,14 @@ func (r *resync) describeClusters(ctx context.Context) (err error) {
 		return err
 	}
 
-	r.sourceTopic = r.meta.topics[r.cfg.Topic]
+	r.sourceTopic = r.meta.Topics[r.cfg.Topic]
 	switch {
 	case !supportsRepair(r.mirrors):
 		return fmt.Errorf("the command needs cluster version 10: %w", client.UpgradeIncomplete)
 	case r.sourceTopic == nil:
 		return errors.New("the source has no such topic, or the user may not describe it")
-	case r.sourceTopic.err != nil:
-		return fmt.Errorf("describe the source topic: %w", r.sourceTopic.err)
+	case r.sourceTopic.Err != nil:
+		return fmt.Errorf("describe the source topic: %w", r.sourceTopic.Err)
 	}
 	return nil
 }
@@ -112,7 +114,7 @@ func (r *resync) describeTopic(ctx context.Context) (err error) {
 	r.mirrored = &multiraftv1.MirroredTopic{Name: r.cfg.Topic, TopicId: r.described.GetTopicId()}
 	for _, t := range r.mirrors.GetTopics() {
 		if t.GetTopicId() == r.described.GetTopicId() {
-			_, sourceErr := r.meta.sourceOf(t)
+			_, sourceErr := r.meta.SourceOf(t)
 			r.mirrored, r.hasSameSource = t, sourceErr == nil
 		}
 	}
@@ -127,7 +129,7 @@ func (r *resync) describeTopic(ctx context.Context) (err error) {
 }
 
 func (r *resync) describeLocal(ctx context.Context) (*multiraftv1.DescribeResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	return r.local.Describe(ctx, r.cfg.Topic, true)
@@ -167,7 +169,7 @@ func (r *resync) addNotes(ctx context.Context) error {
 	}
 	add("disk space", "the old topic keeps its space until it is purged"+space, purge)
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	queues, err := r.local.Queues().List(ctx)
@@ -187,7 +189,7 @@ func (r *resync) describeDiskSpace(ctx context.Context) (clause string, fits boo
 	// Without the list of mirrored topics, all records of the source count as uncopied.
 	mirrors := &multiraftv1.ListMirrorsResponse{DefaultReplicas: r.mirrors.GetDefaultReplicas()}
 	c := &checker{Clusters: r.Clusters, meta: r.meta, mirrors: mirrors}
-	c.checkDiskSpace(ctx, []*sourceTopic{r.sourceTopic})
+	c.checkDiskSpace(ctx, []*source.Topic{r.sourceTopic})
 
 	for _, f := range slices.Concat(c.result.Problems, c.result.Notes) {
 		clause += "; " + f.Message
@@ -243,11 +245,11 @@ func (r *resync) checkUnchanged(ctx context.Context) error {
 
 func (r *resync) identifySource() *multiraftv1.MirrorSource {
 	selection := cmp.Or(r.mirrored.GetSource().GetSelection(), &multiraftv1.MirrorSelection{})
-	return r.meta.identify(r.sourceTopic, selection)
+	return r.meta.Identify(r.sourceTopic, selection)
 }
 
 func (r *resync) start(ctx context.Context, req *multiraftv1.StartMirrorRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	return r.local.Mirrors().StartWith(ctx, req)
@@ -314,7 +316,7 @@ func (r *resync) resolveFaults(ctx context.Context, current *multiraftv1.Mirrore
 
 // replaceTopic deletes the topic, which blocks the auto-creation of its name, and creates it again.
 func (r *resync) replaceTopic(ctx context.Context) (*multiraftv1.MirroredTopic, error) {
-	requestCtx, cancel := context.WithTimeout(ctx, 2*requestTimeout)
+	requestCtx, cancel := context.WithTimeout(ctx, 2*bounded.RequestTimeout)
 	defer cancel()
 
 	// Nothing is deleted unless the new topic is known to be valid.
@@ -342,7 +344,7 @@ func (r *resync) restoreTiering(ctx context.Context) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	if _, err := r.local.AlterTopicWith(ctx, r.cfg.Topic, client.TopicChange{Settings: r.tiering}); err != nil {
@@ -353,7 +355,7 @@ func (r *resync) restoreTiering(ctx context.Context) error {
 }
 
 func (r *resync) createTopic(ctx context.Context, topic client.NewTopic) (*multiraftv1.MirroredTopic, error) {
-	requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	requestCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	// A running copier may create the topic first.

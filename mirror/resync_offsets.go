@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
@@ -55,7 +56,7 @@ func (r *resync) planOffsets(ctx context.Context) error {
 
 	isAtSource := map[string]bool{}
 	for _, g := range atSource {
-		isAtSource[g.name] = len(g.offsets) > 0
+		isAtSource[g.Name] = len(g.Offsets) > 0
 	}
 
 	moved := r.movedGroups(here)
@@ -102,17 +103,17 @@ func (r *resync) movedGroups(here localGroups) map[groupPartition]bool {
 	return moved
 }
 
-func (r *resync) readSourceGroups(ctx context.Context, here localGroups) ([]sourceGroup, error) {
+func (r *resync) readSourceGroups(ctx context.Context, here localGroups) ([]source.Group, error) {
 	exists := map[string]bool{}
 	for _, g := range here {
 		exists[g.GetGroup()] = true
 	}
 
-	groups, err := r.source.consumerGroups(ctx, func(name string) bool { return exists[name] },
+	groups, err := r.Source.ConsumerGroups(ctx, func(name string) bool { return exists[name] },
 		here.withCopiedOffsets([]*multiraftv1.MirroredTopic{{TopicId: r.described.GetTopicId()}})...)
 	for _, g := range groups {
-		if g.err != nil {
-			err = cmp.Or(err, fmt.Errorf("consumer group %q: %w", g.name, g.err))
+		if g.Err != nil {
+			err = cmp.Or(err, fmt.Errorf("consumer group %q: %w", g.Name, g.Err))
 		}
 	}
 	return groups, err
@@ -122,7 +123,7 @@ func (r *resync) planOffset(g *groupPair, index int, isKept bool) ResyncedOffset
 	o := g.Offsets[index]
 	planned := ResyncedOffset{Group: g.Name, Partition: o.Partition, Before: o.Local}
 	switch {
-	case o.Partition >= min(len(r.sourceTopic.leaders), len(r.scans)):
+	case o.Partition >= min(len(r.sourceTopic.Leaders), len(r.scans)):
 	case isKept:
 		planned.After = new(o.Local)
 		if r.plan.CopiesAgain {

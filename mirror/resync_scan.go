@@ -8,6 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/source"
 )
 
 const (
@@ -78,11 +79,11 @@ func (r *resync) scan(ctx context.Context) error {
 
 // openPartition treats a partition that the source lacks as empty there.
 func (r *resync) openPartition(ctx context.Context, index int) (*logPair, error) {
-	if index < len(r.sourceTopic.leaders) {
-		return r.openLogPair(ctx, newComparison(r.mirrored, r.sourceTopic.partition(index), limitsOf(r.mirrors)))
+	if index < len(r.sourceTopic.Leaders) {
+		return r.openLogPair(ctx, newComparison(r.mirrored, r.sourceTopic.Partition(index), limitsOf(r.mirrors)))
 	}
 
-	absent := sourcePartition{topicPartition: topicPartition{r.cfg.Topic, int32(index)}}
+	absent := source.LedPartition{TopicPartition: source.TopicPartition{Topic: r.cfg.Topic, Partition: int32(index)}}
 	info := r.described.GetPartitions()[index]
 	return &logPair{
 		Clusters:   r.Clusters,
@@ -94,7 +95,7 @@ func (r *resync) openPartition(ctx context.Context, index int) (*logPair, error)
 
 func (r *resync) differenceOf(index int, s *logScan) (d LogDifference, ok bool) {
 	switch {
-	case index >= len(r.sourceTopic.leaders):
+	case index >= len(r.sourceTopic.Leaders):
 		return LogDifference{index, s.start, "the source has no such partition"}, true
 	case s.firstDifference != noDifference:
 		return LogDifference{index, s.firstDifference, "the logs have different records"}, true

@@ -261,7 +261,7 @@ func TestDeletedMirrorKeepsItsName(t *testing.T) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = true
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("orders")}, {Topic: new("control")}}
-		resp, err := req.RequestWith(s.t.Context(), s.here.withSource(s.here).source.client)
+		resp, err := req.RequestWith(s.t.Context(), s.here.withSource(s.here).Source.Client)
 		testkit.Must(s.t, err)
 		for _, topic := range resp.Topics {
 			if err := kerr.ErrorForCode(topic.ErrorCode); (err == nil) != (*topic.Topic == "control") {

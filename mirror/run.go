@@ -13,6 +13,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -40,11 +41,11 @@ func Run(ctx context.Context, pair *Clusters, cfg RunConfig) error {
 	if err != nil {
 		return err
 	}
-	cfg.Logger.Info("connected to the source", "cluster_id", meta.clusterID)
+	cfg.Logger.Info("connected to the source", "cluster_id", meta.ClusterID)
 
 	ctx, cancel := context.WithCancel(ctx)
 	c := newCopier(ctx, pair, cfg)
-	c.sourceClusterID = meta.clusterID
+	c.sourceClusterID = meta.ClusterID
 	var reporting sync.WaitGroup
 	reporting.Go(func() { c.reporter.run(ctx) })
 
@@ -136,21 +137,21 @@ func (c *copier) runRounds(ctx context.Context) error {
 type sourceReading struct {
 	startedAt      time.Time
 	logStarts      map[convert.Partition]int64
-	groups         []sourceGroup
+	groups         []source.Group
 	groupsErr      error
-	highWatermarks map[topicPartition]int64
+	highWatermarks map[source.TopicPartition]int64
 }
 
 func (c *copier) runRound(ctx context.Context) error {
 	// If the source is down, fail before the other requests time out one after another.
-	meta, err := c.source.metadata(ctx, 0)
+	meta, err := c.Source.Metadata(ctx, 0)
 	if err != nil {
 		return errors.Join(err, c.dropFinishedTopics(ctx))
 	}
 
 	r := sourceReading{startedAt: time.Now()}
 	localErr := c.refreshLocalGroups(ctx)
-	starts, startsErr := c.source.listOffsets(ctx, logStart, c.last.topics.sourcePartitions()...)
+	starts, startsErr := c.Source.ListOffsets(ctx, source.LogStart, c.last.topics.sourcePartitions()...)
 	r.logStarts = c.last.topics.byTopicID(starts)
 	r.groups, r.groupsErr = c.readGroups(ctx)
 
@@ -160,10 +161,10 @@ func (c *copier) runRound(ctx context.Context) error {
 
 	topics := c.last.topics
 	if all := topics.sourcePartitions(); len(all) > len(starts) && startsErr == nil {
-		starts, startsErr = c.source.listOffsets(ctx, logStart, all...) // for the status of new topics
+		starts, startsErr = c.Source.ListOffsets(ctx, source.LogStart, all...) // for the status of new topics
 	}
 
-	ends, endsErr := c.source.listOffsets(ctx, highWatermark, topics.sourcePartitions()...)
+	ends, endsErr := c.Source.ListOffsets(ctx, source.HighWatermark, topics.sourcePartitions()...)
 	r.highWatermarks = ends
 	for _, t := range topics {
 		t.observeSourceBounds(starts, ends)
@@ -177,7 +178,7 @@ func (c *copier) runRound(ctx context.Context) error {
 		c.last.groupPairs = pairGroups(topics.following(), r.groups, c.localGroups)
 		localErr = c.deleteOffsets(ctx, r.groups)
 	}
-	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr, meta.coordinatorErr)
+	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr, meta.CoordinatorErr)
 }
 
 func (c *copier) refreshLocalGroups(ctx context.Context) error {
@@ -194,10 +195,10 @@ func (c *copier) refreshLocalGroups(ctx context.Context) error {
 
 // deleteOffsets deletes the copied offsets that the source no longer has. Before cluster version 10,
 // they stay, and a promotion reports them.
-func (c *copier) deleteOffsets(ctx context.Context, read []sourceGroup) error {
+func (c *copier) deleteOffsets(ctx context.Context, read []source.Group) error {
 	isRead := map[string]bool{}
 	for _, g := range read {
-		isRead[g.name] = true
+		isRead[g.Name] = true
 	}
 
 	deleted := c.last.groupPairs.deletedAtSource()
@@ -212,8 +213,8 @@ func (c *copier) deleteOffsets(ctx context.Context, read []sourceGroup) error {
 	return cmp.Or(slices.Collect(maps.Values(c.copyOffsets(ctx, deleted)))...)
 }
 
-func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
-	listed, err := c.source.listGroups(ctx, c.cfg.Groups.Matches)
+func (c *copier) readGroups(ctx context.Context) ([]source.Group, error) {
+	listed, err := c.Source.ListGroups(ctx, c.cfg.Groups.Matches)
 	if err != nil {
 		return nil, err
 	}
@@ -221,21 +222,21 @@ func (c *copier) readGroups(ctx context.Context) ([]sourceGroup, error) {
 	c.logShareGroups(listed)
 	expected := c.localGroups.withCopiedOffsets(c.last.topics.following())
 
-	var topics []*sourceTopic
+	var topics []*source.Topic
 	for _, t := range c.last.topics {
 		if t.source != nil && !t.GetPromoted() {
 			topics = append(topics, t.source)
 		}
 	}
-	if !isCheapToLookUp(len(listed), topics) {
+	if !source.IsCheapToLookUp(len(listed), topics) {
 		topics = nil // a promotion still looks
 	}
 
-	groups, err := c.source.readGroupsIn(ctx, topics, listed, expected)
+	groups, err := c.Source.ReadGroupsIn(ctx, topics, listed, expected)
 	for i, g := range groups {
 		// A consumer group is not ready to move until all its offsets are final.
-		if topics := slices.Sorted(maps.Keys(g.unstableTopics)); len(topics) > 0 {
-			groups[i].offsets, groups[i].err = nil, unstableOffsetError(topics[0])
+		if topics := slices.Sorted(maps.Keys(g.UnstableTopics)); len(topics) > 0 {
+			groups[i].Offsets, groups[i].Err = nil, source.UnstableOffsetError(topics[0])
 		}
 	}
 	return groups, err
@@ -247,8 +248,8 @@ func (c *copier) updateTopics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if meta.clusterID != c.sourceClusterID {
-		return errors.Join(errOtherCluster, c.dropFinishedTopics(ctx))
+	if meta.ClusterID != c.sourceClusterID {
+		return errors.Join(source.ErrOtherCluster, c.dropFinishedTopics(ctx))
 	}
 
 	c.pool.retentions = c.pool.retentions.changedTo(mirrors) // the update may replace them
@@ -266,12 +267,12 @@ func (c *copier) updateTopics(ctx context.Context) error {
 func (c *copier) dropFinishedTopics(ctx context.Context) error {
 	mirrors, err := c.listMirrors(ctx)
 	if err == nil {
-		c.setTopics(ctx, &sourceMetadata{}, mirrors)
+		c.setTopics(ctx, &source.Metadata{}, mirrors)
 	}
 	return err
 }
 
-func (c *copier) setTopics(ctx context.Context, meta *sourceMetadata, mirrors *multiraftv1.ListMirrorsResponse) {
+func (c *copier) setTopics(ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse) {
 	c.last.topics = topicSet{}
 	isMirrored := map[string]bool{}
 	for _, m := range mirrors.GetTopics() {
@@ -280,7 +281,7 @@ func (c *copier) setTopics(ctx context.Context, meta *sourceMetadata, mirrors *m
 		}
 
 		t := &mirroredTopic{MirroredTopic: m}
-		t.source, t.sourceErr = meta.sourceOf(m)
+		t.source, t.sourceErr = meta.SourceOf(m)
 		c.last.topics[m.GetTopicId()] = t
 		isMirrored[m.GetName()] = true
 		if !m.GetPromoted() {

@@ -252,7 +252,7 @@ func (c *testCluster) deleteGroup(group string) {
 	}
 }
 
-func (c *testCluster) kafkaAdmin() *kadm.Client { return kadm.NewClient(c.withSource(c).source.client) }
+func (c *testCluster) kafkaAdmin() *kadm.Client { return kadm.NewClient(c.withSource(c).Source.Client) }
 
 // keepWriting appends to a topic every second, until stop is called.
 func (c *testCluster) keepWriting(topic string) (stop func()) {

@@ -7,48 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
-
-// describeSettings returns all settings of a source topic, including the defaults of the broker.
-func (s *sourceCluster) describeSettings(
-	ctx context.Context, topic string,
-) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
-	described, err := s.describeTopicConfig(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	return described.Configs, nil
-}
-
-func (s *sourceCluster) describeTopicConfig(
-	ctx context.Context, topic string,
-) (*kmsg.DescribeConfigsResponseResource, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeTopic,
-		ResourceName: topic,
-	}}
-
-	resp, err := req.RequestWith(ctx, s.client)
-	if err == nil && len(resp.Resources) != 1 {
-		err = fmt.Errorf("the response describes %d topics", len(resp.Resources))
-	}
-	if err == nil {
-		err = kerr.ErrorForCode(resp.Resources[0].ErrorCode)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the settings of the source topic: %w", err)
-	}
-	return &resp.Resources[0], nil
-}
 
 // topicSettings holds the settings that a copy of a source topic must have.
 type topicSettings struct {
@@ -59,10 +26,10 @@ type topicSettings struct {
 func (c *Clusters) wantedSettings(
 	ctx context.Context, topic string, cluster *multiraftv1.ListMirrorsResponse,
 ) (wanted topicSettings, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	described, err := c.source.describeTopicConfig(ctx, topic)
+	described, err := c.Source.DescribeTopicConfig(ctx, topic)
 	if err != nil {
 		return wanted, err
 	}

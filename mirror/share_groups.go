@@ -1,46 +1,43 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // shareGroupNotesBytesMax bounds the memory for the commands that reviewShareGroups returns.
 const shareGroupNotesBytesMax = 16 << 20
 
-func isShareGroup(g kadm.ListedGroup) bool { return strings.EqualFold(g.GroupType, "share") }
-
 // reviewShareGroups returns a note for each share group that reads a selected topic, with the
 // commands that continue from its start offsets. A mirror cannot copy more delivery state, because
 // Kafka does not expose the acknowledgements above a start offset.
 func reviewShareGroups(
-	ctx context.Context, s *sourceCluster, listed []kadm.ListedGroup, selectsTopic func(string) bool,
+	ctx context.Context, s *source.Cluster, listed []kadm.ListedGroup, selectsTopic func(string) bool,
 ) (f Findings) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	bytes := 0
 	for _, g := range listed {
-		if !isShareGroup(g) {
+		if !source.IsShareGroup(g) {
 			continue
 		}
 
 		subject := "share group " + g.Group
-		starts, err := s.fetchShareStartOffsets(ctx, g)
-		starts = slices.DeleteFunc(starts, func(o committedOffset) bool { return !selectsTopic(o.topic) })
+		starts, err := s.FetchShareStartOffsets(ctx, g)
+		starts = slices.DeleteFunc(starts, func(o source.CommittedOffset) bool { return !selectsTopic(o.Topic) })
 		for _, o := range starts {
-			bytes += committedOffsetBytes + len(g.Group) + len(o.topic)
+			bytes += source.CommittedOffsetBytes + len(g.Group) + len(o.Topic)
 		}
 		if bytes > shareGroupNotesBytesMax {
 			err = fmt.Errorf("the offsets of all share groups exceed %d MiB", shareGroupNotesBytesMax>>20)
@@ -56,10 +53,10 @@ func reviewShareGroups(
 	return f
 }
 
-func describeShareGroupMove(g kadm.ListedGroup, starts []committedOffset) string {
+func describeShareGroupMove(g kadm.ListedGroup, starts []source.CommittedOffset) string {
 	text := "the delivery state and settings are not copied; after the following commands, every record at or " +
 		"above a start offset is delivered, even if it was finished at the source"
-	if starts[0].topic != starts[len(starts)-1].topic {
+	if starts[0].Topic != starts[len(starts)-1].Topic {
 		text += "; every worker then receives all these topics, so omit any that only a stray consumer has used"
 	}
 	if g.State != "Empty" {
@@ -70,7 +67,7 @@ func describeShareGroupMove(g kadm.ListedGroup, starts []committedOffset) string
 
 // formatQueueCommands returns one shell command line. mrctl queue create starts at the beginning of
 // the log, so only positive offsets need a reset. Kafka reports -1 for an unused partition.
-func formatQueueCommands(group string, starts []committedOffset) string {
+func formatQueueCommands(group string, starts []source.CommittedOffset) string {
 	name := quote.Word(group)
 	if strings.HasPrefix(group, "-") {
 		name = "-- " + name
@@ -78,45 +75,20 @@ func formatQueueCommands(group string, starts []committedOffset) string {
 
 	var topics, resets strings.Builder
 	for i, o := range starts {
-		if i == 0 || starts[i-1].topic != o.topic {
-			fmt.Fprintf(&topics, " --topic %s", quote.Word(o.topic))
+		if i == 0 || starts[i-1].Topic != o.Topic {
+			fmt.Fprintf(&topics, " --topic %s", quote.Word(o.Topic))
 		}
-		if o.offset > 0 {
+		if o.Offset > 0 {
 			fmt.Fprintf(&resets, " && mrctl queue reset --topic %s --partition %d --to %d %s",
-				quote.Word(o.topic), o.partition, o.offset, name)
+				quote.Word(o.Topic), o.Partition, o.Offset, name)
 		}
 	}
 	return fmt.Sprintf("mrctl queue create%s %s%s", &topics, name, &resets)
 }
 
-// fetchShareStartOffsets returns a group's start offsets, sorted by topic and partition.
-func (s *sourceCluster) fetchShareStartOffsets(ctx context.Context, g kadm.ListedGroup) ([]committedOffset, error) {
-	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
-	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: g.Group}}
-	resp, err := req.RequestWith(ctx, s.client.Broker(int(g.Coordinator)))
-	if err != nil {
-		return nil, err
-	}
-
-	var starts []committedOffset
-	var errorCode int16
-	for _, group := range resp.Groups {
-		errorCode = cmp.Or(errorCode, group.ErrorCode)
-		for _, t := range group.Topics {
-			for _, p := range t.Partitions {
-				errorCode = cmp.Or(errorCode, p.ErrorCode)
-				starts = append(starts, committedOffset{topicPartition{t.Topic, p.Partition}, p.StartOffset, ""})
-			}
-		}
-	}
-
-	sortOffsets(starts)
-	return starts, kerr.ErrorForCode(errorCode)
-}
-
 // shareGroupNotes runs after the promotion, so that it does not delay the producers.
 func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (notes safety.Risks) {
-	listed, err := p.source.listGroups(ctx, p.cfg.Groups.Matches)
+	listed, err := p.Source.ListGroups(ctx, p.cfg.Groups.Matches)
 	if err != nil {
 		return safety.Risks{{What: "cannot check for share groups, which are not copied", Why: err.Error()}}
 	}
@@ -126,7 +98,7 @@ func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (note
 		isSelected[t.GetName()] = true
 	}
 
-	review := reviewShareGroups(ctx, p.source, listed, func(topic string) bool { return isSelected[topic] })
+	review := reviewShareGroups(ctx, p.Source, listed, func(topic string) bool { return isSelected[topic] })
 	for _, f := range slices.Concat(review.Problems, review.Notes) {
 		notes = append(notes, safety.Risk{Severity: safety.Note, What: f.Subject, Why: f.Message, Try: f.Fix})
 	}
@@ -137,7 +109,7 @@ func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (note
 func (c *copier) logShareGroups(listed []kadm.ListedGroup) {
 	var names []string
 	for _, g := range listed {
-		if isShareGroup(g) {
+		if source.IsShareGroup(g) {
 			names = append(names, reportText(g.Group))
 		}
 	}
@@ -151,7 +123,7 @@ func (c *copier) logShareGroups(listed []kadm.ListedGroup) {
 
 // noteQueues adds a note for each queue that reads a selected topic.
 func (r *rollback) noteQueues(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	isSelected := map[uint64]bool{}

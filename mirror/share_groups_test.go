@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -44,7 +45,10 @@ func TestShareGroupsAreNamedWithOffsets(t *testing.T) {
 }
 
 func TestQueueCommandsQuoteNames(t *testing.T) {
-	starts := []committedOffset{{topicPartition{"a", 0}, -1, ""}, {topicPartition{"b;", 1}, 7, ""}}
+	starts := []source.CommittedOffset{
+		{TopicPartition: source.TopicPartition{Topic: "a", Partition: 0}, Offset: -1},
+		{TopicPartition: source.TopicPartition{Topic: "b;", Partition: 1}, Offset: 7},
+	}
 	want := fmt.Sprintf("mrctl queue create --topic a --topic 'b;' %[1]s && "+
 		"mrctl queue reset --topic 'b;' --partition 1 --to 7 %[1]s", "-- '-$x'")
 	if got := formatQueueCommands("-$x", starts); got != want {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -36,7 +38,7 @@ func Skip(
 	}
 
 	t := selected[0]
-	from, err := meta.sourceOf(t)
+	from, err := meta.SourceOf(t)
 	switch {
 	case t.GetPromoted():
 		return nil, fmt.Errorf("topic %s has been promoted, so no records are being copied", topic)
@@ -45,10 +47,10 @@ func Skip(
 	}
 
 	var ranges []SkippedRange
-	for i := range min(len(from.leaders), int(t.GetPartitions())) {
-		r, err := findUncopyable(ctx, c, newComparison(t, from.partition(i), limitsOf(mirrors)))
+	for i := range min(len(from.Leaders), int(t.GetPartitions())) {
+		r, err := findUncopyable(ctx, c, newComparison(t, from.Partition(i), limitsOf(mirrors)))
 		if err != nil {
-			return nil, fmt.Errorf("read %v: %w", from.partition(i).topicPartition, err)
+			return nil, fmt.Errorf("read %v: %w", from.Partition(i).TopicPartition, err)
 		}
 		if r.To > r.From {
 			ranges = append(ranges, r)
@@ -75,17 +77,17 @@ func Skip(
 // fails unless the copy matches its source, because a skip ends the comparison of earlier records.
 func findUncopyable(ctx context.Context, c *Clusters, p comparison) (r SkippedRange, err error) {
 	result, err := c.compare(ctx, p)
-	if err == nil || !needsSkip(err) {
+	if err == nil || !source.NeedsSkip(err) {
 		return r, err
 	}
 
-	r = SkippedRange{Partition: p.source.partition, From: result.end, To: result.end, Cause: err.Error()}
+	r = SkippedRange{Partition: p.source.Partition, From: result.end, To: result.end, Cause: err.Error()}
 	for {
 		items, _, err := c.advanceCursor(ctx, p.source, p.limits.newCursorAt(r.To), 1)
 		if len(items) > 0 && (items[0].Batch != nil || r.To == r.From) || err == nil {
 			return r, nil
 		}
-		if !needsSkip(err) {
+		if !source.NeedsSkip(err) {
 			return r, err
 		}
 
@@ -108,9 +110,9 @@ func (c *Clusters) findUncopyableEnd(ctx context.Context, p comparison, offset i
 	for next := offset + 1; next-offset <= unreadableOffsetsMax; next++ {
 		items, _, err := c.advanceCursor(ctx, p.source, p.limits.newCursorAt(next), 1)
 		switch {
-		case err == nil || isUncopyableBatch(err) || len(items) > 0:
+		case err == nil || source.IsUncopyableBatch(err) || len(items) > 0:
 			return next, nil
-		case !needsSkip(err):
+		case !source.NeedsSkip(err):
 			return 0, err
 		}
 	}
@@ -120,7 +122,7 @@ func (c *Clusters) findUncopyableEnd(ctx context.Context, p comparison, offset i
 
 // skipRange records the fault first, so that no gap is ever unexplained.
 func skipRange(ctx context.Context, c *Clusters, topicID uint64, r SkippedRange) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	err := c.local.Mirrors().RecordFault(ctx, topicID, &multiraftv1.MirrorFault{

@@ -8,14 +8,15 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // mirroredTopic is a topic of this copier, as of one round. It does not change after that round.
 type mirroredTopic struct {
 	*multiraftv1.MirroredTopic
-	source    *sourceTopic // nil if the source no longer has the topic
-	sourceErr error        // why source is nil
+	source    *source.Topic // nil if the source no longer has the topic
+	sourceErr error         // why source is nil
 	// copiers has one element per partition, or none if the topic is promoted.
 	copiers []*partitionCopier
 	// sourceEnds holds the observations of a promoted topic's source.
@@ -23,7 +24,7 @@ type mirroredTopic struct {
 }
 
 func (t *mirroredTopic) lacksPartitions() bool {
-	return t.source != nil && len(t.source.leaders) > int(t.GetPartitions())
+	return t.source != nil && len(t.source.Leaders) > int(t.GetPartitions())
 }
 
 // topicSet holds mirrored topics by ID.
@@ -31,13 +32,13 @@ type topicSet map[uint64]*mirroredTopic
 
 // sourcePartitions returns the partitions that have a leader at the source. The others report that
 // themselves, and do not fail the round for all topics.
-func (s topicSet) sourcePartitions() (all []sourcePartition) {
+func (s topicSet) sourcePartitions() (all []source.LedPartition) {
 	for _, t := range s {
 		if t.source != nil {
-			all = append(all, partitionsOf(t.source)...)
+			all = append(all, source.PartitionsOf(t.source)...)
 		}
 	}
-	return slices.DeleteFunc(all, func(p sourcePartition) bool { return p.leader.broker < 0 })
+	return slices.DeleteFunc(all, func(p source.LedPartition) bool { return p.Leader.Broker < 0 })
 }
 
 // following returns the topics that are not promoted, and still have their source.
@@ -51,11 +52,12 @@ func (s topicSet) following() (all []*multiraftv1.MirroredTopic) {
 }
 
 // byTopicID returns the offsets of the following topics.
-func (s topicSet) byTopicID(offsets map[topicPartition]int64) map[convert.Partition]int64 {
+func (s topicSet) byTopicID(offsets map[source.TopicPartition]int64) map[convert.Partition]int64 {
 	byID := map[convert.Partition]int64{}
 	for id, t := range s {
 		for i := range t.copiers {
-			byID[convert.Partition{TopicID: id, Index: uint32(i)}] = offsets[topicPartition{t.GetName(), int32(i)}]
+			at := source.TopicPartition{Topic: t.GetName(), Partition: int32(i)}
+			byID[convert.Partition{TopicID: id, Index: uint32(i)}] = offsets[at]
 		}
 	}
 	return byID
@@ -74,9 +76,9 @@ func (s topicSet) progressOf(p convert.Partition) convert.Progress {
 }
 
 // observeSourceBounds passes the source's offsets to the partitions, which may be unable to fetch.
-func (t *mirroredTopic) observeSourceBounds(starts, ends map[topicPartition]int64) {
+func (t *mirroredTopic) observeSourceBounds(starts, ends map[source.TopicPartition]int64) {
 	for i, c := range t.copiers {
-		p := topicPartition{t.GetName(), int32(i)}
+		p := source.TopicPartition{Topic: t.GetName(), Partition: int32(i)}
 		if start, ok := starts[p]; ok {
 			c.tracker.setSourceStart(start)
 		}
@@ -88,8 +90,8 @@ func (t *mirroredTopic) observeSourceBounds(starts, ends map[topicPartition]int6
 	if !t.GetPromoted() || t.source == nil {
 		return
 	}
-	for _, p := range partitionsOf(t.source) {
-		end, ok := ends[p.topicPartition]
+	for _, p := range source.PartitionsOf(t.source) {
+		end, ok := ends[p.TopicPartition]
 		t.sourceEnds = append(t.sourceEnds, safety.Partition{HasSourceEnd: ok, SourceEnd: end})
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -53,7 +54,7 @@ func (v *keyVerifier) startNext(ctx context.Context, topics topicSet, limits siz
 }
 
 func (t *mirroredTopic) isReadyToVerify() bool {
-	if t.GetPromoted() || t.source == nil || len(t.source.leaders) < len(t.copiers) {
+	if t.GetPromoted() || t.source == nil || len(t.source.Leaders) < len(t.copiers) {
 		return false
 	}
 
@@ -80,7 +81,7 @@ func (v *keyVerifier) verify(ctx context.Context, t *mirroredTopic, limits sizeL
 			continue
 		}
 
-		from := t.source.partition(int(f.GetPartition()))
+		from := t.source.Partition(int(f.GetPartition()))
 		isEqual, err := v.hasOnlyKeysOfSource(ctx, newComparison(t.MirroredTopic, from, limits))
 		if err != nil {
 			return err
@@ -94,7 +95,7 @@ func (v *keyVerifier) verify(ctx context.Context, t *mirroredTopic, limits sizeL
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
 	v.logger.Info("compared the keys with the source", "topic", t.GetName(), "different_partitions", len(req.Faults))

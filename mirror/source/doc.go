@@ -1,5 +1,12 @@
-// Package source connects to the Kafka cluster that a mirror copies from. Load reads a client
-// properties file, and Config.Open returns a client that does not trust the brokers.
+// Package source is the client of the Kafka cluster that a mirror copies from.
+//
+// [Load] reads a client properties file, and [Config.Open] returns a Kafka client that does not
+// trust the brokers. [Cluster] uses that client to read topics, offsets, settings, groups and
+// records, and to produce for `mrctl mirror back`. [Fetcher] fetches continuously for many
+// partitions, with one goroutine and one fetch session per broker.
+//
+// The package sends no request to the cluster that holds the copy, and chooses no remedy for an
+// error.
 //
 // # Memory bound
 //

@@ -1,4 +1,4 @@
-package mirror
+package source_test
 
 import (
 	"context"
@@ -16,6 +16,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
@@ -24,65 +26,65 @@ import (
 // fetchFixture is a source whose topic "orders" has one record in partition 0 and none in
 // partition 1.
 type fetchFixture struct {
-	*Clusters
+	*mirror.Clusters
 	t          *testing.T
 	old, here  *mirrortest.Cluster
 	proxy      *fetchProxy
-	partitions []sourcePartition
-	fetcher    *fetcher // set by startFetcher
+	partitions []source.LedPartition
+	fetcher    *source.Fetcher // set by startFetcher
 }
 
 func withFetchProxy(t *testing.T, proxy *fetchProxy, test func(*testing.T, *fetchFixture)) {
 	testkit.Integration(t)
 	mirrortest.WithTwoClusters(t, 1, func(t *testing.T, old, here *mirrortest.Cluster) {
 		old.Produce("orders", "first")
-		both := NewClusters(proxy.open(t, old), here.Client)
+		both := mirror.NewClusters(proxy.open(t, old), here.Client)
 		f := &fetchFixture{Clusters: both, t: t, old: old, here: here, proxy: proxy}
 
 		testkit.Eventually(t, "both partitions serve fetches", func() error {
-			meta, err := f.source.metadata(t.Context(), 0)
+			meta, err := f.Source.Metadata(t.Context(), 0)
 			if err != nil {
 				return err
 			}
 
-			f.partitions = partitionsOf(meta.topics["orders"])
-			_, err = f.source.listOffsets(t.Context(), highWatermark, f.partitions...)
+			f.partitions = source.PartitionsOf(meta.Topics["orders"])
+			_, err = f.Source.ListOffsets(t.Context(), source.HighWatermark, f.partitions...)
 			return err
 		})
 		test(t, f)
 	})
 }
 
-func (f *fetchFixture) at(partition int, offset int64) fetchPosition {
-	return fetchPosition{f.partitions[partition], offset}
+func (f *fetchFixture) at(partition int, offset int64) source.FetchPosition {
+	return source.FetchPosition{LedPartition: f.partitions[partition], Offset: offset}
 }
 
 // startCopier runs a copier until the test ends.
 func (f *fetchFixture) startCopier() {
 	result := make(chan error)
-	cfg := RunConfig{Logger: slog.New(slog.NewTextHandler(f.t.Output(), nil))}
-	go func() { result <- Run(f.t.Context(), f.Clusters, cfg) }()
+	cfg := mirror.RunConfig{Logger: slog.New(slog.NewTextHandler(f.t.Output(), nil))}
+	go func() { result <- mirror.Run(f.t.Context(), f.Clusters, cfg) }()
 	f.t.Cleanup(func() { testkit.Must(f.t, <-result) })
 }
 
-func (f *fetchFixture) startFetcher() *fetcher {
-	f.fetcher = newFetcher(f.t.Context(), f.source, 0)
-	f.t.Cleanup(f.fetcher.wait)
+func (f *fetchFixture) startFetcher() *source.Fetcher {
+	f.fetcher = source.NewFetcher(f.t.Context(), f.Source, 0)
+	f.t.Cleanup(f.fetcher.Wait)
 	return f.fetcher
 }
 
 // summarizeResults shows each result as its high watermark, with "+" if it has records.
-func summarizeResults(results ...fetchResult) string {
+func summarizeResults(results ...source.FetchResult) string {
 	var all []string
 	for _, r := range results {
 		switch {
-		case errors.Is(r.err, errThrottled):
+		case errors.Is(r.Err, source.ErrThrottled):
 			all = append(all, "throttled")
-		case errors.Is(r.err, kerr.OffsetOutOfRange):
+		case errors.Is(r.Err, kerr.OffsetOutOfRange):
 			all = append(all, "range")
-		case errors.Is(r.err, source.ErrResponseRejected):
+		case errors.Is(r.Err, source.ErrResponseRejected):
 			all = append(all, "rejected")
-		case r.err != nil:
+		case r.Err != nil:
 			all = append(all, "error")
 		case len(r.Batches) > 0:
 			all = append(all, fmt.Sprint(r.HighWatermark, "+"))
@@ -93,13 +95,13 @@ func summarizeResults(results ...fetchResult) string {
 	return strings.Join(all, " ")
 }
 
-func (f *fetchFixture) wantResult(s *subscription, want string) {
+func (f *fetchFixture) wantResult(s *source.Subscription, want string) {
 	f.t.Helper()
 	select {
-	case r := <-s.results:
-		f.fetcher.release(&r)
+	case r := <-s.Results:
+		f.fetcher.Release(&r)
 		if got := summarizeResults(r); got != want {
-			f.t.Fatalf("result of the subscription = %s (%v), want %s", got, r.err, want)
+			f.t.Fatalf("result of the subscription = %s (%v), want %s", got, r.Err, want)
 		}
 	case <-time.After(2 * time.Minute):
 		f.t.Fatalf("the subscription received no result, want %s", want)
@@ -108,9 +110,9 @@ func (f *fetchFixture) wantResult(s *subscription, want string) {
 
 func TestFetchWithoutTopicIDs(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{hidesTopicIDs: true}, func(t *testing.T, f *fetchFixture) {
-		r := f.source.fetchStored(t.Context(), f.at(0, 0), 1)
-		if got := summarizeResults(r); got != "1+" || f.partitions[0].topicID != [16]byte{} {
-			t.Fatalf("fetchStored(%v) = %s (%v), want a record of a topic without an ID", f.at(0, 0), got, r.err)
+		r := f.Source.FetchStored(t.Context(), f.at(0, 0), 1)
+		if got := summarizeResults(r); got != "1+" || f.partitions[0].TopicID != [16]byte{} {
+			t.Fatalf("fetchStored(%v) = %s (%v), want a record of a topic without an ID", f.at(0, 0), got, r.Err)
 		}
 
 		f.startCopier()
@@ -140,13 +142,13 @@ func (p *fetchProxy) readRemotely(f *proxiedFetch) *kmsg.FetchResponse {
 func TestFetchFromTieredStorage(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
 		f.proxy.handle(f.proxy.readRemotely)
-		if got := summarizeResults(f.source.fetchStored(t.Context(), f.at(0, 0), 1)); got != "1+" {
+		if got := summarizeResults(f.Source.FetchStored(t.Context(), f.at(0, 0), 1)); got != "1+" {
 			t.Errorf("fetchStored() of a remote record = %s, want 1+", got)
 		}
 
 		start := time.Now()
-		got := summarizeResults(f.source.fetchStored(t.Context(), f.at(0, 1), 1))
-		if waited := time.Since(start); got != "1" || waited >= idleFetchWait {
+		got := summarizeResults(f.Source.FetchStored(t.Context(), f.at(0, 1), 1))
+		if waited := time.Since(start); got != "1" || waited >= source.IdleFetchWait {
 			t.Errorf("fetchStored() at the end = %s after %v, want 1 without a wait", got, waited)
 		}
 
@@ -170,10 +172,10 @@ func TestFetcherPollsForMissingRecords(t *testing.T) {
 			return resp
 		})
 
-		s := f.startFetcher().subscribe(f.at(1, 0))
+		s := f.startFetcher().Subscribe(f.at(1, 0))
 		f.wantResult(s, "5")
-		s.request(0)
-		testkit.AdvanceClock(t, 10*idleFetchWait)
+		s.Request(0)
+		testkit.AdvanceClock(t, 10*source.IdleFetchWait)
 		if got := requests.Load(); got > 25 {
 			t.Errorf("the fetcher sent %d requests in 10 long polls, want about 20", got)
 		}
@@ -196,12 +198,12 @@ func throttleFirst(t *testing.T, count int64, throttle time.Duration) func(*prox
 
 func TestFetchStoredWaitsForQuota(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
-		f.proxy.handle(throttleFirst(t, 2, 3*requestTimeout))
+		f.proxy.handle(throttleFirst(t, 2, 3*bounded.RequestTimeout))
 		var calls sync.WaitGroup
 		for range 3 {
 			calls.Go(func() {
-				if r := f.source.fetchStored(t.Context(), f.at(0, 0), 1); summarizeResults(r) != "1+" {
-					t.Errorf("fetchStored() under a quota = %s (%v), want 1+", summarizeResults(r), r.err)
+				if r := f.Source.FetchStored(t.Context(), f.at(0, 0), 1); summarizeResults(r) != "1+" {
+					t.Errorf("fetchStored() under a quota = %s (%v), want 1+", summarizeResults(r), r.Err)
 				}
 			})
 		}
@@ -210,7 +212,7 @@ func TestFetchStoredWaitsForQuota(t *testing.T) {
 		f.proxy.handle(throttleFirst(t, 1, time.Hour))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := f.source.fetchStored(ctx, f.at(0, 0), 1).err; !errors.Is(err, errThrottled) ||
+		if err := f.Source.FetchStored(ctx, f.at(0, 0), 1).Err; !errors.Is(err, source.ErrThrottled) ||
 			!errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("fetchStored() = %v, want the quota and the deadline as causes", err)
 		}
@@ -228,7 +230,7 @@ func TestFetchStoredRetriesWithheldRecords(t *testing.T) {
 			return resp
 		})
 
-		if got := summarizeResults(f.source.fetchStored(t.Context(), f.at(0, 0), 1)); got != "1+" {
+		if got := summarizeResults(f.Source.FetchStored(t.Context(), f.at(0, 0), 1)); got != "1+" {
 			t.Errorf("fetchStored() = %s, want 1+", got)
 		}
 	})
@@ -236,8 +238,8 @@ func TestFetchStoredRetriesWithheldRecords(t *testing.T) {
 
 func TestFetcherWaitsForQuota(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
-		f.proxy.handle(throttleFirst(t, 2, 3*requestTimeout))
-		f.wantResult(f.startFetcher().subscribe(f.at(0, 0)), "1+")
+		f.proxy.handle(throttleFirst(t, 2, 3*bounded.RequestTimeout))
+		f.wantResult(f.startFetcher().Subscribe(f.at(0, 0)), "1+")
 	})
 }
 
@@ -266,7 +268,7 @@ func TestFetchSessionRecovers(t *testing.T) {
 		return f.forward()
 	}
 	refuse := func(f *proxiedFetch) *kmsg.FetchResponse {
-		f.SessionEpoch = epochNoSession
+		f.SessionEpoch = source.EpochNoSession
 		return f.forward()
 	}
 	lose := func(f *proxiedFetch) *kmsg.FetchResponse {
@@ -283,32 +285,32 @@ func TestFetchSessionRecovers(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
 		start, end, beyond, empty := f.at(0, 0), f.at(0, 1), f.at(0, 9), f.at(1, 0)
 		unnamed := empty
-		unnamed.topicID = [16]byte{}
+		unnamed.TopicID = [16]byte{}
 
-		var session fetchSession
+		var session source.FetchSession
 		for i, step := range []struct {
-			positions         []fetchPosition
+			positions         []source.FetchPosition
 			fault             fault // applies to the step's first request
 			requests, results string
 		}{
-			{[]fetchPosition{start, empty}, refuse, "e0 0@0 1@0", "1+ 0"},
-			{[]fetchPosition{start, empty}, nil, "e0 0@0 1@0", "1+ 0"},
-			{[]fetchPosition{end, empty}, nil, "e1 0@1", "1 0"},
-			{[]fetchPosition{end, empty}, nil, "e2", "1 0"},
-			{[]fetchPosition{empty}, nil, "e3 -[0]", "0"},
-			{[]fetchPosition{empty, end}, nil, "e4 0@1", "0 1"},
-			{[]fetchPosition{empty, start}, throttle, "e5 0@0", "throttled throttled"},
-			{[]fetchPosition{empty, start}, nil, "e6", "0 1+"},
-			{[]fetchPosition{empty, beyond}, nil, "e7 0@9", "0 range"},
-			{[]fetchPosition{empty, end}, nil, "e8 0@1", "0 1"},
-			{[]fetchPosition{empty, end}, evict, "e9, e0 1@0 0@1", "0 1"},
-			{[]fetchPosition{empty, end}, skipEpoch, "e1, e0 1@0 0@1", "0 1"},
-			{[]fetchPosition{end}, lose, "e1 -[1]", "error"},
-			{[]fetchPosition{end}, nil, "e0 0@1", "1"},
-			{[]fetchPosition{end, empty}, omit, "e1 1@0", "1 error"},
-			{[]fetchPosition{end, empty}, nil, "e0 0@1 1@0", "1 0"},
-			{[]fetchPosition{start, unnamed}, nil, "e0 0@0 1@0", "1+ 0"},
-			{[]fetchPosition{unnamed}, nil, "e1 -[0]", "0"},
+			{[]source.FetchPosition{start, empty}, refuse, "e0 0@0 1@0", "1+ 0"},
+			{[]source.FetchPosition{start, empty}, nil, "e0 0@0 1@0", "1+ 0"},
+			{[]source.FetchPosition{end, empty}, nil, "e1 0@1", "1 0"},
+			{[]source.FetchPosition{end, empty}, nil, "e2", "1 0"},
+			{[]source.FetchPosition{empty}, nil, "e3 -[0]", "0"},
+			{[]source.FetchPosition{empty, end}, nil, "e4 0@1", "0 1"},
+			{[]source.FetchPosition{empty, start}, throttle, "e5 0@0", "throttled throttled"},
+			{[]source.FetchPosition{empty, start}, nil, "e6", "0 1+"},
+			{[]source.FetchPosition{empty, beyond}, nil, "e7 0@9", "0 range"},
+			{[]source.FetchPosition{empty, end}, nil, "e8 0@1", "0 1"},
+			{[]source.FetchPosition{empty, end}, evict, "e9, e0 1@0 0@1", "0 1"},
+			{[]source.FetchPosition{empty, end}, skipEpoch, "e1, e0 1@0 0@1", "0 1"},
+			{[]source.FetchPosition{end}, lose, "e1 -[1]", "error"},
+			{[]source.FetchPosition{end}, nil, "e0 0@1", "1"},
+			{[]source.FetchPosition{end, empty}, omit, "e1 1@0", "1 error"},
+			{[]source.FetchPosition{end, empty}, nil, "e0 0@1 1@0", "1 0"},
+			{[]source.FetchPosition{start, unnamed}, nil, "e0 0@0 1@0", "1+ 0"},
+			{[]source.FetchPosition{unnamed}, nil, "e1 -[0]", "0"},
 		} {
 			requests := make(chan string, 10)
 			f.proxy.handle(func(req *proxiedFetch) *kmsg.FetchResponse {
@@ -319,7 +321,8 @@ func TestFetchSessionRecovers(t *testing.T) {
 				return req.forward()
 			})
 
-			results, _ := session.fetch(t.Context(), f.source, longPollLimits(0, fetchBytesMax), step.positions)
+			limits := source.LongPollLimits(0, source.FetchBytesMax)
+			results, _ := session.Fetch(t.Context(), f.Source, limits, step.positions)
 			sent := <-requests
 			for len(requests) > 0 {
 				sent += ", " + <-requests
@@ -335,10 +338,10 @@ func TestFetchSessionRecovers(t *testing.T) {
 func TestFetcherResubscribesInSession(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
 		fetcher := f.startFetcher()
-		first := fetcher.subscribe(f.at(0, 1))
+		first := fetcher.Subscribe(f.at(0, 1))
 		f.wantResult(first, "1")
-		first.request(1)
-		testkit.AdvanceClock(t, 3*idleFetchWait)
+		first.Request(1)
+		testkit.AdvanceClock(t, 3*source.IdleFetchWait)
 
 		f.proxy.handle(func(req *proxiedFetch) *kmsg.FetchResponse {
 			if req.SessionEpoch <= 0 || len(req.Topics) > 0 {
@@ -347,8 +350,8 @@ func TestFetcherResubscribesInSession(t *testing.T) {
 			return req.forward()
 		})
 
-		second := fetcher.subscribe(f.at(0, 1))
-		first.close()
+		second := fetcher.Subscribe(f.at(0, 1))
+		first.Close()
 		f.wantResult(second, "1")
 	})
 }
@@ -357,17 +360,17 @@ func TestFetcherResubscribesInSession(t *testing.T) {
 func TestFetcherSeparatesSubscriptions(t *testing.T) {
 	withFetchProxy(t, &fetchProxy{}, func(t *testing.T, f *fetchFixture) {
 		fetcher := f.startFetcher()
-		first := fetcher.subscribe(f.at(0, 1))
+		first := fetcher.Subscribe(f.at(0, 1))
 		f.wantResult(first, "1")
-		first.request(1)
+		first.Request(1)
 
-		second := fetcher.subscribe(f.at(0, 0))
-		testkit.AdvanceClock(t, 3*idleFetchWait)
-		if len(first.results) > 0 {
-			t.Fatalf("the subscription at the end received %s, want nothing", summarizeResults(<-first.results))
+		second := fetcher.Subscribe(f.at(0, 0))
+		testkit.AdvanceClock(t, 3*source.IdleFetchWait)
+		if len(first.Results) > 0 {
+			t.Fatalf("the subscription at the end received %s, want nothing", summarizeResults(<-first.Results))
 		}
 
-		first.close()
+		first.Close()
 		f.wantResult(second, "1+")
 	})
 }
@@ -383,12 +386,12 @@ func TestFetcherIsolatesOversizedBatch(t *testing.T) {
 		})
 
 		fetcher := f.startFetcher()
-		large, other := fetcher.subscribe(f.at(0, 1)), fetcher.subscribe(f.at(1, 0))
+		large, other := fetcher.Subscribe(f.at(0, 1)), fetcher.Subscribe(f.at(1, 0))
 		f.wantResult(large, "1")
 		f.wantResult(other, "0")
-		large.request(1)
-		other.request(0)
-		testkit.AdvanceClock(t, 3*idleFetchWait)
+		large.Request(1)
+		other.Request(0)
+		testkit.AdvanceClock(t, 3*source.IdleFetchWait)
 
 		f.old.Produce("orders", "large")
 		f.wantResult(large, "rejected")

@@ -1,4 +1,4 @@
-package mirror
+package source
 
 import (
 	"context"
@@ -16,46 +16,49 @@ import (
 )
 
 const (
-	fetchBytesMax          = 4 << 20
-	partitionFetchBytesMax = 1 << 20
+	fetchBytesMax = 4 << 20
+	// PartitionFetchBytesMax is the most that a request asks for from one partition.
+	PartitionFetchBytesMax = 1 << 20
 	readCommitted          = 1
 	// firstFetchVersionWithIDs is the first version of Fetch that identifies topics by ID.
 	firstFetchVersionWithIDs = 13
 	// storedFetchWait is how long a broker may take to read records that exist. Kafka 3.6 and 3.7
 	// cancel a read from tiered storage after the request's maximum wait.
 	storedFetchWait = 10 * time.Second
-	// throttledResponseTimeout is how long fetchStored waits for one response. A broker reads no
+	// throttledResponseTimeout is how long FetchStored waits for one response. A broker reads no
 	// request from a connection during the throttle time of an earlier request.
 	throttledResponseTimeout = 10 * time.Minute
 )
 
 var errPartitionOmitted = errors.New("the response omits the partition")
 
-type fetchPosition struct {
-	sourcePartition
-	offset int64
+// FetchPosition is the offset at which a fetch reads a partition.
+type FetchPosition struct {
+	LedPartition
+	Offset int64
 }
 
-func (p fetchPosition) fetchError(cause error) error {
-	return fmt.Errorf("fetch from broker %d of the source: %w", p.leader.broker, cause)
+func (p FetchPosition) fetchError(cause error) error {
+	return fmt.Errorf("fetch from broker %d of the source: %w", p.Leader.Broker, cause)
 }
 
-type fetchResult struct {
+// FetchResult is the part of a Fetch response for one partition, or the error in fetching it.
+type FetchResult struct {
 	convert.Fetched
-	lastStableOffset int64
-	err              error
+	LastStableOffset int64
+	Err              error
 }
 
 // readableEnd returns the offset below which the source can return records.
-func (r *fetchResult) readableEnd() int64 {
-	if r.lastStableOffset < 0 {
+func (r *FetchResult) readableEnd() int64 {
+	if r.LastStableOffset < 0 {
 		return r.HighWatermark
 	}
-	return r.lastStableOffset
+	return r.LastStableOffset
 }
 
-func (r *fetchResult) withoutRecords() fetchResult {
-	return fetchResult{convert.Fetched{HighWatermark: r.HighWatermark}, r.lastStableOffset, r.err}
+func (r *FetchResult) withoutRecords() FetchResult {
+	return FetchResult{convert.Fetched{HighWatermark: r.HighWatermark}, r.LastStableOffset, r.Err}
 }
 
 // fetchLimits holds the parameters of a Fetch request that apply to all its partitions.
@@ -80,10 +83,10 @@ func storedLimits(bytesMax int) fetchLimits {
 // returns a result for each, and the time for which the broker accepts no further request. The
 // request carries the leader epochs, so it fails for a partition whose leader may have lost
 // records.
-func (s *sourceCluster) fetch(
-	ctx context.Context, limits fetchLimits, positions []fetchPosition,
-) (results []fetchResult, throttle time.Duration) {
-	resp, err := s.sendFetch(ctx, positions[0].leader.broker, newFetchRequest(limits, positions))
+func (s *Cluster) fetch(
+	ctx context.Context, limits fetchLimits, positions []FetchPosition,
+) (results []FetchResult, throttle time.Duration) {
+	resp, err := s.sendFetch(ctx, positions[0].Leader.Broker, newFetchRequest(limits, positions))
 	if err != nil {
 		return failedResults(err, positions), 0
 	}
@@ -93,38 +96,38 @@ func (s *sourceCluster) fetch(
 
 	received := indexFetchResponse(resp, positions)
 	for _, p := range positions {
-		results = append(results, newFetchResult(received[p.topicPartition], p))
+		results = append(results, newFetchResult(received[p.TopicPartition], p))
 	}
 	return results, throttleOf(resp)
 }
 
-// reconnectsMax limits how often fetchStored repeats a request whose connection has closed.
+// reconnectsMax limits how often FetchStored repeats a request whose connection has closed.
 const reconnectsMax = 3
 
-// fetchStored reads records that a partition already has, outside the copier's fetch loop. It waits
+// FetchStored reads records that a partition already has, outside the copier's fetch loop. It waits
 // while the broker enforces a quota, until ctx ends.
-func (s *sourceCluster) fetchStored(ctx context.Context, position fetchPosition, bytesMax int) fetchResult {
+func (s *Cluster) FetchStored(ctx context.Context, position FetchPosition, bytesMax int) FetchResult {
 	limits := storedLimits(bytesMax)
 	limits.responseTimeout = throttledResponseTimeout
 
 	for reconnects := 0; ; {
-		results, throttle := s.fetch(ctx, limits, []fetchPosition{position})
+		results, throttle := s.fetch(ctx, limits, []FetchPosition{position})
 		r := results[0]
 
 		// A rejected response closes its connection, which can fail the next request too.
-		if kgo.IsRetryableBrokerErr(r.err) && !needsSkip(r.err) && ctx.Err() == nil && reconnects < reconnectsMax {
+		if kgo.IsRetryableBrokerErr(r.Err) && !NeedsSkip(r.Err) && ctx.Err() == nil && reconnects < reconnectsMax {
 			reconnects++
 			continue
 		}
 
 		// Under a quota, multiraftd returns the partition's offsets without its records.
-		isWithheld := throttle > 0 && r.err == nil && len(r.Batches) == 0 && position.offset < r.readableEnd()
-		if !isWithheld && !errors.Is(r.err, errThrottled) {
+		isWithheld := throttle > 0 && r.Err == nil && len(r.Batches) == 0 && position.Offset < r.readableEnd()
+		if !isWithheld && !errors.Is(r.Err, errThrottled) {
 			return r
 		}
 
 		if !sleep.For(ctx, max(throttle, fetchInterval)) {
-			return fetchResult{err: position.fetchError(fmt.Errorf("%w: %w", errThrottled, ctx.Err()))}
+			return FetchResult{Err: position.fetchError(fmt.Errorf("%w: %w", errThrottled, ctx.Err()))}
 		}
 	}
 }
@@ -150,7 +153,7 @@ func (r fetchRequest) Timeout() int32 {
 	return r.MaxWaitMillis + int32(r.responseTimeout.Milliseconds())
 }
 
-func newFetchRequest(limits fetchLimits, positions []fetchPosition) fetchRequest {
+func newFetchRequest(limits fetchLimits, positions []FetchPosition) fetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID = -1
 	req.SessionEpoch = epochNoSession
@@ -162,29 +165,29 @@ func newFetchRequest(limits fetchLimits, positions []fetchPosition) fetchRequest
 	// The broker fills the response in the order of the request, so the order must be kept even if
 	// that lists a topic twice. The Java consumer does the same.
 	for i, p := range positions {
-		if i == 0 || positions[i-1].topic != p.topic || positions[i-1].topicID != p.topicID {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic, TopicID: p.topicID})
+		if i == 0 || positions[i-1].Topic != p.Topic || positions[i-1].TopicID != p.TopicID {
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.Topic, TopicID: p.TopicID})
 		}
 
 		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition = p.partition
-		rp.CurrentLeaderEpoch = p.leader.epoch
-		rp.FetchOffset = p.offset
-		rp.PartitionMaxBytes = partitionFetchBytesMax
+		rp.Partition = p.Partition
+		rp.CurrentLeaderEpoch = p.Leader.epoch
+		rp.FetchOffset = p.Offset
+		rp.PartitionMaxBytes = PartitionFetchBytesMax
 		last := &req.Topics[len(req.Topics)-1]
 		last.Partitions = append(last.Partitions, rp)
 	}
 	return fetchRequest{req, lacksTopicID(positions), limits.responseTimeout}
 }
 
-func lacksTopicID(positions []fetchPosition) bool {
-	return slices.ContainsFunc(positions, func(p fetchPosition) bool { return p.topicID == [16]byte{} })
+func lacksTopicID(positions []FetchPosition) bool {
+	return slices.ContainsFunc(positions, func(p FetchPosition) bool { return p.TopicID == [16]byte{} })
 }
 
 // sendFetch sets no deadline, because the Kafka client first waits for the end of a throttle time,
 // which has no limit. The client's own timeouts apply to connecting, writing and reading.
-func (s *sourceCluster) sendFetch(ctx context.Context, broker int32, req fetchRequest) (*kmsg.FetchResponse, error) {
-	received, err := s.client.Broker(int(broker)).Request(ctx, req)
+func (s *Cluster) sendFetch(ctx context.Context, broker int32, req fetchRequest) (*kmsg.FetchResponse, error) {
+	received, err := s.Client.Broker(int(broker)).Request(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -207,43 +210,43 @@ func throttleOf(resp *kmsg.FetchResponse) time.Duration {
 	return time.Duration(millis) * time.Millisecond
 }
 
-func failedResults(err error, positions []fetchPosition) []fetchResult {
-	return slices.Repeat([]fetchResult{{err: positions[0].fetchError(err)}}, len(positions))
+func failedResults(err error, positions []FetchPosition) []FetchResult {
+	return slices.Repeat([]FetchResult{{Err: positions[0].fetchError(err)}}, len(positions))
 }
 
 func indexFetchResponse(
-	resp *kmsg.FetchResponse, positions []fetchPosition,
-) map[topicPartition]*kmsg.FetchResponseTopicPartition {
+	resp *kmsg.FetchResponse, positions []FetchPosition,
+) map[TopicPartition]*kmsg.FetchResponseTopicPartition {
 	nameByID := map[[16]byte]string{}
 	for i, p := range positions {
-		if i == 0 || positions[i-1].topicID != p.topicID {
-			nameByID[p.topicID] = p.topic
+		if i == 0 || positions[i-1].TopicID != p.TopicID {
+			nameByID[p.TopicID] = p.Topic
 		}
 	}
 
-	received := map[topicPartition]*kmsg.FetchResponseTopicPartition{}
+	received := map[TopicPartition]*kmsg.FetchResponseTopicPartition{}
 	for _, t := range resp.Topics {
 		if resp.Version >= firstFetchVersionWithIDs {
 			t.Topic = nameByID[t.TopicID]
 		}
 		for i := range t.Partitions {
-			received[topicPartition{t.Topic, t.Partitions[i].Partition}] = &t.Partitions[i]
+			received[TopicPartition{t.Topic, t.Partitions[i].Partition}] = &t.Partitions[i]
 		}
 	}
 	return received
 }
 
-func newFetchResult(p *kmsg.FetchResponseTopicPartition, position fetchPosition) fetchResult {
+func newFetchResult(p *kmsg.FetchResponseTopicPartition, position FetchPosition) FetchResult {
 	switch {
 	case p == nil:
-		return fetchResult{err: position.fetchError(errPartitionOmitted)}
+		return FetchResult{Err: position.fetchError(errPartitionOmitted)}
 	case p.ErrorCode != 0:
-		return fetchResult{err: position.fetchError(kerr.ErrorForCode(p.ErrorCode))}
+		return FetchResult{Err: position.fetchError(kerr.ErrorForCode(p.ErrorCode))}
 	}
 
-	r := fetchResult{
+	r := FetchResult{
 		Fetched:          convert.Fetched{Batches: p.RecordBatches, HighWatermark: p.HighWatermark},
-		lastStableOffset: p.LastStableOffset,
+		LastStableOffset: p.LastStableOffset,
 	}
 	for _, a := range p.AbortedTransactions {
 		r.Aborted = append(r.Aborted, convert.AbortedTransaction{ProducerID: a.ProducerID, FirstOffset: a.FirstOffset})
@@ -251,18 +254,28 @@ func newFetchResult(p *kmsg.FetchResponseTopicPartition, position fetchPosition)
 	return r
 }
 
-// handleOutOfRange passes the bounds of the source's log to a cursor whose fetch was out of range.
-func (s *sourceCluster) handleOutOfRange(
-	ctx context.Context, p sourcePartition, cursor *convert.Cursor,
+// HandleOutOfRange passes the bounds of the source's log to a cursor whose fetch was out of range.
+func (s *Cluster) HandleOutOfRange(
+	ctx context.Context, p LedPartition, cursor *convert.Cursor,
 ) ([]convert.Item, error) {
-	starts, err := s.listOffsets(ctx, logStart, p)
+	starts, err := s.ListOffsets(ctx, LogStart, p)
 	if err != nil {
 		return nil, err
 	}
 
-	ends, err := s.listOffsets(ctx, highWatermark, p)
+	ends, err := s.ListOffsets(ctx, HighWatermark, p)
 	if err != nil {
 		return nil, err
 	}
-	return cursor.HandleOutOfRange(starts[p.topicPartition], ends[p.topicPartition])
+	return cursor.HandleOutOfRange(starts[p.TopicPartition], ends[p.TopicPartition])
+}
+
+// HasOpenTransaction reports whether the last stable offset is below the high watermark.
+func (r *FetchResult) HasOpenTransaction() bool {
+	return r.Err == nil && r.LastStableOffset >= 0 && r.LastStableOffset < r.HighWatermark
+}
+
+// AwaitsTransactionAt reports whether an open transaction keeps a copy from advancing beyond end.
+func (r *FetchResult) AwaitsTransactionAt(end int64) bool {
+	return r.Err == nil && r.LastStableOffset >= 0 && r.LastStableOffset <= end && end < r.HighWatermark
 }

@@ -1,4 +1,4 @@
-package mirror
+package source
 
 import (
 	"errors"
@@ -7,20 +7,19 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
-	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
 // brokerFetcher fetches from one broker. It outlives its goroutine, so that a failing partition
 // does not fill the broker's cache with abandoned sessions.
 type brokerFetcher struct {
-	*fetcher
+	*Fetcher
 
 	// These fields are guarded by fetcher.mu.
-	subscriptions []*subscription // the subscription that has waited longest comes first
+	subscriptions []*Subscription // the subscription that has waited longest comes first
 	// isClaimed holds the partitions that a subscription owns. A request can list a partition only
 	// once, so a new partitionCopier waits until its predecessor has ended.
-	isClaimed map[topicPartition]bool
+	isClaimed map[TopicPartition]bool
 	isRunning bool
 
 	// These fields belong to the goroutine.
@@ -44,7 +43,7 @@ func (b *brokerFetcher) run() {
 		// Even after a large fetch, pause briefly so that the partitions can request their next
 		// one.
 		pause := max(time.Millisecond, throttle, b.chargeRateLimit(bytes))
-		if bytes < partitionFetchBytesMax/2 {
+		if bytes < PartitionFetchBytesMax/2 {
 			pause = max(pause, fetchInterval-time.Since(start))
 		}
 		sleep.For(b.ctx, pause)
@@ -52,8 +51,8 @@ func (b *brokerFetcher) run() {
 }
 
 type fetchPlan struct {
-	subscriptions []*subscription
-	positions     []fetchPosition
+	subscriptions []*Subscription
+	positions     []FetchPosition
 	limits        fetchLimits
 }
 
@@ -77,7 +76,7 @@ func (b *brokerFetcher) planFetch() bool {
 		if s.isRequested && b.claimPartition(s) {
 			plan.subscriptions = append(plan.subscriptions, s)
 			plan.positions = append(plan.positions, s.position)
-			isBehind = isBehind || s.position.offset < s.readableEnd
+			isBehind = isBehind || s.position.Offset < s.readableEnd
 		}
 	}
 
@@ -92,7 +91,7 @@ func (b *brokerFetcher) planFetch() bool {
 	case len(plan.positions) < len(b.subscriptions) || b.running > concurrentFetchesMax:
 		plan.limits = longPollLimits(fetchInterval, bytesMax)
 	default:
-		plan.limits = longPollLimits(idleFetchWait, bytesMax)
+		plan.limits = longPollLimits(IdleFetchWait, bytesMax)
 	}
 
 	b.plan = plan
@@ -100,18 +99,18 @@ func (b *brokerFetcher) planFetch() bool {
 }
 
 func (b *brokerFetcher) removeClosed() {
-	b.subscriptions = slices.DeleteFunc(b.subscriptions, func(s *subscription) bool {
+	b.subscriptions = slices.DeleteFunc(b.subscriptions, func(s *Subscription) bool {
 		if s.isClosed && s.ownsPartition {
-			delete(b.isClaimed, s.position.topicPartition)
+			delete(b.isClaimed, s.position.TopicPartition)
 		}
 		return s.isClosed
 	})
 }
 
 // claimPartition reports whether s may fetch its partition.
-func (b *brokerFetcher) claimPartition(s *subscription) bool {
-	if !s.ownsPartition && !b.isClaimed[s.position.topicPartition] {
-		b.isClaimed[s.position.topicPartition] = true
+func (b *brokerFetcher) claimPartition(s *Subscription) bool {
+	if !s.ownsPartition && !b.isClaimed[s.position.TopicPartition] {
+		b.isClaimed[s.position.TopicPartition] = true
 		s.ownsPartition = true
 	}
 	return s.ownsPartition
@@ -124,7 +123,7 @@ func (b *brokerFetcher) fetchPlanned() (bytes int, throttle time.Duration) {
 	}
 
 	results, throttle := b.session.fetch(b.ctx, b.source, b.plan.limits, b.plan.positions)
-	served := map[*subscription]bool{}
+	served := map[*Subscription]bool{}
 	bytes = b.deliverOrSplit(b.plan, results, served)
 	b.moveToBack(served)
 
@@ -137,9 +136,9 @@ func (b *brokerFetcher) fetchPlanned() (bytes int, throttle time.Duration) {
 // large, it fetches each half of the plan again, so that only the partition with the large batch
 // fails.
 func (b *brokerFetcher) deliverOrSplit(
-	plan fetchPlan, results []fetchResult, served map[*subscription]bool,
+	plan fetchPlan, results []FetchResult, served map[*Subscription]bool,
 ) (bytes int) {
-	if half := len(results) / 2; half > 0 && errors.Is(results[0].err, source.ErrResponseRejected) {
+	if half := len(results) / 2; half > 0 && errors.Is(results[0].Err, ErrResponseRejected) {
 		for _, part := range []fetchPlan{
 			{plan.subscriptions[:half], plan.positions[:half], plan.limits},
 			{plan.subscriptions[half:], plan.positions[half:], plan.limits},
@@ -162,19 +161,19 @@ func (b *brokerFetcher) deliverOrSplit(
 }
 
 // deliver passes a result to its subscription, unless the result has nothing new.
-func (b *brokerFetcher) deliver(s *subscription, r fetchResult) {
-	if errors.Is(r.err, errThrottled) {
+func (b *brokerFetcher) deliver(s *Subscription, r FetchResult) {
+	if errors.Is(r.Err, errThrottled) {
 		return
 	}
 
 	s.readableEnd = r.readableEnd()
-	isUnchanged := r.err == nil && len(r.Batches) == 0 && r.HighWatermark == s.highWatermark
+	isUnchanged := r.Err == nil && len(r.Batches) == 0 && r.HighWatermark == s.highWatermark
 	if isUnchanged || b.fetchedBytes.Acquire(b.ctx, r.memoryBytes()) != nil {
 		return
 	}
 
 	s.highWatermark = r.HighWatermark
-	if r.err != nil {
+	if r.Err != nil {
 		s.highWatermark = -1
 	}
 
@@ -185,20 +184,20 @@ func (b *brokerFetcher) deliver(s *subscription, r fetchResult) {
 	defer b.mu.Unlock()
 
 	if s.isClosed {
-		b.release(&r)
+		b.Release(&r)
 		return
 	}
 	s.isRequested = false
-	s.results <- r
+	s.Results <- r
 }
 
 // moveToBack gives the other partitions precedence in the next full request. Only the first
 // partition with records is sure to receive a batch that exceeds the fetch size. Within a session,
 // the broker does the same.
-func (b *brokerFetcher) moveToBack(served map[*subscription]bool) {
+func (b *brokerFetcher) moveToBack(served map[*Subscription]bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	others := slices.DeleteFunc(b.subscriptions, func(s *subscription) bool { return served[s] })
+	others := slices.DeleteFunc(b.subscriptions, func(s *Subscription) bool { return served[s] })
 	b.subscriptions = slices.AppendSeq(others, maps.Keys(served))
 }

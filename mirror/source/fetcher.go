@@ -1,4 +1,4 @@
-package mirror
+package source
 
 import (
 	"context"
@@ -14,19 +14,19 @@ const (
 	// concurrentFetchesMax limits the responses that are in memory before they count against that
 	// limit.
 	concurrentFetchesMax = 8
-	// idleFetchWait is how long a broker may wait for records. It is shortened to fetchInterval
+	// IdleFetchWait is how long a broker may wait for records. It is shortened to fetchInterval
 	// while a partition or another broker is waiting for its next fetch.
-	idleFetchWait = 500 * time.Millisecond
+	IdleFetchWait = 500 * time.Millisecond
 	// fetchInterval is the shortest time between small fetches. It trades lag for fewer appends.
 	fetchInterval = 10 * time.Millisecond
 	// abortedTransactionBytes is the size of a convert.AbortedTransaction.
 	abortedTransactionBytes = 16
 )
 
-// fetcher fetches for all partitions, with one goroutine per source broker.
-type fetcher struct {
+// Fetcher fetches for all partitions, with one goroutine per source broker.
+type Fetcher struct {
 	ctx            context.Context
-	source         *sourceCluster
+	source         *Cluster
 	bytesPerSecond int // 0 means no limit
 	fetchedBytes   *semaphore.Weighted
 	fetchSlots     *semaphore.Weighted
@@ -38,14 +38,14 @@ type fetcher struct {
 	resumeAt time.Time // the earliest time for the next fetch, under the rate limit
 }
 
-// subscription connects one partition to the goroutine of its leader. Each call of request yields
+// Subscription connects one partition to the goroutine of its leader. Each call of request yields
 // one value on results, whose memory the receiver must release.
-type subscription struct {
-	fetcher *fetcher
-	results chan fetchResult
+type Subscription struct {
+	fetcher *Fetcher
+	Results chan FetchResult
 
 	// These fields are guarded by fetcher.mu.
-	position    fetchPosition
+	position    FetchPosition
 	isRequested bool
 	isClosed    bool
 
@@ -55,8 +55,10 @@ type subscription struct {
 	readableEnd   int64 // as of the last response
 }
 
-func newFetcher(ctx context.Context, source *sourceCluster, bytesPerSecond int) *fetcher {
-	return &fetcher{
+// NewFetcher returns a Fetcher that runs until ctx ends. If bytesPerSecond is 0, it has no rate
+// limit.
+func NewFetcher(ctx context.Context, source *Cluster, bytesPerSecond int) *Fetcher {
+	return &Fetcher{
 		ctx:            ctx,
 		source:         source,
 		bytesPerSecond: bytesPerSecond,
@@ -66,14 +68,14 @@ func newFetcher(ctx context.Context, source *sourceCluster, bytesPerSecond int) 
 	}
 }
 
-// wait returns when the goroutines of f have ended. The context of newFetcher must have ended.
-func (f *fetcher) wait() { f.goroutines.Wait() }
+// Wait returns when the goroutines of f have ended. The context of NewFetcher must have ended.
+func (f *Fetcher) Wait() { f.goroutines.Wait() }
 
-// subscribe starts to fetch at position. The caller must close the subscription.
-func (f *fetcher) subscribe(position fetchPosition) *subscription {
-	s := &subscription{
+// Subscribe starts to fetch at position. The caller must close the subscription.
+func (f *Fetcher) Subscribe(position FetchPosition) *Subscription {
+	s := &Subscription{
 		fetcher:       f,
-		results:       make(chan fetchResult, 1),
+		Results:       make(chan FetchResult, 1),
 		position:      position,
 		isRequested:   true,
 		highWatermark: -1,
@@ -82,10 +84,10 @@ func (f *fetcher) subscribe(position fetchPosition) *subscription {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	b := f.byBroker[position.leader.broker]
+	b := f.byBroker[position.Leader.Broker]
 	if b == nil {
-		b = &brokerFetcher{fetcher: f, isClaimed: map[topicPartition]bool{}}
-		f.byBroker[position.leader.broker] = b
+		b = &brokerFetcher{Fetcher: f, isClaimed: map[TopicPartition]bool{}}
+		f.byBroker[position.Leader.Broker] = b
 	}
 	if !b.isRunning {
 		b.isRunning = true
@@ -97,35 +99,37 @@ func (f *fetcher) subscribe(position fetchPosition) *subscription {
 	return s
 }
 
-// request asks for the next result that has records, an error or a new high watermark.
-func (s *subscription) request(offset int64) {
+// Request asks for the next result that has records, an error or a new high watermark.
+func (s *Subscription) Request(offset int64) {
 	s.fetcher.mu.Lock()
 	defer s.fetcher.mu.Unlock()
 
-	s.position.offset = offset
+	s.position.Offset = offset
 	s.isRequested = true
 }
 
-func (s *subscription) close() {
+// Close ends the subscription, and releases a result that was not received.
+func (s *Subscription) Close() {
 	s.fetcher.mu.Lock()
 	defer s.fetcher.mu.Unlock()
 
 	s.isClosed = true
 	select {
-	case r := <-s.results:
-		s.fetcher.release(&r)
+	case r := <-s.Results:
+		s.fetcher.Release(&r)
 	default:
 	}
 }
 
-func (r *fetchResult) memoryBytes() int64 {
+func (r *FetchResult) memoryBytes() int64 {
 	return int64(min(len(r.Batches)+len(r.Aborted)*abortedTransactionBytes, fetchedBytesMax))
 }
 
-func (f *fetcher) release(r *fetchResult) { f.fetchedBytes.Release(r.memoryBytes()) }
+// Release returns the memory of a received result to the limit of f.
+func (f *Fetcher) Release(r *FetchResult) { f.fetchedBytes.Release(r.memoryBytes()) }
 
 // chargeRateLimit counts fetched bytes, and returns how long to wait before the next fetch.
-func (f *fetcher) chargeRateLimit(bytes int) time.Duration {
+func (f *Fetcher) chargeRateLimit(bytes int) time.Duration {
 	if f.bytesPerSecond == 0 || bytes == 0 {
 		return 0
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -19,7 +20,7 @@ func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
 		old := startWithAuthorization(t, client.Allow(copierUser, "describe", "topic:orders"))
 		old.createTopic("orders", 1)
 		s := newScene(t, old, old)
-		from := s.asCopierUser().source
+		from := s.asCopierUser().Source
 
 		check := func(change func(*kmsg.MetadataResponse)) error {
 			undo := old.editKafkaResponses(func(resp kmsg.Response) {
@@ -29,9 +30,9 @@ func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
 			})
 			defer undo()
 
-			meta, err := s.asCopierUser().source.metadata(t.Context(), 0)
+			meta, err := s.asCopierUser().Source.Metadata(t.Context(), 0)
 			testkit.Must(t, err)
-			return meta.coordinatorErr
+			return meta.CoordinatorErr
 		}
 		addDownBroker := func(resp *kmsg.MetadataResponse) {
 			if partitions := resp.Topics[0].Partitions; len(partitions) > 0 {
@@ -42,12 +43,12 @@ func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
 		testkit.Must(t, check(func(*kmsg.MetadataResponse) {}))
 		wantErrorWith(t, check(addDownBroker), "broker 7 of the source is down, and may be a group coordinator")
 
-		risks := risksOfHiddenCoordinators(t.Context(), from, &sourceMetadata{})
-		wantText(t, risks.Obstacles(), "Describe its topic "+offsetsTopic)
+		risks := risksOfHiddenCoordinators(t.Context(), from, &source.Metadata{})
+		wantText(t, risks.Obstacles(), "Describe its topic "+source.OffsetsTopic)
 
-		old.addACLs(client.Allow(copierUser, "describe", "topic:"+offsetsTopic))
+		old.addACLs(client.Allow(copierUser, "describe", "topic:"+source.OffsetsTopic))
 		testkit.Must(t, check(addDownBroker))
-		if risks := risksOfHiddenCoordinators(t.Context(), from, &sourceMetadata{}); len(risks) > 0 {
+		if risks := risksOfHiddenCoordinators(t.Context(), from, &source.Metadata{}); len(risks) > 0 {
 			t.Errorf("risks with the permission = %v, want none", risks)
 		}
 	})
@@ -69,7 +70,7 @@ func TestHiddenCoordinatorRemediesWork(t *testing.T) {
 
 	runFixCases(t, startRestrictedCluster, map[string]func(*scene){
 		"probe denied": func(s *scene) {
-			refusedUntil(s, func() { s.grant("describe", "topic:"+offsetsTopic) })
+			refusedUntil(s, func() { s.grant("describe", "topic:"+source.OffsetsTopic) })
 		},
 		"coordinator down": func(s *scene) {
 			s.grant("describe", "group:*")
@@ -80,21 +81,4 @@ func TestHiddenCoordinatorRemediesWork(t *testing.T) {
 			}))
 		},
 	})
-}
-
-func TestProbeGroupsCoverAllPartitions(t *testing.T) {
-	for _, count := range []int32{1, 31, 50, 256, 310} {
-		covered := map[int32]bool{}
-		for _, name := range probeGroups() {
-			var hash int32
-			for _, c := range name {
-				hash = 31*hash + c
-			}
-			covered[max(hash, -hash)%count] = true
-		}
-
-		if len(covered) != int(count) {
-			t.Errorf("the names cover %d of %d partitions", len(covered), count)
-		}
-	}
 }

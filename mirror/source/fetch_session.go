@@ -1,4 +1,4 @@
-package mirror
+package source
 
 import (
 	"context"
@@ -24,23 +24,23 @@ const (
 type fetchSession struct {
 	id, epoch  int32 // for the next request
 	usesNames  bool
-	partitions map[topicPartition]*sessionPartition // as the broker has them
+	partitions map[TopicPartition]*sessionPartition // as the broker has them
 	requests   uint64                               // counts the requests
 }
 
 type sessionPartition struct {
-	position    fetchPosition
+	position    FetchPosition
 	lastRequest uint64
 	// unchanged is the result if a response omits the partition.
-	unchanged fetchResult
+	unchanged FetchResult
 }
 
-// fetch is like sourceCluster.fetch. A partition may occur only once in positions.
+// fetch is like Cluster.fetch. A partition may occur only once in positions.
 func (s *fetchSession) fetch(
-	ctx context.Context, source *sourceCluster, limits fetchLimits, positions []fetchPosition,
-) (results []fetchResult, throttle time.Duration) {
+	ctx context.Context, source *Cluster, limits fetchLimits, positions []FetchPosition,
+) (results []FetchResult, throttle time.Duration) {
 	req, partitions := s.nextRequest(limits, positions)
-	resp, err := source.sendFetch(ctx, positions[0].leader.broker, req)
+	resp, err := source.sendFetch(ctx, positions[0].Leader.Broker, req)
 	if err != nil {
 		// The broker may or may not have applied the request, so only a full request is safe.
 		s.epoch = epochNewSession
@@ -56,18 +56,18 @@ func (s *fetchSession) fetch(
 	}
 
 	received := indexFetchResponse(resp, positions)
-	results = make([]fetchResult, len(positions))
+	results = make([]FetchResult, len(positions))
 	for i, p := range partitions {
-		if r := received[p.position.topicPartition]; r != nil {
+		if r := received[p.position.TopicPartition]; r != nil {
 			results[i] = newFetchResult(r, p.position)
 			p.unchanged = results[i].withoutRecords()
 			continue
 		}
 
 		results[i] = p.unchanged
-		if results[i].err != nil {
+		if results[i].Err != nil {
 			// A broker must list a partition that is new or has failed, so the session is broken.
-			results[i].err = p.position.fetchError(errPartitionOmitted)
+			results[i].Err = p.position.fetchError(errPartitionOmitted)
 			s.epoch = epochNewSession
 		}
 	}
@@ -81,24 +81,24 @@ func isSessionError(err error) bool {
 
 // nextRequest updates the session, and returns the request that does the same at the broker. It
 // also returns the session's partition for each position.
-func (s *fetchSession) nextRequest(limits fetchLimits, positions []fetchPosition) (fetchRequest, []*sessionPartition) {
+func (s *fetchSession) nextRequest(limits fetchLimits, positions []FetchPosition) (fetchRequest, []*sessionPartition) {
 	usesNames := lacksTopicID(positions)
 	if s.epoch == epochNewSession || usesNames != s.usesNames {
 		s.epoch = epochNewSession
 		s.usesNames = usesNames
-		s.partitions = make(map[topicPartition]*sessionPartition, len(positions))
+		s.partitions = make(map[TopicPartition]*sessionPartition, len(positions))
 	}
 
 	s.requests++
 	partitions := make([]*sessionPartition, len(positions))
-	var changed []fetchPosition
+	var changed []FetchPosition
 	for i, position := range positions {
-		p := s.partitions[position.topicPartition]
+		p := s.partitions[position.TopicPartition]
 		switch {
 		case p == nil:
-			p = &sessionPartition{unchanged: fetchResult{err: errPartitionOmitted}}
-			s.partitions[position.topicPartition] = p
-		case p.position.topicID != position.topicID: // the topic was created again
+			p = &sessionPartition{unchanged: FetchResult{Err: errPartitionOmitted}}
+			s.partitions[position.TopicPartition] = p
+		case p.position.TopicID != position.TopicID: // the topic was created again
 			s.epoch = epochNewSession
 			return s.nextRequest(limits, positions)
 		}
@@ -130,14 +130,14 @@ func (s *fetchSession) removeUnrequested() (forgotten []kmsg.FetchRequestForgott
 		}
 		delete(s.partitions, key)
 
-		i, ok := indexByTopic[key.topic]
-		if !ok || forgotten[i].TopicID != p.position.topicID {
+		i, ok := indexByTopic[key.Topic]
+		if !ok || forgotten[i].TopicID != p.position.TopicID {
 			i = len(forgotten)
-			indexByTopic[key.topic] = i
-			topic := kmsg.FetchRequestForgottenTopic{Topic: key.topic, TopicID: p.position.topicID}
+			indexByTopic[key.Topic] = i
+			topic := kmsg.FetchRequestForgottenTopic{Topic: key.Topic, TopicID: p.position.TopicID}
 			forgotten = append(forgotten, topic)
 		}
-		forgotten[i].Partitions = append(forgotten[i].Partitions, key.partition)
+		forgotten[i].Partitions = append(forgotten[i].Partitions, key.Partition)
 	}
 	return forgotten
 }

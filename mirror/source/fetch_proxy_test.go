@@ -1,4 +1,4 @@
-package mirror
+package source_test
 
 import (
 	"context"

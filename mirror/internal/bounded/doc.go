@@ -1,0 +1,2 @@
+// Package bounded limits the duration and the concurrency of a mirror's requests to either cluster.
+package bounded
