@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -43,8 +44,8 @@ type ACLResult struct {
 // CopyACLs adds the source's ACLs to this cluster, and removes none. It adds all DENY ACLs first,
 // so an interrupted call has not granted more than the source does. An omitted ALLOW is a problem
 // in the result, but the other ACLs are still added.
-func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, error) {
-	if _, _, err := c.describeBoth(ctx); err != nil {
+func CopyACLs(ctx context.Context, c *clusters.Pair, isDryRun bool) (*ACLResult, error) {
+	if _, _, err := c.DescribeBoth(ctx); err != nil {
 		return nil, err
 	}
 
@@ -77,7 +78,7 @@ func CopyACLs(ctx context.Context, c *Clusters, isDryRun bool) (*ACLResult, erro
 	return result, nil
 }
 
-func addACLs(ctx context.Context, c *Clusters, rules []acl.Rule) (added int, err error) {
+func addACLs(ctx context.Context, c *clusters.Pair, rules []acl.Rule) (added int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
@@ -94,11 +95,11 @@ func addACLs(ctx context.Context, c *Clusters, rules []acl.Rule) (added int, err
 		})
 	}
 
-	resp, err := c.local.ChangeRules(ctx, add, nil)
+	resp, err := c.Local.ChangeRules(ctx, add, nil)
 	return int(resp.GetAdded()), err
 }
 
-func planACLs(ctx context.Context, c *Clusters) (*ACLResult, error) {
+func planACLs(ctx context.Context, c *clusters.Pair) (*ACLResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
@@ -217,9 +218,9 @@ func isPortableHost(host string) bool {
 }
 
 // findMissingUsers lists the source's SCRAM users and ACL principals that are not users here.
-func findMissingUsers(ctx context.Context, c *Clusters, result *ACLResult) error {
+func findMissingUsers(ctx context.Context, c *clusters.Pair, result *ACLResult) error {
 	names := maps.Clone(result.users)
-	local, err := c.local.ListUsers(ctx)
+	local, err := c.Local.ListUsers(ctx)
 	if err != nil {
 		return err
 	}

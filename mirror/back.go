@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -39,7 +40,7 @@ type BackTopic struct {
 
 // rollback holds the state of one call of Back.
 type rollback struct {
-	*Clusters
+	*clusters.Pair
 	topics []*backTopic
 	result BackResult
 }
@@ -55,8 +56,8 @@ type backTopic struct {
 // names, it selects all topics mirrored from the source. It can be interrupted and repeated.
 //
 // The result is never nil. After an error, its notes list the settings that were changed.
-func Back(ctx context.Context, c *Clusters, names []string) (*BackResult, error) {
-	r := &rollback{Clusters: c, result: BackResult{[]BackTopic{}, []string{}, newFindings()}}
+func Back(ctx context.Context, c *clusters.Pair, names []string) (*BackResult, error) {
+	r := &rollback{Pair: c, result: BackResult{[]BackTopic{}, []string{}, newFindings()}}
 	if err := r.selectTopics(ctx, names); err != nil {
 		return &r.result, err
 	}
@@ -110,7 +111,7 @@ func (r *rollback) run(ctx context.Context) error {
 }
 
 func (r *rollback) selectTopics(ctx context.Context, names []string) error {
-	meta, mirrors, err := r.describeBoth(ctx)
+	meta, mirrors, err := r.DescribeBoth(ctx)
 	if err != nil {
 		return err
 	}
@@ -153,7 +154,7 @@ func (r *rollback) addTopic(ctx context.Context, meta *source.Metadata, m *multi
 	}
 
 	for i := range t.described.GetPartitions() {
-		t.partitions = append(t.partitions, newBackPartition(r.Clusters, t, i, i >= len(from.Leaders)))
+		t.partitions = append(t.partitions, newBackPartition(r.Pair, t, i, i >= len(from.Leaders)))
 	}
 	r.topics = append(r.topics, t)
 	return nil
@@ -165,7 +166,7 @@ func (r *rollback) noteUnmirroredTopics(ctx context.Context, mirrors *multiraftv
 		isMirrored[t.GetName()] = true
 	}
 
-	local, err := listLocalTopics(ctx, r.Clusters)
+	local, err := listLocalTopics(ctx, r.Pair)
 	for _, t := range local {
 		if !isMirrored[t.GetName()] {
 			r.result.addNote("topic "+t.GetName(), "the topic was created in this cluster, and stays here",
@@ -180,7 +181,7 @@ func (r *rollback) refresh(ctx context.Context, t *backTopic) error {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	now, err := r.local.Describe(ctx, t.GetName(), true)
+	now, err := r.Local.Describe(ctx, t.GetName(), true)
 	if err != nil {
 		return err
 	}
@@ -189,9 +190,9 @@ func (r *rollback) refresh(ctx context.Context, t *backTopic) error {
 	hasSameEnd := func(a, b *multiraftv1.PartitionInfo) bool { return a.GetHighWatermark() == b.GetHighWatermark() }
 	switch {
 	case now.GetTopicId() != t.GetTopicId():
-		return errLocalTopicReplaced
+		return clusters.ErrLocalTopicReplaced
 	case slices.ContainsFunc(now.GetPartitions(), isOpen):
-		return fmt.Errorf("%w; %s", errOpenTransaction, diagnose(errOpenTransaction).advice)
+		return fmt.Errorf("%w; %s", clusters.ErrOpenTransaction, clusters.Diagnose(clusters.ErrOpenTransaction).Advice)
 	case t.described == nil, now.GetFollowing():
 	case !slices.EqualFunc(t.described.GetPartitions(), now.GetPartitions(), hasSameEnd):
 		return errStillWriting

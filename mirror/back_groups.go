@@ -39,7 +39,7 @@ func (r *rollback) readLocalGroups(ctx context.Context) (map[string]*backGroup, 
 	listCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	listed, err := r.local.ListConsumerGroups(listCtx)
+	listed, err := r.Local.ListConsumerGroups(listCtx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (r *rollback) readLocalGroup(
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	desc, err := r.local.DescribeConsumerGroup(ctx, name)
+	desc, err := r.Local.DescribeConsumerGroup(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (r *rollback) listLocalTransactions(ctx context.Context) ([]*multiraftv1.Tr
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	resp, err := r.local.ListTransactions(ctx, "", false)
+	resp, err := r.Local.ListTransactions(ctx, "", false)
 	return resp.GetTransactions(), err
 }
 
@@ -181,7 +181,7 @@ func (r *rollback) checkNoPendingOffsets(ctx context.Context, earlier []*multira
 	return cmp.Or(bounded.ForEach(ctx, earlier, func(
 		ctx context.Context, _ int, t *multiraftv1.TransactionSummary,
 	) error {
-		now, err := r.local.DescribeTransaction(ctx, t.GetTransactionalId())
+		now, err := r.Local.DescribeTransaction(ctx, t.GetTransactionalId())
 		if err != nil || !now.GetHasOffsets() || now.GetTransaction().GetStartMs() != t.GetStartMs() {
 			return err
 		}

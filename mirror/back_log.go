@@ -11,6 +11,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -58,7 +59,7 @@ func (p *backPartition) openSourceLog(ctx context.Context) (*sourceLog, error) {
 
 // withLeader calls f with the partition's current leader, and retries temporary errors.
 func (l *sourceLog) withLeader(ctx context.Context, f func(context.Context, source.LedPartition) error) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*temporaryErrorPeriod)
+	ctx, cancel := context.WithTimeout(ctx, 2*clusters.TemporaryErrorPeriod)
 	defer cancel()
 
 	for ageMax := time.Minute; ; ageMax = backRetryInterval {
@@ -100,7 +101,7 @@ func (l *sourceLog) expect(ctx context.Context, want client.Record) error {
 	}
 
 	got, err := l.read(ctx)
-	if err == nil && !isSameRecord(got, want) {
+	if err == nil && !clusters.IsSameRecord(got, want) {
 		return fmt.Errorf("source offset %d differs from offset %d here: %w", got.Offset, want.Offset, errForeignBatch)
 	}
 	return err

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -10,9 +9,9 @@ import (
 	"io"
 	"iter"
 	"math"
-	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -31,7 +30,7 @@ var (
 // All callers use the same producer ID. The source's sequence check therefore stores a record only
 // once, even if two callers race, or if the request of an interrupted caller arrives late.
 type backPartition struct {
-	*Clusters
+	*clusters.Pair
 	source.TopicPartition
 	parent    *backTopic
 	cut       int64
@@ -46,9 +45,9 @@ type backPartition struct {
 	hasExpiredTombstones bool // compaction has removed a tombstone after the cut
 }
 
-func newBackPartition(c *Clusters, t *backTopic, index int, isNew bool) *backPartition {
+func newBackPartition(c *clusters.Pair, t *backTopic, index int, isNew bool) *backPartition {
 	at := source.TopicPartition{Topic: t.GetName(), Partition: int32(index)}
-	p := &backPartition{Clusters: c, TopicPartition: at, parent: t, isNew: isNew}
+	p := &backPartition{Pair: c, TopicPartition: at, parent: t, isNew: isNew}
 	switch {
 	case !t.GetPromoted():
 		p.cut = math.MaxInt64 // all offsets are the same at the source
@@ -83,12 +82,12 @@ func (p *backPartition) localRecords(ctx context.Context) iter.Seq2[client.Recor
 			return
 		}
 
-		r, err := p.local.NewReader(ctx, p.Topic, client.ReadConfig{
+		r, err := p.Local.NewReader(ctx, p.Topic, client.ReadConfig{
 			Partition:    uint32(p.Partition),
 			From:         client.Offset(p.start()),
 			To:           client.Offset(p.end()),
 			Compressed:   true,
-			RetryTimeout: temporaryErrorPeriod,
+			RetryTimeout: clusters.TemporaryErrorPeriod,
 		})
 		if err != nil {
 			yield(client.Record{}, err)
@@ -97,7 +96,7 @@ func (p *backPartition) localRecords(ctx context.Context) iter.Seq2[client.Recor
 		defer r.Close()
 
 		if r.TopicID() != p.parent.GetTopicId() {
-			yield(client.Record{}, errLocalTopicReplaced)
+			yield(client.Record{}, clusters.ErrLocalTopicReplaced)
 			return
 		}
 
@@ -212,11 +211,4 @@ func (p *backPartition) translateUpTo(localOffset, sourceOffset int64) {
 		p.positions[0].translated = sourceOffset
 		p.positions = p.positions[1:]
 	}
-}
-
-func isSameRecord(a, b client.Record) bool {
-	same := func(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
-	sameHeader := func(a, b recordbatch.Header) bool { return a.Key == b.Key && same(a.Value, b.Value) }
-	return a.TimestampMillis == b.TimestampMillis && same(a.Key, b.Key) && same(a.Value, b.Value) &&
-		slices.EqualFunc(a.Headers, b.Headers, sameHeader)
 }

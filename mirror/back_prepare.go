@@ -59,7 +59,7 @@ func (r *rollback) recordReturn(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	err := r.local.Mirrors().Promote(ctx, req)
+	err := r.Local.Mirrors().Promote(ctx, req)
 	if errors.Is(err, client.NotAllowed) {
 		r.result.addNote("topics", "the return is not recorded here: "+err.Error(),
 			"resync each topic before a second attempt")
@@ -148,13 +148,13 @@ func (r *rollback) pauseLocalCleanup(ctx context.Context, t *backTopic) error {
 
 	if t.described.GetRetentionMs() > 0 || t.described.GetRetentionBytes() > 0 {
 		unlimited := map[string]string{settings.RetentionMs: "-1", settings.RetentionBytes: "-1"}
-		if _, err := r.local.AlterTopicWith(ctx, t.GetName(), client.TopicChange{Settings: unlimited}); err != nil {
+		if _, err := r.Local.AlterTopicWith(ctx, t.GetName(), client.TopicChange{Settings: unlimited}); err != nil {
 			return err
 		}
 	}
 
 	if t.described.GetCompacting() {
-		return r.local.SetCompaction(ctx, t.GetName(), false)
+		return r.Local.SetCompaction(ctx, t.GetName(), false)
 	}
 	return nil
 }

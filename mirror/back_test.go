@@ -15,6 +15,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/mirrortest"
@@ -24,7 +25,7 @@ import (
 func withPromotedTopic(t *testing.T, test func(t *testing.T, old, here *testCluster)) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		old.Produce("orders", "a", "b")
-		stop := here.follow(old, RunConfig{})
+		stop := here.follow(old, copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 		stop()
 
@@ -179,7 +180,7 @@ func TestBackResumesAfterFailure(t *testing.T) {
 func TestBackDeduplicatesStaleCaller(t *testing.T) {
 	withPromotedTopic(t, func(t *testing.T, old, here *testCluster) {
 		here.Produce("orders", slices.Repeat([]string{"same"}, 3)...)
-		stale := &rollback{Clusters: here.withSource(old)}
+		stale := &rollback{Pair: here.withSource(old)}
 		testkit.Must(t, stale.selectTopics(t.Context(), nil))
 		testkit.Must(t, stale.prepare(t.Context(), stale.topics[0]))
 		log, err := stale.topics[0].partitions[0].openSourceLog(t.Context())
@@ -265,7 +266,7 @@ func TestBackReportsExpiredTombstones(t *testing.T) {
 		testkit.Must(t, err)
 		here.Produce("orders", "c")
 		testkit.Eventually(t, "the tombstone has expired", func() bool {
-			testkit.AdvanceClock(t, roundInterval)
+			testkit.AdvanceClock(t, copier.RoundInterval)
 			return len(here.ordersWithoutOffsets()) == 2
 		}, 10*mirrortest.ReportDeadline)
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -69,7 +70,7 @@ func TestBackupContinuesAcrossMissedRange(t *testing.T) {
 		old.deleteRecords(8)
 		testkit.AdvanceClock(t, time.Second)
 
-		here.follow(old, RunConfig{})
+		here.follow(old, copier.Config{})
 		here.awaitProblem("orders", "offsets 6 to 7")
 		here.AwaitCopyOf(old, "orders")
 		here.backUpAndRestore(withPoints, 12)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -29,7 +30,7 @@ type CheckResult struct {
 }
 
 type checker struct {
-	*Clusters
+	*clusters.Pair
 	meta         *source.Metadata
 	mirrors      *multiraftv1.ListMirrorsResponse
 	result       CheckResult
@@ -38,19 +39,19 @@ type checker struct {
 
 // CheckConfig configures Check.
 type CheckConfig struct {
-	Topics, Groups Filter
+	Topics, Groups clusters.Filter
 	// ScanTime limits the search for records above the size limits. 0 skips the search.
 	ScanTime time.Duration
 }
 
 // Check inspects the selected topics and consumer groups, and the ACLs. It changes neither cluster.
-func Check(ctx context.Context, pair *Clusters, cfg CheckConfig) (*CheckResult, error) {
-	meta, mirrors, err := pair.describeBoth(ctx)
+func Check(ctx context.Context, pair *clusters.Pair, cfg CheckConfig) (*CheckResult, error) {
+	meta, mirrors, err := pair.DescribeBoth(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	c := &checker{Clusters: pair, meta: meta, mirrors: mirrors}
+	c := &checker{Pair: pair, meta: meta, mirrors: mirrors}
 	c.result = CheckResult{ExcludedTopics: []string{}, Findings: newFindings()}
 	if cfg.ScanTime > 0 {
 		c.scanDeadline = time.Now().Add(cfg.ScanTime)
@@ -71,16 +72,16 @@ func Check(ctx context.Context, pair *Clusters, cfg CheckConfig) (*CheckResult, 
 	return &c.result, ctx.Err()
 }
 
-func listLocalTopics(ctx context.Context, c *Clusters) ([]*multiraftv1.TopicSummary, error) {
+func listLocalTopics(ctx context.Context, c *clusters.Pair) ([]*multiraftv1.TopicSummary, error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	return c.local.ListTopicsFromLeader(ctx)
+	return c.Local.ListTopicsFromLeader(ctx)
 }
 
 // selectTopics returns the source topics that a copier with the same filter would copy, and the
 // selected mirrors.
-func (c *checker) selectTopics(filter Filter) (topics []*source.Topic, mirrored []*multiraftv1.MirroredTopic) {
+func (c *checker) selectTopics(filter clusters.Filter) (topics []*source.Topic, mirrored []*multiraftv1.MirroredTopic) {
 	isMirrored := map[string]bool{}
 	for _, t := range c.mirrors.GetTopics() {
 		isMirrored[t.GetName()] = true
@@ -92,15 +93,15 @@ func (c *checker) selectTopics(filter Filter) (topics []*source.Topic, mirrored 
 
 	for _, name := range slices.Sorted(maps.Keys(c.meta.Topics)) {
 		switch {
-		case filter.selectsNewTopic(c.meta, name), filter.Matches(name) && isMirrored[name]:
+		case filter.SelectsNewTopic(c.meta, name), filter.Matches(name) && isMirrored[name]:
 			topics = append(topics, c.meta.Topics[name])
-		case filter.includes(name):
+		case filter.Includes(name):
 			c.result.ExcludedTopics = append(c.result.ExcludedTopics, name)
 		}
 	}
 
 	if len(c.result.ExcludedTopics) > 0 {
-		c.result.addNote("topics", "excluded: "+summarizeNames(c.result.ExcludedTopics),
+		c.result.addNote("topics", "excluded: "+clusters.SummarizeNames(c.result.ExcludedTopics),
 			"to copy a topic that is excluded by default, give its exact name with --topic. "+
 				"Add --topic '.*' to keep the other topics selected")
 	}
@@ -108,7 +109,7 @@ func (c *checker) selectTopics(filter Filter) (topics []*source.Topic, mirrored 
 }
 
 func (c *checker) checkTopics(ctx context.Context, topics []*source.Topic) error {
-	local, err := listLocalTopics(ctx, c.Clusters)
+	local, err := listLocalTopics(ctx, c.Pair)
 	if err != nil {
 		return err
 	}
@@ -119,7 +120,7 @@ func (c *checker) checkTopics(ctx context.Context, topics []*source.Topic) error
 	for _, t := range local {
 		total += int(t.GetPartitions())
 		partitionsHere[t.GetName()] = int(t.GetPartitions())
-		conflicts[t.GetName()] = errTopicExists
+		conflicts[t.GetName()] = clusters.ErrTopicExists
 	}
 	for _, t := range c.mirrors.GetTopics() {
 		delete(conflicts, t.GetName()) // the inspection covers mirrored topics
@@ -156,7 +157,7 @@ func (c *checker) checkTopics(ctx context.Context, topics []*source.Topic) error
 	return nil
 }
 
-func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filter) error {
+func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter clusters.Filter) error {
 	listed, err := c.Source.ListGroups(ctx, groupFilter.Matches)
 	if err != nil {
 		return err
@@ -199,7 +200,7 @@ func (c *checker) checkGroups(ctx context.Context, topicFilter, groupFilter Filt
 }
 
 func (c *checker) checkACLs(ctx context.Context) {
-	plan, err := planACLs(ctx, c.Clusters)
+	plan, err := planACLs(ctx, c.Pair)
 	switch {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		c.result.addNote("ACLs", "not checked; the source may also hide topics and groups from this user",
@@ -209,7 +210,8 @@ func (c *checker) checkACLs(ctx context.Context) {
 	default:
 		c.result.merge(plan.Findings)
 		if len(plan.MissingUsers) > 0 {
-			c.result.addNote("users", "Kafka does not export the passwords of "+summarizeNames(plan.MissingUsers),
+			c.result.addNote("users",
+				"Kafka does not export the passwords of "+clusters.SummarizeNames(plan.MissingUsers),
 				"run the commands that mrctl mirror acls prints")
 		}
 	}

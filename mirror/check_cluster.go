@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -31,7 +32,7 @@ func (c *checker) checkCluster(ctx context.Context, topics []*source.Topic) {
 		return
 	}
 
-	defaults, err := c.local.ClusterDefaults(ctx)
+	defaults, err := c.Local.ClusterDefaults(ctx)
 	if err != nil {
 		c.result.addError("cluster", err)
 		return
@@ -113,7 +114,7 @@ func (c *checker) checkHiddenTopics(ctx context.Context, broker int32) error {
 	const fix = "to copy such topics, allow the user to Read and DescribeConfigs on them at the source"
 	if len(named) > 0 {
 		c.result.addNote("hidden topics", "ACLs name topics that the user may not describe, "+
-			"so they are neither checked nor copied: "+summarizeNames(named), fix)
+			"so they are neither checked nor copied: "+clusters.SummarizeNames(named), fix)
 	}
 	if slices.Contains(denied, unnamed) {
 		c.result.addNote("hidden topics",

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -21,13 +23,13 @@ import (
 
 // runCheckStep runs one step of Check with all topics of the source, and returns its findings.
 func runCheckStep(
-	t *testing.T, pair *Clusters, scanDeadline time.Time, step func(*checker, context.Context, []*source.Topic),
+	t *testing.T, pair *clusters.Pair, scanDeadline time.Time, step func(*checker, context.Context, []*source.Topic),
 ) Findings {
 	t.Helper()
-	meta, mirrors, err := pair.describeBoth(t.Context())
+	meta, mirrors, err := pair.DescribeBoth(t.Context())
 	testkit.Must(t, err)
 
-	c := &checker{Clusters: pair, meta: meta, mirrors: mirrors, scanDeadline: scanDeadline}
+	c := &checker{Pair: pair, meta: meta, mirrors: mirrors, scanDeadline: scanDeadline}
 	step(c, t.Context(), slices.Collect(maps.Values(meta.Topics)))
 	return c.result.Findings
 }
@@ -111,7 +113,7 @@ func TestCheckIgnoresCopiedRecords(t *testing.T) {
 		wantFinding(t, before.Problems, "offset 0 cannot be copied")
 		wantFinding(t, before.Notes, "about 3 MiB")
 
-		stop := here.follow(old, RunConfig{})
+		stop := here.follow(old, copier.Config{})
 		here.Await("the record is copied", func() error {
 			desc, err := here.Describe(t.Context(), "orders", true)
 			if err == nil && desc.GetPartitions()[0].GetHighWatermark() == 0 {
@@ -183,7 +185,7 @@ func TestCheckWarnsOfHiddenTopics(t *testing.T) {
 		testkit.Must(t, err)
 		defer kafka.Close()
 		check := func() []Finding {
-			return runCheckStep(t, NewClusters(kafka, here.Client), time.Time{}, (*checker).checkCluster).Notes
+			return runCheckStep(t, clusters.NewPair(kafka, here.Client), time.Time{}, (*checker).checkCluster).Notes
 		}
 
 		notes := check()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -25,7 +26,7 @@ func (c *checker) checkDiskSpace(ctx context.Context, topics []*source.Topic) {
 		return
 	}
 
-	free, err := readFreeBytes(ctx, c.Clusters)
+	free, err := readFreeBytes(ctx, c.Pair)
 	if err != nil {
 		c.result.addNote("disk space",
 			fmt.Sprintf("each replica of the copy needs about %.0f MiB, but the free space here is unknown: %v",
@@ -89,11 +90,11 @@ func (c *checker) estimateUncopiedBytes(ctx context.Context, topics []*source.To
 
 // readFreeBytes returns the disk space that records can still use, on each node that accepts new
 // replicas.
-func readFreeBytes(ctx context.Context, c *Clusters) (free []float64, err error) {
+func readFreeBytes(ctx context.Context, c *clusters.Pair) (free []float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	cluster, err := c.local.ClusterStatus(ctx)
+	cluster, err := c.Local.ClusterStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +107,7 @@ func readFreeBytes(ctx context.Context, c *Clusters) (free []float64, err error)
 			return nil, fmt.Errorf("node %d does not respond", node.GetNodeId())
 		}
 
-		status, err := c.local.NodeStatus(ctx, node.GetNodeId(), uint64(raftcore.MetadataGroup))
+		status, err := c.Local.NodeStatus(ctx, node.GetNodeId(), uint64(raftcore.MetadataGroup))
 		if err != nil {
 			return nil, err
 		}

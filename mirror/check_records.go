@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -42,8 +43,10 @@ func (c *checker) checkRecords(ctx context.Context, t *source.Topic) {
 	}
 
 	checks := make([]partitionCheck, len(ranges))
-	bounded.ForEachWithin(ctx, comparisonTimeout, ranges, func(ctx context.Context, i int, r uncopiedRange) error {
-		fetched, err := c.convertNext(ctx, r, limitsOf(c.mirrors).newCursorAt(r.from), 1)
+	bounded.ForEachWithin(ctx, clusters.ComparisonTimeout, ranges, func(
+		ctx context.Context, i int, r uncopiedRange,
+	) error {
+		fetched, err := c.convertNext(ctx, r, clusters.LimitsOf(c.mirrors).NewCursorAt(r.from), 1)
 		checks[i].hasTransaction = fetched.HasOpenTransaction()
 		checks[i].err = err
 		return nil
@@ -117,7 +120,7 @@ func (c *checker) findUncopied(ctx context.Context, t *source.Topic) ([]uncopied
 		ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 		defer cancel()
 
-		local, err := c.local.Describe(ctx, t.Name, true)
+		local, err := c.Local.Describe(ctx, t.Name, true)
 		if err != nil {
 			return nil, err
 		}
@@ -139,7 +142,7 @@ func (c *checker) convertNext(
 	ctx context.Context, r uncopiedRange, cursor *convert.Cursor, bytesMax int,
 ) (fetched source.FetchResult, err error) {
 	offset := cursor.FetchOffset()
-	_, fetched, err = c.advanceCursor(ctx, r.LedPartition, cursor, bytesMax)
+	_, fetched, err = c.AdvanceCursor(ctx, r.LedPartition, cursor, bytesMax)
 	if errors.Is(err, source.ErrResponseRejected) {
 		err = fmt.Errorf("read the batch at offset %d: %w", offset, err)
 	}
@@ -157,7 +160,7 @@ func (c *checker) scanPartitions(ctx context.Context, ranges []uncopiedRange, ch
 			continue
 		}
 
-		cursor := limitsOf(c.mirrors).newCursorAt(r.from)
+		cursor := clusters.LimitsOf(c.mirrors).NewCursorAt(r.from)
 		err := c.scanPartition(ctx, r, cursor, &checks[i])
 		if err != nil && !source.IsUncopyableBatch(err) && !time.Now().Before(c.scanDeadline) {
 			checks[i].unscanned = r.end - cursor.FetchOffset()

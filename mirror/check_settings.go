@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -58,7 +59,7 @@ func allowsLargeRecords(d kmsg.DescribeConfigsResponseResourceConfig, cluster *m
 func reviewSettings(
 	subject string, described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
 ) (f Findings) {
-	if _, err := settingsToCopy(described, cluster); err != nil {
+	if _, err := clusters.SettingsToCopy(described, cluster); err != nil {
 		f.addProblem(subject, err.Error(), safety.ChangeSource.For(""))
 	}
 

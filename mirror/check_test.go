@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -13,10 +14,10 @@ func TestCheckSeparatesProblemsFromNotes(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		check := func(problems, notes int, patterns ...string) *CheckResult {
 			t.Helper()
-			include, err := CompilePatterns(patterns)
+			include, err := clusters.CompilePatterns(patterns)
 			testkit.Must(t, err)
 
-			r, err := Check(t.Context(), here.withSource(old), CheckConfig{Topics: Filter{Include: include}})
+			r, err := Check(t.Context(), here.withSource(old), CheckConfig{Topics: clusters.Filter{Include: include}})
 			if err != nil || len(r.Problems) != problems || len(r.Notes) != notes {
 				t.Fatalf("Check() = %+v, %v, want %d problems and %d notes", r, err, problems, notes)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -57,7 +58,7 @@ func TestDownBrokerMayBeHiddenCoordinator(t *testing.T) {
 func TestHiddenCoordinatorRemediesWork(t *testing.T) {
 	refusedUntil := func(s *scene, fix func()) {
 		s.grantOrders()
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.here.AwaitCopyOf(s.old, "orders")
 		_, err := Promote(s.t.Context(), s.asCopierUser(), s.cfg)
 		wantErrorWith(s.t, err, safety.ShowCoordinators.For(""))

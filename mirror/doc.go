@@ -1,23 +1,26 @@
-// Package mirror copies topics and committed offsets from a Kafka-compatible cluster (the source),
-// so that every record keeps its offset. It implements `mrctl mirror`; see docs/mirror.md.
+// Package mirror holds the operator's commands of `mrctl mirror`, which copies topics and committed
+// offsets from a Kafka-compatible cluster (the source), so that every record keeps its offset. See
+// docs/mirror.md.
 //
-// [Run] is the copier. It is a client of both clusters, so the nodes store no foreign credentials.
-// It has no state of its own: a partition's end offset is its checkpoint, and every append is
-// conditional on that offset. A copier can therefore be killed at any time, and several can run at
-// once.
+//   - [Check] reports what would block a migration, and [CopyACLs] copies the source's ACLs.
+//   - [Promote] and [ForcePromote] make mirrored topics writable.
+//   - [Back] copies the records and offsets of promoted topics back to the source.
+//   - [Resync] and [Skip] repair a copy.
 //
-// The copier has these goroutines:
+// Promote and Check read both clusters with an inspector (inspect.go), and pass the facts to package
+// safety, as the copier does with its own.
 //
-//   - One per partition converts and appends records (partition.go).
-//   - One per source broker fetches for all the partitions that it leads (fetcher.go).
-//   - One discovers topics, and copies committed offsets and log start offsets (run.go).
-//   - One reports lag and errors to the metadata leader (report.go).
+// # Packages
 //
-// [Promote] and [Check] read both clusters with an inspector (inspect.go), and pass the facts to
-// package safety, as the copier does with its own. [Resync] and [Skip] repair a copy.
+// The commands and the copier do not import each other. They run in different processes, and share
+// only the state in the two clusters. Each of the other packages imports only those after it:
 //
-// Package convert holds the logic that decides what is stored, and package source connects to the
-// source.
+//   - Package copier copies continuously, for `mrctl mirror run`.
+//   - Package clusters reads and compares both clusters, for the copier and for the commands.
+//   - Package source is the client of the source.
+//   - Package convert holds the logic that decides what is stored.
+//
+// The tests of whole migrations are in this package, because they need a copier and the commands.
 //
 // This package and those below it are not a public API, and can change in any release.
 package mirror

@@ -8,9 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/mirror/convert"
-	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -27,7 +25,7 @@ func (c *testCluster) deleteRecords(before int64) {
 func withRunningMirror(t *testing.T, test func(t *testing.T, old, here *testCluster, stop func())) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		old.Produce("orders", "first")
-		stop := here.follow(old, RunConfig{})
+		stop := here.follow(old, copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 		test(t, old, here, stop)
 	})
@@ -40,7 +38,7 @@ func TestReportsMissedRecords(t *testing.T) {
 		old.Produce("orders", "missed", "missed too", "kept")
 		old.deleteRecords(3)
 
-		stop = here.follow(old, RunConfig{})
+		stop = here.follow(old, copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 
 		// The finding outlives the copier and the node.
@@ -55,7 +53,7 @@ func TestReportsDivergence(t *testing.T) {
 	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
 		stop()
 		here.AddLostRecord(1)
-		stop = here.follow(old, RunConfig{})
+		stop = here.follow(old, copier.Config{})
 		here.awaitProblem("orders", "the source ends at offset 1, and the copy at offset 2")
 
 		// Promote compares the logs itself.
@@ -65,14 +63,14 @@ func TestReportsDivergence(t *testing.T) {
 		wantErrorWith(t, err, "differ at offset 1")
 
 		old.Produce("orders", "later")
-		stop = here.follow(old, RunConfig{})
+		stop = here.follow(old, copier.Config{})
 		here.awaitProblem("orders has diverged", "offset 1")
 
 		// The partition stays as it is, even when the evidence has expired.
 		stop()
 		old.deleteRecords(2)
-		here.follow(old, RunConfig{})
-		testkit.AdvanceClock(t, 3*roundInterval)
+		here.follow(old, copier.Config{})
+		testkit.AdvanceClock(t, 3*copier.RoundInterval)
 		if p := here.describe("orders").GetPartitions()[0]; p.GetLogStart() != 0 || p.GetHighWatermark() != 2 {
 			t.Fatalf("diverged partition = %v, want the offsets 0 to 2", p)
 		}
@@ -97,7 +95,7 @@ func TestReportsRecreatedSourceTopic(t *testing.T) {
 		old.Produce("orders", "x", "y", "z")
 		old.deleteRecords(2)
 		here.awaitProblem("orders", "created again")
-		testkit.AdvanceClock(t, 2*roundInterval)
+		testkit.AdvanceClock(t, 2*copier.RoundInterval)
 
 		if got, err := here.Dump("orders"); got != want {
 			t.Errorf("copy = %s, %v, want it unchanged: %s", got, err, want)
@@ -145,7 +143,7 @@ func TestForcePromoteWithoutSource(t *testing.T) {
 		old.Produce("orders", "output")
 		old.commit("billing", 1)
 		here.awaitProblem("orders was written at the source")
-		testkit.AdvanceClock(t, 2*roundInterval)
+		testkit.AdvanceClock(t, 2*copier.RoundInterval)
 		here.wantCommitted("billing", 0)
 	})
 }
@@ -156,11 +154,11 @@ func TestReportsExistingTopic(t *testing.T) {
 		here.createTopic("orders", 2)
 		end := here.beginTransaction("orders", "other")
 
-		stop := here.follow(old, RunConfig{})
+		stop := here.follow(old, copier.Config{})
 		here.awaitProblem("orders is not mirrored", "already has a topic")
 		stop()
 
-		here.follow(old, RunConfig{Existing: true})
+		here.follow(old, copier.Config{Existing: true})
 		here.awaitProblem("orders is not mirrored", "open transaction")
 		end(kgo.TryCommit)
 		here.awaitProblem("orders is not mirrored", "differ at offset 0")
@@ -189,7 +187,7 @@ func TestExistingNeedsCommonRecord(t *testing.T) {
 		here.createTopic("orders", 2)
 		here.Produce("orders", "unrelated")
 
-		here.follow(old, RunConfig{Existing: true})
+		here.follow(old, copier.Config{Existing: true})
 		here.awaitProblem("orders is not mirrored", "no longer has any of the last records")
 	})
 }
@@ -209,38 +207,9 @@ func TestPromoteOutdatesCheckpoint(t *testing.T) {
 		_, err := here.promote(old, "orders")
 		testkit.Must(t, err)
 
-		testkit.AdvanceClock(t, roundInterval)
+		testkit.AdvanceClock(t, copier.RoundInterval)
 		endFirst(kgo.TryCommit)
-		testkit.AdvanceClock(t, 2*roundInterval)
+		testkit.AdvanceClock(t, 2*copier.RoundInterval)
 		here.wantCommitted("billing", 1)
-	})
-}
-
-// A late append takes the offset of the first item. The items after it must not bury that record.
-func TestItemsDependOnEachOther(t *testing.T) {
-	withRunningMirror(t, func(t *testing.T, old, here *testCluster, stop func()) {
-		stop()
-		here.AddLostRecord(1)
-
-		var items []convert.Item
-		for _, offset := range []int64{1, 2} {
-			batch, err := recordbatch.EncodeWithOffsets(nil, recordbatch.None, []client.Record{{Offset: offset}})
-			testkit.Must(t, err)
-			items = append(items, convert.Item{Expected: offset, End: offset + 1, Batch: batch})
-		}
-
-		p := &partitionCopier{
-			pipeline: &pipeline{Clusters: here.withSource(old)},
-			topic:    &multiraftv1.MirroredTopic{TopicId: here.describe("orders").GetTopicId()},
-		}
-		for _, second := range []convert.Item{items[1], {Expected: 2, End: 3}} {
-			err := p.store(t.Context(), &copyAttempt{
-				sequencer: convert.NewSequencer(1),
-			}, []convert.Item{items[0], second})
-			end := here.describe("orders").GetPartitions()[0].GetHighWatermark()
-			if !errors.Is(err, client.OffsetInUse) || end != 2 {
-				t.Fatalf("store = %v and the log ends at %d, want OffsetInUse and 2", err, end)
-			}
-		}
 	})
 }

@@ -1,11 +1,10 @@
 package mirror
 
 import (
-	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
 
 // Finding is a problem or a note in the result of Check, CopyACLs or Back. Its texts can contain
@@ -35,8 +34,8 @@ func (f *Findings) addNote(subject, message, fix string) {
 // addError adds a problem with the copier's advice for err, unless it repeats the last problem.
 func (f *Findings) addError(subject string, err error) {
 	problem := Finding{subject, err.Error(), "fix the cause, and run the command again"}
-	if d := diagnose(err); d.needsOperator {
-		problem.Fix = d.advice.For(strings.TrimPrefix(subject, "topic "))
+	if d := clusters.Diagnose(err); d.NeedsOperator {
+		problem.Fix = d.Advice.For(strings.TrimPrefix(subject, "topic "))
 	}
 	if len(f.Problems) == 0 || f.Problems[len(f.Problems)-1] != problem {
 		f.Problems = append(f.Problems, problem)
@@ -56,14 +55,4 @@ func (f *Findings) addRisks(risks safety.Risks) {
 func (f *Findings) merge(other Findings) {
 	f.Problems = append(f.Problems, other.Problems...)
 	f.Notes = append(f.Notes, other.Notes...)
-}
-
-// summarizeNames lists the first few names in sorted order.
-func summarizeNames(names []string) string {
-	const shownMax = 10
-	names = slices.Sorted(slices.Values(names))
-	if len(names) > shownMax {
-		return fmt.Sprintf("%q and %d more", names[:shownMax], len(names)-shownMax)
-	}
-	return fmt.Sprintf("%q", names)
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -111,7 +113,7 @@ func (c *testCluster) awaitGroupState(want multiraftv1.MirrorGroupState) {
 }
 
 // withSource opens the clients for a mirror from the other cluster to c.
-func (c *testCluster) withSource(other *testCluster) *Clusters {
+func (c *testCluster) withSource(other *testCluster) *clusters.Pair {
 	cfg := source.Config{Dial: testkit.NetworkOf(c.t).Dial}
 	if other.dial != nil {
 		cfg.Dial = other.dial
@@ -123,18 +125,18 @@ func (c *testCluster) withSource(other *testCluster) *Clusters {
 	kafka, err := cfg.Open()
 	testkit.Must(c.t, err)
 	c.t.Cleanup(kafka.Close)
-	return NewClusters(kafka, c.Client)
+	return clusters.NewPair(kafka, c.Client)
 }
 
 // follow starts a copier, which runs until stop is called or the test ends.
-func (c *testCluster) follow(other *testCluster, cfg RunConfig) (stop func()) {
+func (c *testCluster) follow(other *testCluster, cfg copier.Config) (stop func()) {
 	cfg.Logger = slog.New(slog.NewTextHandler(c.t.Output(), nil))
 	pair := c.withSource(other)
 	ctx, cancel := context.WithCancel(c.t.Context())
 
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := Run(ctx, pair, cfg); err != nil {
+		if err := copier.Run(ctx, pair, cfg); err != nil {
 			c.t.Errorf("Run failed: %v", err)
 		}
 	})

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // retentionMargin is how long consumers must have before retention deletes a copied record, in a
@@ -23,8 +23,8 @@ const retentionMargin = 24 * time.Hour
 // inspector reads fresh facts for safety.Assess from both clusters. It changes neither. Between its
 // inspections, it remembers which partitions were written and which have been compared.
 type inspector struct {
-	*Clusters
-	groups      Filter // applies in addition to the copier's filter, or replaces it if it has Include
+	*clusters.Pair
+	groups      clusters.Filter // applies in addition to the copier's filter, or replaces it if it has Include
 	filters     storedFilters
 	resetGroups []string
 	// writtenFor is how long a topic counts as being written after an end offset has moved.
@@ -39,7 +39,7 @@ type partitionHistory struct {
 	writtenAt      time.Time
 
 	// The latest successful comparison is valid for one leader epoch at the source.
-	compared       *comparisonResult
+	compared       *clusters.ComparisonResult
 	comparedLeader source.Leader
 }
 
@@ -48,7 +48,7 @@ type inspection struct {
 	meta    *source.Metadata
 	mirrors *multiraftv1.ListMirrorsResponse
 	topics  []*inspectedTopic
-	groups  groupPairs
+	groups  clusters.GroupPairs
 	notes   safety.Risks // about consumer groups that are not copied
 }
 
@@ -57,12 +57,12 @@ type inspectedTopic struct {
 	safety.Observation
 	source         *source.Topic // nil if the topic has no source
 	local          *multiraftv1.DescribeResponse
-	settingsChange settingsChange
+	settingsChange clusters.SettingsChange
 }
 
-func newInspector(c *Clusters, groups Filter, writtenFor time.Duration) *inspector {
+func newInspector(c *clusters.Pair, groups clusters.Filter, writtenFor time.Duration) *inspector {
 	return &inspector{
-		Clusters:   c,
+		Pair:       c,
 		groups:     groups,
 		filters:    storedFilters{},
 		writtenFor: writtenFor,
@@ -100,9 +100,9 @@ func newInspectedTopic(meta *source.Metadata, m *multiraftv1.MirroredTopic) *ins
 	from, err := meta.SourceOf(m)
 	switch {
 	case m.GetPromoted():
-		t.Errors = risksOfPromotedSource(m, err)
+		t.Errors = clusters.RisksOfPromotedSource(m, err)
 	case err == nil && int(m.GetPartitions()) > len(from.Leaders):
-		t.addError("cannot match its source", errExtraPartitions)
+		t.addError("cannot match its source", clusters.ErrExtraPartitions)
 	default:
 		t.addError("cannot match its source", err)
 	}
@@ -116,7 +116,7 @@ func newInspectedTopic(meta *source.Metadata, m *multiraftv1.MirroredTopic) *ins
 
 func (t *inspectedTopic) addError(predicate string, err error) {
 	if err != nil {
-		t.Errors = append(t.Errors, riskOfError("mirrored topic "+t.GetName()+" "+predicate, t.GetName(), err))
+		t.Errors = append(t.Errors, clusters.RiskOfError("mirrored topic "+t.GetName()+" "+predicate, t.GetName(), err))
 	}
 }
 
@@ -146,12 +146,12 @@ func (r *inspection) withOffsets() []*inspectedTopic {
 func (in *inspector) readLocalTopic(
 	ctx context.Context, t *inspectedTopic, cluster *multiraftv1.ListMirrorsResponse,
 ) error {
-	desc, err := in.local.Describe(ctx, t.GetName(), true)
+	desc, err := in.Local.Describe(ctx, t.GetName(), true)
 	if err != nil {
 		return err
 	}
 	if desc.GetTopicId() != t.GetTopicId() || len(desc.GetPartitions()) != int(t.GetPartitions()) {
-		return errLocalTopicReplaced
+		return clusters.ErrLocalTopicReplaced
 	}
 
 	t.local = desc
@@ -161,25 +161,21 @@ func (in *inspector) readLocalTopic(
 	}
 
 	oldestAge := time.Since(time.UnixMilli(t.GetStartMs())) + retentionMargin
-	t.MayExpire = !supportsRepair(cluster) &&
+	t.MayExpire = !clusters.SupportsRepair(cluster) &&
 		(desc.GetRetentionBytes() > 0 || desc.GetRetentionMs() > 0 && desc.GetRetentionMs() < oldestAge.Milliseconds())
 	return nil
-}
-
-func supportsRepair(cluster *multiraftv1.ListMirrorsResponse) bool {
-	return raftcore.Version(cluster.GetClusterVersion()).Has(raftcore.FeatureMirrorRepair)
 }
 
 func (in *inspector) readSettings(
 	ctx context.Context, t *inspectedTopic, cluster *multiraftv1.ListMirrorsResponse,
 ) error {
-	wanted, err := in.wantedSettings(ctx, t.GetName(), cluster)
+	wanted, err := in.WantedSettings(ctx, t.GetName(), cluster)
 	if err != nil || t.local == nil {
 		return err
 	}
 
-	t.settingsChange = wanted.changeFrom(t.local.GetSettings(), t.local.GetCompacting())
-	t.HasSettings, t.ChangedSettings = true, t.settingsChange.names
+	t.settingsChange = wanted.ChangeFrom(t.local.GetSettings(), t.local.GetCompacting())
+	t.HasSettings, t.ChangedSettings = true, t.settingsChange.Names
 	return nil
 }
 
@@ -241,11 +237,11 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 	for _, t := range r.following() {
 		for i, p := range t.partitions() {
 			h := in.history[t.partitionID(i)]
-			if !p.HasLog || !p.HasSourceEnd || hasDiverged(t.MirroredTopic, uint32(i)) {
+			if !p.HasLog || !p.HasSourceEnd || clusters.HasDiverged(t.MirroredTopic, uint32(i)) {
 				continue
 			}
 
-			isCurrent := h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.Leaders[i]
+			isCurrent := h.compared != nil && h.compared.End == p.End && h.comparedLeader == t.source.Leaders[i]
 			if h.compared == nil || p.End >= p.SourceEnd && !isCurrent || p.End < p.SourceEnd && p.End == h.end {
 				tasks = append(tasks, task{t, i})
 			}
@@ -253,9 +249,12 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 		}
 	}
 
-	errs := bounded.ForEachWithin(ctx, comparisonTimeout, tasks, func(ctx context.Context, _ int, task task) error {
+	errs := bounded.ForEachWithin(ctx, clusters.ComparisonTimeout, tasks, func(
+		ctx context.Context, _ int, task task,
+	) error {
 		from, h := task.topic.source.Partition(task.index), in.history[task.topic.partitionID(task.index)]
-		result, err := in.compare(ctx, newComparison(task.topic.MirroredTopic, from, limitsOf(r.mirrors)))
+		comparison := clusters.NewComparison(task.topic.MirroredTopic, from, clusters.LimitsOf(r.mirrors))
+		result, err := in.Compare(ctx, comparison)
 		h.compared, h.comparedLeader = nil, from.Leader
 		if err == nil {
 			h.compared = &result
@@ -270,7 +269,7 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 	}
 	isListed := map[topicAndRemedy]bool{}
 	for i, err := range errs {
-		key := topicAndRemedy{tasks[i].topic, diagnose(err).advice}
+		key := topicAndRemedy{tasks[i].topic, clusters.Diagnose(err).Advice}
 		if err != nil && !isListed[key] {
 			isListed[key] = true
 			key.topic.addError(comparisonPredicate(err), fmt.Errorf("partition %d: %w", tasks[i].index, err))
@@ -280,8 +279,8 @@ func (in *inspector) compareLogs(ctx context.Context, r *inspection) {
 	for _, t := range r.following() {
 		for i := range t.partitions() {
 			p, h := &t.partitions()[i], in.history[t.partitionID(i)]
-			if h != nil && h.compared != nil && h.compared.end == p.End && h.comparedLeader == t.source.Leaders[i] {
-				p.IsCompared, p.AwaitsTransaction = true, h.compared.awaitsTransaction
+			if h != nil && h.compared != nil && h.compared.End == p.End && h.comparedLeader == t.source.Leaders[i] {
+				p.IsCompared, p.AwaitsTransaction = true, h.compared.AwaitsTransaction
 			}
 		}
 	}
@@ -291,7 +290,7 @@ func comparisonPredicate(err error) string {
 	switch {
 	case source.NeedsSkip(err):
 		return "has stopped at records that cannot be copied"
-	case isDiverged(err), errors.Is(err, convert.ErrSourceBehind):
+	case clusters.IsDiverged(err), errors.Is(err, convert.ErrSourceBehind):
 		return "differs from its source"
 	}
 	return "cannot be compared with its source"
@@ -305,7 +304,7 @@ func (r *inspection) risks() safety.Risks {
 
 		// Only the copier knows why it is behind. Before cluster version 10, it also cannot record a
 		// compacted gap.
-		mayHideGap := !supportsRepair(r.mirrors) && t.DeleteRetentionMs != nil
+		mayHideGap := !clusters.SupportsRepair(r.mirrors) && t.DeleteRetentionMs != nil
 		if t.lag() == 0 && !mayHideGap || t.GetPromoted() || t.Errors.Worst() >= safety.Blocker {
 			continue
 		}

@@ -10,21 +10,22 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 // groupSelector decides which consumer groups get offsets in which topic.
 type groupSelector struct {
-	flags Filter
+	flags clusters.Filter
 	// byTopic holds the copier's filter. It is nil for a topic whose copier has not stored one.
-	byTopic    map[uint64]*Filter
-	distinct   []*Filter
+	byTopic    map[uint64]*clusters.Filter
+	distinct   []*clusters.Filter
 	isReported map[string]bool
 }
 
 func (in *inspector) newGroupSelector(r *inspection) *groupSelector {
-	s := &groupSelector{flags: in.groups, byTopic: map[uint64]*Filter{}, isReported: map[string]bool{}}
+	s := &groupSelector{flags: in.groups, byTopic: map[uint64]*clusters.Filter{}, isReported: map[string]bool{}}
 	for _, g := range r.mirrors.GetGroups() {
 		s.isReported[g.GetGroup()] = true
 	}
@@ -46,7 +47,7 @@ func (in *inspector) newGroupSelector(r *inspection) *groupSelector {
 // mayMatter reports whether any topic can select a consumer group.
 func (s *groupSelector) mayMatter(group string) bool {
 	return s.flags.Matches(group) &&
-		slices.ContainsFunc(s.distinct, func(f *Filter) bool { return f == nil || f.Matches(group) })
+		slices.ContainsFunc(s.distinct, func(f *clusters.Filter) bool { return f == nil || f.Matches(group) })
 }
 
 // selects falls back to the copier's reports if the topic has no stored filter. Without a current
@@ -71,14 +72,14 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 	atSource, here, err := in.readGroups(ctx, r, selector, topics)
 	if err != nil {
 		for _, t := range r.withOffsets() {
-			t.Errors = append(t.Errors, riskOfError("the consumer groups cannot be read", t.GetName(), err))
+			t.Errors = append(t.Errors, clusters.RiskOfError("the consumer groups cannot be read", t.GetName(), err))
 		}
 		return
 	}
 
 	if err := r.meta.CoordinatorErr; err != nil {
 		for _, t := range r.following() {
-			t.Errors = append(t.Errors, riskOfError("some consumer groups cannot be listed", t.GetName(), err))
+			t.Errors = append(t.Errors, clusters.RiskOfError("some consumer groups cannot be listed", t.GetName(), err))
 		}
 	} else if len(r.following()) > 0 {
 		risks := risksOfHiddenCoordinators(ctx, in.Source, r.meta)
@@ -87,12 +88,12 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 		}
 	}
 
-	r.groups = pairGroups(topics, atSource, here)
+	r.groups = clusters.PairGroups(topics, atSource, here)
 	unread := slices.DeleteFunc(slices.Clone(atSource), func(g source.Group) bool {
 		return g.Err == nil && len(g.UnstableTopics) == 0
 	})
 	for _, t := range r.withOffsets() {
-		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *groupPair) bool {
+		r.groups[t.GetTopicId()] = slices.DeleteFunc(r.groups[t.GetTopicId()], func(g *clusters.GroupPair) bool {
 			g.IsReset = slices.Contains(in.resetGroups, g.Name)
 			g.IsPromoted = t.GetPromoted()
 			isSelected, isKnown := selector.selects(t, g.Name)
@@ -117,14 +118,14 @@ func (in *inspector) inspectGroups(ctx context.Context, r *inspection) {
 				t.Errors = append(t.Errors, riskOfGroupError(g.Name, err))
 			}
 		}
-		t.HasGroups, t.Groups = true, r.groups.groupsOf(t.GetTopicId())
+		t.HasGroups, t.Groups = true, r.groups.GroupsOf(t.GetTopicId())
 	}
 }
 
 func (in *inspector) readGroups(
 	ctx context.Context, r *inspection, selector *groupSelector, topics []*multiraftv1.MirroredTopic,
-) (atSource []source.Group, here localGroups, err error) {
-	here, err = in.describeLocalGroups(ctx, selector.mayMatter)
+) (atSource []source.Group, here clusters.LocalGroups, err error) {
+	here, err = in.DescribeLocalGroups(ctx, selector.mayMatter)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -137,7 +138,7 @@ func (in *inspector) readGroups(
 	var omitted []string
 	listed = slices.DeleteFunc(listed, func(g kadm.ListedGroup) bool {
 		if !source.IsShareGroup(g) && (g.Group == "" || !selector.mayMatter(g.Group)) {
-			omitted = append(omitted, reportText(g.Group))
+			omitted = append(omitted, clusters.ReportText(g.Group))
 			return true
 		}
 		return false
@@ -146,7 +147,7 @@ func (in *inspector) readGroups(
 		r.notes = append(r.notes, safety.Risk{
 			Severity: safety.Note,
 			What:     "the offsets of some consumer groups are not copied",
-			Why:      summarizeNames(omitted) + " are excluded, or have an empty name",
+			Why:      clusters.SummarizeNames(omitted) + " are excluded, or have an empty name",
 		})
 	}
 
@@ -159,13 +160,14 @@ func (in *inspector) readGroups(
 		return nil, nil, err
 	}
 
-	atSource, err = in.Source.ReadGroupsIn(ctx, sources, listed, here.withCopiedOffsets(topics))
+	atSource, err = in.Source.ReadGroupsIn(ctx, sources, listed, here.WithCopiedOffsets(topics))
 	return atSource, here, err
 }
 
 func riskOfGroupError(group string, err error) safety.Risk {
-	r := riskOfError(fmt.Sprintf("the offsets of consumer group %s cannot be copied", quote.Word(group)), group, err)
-	if diagnose(err).advice != safety.Finalize {
+	what := fmt.Sprintf("the offsets of consumer group %s cannot be copied", quote.Word(group))
+	r := clusters.RiskOfError(what, group, err)
+	if clusters.Diagnose(err).Advice != safety.Finalize {
 		r.Try = safety.FixOrExcludeGroup.For(group)
 	}
 	return r
@@ -178,7 +180,7 @@ func risksOfHiddenCoordinators(ctx context.Context, s *source.Cluster, m *source
 
 	isHidden, err := s.HidesOffsetsTopic(ctx)
 	if err != nil {
-		return safety.Risks{riskOfError("the group coordinators cannot be checked", "", err)}
+		return safety.Risks{clusters.RiskOfError("the group coordinators cannot be checked", "", err)}
 	}
 	if !isHidden {
 		return nil
@@ -189,7 +191,7 @@ func risksOfHiddenCoordinators(ctx context.Context, s *source.Cluster, m *source
 		return nil
 	}
 
-	risk := riskOfError("the source may omit consumer groups whose coordinator is down", "", err)
+	risk := clusters.RiskOfError("the source may omit consumer groups whose coordinator is down", "", err)
 	risk.Try = safety.ShowCoordinators.For("")
 	return safety.Risks{risk}
 }

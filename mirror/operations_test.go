@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -61,7 +62,7 @@ func withGaps(t *testing.T, size int, test func(t *testing.T, old, here *testClu
 		old.createTopic("orders", 1)
 		old.produceWithGaps()
 
-		stop := here.follow(old, RunConfig{})
+		stop := here.follow(old, copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 		test(t, old, here, stop)
 	})
@@ -148,7 +149,7 @@ func TestMirrorSurvivesCompaction(t *testing.T) {
 			withGaps(t, 1, func(t *testing.T, old, here *testCluster, stop func()) {
 				old.configureOrders(map[string]string{"cleanup.policy": "compact", "min.compaction.lag.ms": "3600000"})
 				old.produceWithGaps()
-				testkit.AdvanceClock(t, settingsInterval+roundInterval)
+				testkit.AdvanceClock(t, copier.SettingsInterval+copier.RoundInterval)
 				stop()
 
 				eager := map[string]string{"min.compaction.lag.ms": "0", "max.compaction.lag.ms": "1000"}
@@ -168,7 +169,7 @@ func TestMirrorSurvivesCompaction(t *testing.T) {
 				}
 
 				old.Produce("orders", "c")
-				here.follow(old, RunConfig{})
+				here.follow(old, copier.Config{})
 				testkit.Eventually(t, "the copier continues", func() bool {
 					return here.firstPartition().GetHighWatermark() == old.firstPartition().GetHighWatermark()
 				})
@@ -190,13 +191,13 @@ func TestMirrorSurvivesUndelete(t *testing.T) {
 		stop()
 		id, err := here.DeleteTopic(t.Context(), "orders")
 		testkit.Must(t, err)
-		testkit.AdvanceClock(t, roundInterval)
+		testkit.AdvanceClock(t, copier.RoundInterval)
 
 		_, err = here.UndeleteTopic(t.Context(), client.Undelete{ID: id})
 		testkit.Must(t, err)
 		here.AwaitCopyOf(old, "orders")
 
-		here.follow(old, RunConfig{})
+		here.follow(old, copier.Config{})
 		here.wantWorkingMirror(old)
 	})
 }
@@ -240,7 +241,7 @@ func TestMirrorSurvivesFullDisk(t *testing.T) {
 		here.awaitProblem("partition 0 of mirrored topic orders is not being copied", "DISK_FULL")
 
 		old.deleteRecords(3)
-		testkit.AdvanceClock(t, logStartDelayMax)
+		testkit.AdvanceClock(t, copier.LogStartDelayMax)
 		if p := here.firstPartition(); p.GetLogStart() != 3 || p.GetHighWatermark() != 6 {
 			t.Fatalf("partition on the full disk = %v, want the offsets 3 to 6", p)
 		}

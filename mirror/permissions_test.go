@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -53,16 +55,17 @@ func (c *testCluster) copierAuditLines() (lines string) {
 }
 
 // followAsCopierUser runs a copier until the test ends, and returns its clients.
-func (c *testCluster) followAsCopierUser(old *testCluster) *Clusters {
+func (c *testCluster) followAsCopierUser(old *testCluster) *clusters.Pair {
 	cfg := source.Config{Dial: testkit.NetworkOf(c.t).Dial, Brokers: old.Nodes.Configs[1].KafkaAddrs}
 	kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
 	testkit.Must(c.t, err)
 	c.t.Cleanup(kafka.Close)
-	pair := NewClusters(kafka, c.Nodes.Client(client.Config{User: copierUser, Password: testPassword}))
+	pair := clusters.NewPair(kafka, c.Nodes.Client(client.Config{User: copierUser, Password: testPassword}))
 
 	result := make(chan error)
 	go func() {
-		result <- Run(c.t.Context(), pair, RunConfig{Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil))})
+		logger := slog.New(slog.NewTextHandler(c.t.Output(), nil))
+		result <- copier.Run(c.t.Context(), pair, copier.Config{Logger: logger})
 	}()
 	c.t.Cleanup(func() { testkit.Must(c.t, <-result) })
 	return pair
@@ -96,17 +99,17 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 		here.AwaitCopyOf(old, "orders")
 		old.deleteRecords(2)
 		old.configureOrders(map[string]string{"retention.ms": "7200000"})
-		testkit.AdvanceClock(t, settingsInterval+roundInterval)
+		testkit.AdvanceClock(t, copier.SettingsInterval+copier.RoundInterval)
 
 		before := auditLines()
 		for i := range int64(12) {
 			old.produceWithGaps()
 			old.commit("billing", 6*i)
-			testkit.AdvanceClock(t, roundInterval)
+			testkit.AdvanceClock(t, copier.RoundInterval)
 		}
 
 		here.AwaitCopyOf(old, "orders")
-		testkit.AdvanceClock(t, roundInterval)
+		testkit.AdvanceClock(t, copier.RoundInterval)
 		here.awaitNoProblem()
 		here.wantCommitted("billing", 66)
 		if after := auditLines(); after != before {
@@ -115,7 +118,7 @@ func TestRunWithDocumentedPermissions(t *testing.T) {
 
 		_, err = Promote(t.Context(), pair, testPromoteConfig())
 		testkit.Must(t, err)
-		testkit.AdvanceClock(t, roundInterval)
+		testkit.AdvanceClock(t, copier.RoundInterval)
 
 		lines := auditLines()
 		for text, want := range map[string]int{

@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -19,9 +20,9 @@ import (
 // PromoteConfig configures Promote and ForcePromote.
 type PromoteConfig struct {
 	Topics        []string // empty selects all topics that are mirrored from the source
-	ExcludeTopics Patterns
+	ExcludeTopics clusters.Patterns
 	// Groups narrows the consumer groups that the copier selects. Its Include replaces them.
-	Groups Filter
+	Groups clusters.Filter
 	// ResetGroups names consumer groups whose own offsets are replaced by the source's.
 	ResetGroups []string
 	// DryRun makes the call change nothing, and return the risks instead of an UnsafeError.
@@ -50,7 +51,7 @@ func newPromotion(topics []*multiraftv1.MirroredTopic, risks safety.Risks) *Prom
 
 // Promote makes topics writable once the source has stopped growing and safety.Assess finds no
 // obstacle. Otherwise it returns an *UnsafeError. It can be repeated.
-func Promote(ctx context.Context, c *Clusters, cfg PromoteConfig) (*Promotion, error) {
+func Promote(ctx context.Context, c *clusters.Pair, cfg PromoteConfig) (*Promotion, error) {
 	if cfg.DryRun {
 		p := newPromoter(c, cfg, math.MaxInt64)
 		found, err := p.observe(ctx)
@@ -66,7 +67,7 @@ func Promote(ctx context.Context, c *Clusters, cfg PromoteConfig) (*Promotion, e
 		return nil, err
 	}
 
-	topics, err := promoteAt(ctx, c.local, found.cuts(), false, found.selected())
+	topics, err := promoteAt(ctx, c.Local, found.cuts(), false, found.selected())
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +75,7 @@ func Promote(ctx context.Context, c *Clusters, cfg PromoteConfig) (*Promotion, e
 }
 
 // ForcePromoteWithSource is like Promote, but gives up the obstacles instead of waiting for them.
-func ForcePromoteWithSource(ctx context.Context, c *Clusters, cfg PromoteConfig) (*Promotion, error) {
+func ForcePromoteWithSource(ctx context.Context, c *clusters.Pair, cfg PromoteConfig) (*Promotion, error) {
 	if cfg.DryRun {
 		return Promote(ctx, c, cfg)
 	}
@@ -86,7 +87,7 @@ func ForcePromoteWithSource(ctx context.Context, c *Clusters, cfg PromoteConfig)
 	}
 
 	risks := slices.Concat(found.allRisks, p.adjust(ctx, found.inspection), p.shareGroupNotes(ctx, found))
-	return forcePromote(ctx, c.local, found.selected(), risks)
+	return forcePromote(ctx, c.Local, found.selected(), risks)
 }
 
 // ForcePromote promotes whatever has arrived, without contacting the source. The obstacles come from
@@ -105,7 +106,7 @@ func ForcePromote(ctx context.Context, local *client.Client, cfg PromoteConfig) 
 		return nil, err
 	}
 
-	risks := reportedRisks(following(selected), mirrors, len(cfg.Topics) == 0, cfg.ExcludeTopics)
+	risks := reportedRisks(clusters.Following(selected), mirrors, len(cfg.Topics) == 0, cfg.ExcludeTopics)
 	if cfg.DryRun {
 		return newPromotion(selected, risks), nil
 	}
@@ -115,7 +116,7 @@ func ForcePromote(ctx context.Context, local *client.Client, cfg PromoteConfig) 
 func forcePromote(
 	ctx context.Context, local *client.Client, selected []*multiraftv1.MirroredTopic, risks safety.Risks,
 ) (*Promotion, error) {
-	cuts, err := readLocalEnds(ctx, local, following(selected))
+	cuts, err := readLocalEnds(ctx, local, clusters.Following(selected))
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +133,7 @@ func (cfg *PromoteConfig) selectTopics(
 ) ([]*multiraftv1.MirroredTopic, error) {
 	selected, err := selectMirrors(mirrors, cfg.Topics, sourceClusterID)
 	selected = slices.DeleteFunc(selected, func(t *multiraftv1.MirroredTopic) bool {
-		return cfg.ExcludeTopics.match(t.GetName())
+		return cfg.ExcludeTopics.Match(t.GetName())
 	})
 
 	if err == nil && len(selected) == 0 {
@@ -169,10 +170,6 @@ func selectMirrors(
 	return selected, nil
 }
 
-func following(topics []*multiraftv1.MirroredTopic) []*multiraftv1.MirroredTopic {
-	return slices.DeleteFunc(slices.Clone(topics), (*multiraftv1.MirroredTopic).GetPromoted)
-}
-
 // readLocalEnds returns the current high watermarks of each topic.
 func readLocalEnds(
 	ctx context.Context, local *client.Client, topics []*multiraftv1.MirroredTopic,
@@ -184,7 +181,7 @@ func readLocalEnds(
 			return err
 		}
 		if desc.GetTopicId() != t.GetTopicId() {
-			return fmt.Errorf("topic %s: %w", t.GetName(), errLocalTopicReplaced)
+			return fmt.Errorf("topic %s: %w", t.GetName(), clusters.ErrLocalTopicReplaced)
 		}
 
 		cuts[i] = &multiraftv1.MirrorCut{TopicId: t.GetTopicId()}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 )
 
@@ -14,11 +15,12 @@ import (
 func (p *promoter) adjust(ctx context.Context, r *inspection) (failed safety.Risks) {
 	topics := r.following()
 	errs := bounded.ForEach(ctx, topics, func(ctx context.Context, _ int, t *inspectedTopic) error {
-		return p.copySettings(ctx, t.GetTopicId(), t.settingsChange)
+		return p.CopySettings(ctx, t.GetTopicId(), t.settingsChange)
 	})
 	for i, err := range errs {
 		if name := topics[i].GetName(); err != nil {
-			failed = append(failed, riskOfError("the settings of mirrored topic "+name+" cannot be copied", name, err))
+			failed = append(failed,
+				clusters.RiskOfError("the settings of mirrored topic "+name+" cannot be copied", name, err))
 		}
 	}
 
@@ -32,8 +34,8 @@ func (p *promoter) adjust(ctx context.Context, r *inspection) (failed safety.Ris
 	}
 
 	copied, reset := finalOffsets(r)
-	errByGroup := p.copyOffsets(ctx, copied)
-	maps.Copy(errByGroup, p.commitOffsets(ctx, reset))
+	errByGroup := p.CopyOffsets(ctx, copied)
+	maps.Copy(errByGroup, p.CommitOffsets(ctx, reset))
 	for _, name := range slices.Sorted(maps.Keys(errByGroup)) {
 		failed = append(failed, riskOfGroupError(name, errByGroup[name]))
 	}
@@ -56,8 +58,8 @@ func keptOffsetRisks(r *inspection) (kept safety.Risks) {
 }
 
 // finalOffsets returns the offsets to store as copied ones, and those that replace a local commit.
-func finalOffsets(r *inspection) (copied, reset offsetsByName) {
-	copied, reset = offsetsByName{}, offsetsByName{}
+func finalOffsets(r *inspection) (copied, reset clusters.OffsetsByName) {
+	copied, reset = clusters.OffsetsByName{}, clusters.OffsetsByName{}
 	for _, t := range r.withOffsets() {
 		for _, g := range r.groups[t.GetTopicId()] {
 			for i, o := range g.Offsets {
@@ -70,7 +72,7 @@ func finalOffsets(r *inspection) (copied, reset offsetsByName) {
 				if o.Origin == safety.Moved {
 					to = reset
 				}
-				to.add(g.Name, t.GetTopicId(), o.Partition, offset, g.metadata[i].source)
+				to.Add(g.Name, t.GetTopicId(), o.Partition, offset, g.Metadata[i].Source)
 			}
 		}
 	}
@@ -94,11 +96,11 @@ func (p *promoter) followDeletions(ctx context.Context, topics []*inspectedTopic
 
 	errs := bounded.ForEach(ctx, all, func(ctx context.Context, _ int, d deletion) error {
 		start := d.topic.partitions()[d.index].SourceStart
-		return p.local.Mirrors().AdvanceLogStart(ctx, d.topic.GetTopicId(), uint32(d.index), start)
+		return p.Local.Mirrors().AdvanceLogStart(ctx, d.topic.GetTopicId(), uint32(d.index), start)
 	})
 	for i, err := range errs {
 		if name := all[i].topic.GetName(); err != nil {
-			failed = append(failed, riskOfError("mirrored topic "+name+" cannot follow a deletion", name, err))
+			failed = append(failed, clusters.RiskOfError("mirrored topic "+name+" cannot follow a deletion", name, err))
 		}
 	}
 	return failed

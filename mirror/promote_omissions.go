@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -16,7 +17,7 @@ import (
 func (p *promoter) risksOfUnmirrored(r *inspection) (risks safety.Risks) {
 	omitted := maps.Clone(r.meta.Topics)
 	for _, t := range r.mirrors.GetTopics() {
-		if t.GetSource().GetClusterId() == r.meta.ClusterID && !p.cfg.ExcludeTopics.match(t.GetName()) {
+		if t.GetSource().GetClusterId() == r.meta.ClusterID && !p.cfg.ExcludeTopics.Match(t.GetName()) {
 			delete(omitted, t.GetName())
 		}
 	}
@@ -29,9 +30,11 @@ func (p *promoter) risksOfUnmirrored(r *inspection) (risks safety.Risks) {
 	filters := p.topicFiltersOf(r)
 	var excluded []string
 	for _, name := range slices.Sorted(maps.Keys(omitted)) {
-		isSelected := slices.ContainsFunc(filters, func(f *Filter) bool { return f.selectsNewTopic(r.meta, name) })
+		isSelected := slices.ContainsFunc(filters, func(f *clusters.Filter) bool {
+			return f.SelectsNewTopic(r.meta, name)
+		})
 		switch {
-		case p.cfg.ExcludeTopics.match(name), !isSelected:
+		case p.cfg.ExcludeTopics.Match(name), !isSelected:
 			excluded = append(excluded, name)
 		case skipped[name] != nil:
 			risks = append(risks, risksOfSkipped(skipped[name])...)
@@ -49,7 +52,7 @@ func (p *promoter) risksOfUnmirrored(r *inspection) (risks safety.Risks) {
 		risks = append(risks, safety.Risk{
 			Severity: safety.Note,
 			What:     fmt.Sprintf("source topics are excluded from the promotion (%d)", len(excluded)),
-			Why:      summarizeNames(excluded),
+			Why:      clusters.SummarizeNames(excluded),
 		})
 	}
 	return risks
@@ -57,13 +60,13 @@ func (p *promoter) risksOfUnmirrored(r *inspection) (risks safety.Risks) {
 
 // topicFiltersOf returns the filters of the copiers. A copier without a stored filter counts as
 // selecting the topics that it reports as skipped, or all topics if it has not reported.
-func (p *promoter) topicFiltersOf(r *inspection) (filters []*Filter) {
-	topics := following(r.selected())
+func (p *promoter) topicFiltersOf(r *inspection) (filters []*clusters.Filter) {
+	topics := clusters.Following(r.selected())
 	if len(topics) == 0 {
 		topics = r.selected()
 	}
 
-	all, reported := &Filter{}, &Filter{Include: exactNames(r.mirrors.GetSkippedTopics())}
+	all, reported := &clusters.Filter{}, &clusters.Filter{Include: exactNames(r.mirrors.GetSkippedTopics())}
 	for _, t := range topics {
 		f := p.filters.compile(t.GetSource().GetSelection().GetTopics())
 		switch {
@@ -92,7 +95,8 @@ func risksOfSkipped(t *multiraftv1.MirrorTopicReport) (risks safety.Risks) {
 
 // reportedRisks returns what the copier's reports show to be missing from following topics.
 func reportedRisks(
-	topics []*multiraftv1.MirroredTopic, mirrors *multiraftv1.ListMirrorsResponse, isAll bool, excluded Patterns,
+	topics []*multiraftv1.MirroredTopic, mirrors *multiraftv1.ListMirrorsResponse, isAll bool,
+	excluded clusters.Patterns,
 ) (risks safety.Risks) {
 	if len(topics) == 0 {
 		return nil
@@ -136,7 +140,7 @@ func reportedRisks(
 	}
 
 	for _, t := range mirrors.GetSkippedTopics() {
-		if !excluded.match(t.GetName()) {
+		if !excluded.Match(t.GetName()) {
 			risks = append(risks, risksOfSkipped(t)...)
 		}
 	}

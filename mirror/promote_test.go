@@ -14,6 +14,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -24,11 +26,11 @@ import (
 func TestPromoteWithOneStoppedCopier(t *testing.T) {
 	testkit.Integration(t)
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		only := func(name string) Filter { return Filter{Include: patterns(t, name)} }
+		only := func(name string) clusters.Filter { return clusters.Filter{Include: patterns(t, name)} }
 		old.Produce("orders", "a", "b")
 		old.commit("billing", 1)
 
-		stop := here.follow(old, RunConfig{Topics: only("orders")})
+		stop := here.follow(old, copier.Config{Topics: only("orders")})
 		here.awaitGroupState(multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY)
 		stop()
 
@@ -40,7 +42,7 @@ func TestPromoteWithOneStoppedCopier(t *testing.T) {
 			testkit.Must(t, old.CommitOffsets(t.Context(), group, inEvents))
 		}
 
-		here.follow(old, RunConfig{Topics: only("events"), Groups: only("audit")})
+		here.follow(old, copier.Config{Topics: only("events"), Groups: only("audit")})
 		here.awaitStatus("only audit is reported", func(s *multiraftv1.ListMirrorsResponse) bool {
 			return len(s.GetGroups()) == 1 && s.GetGroups()[0].GetGroup() == "audit"
 		})
@@ -61,8 +63,8 @@ func TestPromoteWithOneStoppedCopier(t *testing.T) {
 
 func TestPromoteKeepsFilterOfStoppedCopier(t *testing.T) {
 	withScene(t, func(s *scene) {
-		s.run(RunConfig{Groups: Filter{Exclude: patterns(t, "test-.*")}})
-		s.wait(roundInterval)
+		s.run(copier.Config{Groups: clusters.Filter{Exclude: patterns(t, "test-.*")}})
+		s.wait(copier.RoundInterval)
 		s.stop()
 		s.wait(time.Minute)
 
@@ -93,7 +95,7 @@ func TestPromoteRefusesSecondAttempt(t *testing.T) {
 		testkit.Must(s.t, err)
 		wantFinding(s.t, checked.Problems, "--existing")
 
-		s.run(RunConfig{Existing: true})
+		s.run(copier.Config{Existing: true})
 		s.finish()
 		if !s.here.describe("orders").GetCompacting() {
 			s.t.Error("compaction is off after the second promotion, want on")
@@ -117,7 +119,7 @@ func (s *scene) goBackWithChangedGroups() {
 }
 
 func (s *scene) finishWithGroupsOfSource() {
-	s.run(RunConfig{})
+	s.run(copier.Config{})
 	s.finish()
 	if got := []int64{s.here.committed("rewound"), s.here.committed("deleted")}; !slices.Equal(got, []int64{0, -1}) {
 		s.t.Errorf("offsets of the rewound and the deleted group = %v, want [0 -1]", got)
@@ -180,7 +182,7 @@ func TestPromoteWaitsForPendingOffset(t *testing.T) {
 		s.here.AwaitCopyOf(s.old, "events")
 		s.old.commitInTransaction("billing", 2)
 
-		s.wait(2 * roundInterval)
+		s.wait(2 * copier.RoundInterval)
 		if groups := s.status().GetGroups(); len(groups) != 1 || groups[0].GetState() == groupReady {
 			s.t.Errorf("groups = %v, want one that is not ready", groups)
 		}
@@ -242,7 +244,7 @@ func TestPromoteRefusesIncompleteCopy(t *testing.T) {
 		"may keep keys that the source has deleted": func(s *scene) {
 			s.missTombstone()
 			s.awaitFinding("before they were copied")
-			s.run(RunConfig{})
+			s.run(copier.Config{})
 		},
 		"source topic taken is not mirrored": func(s *scene) {
 			s.here.createTopic("taken", 1)
@@ -300,7 +302,7 @@ func TestPromoteDryRunListsAllObstacles(t *testing.T) {
 		}
 		s.old.keepWriting("busy")
 		s.old.beginTransaction("held", "open")
-		s.wait(2 * roundInterval)
+		s.wait(2 * copier.RoundInterval)
 
 		s.stop()
 		s.old.commit("billing", 1)
@@ -338,7 +340,7 @@ func TestPromoteEndsAtTimeout(t *testing.T) {
 
 func TestOperationalTopicsAreExcluded(t *testing.T) {
 	withScene(t, func(s *scene) {
-		s.run(RunConfig{Topics: Filter{Include: patterns(t, ".*", "heartbeats")}})
+		s.run(copier.Config{Topics: clusters.Filter{Include: patterns(t, ".*", "heartbeats")}})
 		for _, topic := range []string{"__amazon_msk_canary", "heartbeats", "device.heartbeats"} {
 			s.old.createTopic(topic, 1)
 		}
@@ -346,7 +348,7 @@ func TestOperationalTopicsAreExcluded(t *testing.T) {
 		s.here.AwaitCopyOf(s.old, "heartbeats")
 
 		// A topic that is mirrored already stays mirrored.
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.old.Produce("heartbeats", "later")
 		s.here.AwaitCopyOf(s.old, "heartbeats")
 		s.here.awaitStatus("the canary is listed", func(status *multiraftv1.ListMirrorsResponse) bool {
@@ -361,7 +363,7 @@ func TestOperationalTopicsAreExcluded(t *testing.T) {
 }
 
 func TestFilterMatchesWholeName(t *testing.T) {
-	f := Filter{Include: patterns(t, "a|ab", "x.*"), Exclude: patterns(t, "xy")}
+	f := clusters.Filter{Include: patterns(t, "a|ab", "x.*"), Exclude: patterns(t, "xy")}
 	for name, want := range map[string]bool{"a": true, "ab": true, "abc": false, "": false, "xy": false, "xyz": true} {
 		if got := f.Matches(name); got != want {
 			t.Errorf("Matches(%q) = %v, want %v", name, got, want)
@@ -423,7 +425,7 @@ func TestPromoteWaitsForCoordinators(t *testing.T) {
 		meta, err := c.Source.Metadata(s.t.Context(), 0)
 		testkit.Must(s.t, err)
 		mirrors := s.status()
-		found := newInspector(c, Filter{}, 0).inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())
+		found := newInspector(c, clusters.Filter{}, 0).inspect(s.t.Context(), meta, mirrors, mirrors.GetTopics())
 		wantText(s.t, found.risks().Obstacles(), "a group coordinator is down: topic __consumer_offsets, partition 1")
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -29,7 +30,7 @@ type assessment struct {
 	allRisks safety.Risks // including those of source topics that are not mirrored
 }
 
-func newPromoter(c *Clusters, cfg PromoteConfig, writtenFor time.Duration) *promoter {
+func newPromoter(c *clusters.Pair, cfg PromoteConfig, writtenFor time.Duration) *promoter {
 	in := newInspector(c, cfg.Groups, writtenFor)
 	in.resetGroups = cfg.ResetGroups
 	return &promoter{inspector: in, cfg: cfg, deadline: time.Now().Add(cfg.Quiet + cfg.Timeout)}
@@ -44,7 +45,7 @@ func (p *promoter) withDeadline(ctx context.Context) (context.Context, context.C
 }
 
 func (p *promoter) assess(ctx context.Context) (*assessment, error) {
-	meta, mirrors, err := p.describeBoth(ctx)
+	meta, mirrors, err := p.DescribeBoth(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +120,7 @@ func (p *promoter) settle(
 	ctx context.Context, found *assessment, assessErr error, isQuiet bool, quietSince time.Time,
 ) safety.Risks {
 	if assessErr != nil {
-		return safety.Risks{riskOfError("the clusters cannot be inspected", "", assessErr)}
+		return safety.Risks{clusters.RiskOfError("the clusters cannot be inspected", "", assessErr)}
 	}
 
 	p.extendOnProgress(found)

@@ -17,11 +17,11 @@ func TestPromotionTestFindsFaults(t *testing.T) {
 	for _, m := range []struct{ name, file, from, to, want string }{
 		{"source beyond the cut", "../internal/safety/assess.go",
 			"if later > 0 {", "if later < 0 {", "the cut is"},
-		{"compacted difference", "compare.go", "if p.needsMatch && (", "if false && (", "reads"},
-		{"stale settings", "inspect.go", "t.settingsChange = wanted.changeFrom(", "_ = wanted.changeFrom(",
+		{"compacted difference", "clusters/compare.go", "if p.NeedsMatch && (", "if false && (", "reads"},
+		{"stale settings", "inspect.go", "t.settingsChange = wanted.ChangeFrom(", "_ = wanted.ChangeFrom(",
 			"the settings are"},
-		{"deleted group", "group_pairs.go", "p.Committed != nil {", "p.Committed != nil && atSource.Name != \"\" {",
-			"has offset"},
+		{"deleted group", "clusters/group_pairs.go", "p.Committed != nil {",
+			"p.Committed != nil && atSource.Name != \"\" {", "has offset"},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			path, err := filepath.Abs(m.file)

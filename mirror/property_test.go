@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -51,7 +52,7 @@ func (h *history) play() {
 	}
 	h.writeSource()
 	h.startCopier()
-	h.wait(roundInterval)
+	h.wait(copier.RoundInterval)
 
 	for range 3 {
 		h.apply(8, h.writeSource, h.writeSource, h.commitAtSource, h.commitAtSource, h.deleteGroupAtSource,
@@ -67,7 +68,7 @@ func (h *history) play() {
 		} else {
 			h.startCopier()
 		}
-		h.wait(2 * roundInterval)
+		h.wait(2 * copier.RoundInterval)
 		h.attempt()
 		if h.isPromoted() {
 			h.runResync()
@@ -171,7 +172,7 @@ func (h *history) pass() {
 
 func (h *history) startCopier() {
 	h.t.Log("start the copier")
-	h.run(RunConfig{Existing: true})
+	h.run(copier.Config{Existing: true})
 	h.isRunning = true
 }
 
@@ -211,7 +212,7 @@ func (h *history) migrate() {
 	}
 
 	h.startCopier()
-	h.wait(2 * roundInterval)
+	h.wait(2 * copier.RoundInterval)
 	h.runResync()
 	for _, group := range propertyGroups {
 		h.here.deleteGroup(group)

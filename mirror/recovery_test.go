@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
@@ -40,7 +41,7 @@ func TestRunRefillsAfterRecovery(t *testing.T) {
 		old.produceWithGaps()
 		old.commit("billing", 12)
 		here.AwaitCopyOf(old, "orders")
-		testkit.AdvanceClock(t, 3*roundInterval)
+		testkit.AdvanceClock(t, 3*copier.RoundInterval)
 		here.wantCommitted("billing", 12)
 
 		here.Nodes.Stop(2, 3)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -165,7 +166,7 @@ func (s *scene) wantAccess(user string, want bool) {
 		testkit.Must(s.t, s.here.CreateUser(s.t.Context(), user, testPassword))
 	}
 
-	s.wait(roundInterval)
+	s.wait(copier.RoundInterval)
 	reader := newTestCluster(s.t, s.here.Nodes, client.Config{User: user, Password: testPassword})
 	_, err = reader.Dump("orders")
 	if want && err != nil || !want && !errors.Is(err, client.NotAllowed) {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -33,7 +35,7 @@ func TestBackFixesWork(t *testing.T) {
 		},
 		"diverged": func(s *scene) {
 			s.old.createTopic("events", 1)
-			s.run(RunConfig{})
+			s.run(copier.Config{})
 			s.here.AwaitCopyOf(s.old, "events")
 			s.here.AwaitCopyOf(s.old, "orders")
 			s.diverge()
@@ -131,7 +133,7 @@ func TestBackFixesWork(t *testing.T) {
 			s.resync()
 			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "suspends compaction")
 
-			s.run(RunConfig{})
+			s.run(copier.Config{})
 			s.finish()
 			if got := s.here.settingOfOrders(compaction.SettingMinLagMs); got != "0" {
 				s.t.Errorf("%s after the second migration = %s, want 0", compaction.SettingMinLagMs, got)
@@ -164,7 +166,7 @@ func TestBackFixesWork(t *testing.T) {
 			s.here.endHold()
 			s.here.configureOrders(eagerCompaction(1))
 			s.here.put("a", nil)
-			s.wait(roundInterval)
+			s.wait(copier.RoundInterval)
 			s.here.Produce("orders", "d")
 			s.here.awaitRecordCount(3)
 
@@ -202,13 +204,14 @@ func TestBackFixesWork(t *testing.T) {
 			s.here.commit("billing", 3)
 
 			restricted := s.here.Nodes.Client(client.Config{User: copierUser, Password: testPassword})
-			result, err := Back(s.t.Context(), NewClusters(s.here.withSource(s.old).Source.Client, restricted), nil)
+			pair := clusters.NewPair(s.here.withSource(s.old).Source.Client, restricted)
+			result, err := Back(s.t.Context(), pair, nil)
 			testkit.Must(s.t, err)
 			s.wantFix(result.Notes, "resync each topic before a second attempt")
 
 			s.old.commit("billing", 1)
 			s.resync()
-			s.run(RunConfig{})
+			s.run(copier.Config{})
 			s.finish()
 			s.here.wantCommitted("billing", 1)
 		},
@@ -238,7 +241,7 @@ func TestCutoverFixesWork(t *testing.T) {
 	runFixCases(t, startOpenCluster, map[string]func(*scene){
 		// A new partition starts the quiet period again.
 		"quiet period": func(s *scene) {
-			s.run(RunConfig{})
+			s.run(copier.Config{})
 			s.here.AwaitCopyOf(s.old, "orders")
 			s.cfg.Quiet, s.cfg.Timeout = 30*time.Second, 2*time.Second
 			s.addPartitionsSoon(3)
@@ -250,7 +253,7 @@ func TestCutoverFixesWork(t *testing.T) {
 			s.here.AwaitCopyOf(s.old, "orders")
 		},
 		"source down during the wait": func(s *scene) {
-			s.run(RunConfig{})
+			s.run(copier.Config{})
 			s.here.AwaitCopyOf(s.old, "orders")
 			s.cfg.Timeout = time.Minute
 			stopSource := sync.OnceFunc(func() { s.old.Nodes.Stop(1) })
@@ -263,7 +266,7 @@ func TestCutoverFixesWork(t *testing.T) {
 		"group on both sides": func(s *scene) {
 			s.old.commit("billing", 1)
 			leave := s.old.join("billing")
-			s.run(RunConfig{})
+			s.run(copier.Config{})
 			s.finish()
 			s.here.commit("billing", 3)
 			s.awaitFinding("To rewind it in a promoted topic, use mrctl consumer reset")
@@ -271,7 +274,7 @@ func TestCutoverFixesWork(t *testing.T) {
 			s.here.commit("billing", 1) // the request that mrctl consumer reset sends
 			leave()
 			s.here.awaitGroupState(groupMoved)
-			s.wait(2 * roundInterval)
+			s.wait(2 * copier.RoundInterval)
 			s.here.wantCommitted("billing", 1)
 			if notes := s.status().GetNotes(); len(notes) > 0 {
 				s.t.Errorf("notes = %v, want none", notes)
@@ -282,7 +285,7 @@ func TestCutoverFixesWork(t *testing.T) {
 
 // migrateAndWrite promotes "orders", stops the copier, and appends the record "c" here.
 func (s *scene) migrateAndWrite() {
-	s.run(RunConfig{})
+	s.run(copier.Config{})
 	s.here.AwaitCopyOf(s.old, "orders")
 	s.stop()
 	s.mustPromote()

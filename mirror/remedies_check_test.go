@@ -11,6 +11,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/diskspace"
@@ -24,9 +26,9 @@ func TestCheckFixesWork(t *testing.T) {
 			s.old.createTopic("heartbeats", 1)
 			s.wantFix(s.runCheck(CheckConfig{}).Notes, "give its exact name with --topic. Add --topic '.*'")
 
-			topics := Filter{Include: patterns(s.t, "heartbeats", ".*")}
+			topics := clusters.Filter{Include: patterns(s.t, "heartbeats", ".*")}
 			s.wantSolved(s.runCheck(CheckConfig{Topics: topics}).Findings, "excluded")
-			s.run(RunConfig{Topics: topics})
+			s.run(copier.Config{Topics: topics})
 			s.here.AwaitCopyOf(s.old, "heartbeats")
 			s.here.AwaitCopyOf(s.old, "orders")
 		},
@@ -45,9 +47,9 @@ func TestCheckFixesWork(t *testing.T) {
 			})
 			s.wantFix(s.runCheck(CheckConfig{}).Problems, "leave the topic out with --exclude-topic")
 
-			topics := Filter{Exclude: patterns(s.t, "wide")}
+			topics := clusters.Filter{Exclude: patterns(s.t, "wide")}
 			s.wantSolved(s.runCheck(CheckConfig{Topics: topics}).Findings, "exceed")
-			s.run(RunConfig{Topics: topics})
+			s.run(copier.Config{Topics: topics})
 			s.cfg.ExcludeTopics = topics.Exclude
 			s.finish()
 		},
@@ -84,7 +86,8 @@ func TestCheckFixesWork(t *testing.T) {
 			problem := s.wantFix(s.runCheck(CheckConfig{}).Problems, safety.FixOrExcludeGroup.For("billing"))
 			wantText(s.t, problem, "make sure that all its brokers are running")
 
-			s.wantSolved(s.runCheck(CheckConfig{Groups: Filter{Exclude: patterns(s.t, "billing")}}).Findings, "billing")
+			groups := clusters.Filter{Exclude: patterns(s.t, "billing")}
+			s.wantSolved(s.runCheck(CheckConfig{Groups: groups}).Findings, "billing")
 			repair()
 			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "billing")
 		},
@@ -126,7 +129,7 @@ func TestCheckFixesWork(t *testing.T) {
 			for range 3 {
 				s.wantFix(s.runCheck(CheckConfig{}).Problems, "add disk space or nodes")
 				s.here.Nodes.AddNode(withUsableBytes(8 << 20))
-				s.wait(2 * roundInterval)
+				s.wait(2 * copier.RoundInterval)
 			}
 			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "too little")
 		},
@@ -215,7 +218,7 @@ func TestCheckPermissionFixesWork(t *testing.T) {
 			s.grant("describe", "cluster")
 			s.wantFix(s.checkAsCopier().Problems, "Describe the group, or leave it out with --exclude-group")
 
-			without := CheckConfig{Groups: Filter{Exclude: patterns(s.t, "billing")}}
+			without := CheckConfig{Groups: clusters.Filter{Exclude: patterns(s.t, "billing")}}
 			s.wantSolved(s.checkWith(s.asCopierUser(), without).Findings, "billing")
 			s.grant("describe", "group:billing")
 			s.wantSolved(s.checkAsCopier().Findings, "billing")
@@ -229,7 +232,8 @@ func TestCheckPermissionFixesWork(t *testing.T) {
 			s.wantFix(s.checkAsCopier().Problems, "with --group for this group, as a user who may Describe it")
 
 			s.grant("describe", "group:jobs")
-			result := s.checkWith(s.asCopierUser(), CheckConfig{Groups: Filter{Include: patterns(s.t, "jobs")}})
+			groups := clusters.Filter{Include: patterns(s.t, "jobs")}
+			result := s.checkWith(s.asCopierUser(), CheckConfig{Groups: groups})
 			s.wantSolved(result.Findings, "unknown")
 			s.wantFix(result.Notes, "mrctl queue create --topic orders jobs")
 		},
@@ -237,7 +241,7 @@ func TestCheckPermissionFixesWork(t *testing.T) {
 }
 
 func (s *scene) selecting(topic string) CheckConfig {
-	return CheckConfig{Topics: Filter{Include: patterns(s.t, topic)}}
+	return CheckConfig{Topics: clusters.Filter{Include: patterns(s.t, topic)}}
 }
 
 func (s *scene) checkAsCopier() *CheckResult {
@@ -287,7 +291,7 @@ func (s *scene) wantAutoCreation(topic string, want bool) {
 	_, err := req.RequestWith(s.t.Context(), s.here.withSource(s.here).Source.Client)
 	testkit.Must(s.t, err)
 
-	s.wait(roundInterval)
+	s.wait(copier.RoundInterval)
 	_, err = s.here.Describe(s.t.Context(), topic, false)
 	if want && err != nil || !want && !errors.Is(err, client.UnknownTopic) {
 		s.t.Fatalf("Describe(%s) = %v, want exists = %t", topic, err, want)

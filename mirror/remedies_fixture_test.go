@@ -20,6 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/node"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -49,7 +51,7 @@ func startOpenCluster(t *testing.T) *testCluster { return startTestCluster(t, 1)
 func startRestrictedCluster(t *testing.T) *testCluster { return startWithAuthorization(t) }
 
 // asCopierUser opens the clients with the permissions that copierUser has at the source.
-func (s *scene) asCopierUser() *Clusters {
+func (s *scene) asCopierUser() *clusters.Pair {
 	cfg := source.Config{Dial: testkit.NetworkOf(s.t).Dial, Brokers: s.old.Nodes.Configs[1].KafkaAddrs}
 	if s.old.dial != nil {
 		cfg.Dial = s.old.dial
@@ -58,10 +60,10 @@ func (s *scene) asCopierUser() *Clusters {
 	kafka, err := cfg.Open(kgo.SASL(scram.Auth{User: copierUser, Pass: testPassword}.AsSha256Mechanism()))
 	testkit.Must(s.t, err)
 	s.t.Cleanup(kafka.Close)
-	return NewClusters(kafka, s.here.Client)
+	return clusters.NewPair(kafka, s.here.Client)
 }
 
-func (s *scene) checkWith(pair *Clusters, cfg CheckConfig) *CheckResult {
+func (s *scene) checkWith(pair *clusters.Pair, cfg CheckConfig) *CheckResult {
 	s.t.Helper()
 	result, err := Check(s.t.Context(), pair, cfg)
 	testkit.Must(s.t, err)
@@ -97,7 +99,7 @@ func (c *testCluster) restartWith(change func(*node.Config)) {
 	c.Nodes.Configs[1] = cfg
 	c.Nodes.Stop(1)
 	c.Nodes.Start(1)
-	testkit.AdvanceClock(c.t, 2*roundInterval)
+	testkit.AdvanceClock(c.t, 2*copier.RoundInterval)
 }
 
 func (c *testCluster) settingOfOrders(name string) string {

@@ -17,6 +17,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -33,14 +35,14 @@ var remedyCases = map[string]func(s *scene){
 	"Resync/shorter source": func(s *scene) {
 		s.stop()
 		s.here.AddLostRecord(2)
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.wantAdvice(safety.Resync)
 		s.resync()
 		s.finish()
 	},
 	"Resync/trimmed": func(s *scene) {
 		s.trim()
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.wantAdvice(safety.Resync)
 		s.resync()
 		s.finish()
@@ -54,7 +56,7 @@ var remedyCases = map[string]func(s *scene){
 	"Resync/tombstone, then a higher retention": func(s *scene) {
 		s.expireUncopiedTombstone()
 		s.old.configureOrders(eagerCompaction(86_400_000))
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.wantAdvice(safety.Resync)
 		s.resync()
 		s.finish()
@@ -87,7 +89,7 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"FollowAgain/existing": func(s *scene) {
 		s.takeName()
-		s.run(RunConfig{Existing: true})
+		s.run(copier.Config{Existing: true})
 		s.finish()
 	},
 	"FollowAgain/forced": func(s *scene) {
@@ -111,7 +113,7 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"FollowAgainOrMove/existing": func(s *scene) {
 		s.writeAfterPromotion()
-		s.run(RunConfig{Existing: true})
+		s.run(copier.Config{Existing: true})
 		s.finish()
 	},
 	"FollowAgainOrMove/exclude": func(s *scene) {
@@ -123,7 +125,7 @@ var remedyCases = map[string]func(s *scene){
 		s.old = startTestCluster(s.t, 1)
 		s.old.createTopic("orders", 2)
 		s.old.Produce("orders", "rebuilt")
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 
 		s.cfg.Topics = []string{"orders"}
 		s.wantAdvice(safety.CheckSource)
@@ -161,7 +163,7 @@ var remedyCases = map[string]func(s *scene){
 		s.stop()
 		s.old.Produce("orders", "c")
 		s.wantAdvice(safety.StartCopier)
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.finish()
 	},
 	"StartCopier/force": func(s *scene) {
@@ -172,7 +174,7 @@ var remedyCases = map[string]func(s *scene){
 		s.here.Produce("orders", "writable")
 	},
 	"AwaitCopier": func(s *scene) {
-		s.run(RunConfig{BytesPerSecond: 3000})
+		s.run(copier.Config{BytesPerSecond: 3000})
 		for range 30 {
 			s.old.Produce("orders", strings.Repeat("x", 1000))
 		}
@@ -181,13 +183,13 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"AwaitComparison": func(s *scene) {
 		s.compactUncopiedValue()
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.awaitFinding(safety.AwaitComparison.For("orders"))
 		s.stop()
 		s.wantRefusal(safety.AwaitComparison.For("orders"))
 
 		id := s.here.describe("orders").GetTopicId()
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.mustPromote()
 		if got := s.status().GetTopics()[0]; got.GetTopicId() != id || len(got.GetFaults()) > 0 {
 			s.t.Errorf("topic after the comparison = %v, want the same one without faults", got)
@@ -200,7 +202,7 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"FollowAgain/existing after back": func(s *scene) {
 		s.goBackWithChangedGroups()
-		s.run(RunConfig{Existing: true})
+		s.run(copier.Config{Existing: true})
 		s.here.awaitGroupState(groupReady)
 		s.wantRefusal(safety.ReplaceOffsets.For("deleted"))
 		s.cfg.ResetGroups = []string{"deleted"}
@@ -208,7 +210,7 @@ var remedyCases = map[string]func(s *scene){
 	},
 	"CopyOrExclude/copy": func(s *scene) {
 		s.addLateTopic()
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.finish()
 	},
 	"CopyOrExclude/exclude": func(s *scene) {
@@ -323,7 +325,7 @@ var remedyCases = map[string]func(s *scene){
 	"NameGroups/start": func(s *scene) {
 		cfg := s.loseGroupFilter()
 		s.run(cfg)
-		s.wait(2 * roundInterval)
+		s.wait(2 * copier.RoundInterval)
 		s.finish()
 		s.here.wantCommitted("billing", 1)
 	},
@@ -406,7 +408,7 @@ func (s *scene) wantAdvice(remedy safety.Remedy) {
 func (s *scene) exclude(topic string) {
 	s.t.Helper()
 	s.cfg.ExcludeTopics = patterns(s.t, topic)
-	s.run(RunConfig{Topics: Filter{Exclude: s.cfg.ExcludeTopics}})
+	s.run(copier.Config{Topics: clusters.Filter{Exclude: s.cfg.ExcludeTopics}})
 	s.old.createTopic("other", 1)
 	s.here.AwaitCopyOf(s.old, "other")
 	s.mustPromote()
@@ -433,7 +435,7 @@ func (s *scene) takeName(values ...string) {
 		s.here.Produce("orders", v)
 	}
 
-	s.run(RunConfig{})
+	s.run(copier.Config{})
 	s.awaitFinding(safety.FollowAgain.For("orders"))
 }
 
@@ -465,15 +467,16 @@ func (s *scene) takeGroupName() {
 }
 
 // loseGroupFilter runs and stops a copier whose filter is too large to be stored.
-func (s *scene) loseGroupFilter() RunConfig {
-	cfg := RunConfig{Groups: Filter{Include: patterns(s.t, append(numbered("some-group-", 300), "billing")...)}}
+func (s *scene) loseGroupFilter() copier.Config {
+	names := append(numbered("some-group-", 300), "billing")
+	cfg := copier.Config{Groups: clusters.Filter{Include: patterns(s.t, names...)}}
 	s.run(cfg)
 	s.here.awaitStatus("the filter is gone", func(status *multiraftv1.ListMirrorsResponse) bool {
 		return status.GetTopics()[0].GetSource().GetSelection().GetGroups() == nil
 	})
 
 	s.stop()
-	s.wait(5 * roundInterval)
+	s.wait(5 * copier.RoundInterval)
 	s.old.commit("billing", 1)
 	s.wantRefusal(safety.NameGroups.For(""))
 	return cfg
@@ -503,7 +506,7 @@ func (s *scene) rewriteResponses(from, to string) {
 		return &rewritingConn{conn, []byte(from), []byte(to), &count}, nil
 	}
 
-	s.run(RunConfig{})
+	s.run(copier.Config{})
 	s.t.Cleanup(func() {
 		if count.Load() == 0 {
 			s.t.Errorf("no response contained %q", from)

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -42,7 +44,7 @@ type ResyncPlan struct {
 
 // resync holds the state of one call of Resync.
 type resync struct {
-	*Clusters
+	*clusters.Pair
 	cfg         ResyncConfig
 	meta        *source.Metadata
 	mirrors     *multiraftv1.ListMirrorsResponse
@@ -53,7 +55,7 @@ type resync struct {
 	mirrored    *multiraftv1.MirroredTopic // has only a name and an ID if the topic is not mirrored
 	// hasSameSource is true if the topic is or was a mirror of the source topic.
 	hasSameSource bool
-	scans         []*logScan
+	scans         []*clusters.LogScan
 	pending       *PendingOffsets // of an interrupted attempt, or nil
 	plan          ResyncPlan
 }
@@ -61,8 +63,8 @@ type resync struct {
 // Resync makes an existing topic follow the source again. It compares all records, and saves those
 // that exist only here. Unless the source continues the log, it replaces the topic by an empty one,
 // which the copier fills. It can be interrupted and repeated.
-func Resync(ctx context.Context, c *Clusters, cfg ResyncConfig) (*ResyncPlan, error) {
-	r := &resync{Clusters: c, cfg: cfg}
+func Resync(ctx context.Context, c *clusters.Pair, cfg ResyncConfig) (*ResyncPlan, error) {
+	r := &resync{Pair: c, cfg: cfg}
 	r.plan = ResyncPlan{Topic: cfg.Topic, Differences: []LogDifference{}, Notes: []Finding{}}
 
 	err := runSteps(ctx, r.describeClusters, r.loadPending)
@@ -88,14 +90,14 @@ func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
 }
 
 func (r *resync) describeClusters(ctx context.Context) (err error) {
-	r.meta, r.mirrors, err = r.describeBoth(ctx)
+	r.meta, r.mirrors, err = r.DescribeBoth(ctx)
 	if err != nil {
 		return err
 	}
 
 	r.sourceTopic = r.meta.Topics[r.cfg.Topic]
 	switch {
-	case !supportsRepair(r.mirrors):
+	case !clusters.SupportsRepair(r.mirrors):
 		return fmt.Errorf("the command needs cluster version 10: %w", client.UpgradeIncomplete)
 	case r.sourceTopic == nil:
 		return errors.New("the source has no such topic, or the user may not describe it")
@@ -119,7 +121,7 @@ func (r *resync) describeTopic(ctx context.Context) (err error) {
 		}
 	}
 
-	summaries, err := listLocalTopics(ctx, r.Clusters)
+	summaries, err := listLocalTopics(ctx, r.Pair)
 	for _, t := range summaries {
 		if t.GetTopicId() == r.described.GetTopicId() {
 			r.replicas, r.tiering = t.GetReplicas(), tieringSettingsOf(t.GetSettings())
@@ -132,7 +134,7 @@ func (r *resync) describeLocal(ctx context.Context) (*multiraftv1.DescribeRespon
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	return r.local.Describe(ctx, r.cfg.Topic, true)
+	return r.Local.Describe(ctx, r.cfg.Topic, true)
 }
 
 func (r *resync) isFollowing() bool {
@@ -155,7 +157,7 @@ func (r *resync) addNotes(ctx context.Context) error {
 			"them. While mrctl topic list --deleted shows the old topic, you can restore it under another name")
 
 	// If the free space is unknown, describeDiskSpace reports that.
-	if free, err := readFreeBytes(ctx, r.Clusters); err == nil && slices.Contains(free, 0) {
+	if free, err := readFreeBytes(ctx, r.Pair); err == nil && slices.Contains(free, 0) {
 		return errors.New("a disk is nearly full, so the old topic would be purged at once, and the new copy " +
 			"could not finish; free or add disk space first")
 	}
@@ -172,7 +174,7 @@ func (r *resync) addNotes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	queues, err := r.local.Queues().List(ctx)
+	queues, err := r.Local.Queues().List(ctx)
 	for _, q := range queues {
 		if slices.ContainsFunc(q.GetTopics(), func(t *multiraftv1.QueueTopic) bool {
 			return t.GetTopicId() == r.described.GetTopicId()
@@ -188,7 +190,7 @@ func (r *resync) addNotes(ctx context.Context) error {
 func (r *resync) describeDiskSpace(ctx context.Context) (clause string, fits bool) {
 	// Without the list of mirrored topics, all records of the source count as uncopied.
 	mirrors := &multiraftv1.ListMirrorsResponse{DefaultReplicas: r.mirrors.GetDefaultReplicas()}
-	c := &checker{Clusters: r.Clusters, meta: r.meta, mirrors: mirrors}
+	c := &checker{Pair: r.Pair, meta: r.meta, mirrors: mirrors}
 	c.checkDiskSpace(ctx, []*source.Topic{r.sourceTopic})
 
 	for _, f := range slices.Concat(c.result.Problems, c.result.Notes) {
@@ -211,7 +213,7 @@ func (r *resync) stopWrites(ctx context.Context) error {
 
 	req := &multiraftv1.StartMirrorRequest{TopicId: r.described.GetTopicId(), Source: r.identifySource()}
 	for i, s := range r.scans {
-		at := min(s.firstDifference, s.end)
+		at := min(s.FirstDifference, s.End)
 		req.Faults = append(req.Faults,
 			&multiraftv1.MirrorFault{Partition: uint32(i), Diverged: true, FromOffset: at, ToOffset: at + 1})
 	}
@@ -234,9 +236,9 @@ func (r *resync) checkUnchanged(ctx context.Context) error {
 	case err != nil:
 		return err
 	case now.GetTopicId() != r.described.GetTopicId():
-		return errLocalTopicReplaced
-	case !slices.EqualFunc(now.GetPartitions(), r.scans, func(p *multiraftv1.PartitionInfo, s *logScan) bool {
-		return p.GetHighWatermark() == s.end
+		return clusters.ErrLocalTopicReplaced
+	case !slices.EqualFunc(now.GetPartitions(), r.scans, func(p *multiraftv1.PartitionInfo, s *clusters.LogScan) bool {
+		return p.GetHighWatermark() == s.End
 	}):
 		return errStillWriting
 	}
@@ -252,28 +254,28 @@ func (r *resync) start(ctx context.Context, req *multiraftv1.StartMirrorRequest)
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	return r.local.Mirrors().StartWith(ctx, req)
+	return r.Local.Mirrors().StartWith(ctx, req)
 }
 
 // currentMirror returns the following topic that now has the name.
 func (r *resync) currentMirror(ctx context.Context) (*multiraftv1.MirroredTopic, error) {
-	mirrors, err := r.listMirrors(ctx)
+	mirrors, err := r.ListMirrors(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, t := range following(mirrors.GetTopics()) {
+	for _, t := range clusters.Following(mirrors.GetTopics()) {
 		if t.GetName() == r.cfg.Topic {
 			return t, nil
 		}
 	}
-	return nil, errLocalTopicReplaced
+	return nil, clusters.ErrLocalTopicReplaced
 }
 
 func (r *resync) follow(ctx context.Context) error {
 	t, err := r.currentMirror(ctx)
 	if err == nil && t.GetTopicId() != r.described.GetTopicId() {
-		err = errLocalTopicReplaced
+		err = clusters.ErrLocalTopicReplaced
 	}
 	if err != nil {
 		return err
@@ -320,13 +322,13 @@ func (r *resync) replaceTopic(ctx context.Context) (*multiraftv1.MirroredTopic, 
 	defer cancel()
 
 	// Nothing is deleted unless the new topic is known to be valid.
-	next, err := r.planTopic(requestCtx, r.mirrors, r.sourceTopic)
+	next, err := r.PlanTopic(requestCtx, r.mirrors, r.sourceTopic)
 	if err != nil {
 		return nil, err
 	}
 
 	next.Replicas = cmp.Or(r.replicas, next.Replicas)
-	if _, err := r.local.DeleteTopic(requestCtx, r.cfg.Topic); err != nil {
+	if _, err := r.Local.DeleteTopic(requestCtx, r.cfg.Topic); err != nil {
 		return nil, err
 	}
 
@@ -347,7 +349,7 @@ func (r *resync) restoreTiering(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	if _, err := r.local.AlterTopicWith(ctx, r.cfg.Topic, client.TopicChange{Settings: r.tiering}); err != nil {
+	if _, err := r.Local.AlterTopicWith(ctx, r.cfg.Topic, client.TopicChange{Settings: r.tiering}); err != nil {
 		return fmt.Errorf("the new topic lacks the settings %v: %v; set them with mrctl topic alter, "+
 			"and run the command again", r.tiering, err)
 	}
@@ -359,9 +361,19 @@ func (r *resync) createTopic(ctx context.Context, topic client.NewTopic) (*multi
 	defer cancel()
 
 	// A running copier may create the topic first.
-	err := r.local.Mirrors().CreateTopic(requestCtx, topic, r.identifySource())
+	err := r.Local.Mirrors().CreateTopic(requestCtx, topic, r.identifySource())
 	if err != nil && !errors.Is(err, client.TopicExists) {
 		return nil, err
 	}
 	return r.currentMirror(ctx)
+}
+
+func tieringSettingsOf(all []*multiraftv1.TopicSetting) map[string]string {
+	values := map[string]string{}
+	for _, s := range all {
+		if strings.HasPrefix(s.GetName(), "local.") || strings.HasPrefix(s.GetName(), "remote.") {
+			values[s.GetName()] = s.GetValue()
+		}
+	}
+	return values
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -32,7 +33,7 @@ type ResyncedOffset struct {
 // mirror, or exists only here, keeps its own offsets, unless Back has taken them to the source. All
 // others follow the source.
 func (r *resync) planOffsets(ctx context.Context) error {
-	here, err := r.describeLocalGroups(ctx, func(string) bool { return true })
+	here, err := r.DescribeLocalGroups(ctx, func(string) bool { return true })
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,8 @@ func (r *resync) planOffsets(ctx context.Context) error {
 
 	moved := r.movedGroups(here)
 	r.plan.Offsets = []ResyncedOffset{}
-	for _, g := range pairGroups([]*multiraftv1.MirroredTopic{r.mirrored}, atSource, here)[r.mirrored.GetTopicId()] {
+	pairs := clusters.PairGroups([]*multiraftv1.MirroredTopic{r.mirrored}, atSource, here)
+	for _, g := range pairs[r.mirrored.GetTopicId()] {
 		for i, o := range g.Offsets {
 			// In a topic that has not been following, a group may have gone back to the source.
 			hasMoved := moved[groupPartition{g.Name, o.Partition}] && (r.isFollowing() || o.Local >= o.Source)
@@ -86,7 +88,7 @@ type groupPartition struct {
 
 // movedGroups returns the offsets that were committed here while the topic followed. A later commit may
 // be from a rehearsal, and keeping it would skip records.
-func (r *resync) movedGroups(here localGroups) map[groupPartition]bool {
+func (r *resync) movedGroups(here clusters.LocalGroups) map[groupPartition]bool {
 	from, to := r.mirrored.GetStartMs(), r.mirrored.GetPromotedMs()
 	if r.isFollowing() {
 		to = math.MaxInt64
@@ -103,14 +105,14 @@ func (r *resync) movedGroups(here localGroups) map[groupPartition]bool {
 	return moved
 }
 
-func (r *resync) readSourceGroups(ctx context.Context, here localGroups) ([]source.Group, error) {
+func (r *resync) readSourceGroups(ctx context.Context, here clusters.LocalGroups) ([]source.Group, error) {
 	exists := map[string]bool{}
 	for _, g := range here {
 		exists[g.GetGroup()] = true
 	}
 
 	groups, err := r.Source.ConsumerGroups(ctx, func(name string) bool { return exists[name] },
-		here.withCopiedOffsets([]*multiraftv1.MirroredTopic{{TopicId: r.described.GetTopicId()}})...)
+		here.WithCopiedOffsets([]*multiraftv1.MirroredTopic{{TopicId: r.described.GetTopicId()}})...)
 	for _, g := range groups {
 		if g.Err != nil {
 			err = cmp.Or(err, fmt.Errorf("consumer group %q: %w", g.Name, g.Err))
@@ -119,7 +121,7 @@ func (r *resync) readSourceGroups(ctx context.Context, here localGroups) ([]sour
 	return groups, err
 }
 
-func (r *resync) planOffset(g *groupPair, index int, isKept bool) ResyncedOffset {
+func (r *resync) planOffset(g *clusters.GroupPair, index int, isKept bool) ResyncedOffset {
 	o := g.Offsets[index]
 	planned := ResyncedOffset{Group: g.Name, Partition: o.Partition, Before: o.Local}
 	switch {
@@ -127,9 +129,9 @@ func (r *resync) planOffset(g *groupPair, index int, isKept bool) ResyncedOffset
 	case isKept:
 		planned.After = new(o.Local)
 		if r.plan.CopiesAgain {
-			planned.After = new(r.scans[o.Partition].resumeOffset(o.Local))
+			planned.After = new(r.scans[o.Partition].ResumeOffset(o.Local))
 		}
-		planned.metadata = g.metadata[index].local
+		planned.metadata = g.Metadata[index].Local
 		planned.isLocal = r.plan.CopiesAgain || !r.isFollowing() || o.Origin == safety.Earlier
 	case o.Source != safety.NoOffset:
 		planned.After, planned.FollowsSource = new(o.Source), true
@@ -138,7 +140,7 @@ func (r *resync) planOffset(g *groupPair, index int, isKept bool) ResyncedOffset
 }
 
 // checkConsumersStopped protects running consumers, which would keep their positions in the old log.
-func (r *resync) checkConsumersStopped(here localGroups) error {
+func (r *resync) checkConsumersStopped(here clusters.LocalGroups) error {
 	var running []string
 	for _, g := range here {
 		needsCommit := slices.ContainsFunc(r.plan.Offsets, func(o ResyncedOffset) bool {
@@ -151,7 +153,7 @@ func (r *resync) checkConsumersStopped(here localGroups) error {
 
 	if len(running) > 0 {
 		return fmt.Errorf("the consumer groups %s have members in this cluster; stop them, and run the command again",
-			summarizeNames(running))
+			clusters.SummarizeNames(running))
 	}
 	return nil
 }
@@ -159,18 +161,18 @@ func (r *resync) checkConsumersStopped(here localGroups) error {
 // storeOffsets commits the offsets that consumer groups keep. The copier stores the others once their
 // records are here.
 func (r *resync) storeOffsets(ctx context.Context, topicID uint64) error {
-	kept, deleted := offsetsByName{}, offsetsByName{}
+	kept, deleted := clusters.OffsetsByName{}, clusters.OffsetsByName{}
 	for _, o := range r.plan.Offsets {
 		switch {
 		case o.isLocal:
-			kept.add(o.Group, topicID, o.Partition, *o.After, o.metadata)
+			kept.Add(o.Group, topicID, o.Partition, *o.After, o.metadata)
 		case o.After == nil && !r.plan.CopiesAgain:
-			deleted.add(o.Group, topicID, o.Partition, coordinator.NoSourceOffset, "")
+			deleted.Add(o.Group, topicID, o.Partition, coordinator.NoSourceOffset, "")
 		}
 	}
 
-	errByGroup := r.commitOffsets(ctx, kept)
-	maps.Copy(errByGroup, r.copyOffsets(ctx, deleted))
+	errByGroup := r.CommitOffsets(ctx, kept)
+	maps.Copy(errByGroup, r.CopyOffsets(ctx, deleted))
 	if err := errors.Join(slices.Collect(maps.Values(errByGroup))...); err != nil {
 		return fmt.Errorf("the topic follows the source, but offsets were not stored: %w; run the command again", err)
 	}

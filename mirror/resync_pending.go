@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -80,7 +81,8 @@ func (r *resync) loadPending(ctx context.Context) (err error) {
 	}
 
 	r.plan.Finishes = r.described.GetTopicId() != r.pending.ReplacedTopicID
-	isFollowing := slices.ContainsFunc(following(r.mirrors.GetTopics()), func(t *multiraftv1.MirroredTopic) bool {
+	following := clusters.Following(r.mirrors.GetTopics())
+	isFollowing := slices.ContainsFunc(following, func(t *multiraftv1.MirroredTopic) bool {
 		return t.GetTopicId() == r.pending.ReplacedTopicID
 	})
 	if !r.plan.Finishes && !isFollowing {
@@ -91,7 +93,7 @@ func (r *resync) loadPending(ctx context.Context) (err error) {
 
 // planFinish leaves alone the offsets that a consumer group has committed in the new topic.
 func (r *resync) planFinish(ctx context.Context) error {
-	here, err := r.describeLocalGroups(ctx, func(string) bool { return true })
+	here, err := r.DescribeLocalGroups(ctx, func(string) bool { return true })
 	if err != nil {
 		return err
 	}
@@ -120,7 +122,7 @@ func (r *resync) planFinish(ctx context.Context) error {
 func (r *resync) finishEarlierAttempt(ctx context.Context) error {
 	topicID := r.described.GetTopicId()
 	if r.described == nil {
-		next, err := r.planTopic(ctx, r.mirrors, r.sourceTopic)
+		next, err := r.PlanTopic(ctx, r.mirrors, r.sourceTopic)
 		if err != nil {
 			return err
 		}

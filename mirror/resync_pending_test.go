@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 )
 
 type memoryPending struct{ stored *PendingOffsets }
@@ -60,7 +61,7 @@ func TestRepeatedResyncRestoresKeptOffsets(t *testing.T) {
 				}
 
 				s.resync()
-				s.run(RunConfig{})
+				s.run(copier.Config{})
 				s.finish()
 				s.here.wantCommitted("only-here", 1)
 				if s.pending.stored != nil {

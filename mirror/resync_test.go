@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -43,7 +44,7 @@ func TestResyncSavesFromFirstDifference(t *testing.T) {
 			s.here.commit(group, offset)
 		}
 
-		s.run(RunConfig{Existing: true})
+		s.run(copier.Config{Existing: true})
 		s.awaitFinding("differ at offset 123")
 
 		replaced := s.here.describe("orders").GetTopicId()
@@ -70,7 +71,7 @@ func TestRunRecordsFirstDifference(t *testing.T) {
 		}
 		s.old.Produce("orders", numbered("new", 50)...)
 
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.here.awaitProblem("orders has diverged", "differ at offset 2,")
 	})
 }
@@ -84,7 +85,7 @@ func TestExistingRefusesCompactedDifference(t *testing.T) {
 		s.old.Produce("orders", "c", "c")
 		s.old.awaitRecordCount(3)
 
-		s.run(RunConfig{Existing: true})
+		s.run(copier.Config{Existing: true})
 		s.awaitFinding("differ at offset 2")
 		s.wantRefusal("after the cut")
 
@@ -238,12 +239,12 @@ func TestResyncStopsForProducer(t *testing.T) {
 func TestResyncResolvesHarmlessGap(t *testing.T) {
 	withScene(t, func(s *scene) {
 		s.old.configureOrders(eagerCompaction(1000))
-		s.wait(settingsInterval + roundInterval)
+		s.wait(copier.SettingsInterval + copier.RoundInterval)
 		s.stop()
 		s.old.Produce("orders", "a", "a", "a")
 		s.old.awaitRecordCount(2)
 
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.awaitFinding("before they were copied")
 		if plan, _ := s.resync(); plan.CopiesAgain {
 			s.t.Errorf("Resync() = %+v, want the topic kept", plan)
@@ -269,7 +270,7 @@ func TestDeletedMirrorKeepsItsName(t *testing.T) {
 			}
 		}
 
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.finish()
 	})
 }
@@ -282,7 +283,7 @@ func TestExistingEmptyTopicMissesNothing(t *testing.T) {
 		here.createTopic("orders", 2)
 
 		s := newScene(t, old, here)
-		s.run(RunConfig{Existing: true})
+		s.run(copier.Config{Existing: true})
 		s.finish()
 		if faults := s.status().GetTopics()[0].GetFaults(); len(faults) > 0 {
 			t.Errorf("faults = %v, want none", faults)
@@ -304,7 +305,7 @@ func TestSkipGivesUpOnlyLargeRecords(t *testing.T) {
 		}
 
 		s.here.awaitRecordCount(4)
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.awaitFinding("skipped records within the offsets 3 to 4")
 		s.here.awaitNoProblem()
 
@@ -330,7 +331,7 @@ func (s *scene) limitMemory(bytes int64) {
 	s.here.Nodes.Configs[1] = cfg
 	s.here.Nodes.Stop(1)
 	s.here.Nodes.Start(1)
-	s.wait(2 * roundInterval)
+	s.wait(2 * copier.RoundInterval)
 }
 
 func (s *scene) skip() []SkippedRange {

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -52,7 +54,7 @@ func TestMigration(t *testing.T) {
 		old.beginTransaction("orders", "aborted")(kgo.TryAbort)
 		old.commit("billing", 1)
 
-		stop := here.follow(old, RunConfig{})
+		stop := here.follow(old, copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 		here.awaitGroupState(groupReady)
 		here.wantCommitted("billing", 1)
@@ -82,7 +84,7 @@ func TestMigration(t *testing.T) {
 
 func TestRunFollowsTopicChanges(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		here.follow(old, RunConfig{Topics: Filter{Include: patterns(t, "order|orders", "pay.*")}})
+		here.follow(old, copier.Config{Topics: clusters.Filter{Include: patterns(t, "order|orders", "pay.*")}})
 		here.AwaitCopyOf(old, "orders")
 
 		old.createTopic("payments", 1)
@@ -100,7 +102,7 @@ func TestRunFollowsTopicChanges(t *testing.T) {
 		change := client.TopicChange{Settings: map[string]string{"retention.ms": "7200000"}}
 		_, err = old.AlterTopicWith(t.Context(), "orders", change)
 		testkit.Must(t, err)
-		testkit.AdvanceClock(t, settingsInterval+roundInterval)
+		testkit.AdvanceClock(t, copier.SettingsInterval+copier.RoundInterval)
 
 		if got := here.describe("orders").GetRetentionMs(); got != 7200000 {
 			t.Errorf("retention = %d ms, want 7200000", got)
@@ -117,14 +119,14 @@ func TestRunHoldsOffsetsForOutput(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		old.Produce("orders", "a", "b", "c")
 		old.commit("billing", 1)
-		here.follow(old, RunConfig{})
+		here.follow(old, copier.Config{})
 		here.awaitGroupState(groupReady)
 
 		old.createTopic("invoices", 1)
 		end := old.beginTransaction("invoices", "blocks the mirror")
 		old.Produce("invoices", "output")
 		old.commit("billing", 2)
-		testkit.AdvanceClock(t, 3*roundInterval)
+		testkit.AdvanceClock(t, 3*copier.RoundInterval)
 		here.awaitGroupState(groupWaiting)
 		here.wantCommitted("billing", 1)
 
@@ -149,7 +151,7 @@ func TestRunLimitsRateAndShowsProgress(t *testing.T) {
 		}
 
 		start := time.Now()
-		here.follow(old, RunConfig{BytesPerSecond: 3100})
+		here.follow(old, copier.Config{BytesPerSecond: 3100})
 		here.awaitStatus("the status predicts the end after about 30 s", func(s *multiraftv1.ListMirrorsResponse) bool {
 			if len(s.GetTopics()) == 0 {
 				return false
@@ -169,8 +171,8 @@ func TestRunLimitsRateAndShowsProgress(t *testing.T) {
 func TestTwoCopiersThroughRestarts(t *testing.T) {
 	testkit.Integration(t)
 	withTwoClusters(t, 3, func(t *testing.T, old, here *testCluster) {
-		here.follow(old, RunConfig{})
-		here.follow(old, RunConfig{})
+		here.follow(old, copier.Config{})
+		here.follow(old, copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 
 		for _, cluster := range []*testCluster{here, old} {
@@ -205,14 +207,14 @@ func TestExistingSwitchesOverAndBack(t *testing.T) {
 			primary.commit("billing", round+1)
 			testkit.AdvanceClock(t, time.Second)
 
-			stop := standby.follow(primary, RunConfig{Existing: true})
+			stop := standby.follow(primary, copier.Config{Existing: true})
 			standby.AwaitCopyOf(primary, "orders")
 			standby.awaitGroupState(groupReady)
 			_, err := standby.promote(primary)
 			testkit.Must(t, err)
 			standby.wantCommitted("billing", round+1)
 
-			testkit.AdvanceClock(t, settingsInterval+roundInterval)
+			testkit.AdvanceClock(t, copier.SettingsInterval+copier.RoundInterval)
 			if standby.describe("orders").GetFollowing() {
 				t.Fatal("the running copier has undone the promotion")
 			}
@@ -225,6 +227,7 @@ func TestExistingSwitchesOverAndBack(t *testing.T) {
 
 func TestRunRejectsItsOwnCluster(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, _ *testCluster) {
-		wantErrorWith(t, Run(t.Context(), old.withSource(old), RunConfig{Existing: true}), "this cluster itself")
+		err := copier.Run(t.Context(), old.withSource(old), copier.Config{Existing: true})
+		wantErrorWith(t, err, "this cluster itself")
 	})
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -35,7 +37,7 @@ func withScene(t *testing.T, test func(s *scene)) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
 		s := newScene(t, old, here)
 		old.Produce("orders", "a", "b")
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 		test(s)
 	})
@@ -50,7 +52,7 @@ func testPromoteConfig() PromoteConfig {
 }
 
 // run replaces the copier.
-func (s *scene) run(cfg RunConfig) {
+func (s *scene) run(cfg copier.Config) {
 	s.stop()
 	s.stop = s.here.follow(s.old, cfg)
 }
@@ -152,7 +154,7 @@ func (s *scene) diverge() {
 	s.stop()
 	s.here.AddLostRecord(2)
 	s.old.Produce("orders", "other", "later")
-	s.run(RunConfig{})
+	s.run(copier.Config{})
 }
 
 // trim deletes the first record here, which the source keeps.
@@ -180,12 +182,12 @@ func eagerCompaction(tombstoneMillis int) map[string]string {
 // missTombstone deletes the key "a" while the copier is down, and starts it when the tombstone is gone.
 func (s *scene) missTombstone() {
 	s.expireUncopiedTombstone()
-	s.run(RunConfig{})
+	s.run(copier.Config{})
 }
 
 func (s *scene) expireUncopiedTombstone() {
 	s.old.configureOrders(eagerCompaction(1000))
-	s.wait(settingsInterval + roundInterval)
+	s.wait(copier.SettingsInterval + copier.RoundInterval)
 	s.stop()
 
 	s.old.put("a", nil)
@@ -275,9 +277,9 @@ func (c *testCluster) keepWriting(topic string) (stop func()) {
 	return stop
 }
 
-func patterns(t *testing.T, texts ...string) Patterns {
+func patterns(t *testing.T, texts ...string) clusters.Patterns {
 	t.Helper()
-	all, err := CompilePatterns(texts)
+	all, err := clusters.CompilePatterns(texts)
 	testkit.Must(t, err)
 	return all
 }

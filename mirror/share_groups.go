@@ -105,22 +105,6 @@ func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (note
 	return notes
 }
 
-// logShareGroups logs the source's share groups whenever they change.
-func (c *copier) logShareGroups(listed []kadm.ListedGroup) {
-	var names []string
-	for _, g := range listed {
-		if source.IsShareGroup(g) {
-			names = append(names, reportText(g.Group))
-		}
-	}
-
-	summary := summarizeNames(names)
-	if len(names) > 0 && summary != c.loggedShareGroups {
-		c.cfg.Logger.Warn("share groups are not copied; mrctl mirror check prints how to move them", "groups", summary)
-	}
-	c.loggedShareGroups = summary
-}
-
 // noteQueues adds a note for each queue that reads a selected topic.
 func (r *rollback) noteQueues(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
@@ -131,7 +115,7 @@ func (r *rollback) noteQueues(ctx context.Context) error {
 		isSelected[t.GetTopicId()] = true
 	}
 
-	queues, err := r.local.Queues().List(ctx)
+	queues, err := r.Local.Queues().List(ctx)
 	for _, q := range queues {
 		if slices.ContainsFunc(q.GetTopics(), func(t *multiraftv1.QueueTopic) bool {
 			return isSelected[t.GetTopicId()]

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -28,7 +29,7 @@ func TestShareGroupsAreNamedWithOffsets(t *testing.T) {
 		}
 		wantFinding(t, checked.Notes, want)
 
-		stop := here.follow(old, RunConfig{})
+		stop := here.follow(old, copier.Config{})
 		here.AwaitCopyOf(old, "orders")
 		here.awaitGroupState(multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_READY)
 		here.awaitNoProblem()

@@ -2,17 +2,13 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
-	"github.com/multiraftd/multiraftd/mirror/convert"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
-
-// unreadableOffsetsMax limits the search for the end of a batch whose header cannot be read.
-const unreadableOffsetsMax = 1 << 20
 
 // SkippedRange holds source offsets whose records cannot be copied.
 type SkippedRange struct {
@@ -25,9 +21,9 @@ type SkippedRange struct {
 // Skip gives up the records at which partitions of a following topic have stopped, if confirm agrees.
 // It records each range as a fault, and returns the ranges that it has skipped.
 func Skip(
-	ctx context.Context, c *Clusters, topic string, confirm func([]SkippedRange) error,
+	ctx context.Context, c *clusters.Pair, topic string, confirm func([]SkippedRange) error,
 ) (skipped []SkippedRange, err error) {
-	meta, mirrors, err := c.describeBoth(ctx)
+	meta, mirrors, err := c.DescribeBoth(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +44,7 @@ func Skip(
 
 	var ranges []SkippedRange
 	for i := range min(len(from.Leaders), int(t.GetPartitions())) {
-		r, err := findUncopyable(ctx, c, newComparison(t, from.Partition(i), limitsOf(mirrors)))
+		r, err := findUncopyable(ctx, c, clusters.NewComparison(t, from.Partition(i), clusters.LimitsOf(mirrors)))
 		if err != nil {
 			return nil, fmt.Errorf("read %v: %w", from.Partition(i).TopicPartition, err)
 		}
@@ -75,15 +71,15 @@ func Skip(
 
 // findUncopyable returns the consecutive offsets after the end of a copy that cannot be copied. It
 // fails unless the copy matches its source, because a skip ends the comparison of earlier records.
-func findUncopyable(ctx context.Context, c *Clusters, p comparison) (r SkippedRange, err error) {
-	result, err := c.compare(ctx, p)
+func findUncopyable(ctx context.Context, c *clusters.Pair, p clusters.Comparison) (r SkippedRange, err error) {
+	result, err := c.Compare(ctx, p)
 	if err == nil || !source.NeedsSkip(err) {
 		return r, err
 	}
 
-	r = SkippedRange{Partition: p.source.Partition, From: result.end, To: result.end, Cause: err.Error()}
+	r = SkippedRange{Partition: p.Source.Partition, From: result.End, To: result.End, Cause: err.Error()}
 	for {
-		items, _, err := c.advanceCursor(ctx, p.source, p.limits.newCursorAt(r.To), 1)
+		items, _, err := c.AdvanceCursor(ctx, p.Source, p.Limits.NewCursorAt(r.To), 1)
 		if len(items) > 0 && (items[0].Batch != nil || r.To == r.From) || err == nil {
 			return r, nil
 		}
@@ -91,41 +87,19 @@ func findUncopyable(ctx context.Context, c *Clusters, p comparison) (r SkippedRa
 			return r, err
 		}
 
-		r.To, err = c.findUncopyableEnd(ctx, p, r.To, err)
+		r.To, err = c.FindUncopyableEnd(ctx, p, r.To, err)
 		if err != nil {
 			return r, err
 		}
 	}
 }
 
-// findUncopyableEnd returns the offset after the records that caused an error at the given offset.
-//
-// A response that is too large or corrupt does not reveal where its batch ends. Every offset is then
-// tried in turn, because a bisection could jump over good records into another bad batch.
-func (c *Clusters) findUncopyableEnd(ctx context.Context, p comparison, offset int64, cause error) (int64, error) {
-	if known, ok := errors.AsType[*convert.UncopyableError](cause); ok {
-		return known.To, nil
-	}
-
-	for next := offset + 1; next-offset <= unreadableOffsetsMax; next++ {
-		items, _, err := c.advanceCursor(ctx, p.source, p.limits.newCursorAt(next), 1)
-		switch {
-		case err == nil || source.IsUncopyableBatch(err) || len(items) > 0:
-			return next, nil
-		case !source.NeedsSkip(err):
-			return 0, err
-		}
-	}
-	return 0, fmt.Errorf("more than %d offsets from offset %d on cannot be read: %w",
-		unreadableOffsetsMax, offset, cause)
-}
-
 // skipRange records the fault first, so that no gap is ever unexplained.
-func skipRange(ctx context.Context, c *Clusters, topicID uint64, r SkippedRange) error {
+func skipRange(ctx context.Context, c *clusters.Pair, topicID uint64, r SkippedRange) error {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	err := c.local.Mirrors().RecordFault(ctx, topicID, &multiraftv1.MirrorFault{
+	err := c.Local.Mirrors().RecordFault(ctx, topicID, &multiraftv1.MirrorFault{
 		Partition:  uint32(r.Partition),
 		FromOffset: r.From,
 		ToOffset:   r.To,
@@ -134,16 +108,5 @@ func skipRange(ctx context.Context, c *Clusters, topicID uint64, r SkippedRange)
 	if err != nil {
 		return err
 	}
-	return c.appendGap(ctx, topicID, uint32(r.Partition), r.From, r.To)
-}
-
-// appendGap advances the end of a partition without storing records.
-func (c *Clusters) appendGap(ctx context.Context, topicID uint64, partition uint32, from, to int64) error {
-	return c.local.Mirrors().Append(ctx, 0, []*multiraftv1.AppendItem{{
-		TopicId:        topicID,
-		Partition:      partition,
-		Content:        &multiraftv1.AppendItem_SkipTo{SkipTo: to},
-		ExpectedOffset: &from,
-		KeepOffsets:    true,
-	}})
+	return c.AppendGap(ctx, topicID, uint32(r.Partition), r.From, r.To)
 }

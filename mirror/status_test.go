@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -66,14 +67,14 @@ func TestRunDeletesOffsetsOfDeletedGroup(t *testing.T) {
 		for _, group := range []string{"replayed", "moved", "started"} {
 			s.old.commit(group, 1)
 		}
-		s.wait(2 * roundInterval)
+		s.wait(2 * copier.RoundInterval)
 		s.here.commit("moved", 2)
 		s.here.join("started")
 
 		for _, group := range []string{"replayed", "moved", "started"} {
 			s.old.deleteGroup(group)
 		}
-		s.wait(settingsInterval + 2*roundInterval)
+		s.wait(copier.SettingsInterval + 2*copier.RoundInterval)
 
 		for group, want := range map[string]int64{"replayed": -1, "moved": 2, "started": 1} {
 			if got := s.here.committed(group); got != want {
@@ -91,7 +92,7 @@ func TestStandbyCopiesCompactionSwitch(t *testing.T) {
 		s.old.configureOrders(map[string]string{"max.compaction.lag.ms": "1000"})
 		s.old.Produce("orders", "a", "a", "a")
 
-		s.run(RunConfig{})
+		s.run(copier.Config{})
 		s.wait(time.Minute)
 		s.here.AwaitCopyOf(s.old, "orders")
 

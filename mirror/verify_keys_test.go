@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 )
 
 // The copier never sees the low retention.
@@ -12,7 +13,7 @@ func TestCopierFindsTombstoneLostWhileItWasDown(t *testing.T) {
 		t.Run(policy, func(t *testing.T) {
 			withScene(t, func(s *scene) {
 				s.old.configureOrders(eagerCompaction(86_400_000))
-				s.wait(settingsInterval + roundInterval)
+				s.wait(copier.SettingsInterval + copier.RoundInterval)
 				s.stop()
 
 				s.old.configureOrders(eagerCompaction(1000))
@@ -21,7 +22,7 @@ func TestCopierFindsTombstoneLostWhileItWasDown(t *testing.T) {
 				s.old.awaitRecordCount(2)
 				s.old.configureOrders(map[string]string{"delete.retention.ms": "86400000", "cleanup.policy": policy})
 
-				s.run(RunConfig{})
+				s.run(copier.Config{})
 				s.wantAdvice(safety.Resync)
 			})
 		})

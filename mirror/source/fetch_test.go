@@ -16,7 +16,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
-	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -26,7 +27,7 @@ import (
 // fetchFixture is a source whose topic "orders" has one record in partition 0 and none in
 // partition 1.
 type fetchFixture struct {
-	*mirror.Clusters
+	*clusters.Pair
 	t          *testing.T
 	old, here  *mirrortest.Cluster
 	proxy      *fetchProxy
@@ -38,8 +39,8 @@ func withFetchProxy(t *testing.T, proxy *fetchProxy, test func(*testing.T, *fetc
 	testkit.Integration(t)
 	mirrortest.WithTwoClusters(t, 1, func(t *testing.T, old, here *mirrortest.Cluster) {
 		old.Produce("orders", "first")
-		both := mirror.NewClusters(proxy.open(t, old), here.Client)
-		f := &fetchFixture{Clusters: both, t: t, old: old, here: here, proxy: proxy}
+		both := clusters.NewPair(proxy.open(t, old), here.Client)
+		f := &fetchFixture{Pair: both, t: t, old: old, here: here, proxy: proxy}
 
 		testkit.Eventually(t, "both partitions serve fetches", func() error {
 			meta, err := f.Source.Metadata(t.Context(), 0)
@@ -62,8 +63,8 @@ func (f *fetchFixture) at(partition int, offset int64) source.FetchPosition {
 // startCopier runs a copier until the test ends.
 func (f *fetchFixture) startCopier() {
 	result := make(chan error)
-	cfg := mirror.RunConfig{Logger: slog.New(slog.NewTextHandler(f.t.Output(), nil))}
-	go func() { result <- mirror.Run(f.t.Context(), f.Clusters, cfg) }()
+	cfg := copier.Config{Logger: slog.New(slog.NewTextHandler(f.t.Output(), nil))}
+	go func() { result <- copier.Run(f.t.Context(), f.Pair, cfg) }()
 	f.t.Cleanup(func() { testkit.Must(f.t, <-result) })
 }
 

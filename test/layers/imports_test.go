@@ -43,6 +43,12 @@ var prohibitions = []prohibition{
 	{"node/httpapi", "router/... actors/... raftcore/...", "", "the HTTP API is a client of the gRPC services"},
 	{"node/... router/...", "mirror/... client/...", "", "a node is not a client"},
 
+	{"mirror", "mirror/copier", "", "the commands and the copier share only package clusters"},
+	{"mirror/copier", "mirror", "", "the commands and the copier share only package clusters"},
+	{"mirror/clusters", "mirror mirror/copier", "", "it serves both the commands and the copier"},
+	{"mirror/source", "mirror/... client/...", "mirror/convert mirror/internal/bounded",
+		"the client of the source does not use the cluster that holds the copy"},
+
 	{"router/api", "router/kafka/...", "", "the adapters share only the broker"},
 	{"router/kafka/...", "router/api router/dispatch", "", "the adapters share only the broker"},
 	{"router/broker router/internal/... router/dispatch", "router/api router/kafka/...", "",

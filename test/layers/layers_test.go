@@ -52,7 +52,8 @@ var dependencyRules = []dependencyRule{
 		restrictedImports: "github.com/twmb/franz-go/...",
 		allowedImporters: "router/kafka/... proto/consumerprotocol test/kafka/apps/harness test/chaos " +
 			"test/testkit/churn test/testkit/probe test/bench/... " +
-			"test/kafka/survival test/kafka/diff mirror mirror/source examples/...",
+			"test/kafka/survival test/kafka/diff mirror mirror/clusters mirror/copier mirror/source " +
+			"examples/...",
 		reason: "the rest must not know Kafka's requests and codes",
 	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",

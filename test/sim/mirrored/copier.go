@@ -78,7 +78,7 @@ func (c *partitionCopier) restart() {
 	})
 }
 
-// tailOf searches backward from end in growing steps until it finds records, like package mirror.
+// tailOf searches backward from end in growing steps until it finds records, like mirror/clusters.
 func (p *mirroredPartition) tailOf(records []recordbatch.Record, end int64) convert.Tail {
 	tail := convert.Tail{From: end, End: end, IsCompacted: p.source.isCompacted}
 	for step := int64(convert.TailRecordsMax); tail.From > p.firstOffset && !tail.HasRecords(); step *= 2 {

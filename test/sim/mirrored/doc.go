@@ -5,5 +5,5 @@
 // operator may promote the topic at any moment.
 //
 // The checks use only responses, stored records and the nodes' metadata, so they continue after a
-// disaster recovery. The package does not run the goroutines of package mirror, or the gRPC layer.
+// disaster recovery. The package does not run the goroutines of mirror/copier, or the gRPC layer.
 package mirrored

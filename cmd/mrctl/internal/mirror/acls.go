@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
 
 func newACLsCommand(o *cli.Options) *cobra.Command {
@@ -26,7 +27,7 @@ it exits with code 10. Kafka does not export passwords, so the command prints on
 		Example: cli.FormatExamples("mrctl mirror acls --source old.properties --dry-run"),
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return source.withClusters(cmd, o, func(c *mirror.Clusters) error {
+			return source.withClusters(cmd, o, func(c *clusters.Pair) error {
 				result, err := mirror.CopyACLs(cmd.Context(), c, isDryRun)
 				if err != nil {
 					return err

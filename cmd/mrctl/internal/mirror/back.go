@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
 
 func newBackCommand(o *cli.Options) *cobra.Command {
@@ -33,7 +34,7 @@ the source. It prints how to restore them.`,
 				return err
 			}
 
-			return source.withClusters(cmd, o, func(c *mirror.Clusters) error {
+			return source.withClusters(cmd, o, func(c *clusters.Pair) error {
 				result, err := mirror.Back(cmd.Context(), c, topics)
 				if err != nil {
 					printFindings(o.Stderr, "note", result.Notes)

@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
 
 func newCheckCommand(o *cli.Options) *cobra.Command {
@@ -32,7 +33,7 @@ It exits with code 10 if it finds a problem. Notes do not change the exit code.`
 				return err
 			}
 
-			return source.withClusters(cmd, o, func(c *mirror.Clusters) error {
+			return source.withClusters(cmd, o, func(c *clusters.Pair) error {
 				result, err := mirror.Check(cmd.Context(), c,
 					mirror.CheckConfig{Topics: topics, Groups: groups, ScanTime: o.Timeout})
 				if err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 )
 
@@ -44,7 +44,7 @@ func (s *sourceFlag) bind(cmd *cobra.Command) {
 }
 
 // withClusters opens the clients of both clusters, calls f, and closes them.
-func (s *sourceFlag) withClusters(cmd *cobra.Command, o *cli.Options, f func(*mirror.Clusters) error) error {
+func (s *sourceFlag) withClusters(cmd *cobra.Command, o *cli.Options, f func(*clusters.Pair) error) error {
 	if s.path == "" {
 		return cli.UsageError(errors.New(
 			"--source is required: a file with at least the line bootstrap.servers=HOST:PORT"))
@@ -72,7 +72,7 @@ func (s *sourceFlag) withClusters(cmd *cobra.Command, o *cli.Options, f func(*mi
 	}
 	defer local.Close()
 
-	return f(mirror.NewClusters(kafka, local))
+	return f(clusters.NewPair(kafka, local))
 }
 
 // filterFlags holds the flags that select topics and consumer groups.
@@ -94,16 +94,16 @@ func (f *filterFlags) bindWithoutTopic(cmd *cobra.Command) {
 		"leave out the consumer groups whose whole name matches this `regexp`; can be repeated")
 }
 
-func (f *filterFlags) parse() (topics, groups mirror.Filter, err error) {
+func (f *filterFlags) parse() (topics, groups clusters.Filter, err error) {
 	for _, flag := range []struct {
 		name     string
 		texts    []string
-		patterns *mirror.Patterns
+		patterns *clusters.Patterns
 	}{
 		{"topic", f.topics, &topics.Include}, {"exclude-topic", f.excludedTopics, &topics.Exclude},
 		{"group", f.groups, &groups.Include}, {"exclude-group", f.excludedGroups, &groups.Exclude},
 	} {
-		*flag.patterns, err = mirror.CompilePatterns(flag.texts)
+		*flag.patterns, err = clusters.CompilePatterns(flag.texts)
 		if err != nil {
 			return topics, groups,
 				cli.UsageError(fmt.Errorf("--%s takes a regular expression, such as 'orders.*': %w", flag.name, err))

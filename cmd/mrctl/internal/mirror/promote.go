@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
 	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -98,7 +99,7 @@ func (p *promoteCommand) run(cmd *cobra.Command, names []string) error {
 		promote = mirror.ForcePromoteWithSource
 	}
 
-	return p.source.withClusters(cmd, p.Options, func(c *mirror.Clusters) error {
+	return p.source.withClusters(cmd, p.Options, func(c *clusters.Pair) error {
 		result, err := promote(cmd.Context(), c, p.cfg)
 		if err != nil && p.force {
 			return fmt.Errorf("%w; if the source is lost, omit --source", err)

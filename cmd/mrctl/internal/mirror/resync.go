@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
 
 type resyncCommand struct {
@@ -59,7 +60,7 @@ func (r *resyncCommand) run(cmd *cobra.Command, args []string) error {
 		return cli.UsageError(fmt.Errorf("--save: %w", err))
 	}
 
-	return r.source.withClusters(cmd, r.Options, func(c *mirror.Clusters) error {
+	return r.source.withClusters(cmd, r.Options, func(c *clusters.Pair) error {
 		isConfirmed := false
 		fmt.Fprintf(r.Stderr, "comparing all records of topic %s with the source\n", quote.Printable(args[0]))
 		plan, err := mirror.Resync(cmd.Context(), c, mirror.ResyncConfig{

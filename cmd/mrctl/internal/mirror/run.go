@@ -10,7 +10,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
-	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 )
 
 // bytesPerSecondMin catches a rate without a unit, such as "20".
@@ -20,7 +21,7 @@ func newRunCommand(o *cli.Options) *cobra.Command {
 	var source sourceFlag
 	var filters filterFlags
 	var rate string
-	var cfg mirror.RunConfig
+	var cfg copier.Config
 	cmd := &cobra.Command{
 		Use:   "run --source FILE [--topic REGEXP]... [--group REGEXP]... [--existing] [--rate SIZE]",
 		Short: "Copy topics and committed offsets from the source, until interrupted",
@@ -54,8 +55,8 @@ at any time, and start it again on any machine.`,
 				cfg.Logger = slog.New(slog.NewJSONHandler(o.Stderr, nil))
 			}
 
-			return source.withClusters(cmd, o, func(c *mirror.Clusters) error {
-				return mirror.Run(cmd.Context(), c, cfg)
+			return source.withClusters(cmd, o, func(c *clusters.Pair) error {
+				return copier.Run(cmd.Context(), c, cfg)
 			})
 		},
 	}

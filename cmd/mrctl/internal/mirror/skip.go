@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 )
 
 func newSkipCommand(o *cli.Options) *cobra.Command {
@@ -28,7 +29,7 @@ pass --yes.`,
 		Example: cli.FormatExamples("mrctl mirror skip orders --source old.properties"),
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return source.withClusters(cmd, o, func(c *mirror.Clusters) error {
+			return source.withClusters(cmd, o, func(c *clusters.Pair) error {
 				skipped, err := mirror.Skip(cmd.Context(), c, args[0], func(ranges []mirror.SkippedRange) error {
 					for _, r := range ranges {
 						fmt.Fprintf(o.Stderr, "%s cannot be copied: %s\n", formatRange(r), quote.Printable(r.Cause))

@@ -15,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
-	"github.com/multiraftd/multiraftd/mirror"
+	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -215,7 +215,7 @@ func formatProgress(t *multiraftv1.MirroredTopic) string {
 		remaining = formatMillis(r.GetRemainingMs())
 	}
 	return fmt.Sprintf("%s\t%d\t%s\t%s",
-		mirror.FormatCopiedShare(r.GetLag(), r.GetSourceOffsets()), r.GetLag(), formatMillis(r.GetLagMs()), remaining)
+		copier.FormatCopiedShare(r.GetLag(), r.GetSourceOffsets()), r.GetLag(), formatMillis(r.GetLagMs()), remaining)
 }
 
 func formatMillis(millis int64) string {

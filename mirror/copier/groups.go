@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"cmp"
@@ -10,13 +10,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
-
-const offsetsPerRequest = 1000
 
 // offsetsByGroup converts the source's offsets in the topics that topicIDs lists. It omits the
 // consumer groups that have none there.
@@ -53,7 +52,7 @@ func storeOffsets(
 	results := make([]storedGroup, len(names))
 	errs := bounded.ForEach(ctx, names, func(ctx context.Context, i int, name string) (err error) {
 		offsets := c.OffsetsToStore(name, progressOf)
-		results[i].hasMoved, err = copyGroupOffsets(ctx, local, name, offsets)
+		results[i].hasMoved, err = clusters.CopyGroupOffsets(ctx, local, name, offsets)
 		if err == nil && len(offsets) == len(c.Offsets[name]) {
 			results[i].offsets = c.Offsets[name]
 		}
@@ -66,19 +65,6 @@ func storeOffsets(
 		stored[name] = results[i]
 	}
 	return stored
-}
-
-func copyGroupOffsets(
-	ctx context.Context, local *client.Client, group string, offsets []*multiraftv1.OffsetToCommit,
-) (hasMoved bool, err error) {
-	for chunk := range slices.Chunk(offsets, offsetsPerRequest) {
-		moved, err := local.Mirrors().CopyOffsets(ctx, group, chunk)
-		if err != nil {
-			return hasMoved, err
-		}
-		hasMoved = hasMoved || moved
-	}
-	return hasMoved, nil
 }
 
 // groupTracker derives the state of each consumer group.
@@ -100,18 +86,21 @@ func (t *groupTracker) buildReports(
 		}
 
 		stored := t.stored[g.Name]
-		r := &multiraftv1.MirrorGroupReport{Group: reportText(g.Name), State: stored.state(&g, current[g.Name])}
+		r := &multiraftv1.MirrorGroupReport{
+			Group: clusters.ReportText(g.Name),
+			State: stored.state(&g, current[g.Name]),
+		}
 		f := t.failures[g.Name].after(cmp.Or(g.Err, stored.err))
 		if f.isDue() {
-			r.Error = reportText(f.err.Error())
+			r.Error = clusters.ReportText(f.err.Error())
 		}
 
 		if r.State == multiraftv1.MirrorGroupState_MIRROR_GROUP_STATE_WAITING {
 			waitingSince[g.Name] = cmp.Or(t.waitingSince[g.Name], time.Now())
 			r.WaitingMs = time.Since(waitingSince[g.Name]).Milliseconds()
-			r.WaitingReason = reportText(explainWait(&g))
+			r.WaitingReason = clusters.ReportText(explainWait(&g))
 			if f.err != nil {
-				r.WaitingReason = reportText(f.err.Error())
+				r.WaitingReason = clusters.ReportText(f.err.Error())
 			}
 		}
 

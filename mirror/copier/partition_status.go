@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"cmp"
@@ -8,12 +8,13 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 )
 
 const (
 	// sourceSilenceMax is how long the source's end offset counts as current.
-	sourceSilenceMax = 4 * roundInterval
+	sourceSilenceMax = 4 * RoundInterval
 	// writtenPeriod is how long a partition counts as being written, like the default quiet period of
 	// a promotion.
 	writtenPeriod = 10 * time.Second
@@ -147,13 +148,13 @@ func (t *partitionTracker) update(change func(s *partitionStatus)) {
 	}
 }
 
-func (t *partitionTracker) restart(l *localPartition) {
+func (t *partitionTracker) restart(l *clusters.LocalPartition) {
 	t.update(func(s *partitionStatus) {
-		s.logStart = l.info.GetLogStart()
-		s.end = l.tail.End
+		s.logStart = l.Info.GetLogStart()
+		s.end = l.Tail.End
 		s.isStarted = true
 		s.isVerified = false
-		s.caughtUpAt = cmp.Or(s.caughtUpAt, l.lastStoredAt, time.Now())
+		s.caughtUpAt = cmp.Or(s.caughtUpAt, l.LastStoredAt, time.Now())
 	})
 }
 

@@ -1,4 +1,4 @@
-package mirror
+package clusters
 
 import (
 	"cmp"
@@ -15,24 +15,27 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
 )
 
-// localGroups holds consumer groups of this cluster, sorted by name.
-type localGroups []*multiraftv1.DescribeConsumerGroupResponse
+const offsetsPerRequest = 1000
 
-func (c *Clusters) describeLocalGroups(ctx context.Context, selects func(string) bool) (localGroups, error) {
+// LocalGroups holds consumer groups of this cluster, sorted by name.
+type LocalGroups []*multiraftv1.DescribeConsumerGroupResponse
+
+// DescribeLocalGroups returns the selected consumer groups of this cluster, with their offsets.
+func (c *Pair) DescribeLocalGroups(ctx context.Context, selects func(string) bool) (LocalGroups, error) {
 	listCtx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	listed, err := c.local.ListConsumerGroups(listCtx)
+	listed, err := c.Local.ListConsumerGroups(listCtx)
 	if err != nil {
 		return nil, err
 	}
 
 	listed = slices.DeleteFunc(listed, func(g *multiraftv1.ConsumerGroupSummary) bool { return !selects(g.GetGroup()) })
-	groups := make(localGroups, len(listed))
+	groups := make(LocalGroups, len(listed))
 	errs := bounded.ForEach(ctx, listed, func(
 		ctx context.Context, i int, g *multiraftv1.ConsumerGroupSummary,
 	) (err error) {
-		groups[i], err = c.local.Mirrors().DescribeOffsets(ctx, g.GetGroup())
+		groups[i], err = c.Local.Mirrors().DescribeOffsets(ctx, g.GetGroup())
 		if errors.Is(err, client.UnknownConsumerGroup) {
 			return nil // deleted since the listing
 		}
@@ -41,10 +44,10 @@ func (c *Clusters) describeLocalGroups(ctx context.Context, selects func(string)
 	return groups, cmp.Or(errs...)
 }
 
-// withCopiedOffsets returns the idle consumer groups that have a copied offset in a following topic.
-func (all localGroups) withCopiedOffsets(topics []*multiraftv1.MirroredTopic) (names []string) {
+// WithCopiedOffsets returns the idle consumer groups that have a copied offset in a following topic.
+func (all LocalGroups) WithCopiedOffsets(topics []*multiraftv1.MirroredTopic) (names []string) {
 	isFollowing := map[uint64]bool{}
-	for _, t := range following(topics) {
+	for _, t := range Following(topics) {
 		isFollowing[t.GetTopicId()] = true
 	}
 
@@ -57,19 +60,20 @@ func (all localGroups) withCopiedOffsets(topics []*multiraftv1.MirroredTopic) (n
 	return names
 }
 
-// groupPair holds the committed offsets of one consumer group in one topic, in both clusters.
-type groupPair struct {
+// GroupPair holds the committed offsets of one consumer group in one topic, in both clusters.
+type GroupPair struct {
 	safety.Group
-	metadata []offsetMetadata // of each element of Offsets
+	Metadata []OffsetMetadata // of each element of Offsets
 }
 
-type offsetMetadata struct{ source, local string }
+// OffsetMetadata holds the metadata of a committed offset in both clusters.
+type OffsetMetadata struct{ Source, Local string }
 
-// groupPairs holds the consumer groups of topics by topic ID, sorted by name.
-type groupPairs map[uint64][]*groupPair
+// GroupPairs holds the consumer groups of topics by topic ID, sorted by name.
+type GroupPairs map[uint64][]*GroupPair
 
-// pairGroups omits the consumer groups whose offsets could not be read at the source.
-func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []source.Group, here localGroups) groupPairs {
+// PairGroups omits the consumer groups whose offsets could not be read at the source.
+func PairGroups(topics []*multiraftv1.MirroredTopic, atSource []source.Group, here LocalGroups) GroupPairs {
 	byName := map[string]*multiraftv1.MirroredTopic{}
 	for _, t := range topics {
 		byName[t.GetName()] = t
@@ -87,7 +91,7 @@ func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []source.Group, he
 		groups[g.GetGroup()] = sides{groups[g.GetGroup()].source, g}
 	}
 
-	all := groupPairs{}
+	all := GroupPairs{}
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
 		if g := groups[name]; g.source.Err == nil {
 			all.add(name, byName, &g.source, g.local)
@@ -96,16 +100,16 @@ func pairGroups(topics []*multiraftv1.MirroredTopic, atSource []source.Group, he
 	return all
 }
 
-func (all groupPairs) add(
+func (all GroupPairs) add(
 	name string, topics map[string]*multiraftv1.MirroredTopic, atSource *source.Group,
 	local *multiraftv1.DescribeConsumerGroupResponse,
 ) {
 	group := safety.Group{Name: name, HasMembers: len(local.GetMembers()) > 0, HasSourceMembers: atSource.HasMembers}
 	indexes := map[source.TopicPartition]int{}
-	find := func(t *multiraftv1.MirroredTopic, partition int32) (*safety.Offset, *offsetMetadata) {
+	find := func(t *multiraftv1.MirroredTopic, partition int32) (*safety.Offset, *OffsetMetadata) {
 		id := t.GetTopicId()
 		if len(all[id]) == 0 || all[id][len(all[id])-1].Name != name {
-			all[id] = append(all[id], &groupPair{Group: group})
+			all[id] = append(all[id], &GroupPair{Group: group})
 		}
 
 		g, at := all[id][len(all[id])-1], source.TopicPartition{Topic: t.GetName(), Partition: partition}
@@ -113,23 +117,23 @@ func (all groupPairs) add(
 			indexes[at] = len(g.Offsets)
 			g.Offsets = append(g.Offsets,
 				safety.Offset{Partition: int(partition), Source: safety.NoOffset, Local: safety.NoOffset})
-			g.metadata = append(g.metadata, offsetMetadata{})
+			g.Metadata = append(g.Metadata, OffsetMetadata{})
 		}
-		return &g.Offsets[indexes[at]], &g.metadata[indexes[at]]
+		return &g.Offsets[indexes[at]], &g.Metadata[indexes[at]]
 	}
 
 	for _, committed := range atSource.Offsets {
 		if t := topics[committed.Topic]; t != nil && committed.Partition >= 0 {
 			o, metadata := find(t, committed.Partition)
-			o.Source, metadata.source = committed.Offset, committed.Metadata
+			o.Source, metadata.Source = committed.Offset, committed.Metadata
 		}
 	}
 
 	for _, p := range local.GetPositions() {
 		if t := topics[p.GetTopic()]; t.GetTopicId() == p.GetTopicId() && p.Committed != nil {
 			o, metadata := find(t, int32(p.GetPartition()))
-			o.Local, o.Origin, metadata.local = p.GetCommitted(), originOf(p, t), p.GetMetadata()
-			o.HasOtherMetadata = metadata.local != metadata.source
+			o.Local, o.Origin, metadata.Local = p.GetCommitted(), originOf(p, t), p.GetMetadata()
+			o.HasOtherMetadata = metadata.Local != metadata.Source
 		}
 	}
 }
@@ -146,31 +150,32 @@ func originOf(p *multiraftv1.ConsumerPosition, t *multiraftv1.MirroredTopic) saf
 	return safety.Moved
 }
 
-// groupsOf returns the input of safety.Assess for a topic.
-func (all groupPairs) groupsOf(topicID uint64) (groups []safety.Group) {
+// GroupsOf returns the input of safety.Assess for a topic.
+func (all GroupPairs) GroupsOf(topicID uint64) (groups []safety.Group) {
 	for _, g := range all[topicID] {
 		groups = append(groups, g.Group)
 	}
 	return groups
 }
 
-// offsetsByName collects offsets to commit, by consumer group.
-type offsetsByName map[string][]*multiraftv1.OffsetToCommit
+// OffsetsByName collects offsets to commit, by consumer group.
+type OffsetsByName map[string][]*multiraftv1.OffsetToCommit
 
-func (all offsetsByName) add(group string, topicID uint64, partition int, offset int64, metadata string) {
+// Add appends an offset to those of a consumer group.
+func (all OffsetsByName) Add(group string, topicID uint64, partition int, offset int64, metadata string) {
 	all[group] = append(all[group],
 		&multiraftv1.OffsetToCommit{TopicId: topicID, Partition: uint32(partition), Offset: offset, Metadata: metadata})
 }
 
-// deletedAtSource returns the requests that delete the copied offsets that the source no longer has.
+// DeletedAtSource returns the requests that delete the copied offsets that the source no longer has.
 // Deleting a consumer group is a usual way to read a topic again.
-func (all groupPairs) deletedAtSource() offsetsByName {
-	deleted := offsetsByName{}
+func (all GroupPairs) DeletedAtSource() OffsetsByName {
+	deleted := OffsetsByName{}
 	for id, groups := range all {
 		for _, g := range groups {
 			for _, o := range g.Offsets {
 				if o.Source == safety.NoOffset && o.Origin == safety.Copied && !g.HasMembers {
-					deleted.add(g.Name, id, o.Partition, coordinator.NoSourceOffset, "")
+					deleted.Add(g.Name, id, o.Partition, coordinator.NoSourceOffset, "")
 				}
 			}
 		}
@@ -178,22 +183,22 @@ func (all groupPairs) deletedAtSource() offsetsByName {
 	return deleted
 }
 
-// copyOffsets stores offsets as copied ones, and returns the errors by consumer group.
-func (c *Clusters) copyOffsets(ctx context.Context, offsets offsetsByName) map[string]error {
+// CopyOffsets stores offsets as copied ones, and returns the errors by consumer group.
+func (c *Pair) CopyOffsets(ctx context.Context, offsets OffsetsByName) map[string]error {
 	return offsets.forEachGroup(ctx, func(ctx context.Context, name string) error {
-		_, err := copyGroupOffsets(ctx, c.local, name, offsets[name])
+		_, err := CopyGroupOffsets(ctx, c.Local, name, offsets[name])
 		return err
 	})
 }
 
-// commitOffsets is like copyOffsets, but stores them as the consumer groups' own.
-func (c *Clusters) commitOffsets(ctx context.Context, offsets offsetsByName) map[string]error {
+// CommitOffsets is like CopyOffsets, but stores them as the consumer groups' own.
+func (c *Pair) CommitOffsets(ctx context.Context, offsets OffsetsByName) map[string]error {
 	return offsets.forEachGroup(ctx, func(ctx context.Context, name string) error {
-		return c.local.CommitOffsets(ctx, name, offsets[name]...)
+		return c.Local.CommitOffsets(ctx, name, offsets[name]...)
 	})
 }
 
-func (all offsetsByName) forEachGroup(ctx context.Context, f func(context.Context, string) error) map[string]error {
+func (all OffsetsByName) forEachGroup(ctx context.Context, f func(context.Context, string) error) map[string]error {
 	names := slices.Collect(maps.Keys(all))
 	failed := map[string]error{}
 	errs := bounded.ForEach(ctx, names, func(ctx context.Context, _ int, name string) error { return f(ctx, name) })
@@ -203,4 +208,19 @@ func (all offsetsByName) forEachGroup(ctx context.Context, f func(context.Contex
 		}
 	}
 	return failed
+}
+
+// CopyGroupOffsets stores one consumer group's offsets as copied ones. It reports whether the group
+// has moved to this cluster.
+func CopyGroupOffsets(
+	ctx context.Context, local *client.Client, group string, offsets []*multiraftv1.OffsetToCommit,
+) (hasMoved bool, err error) {
+	for chunk := range slices.Chunk(offsets, offsetsPerRequest) {
+		moved, err := local.Mirrors().CopyOffsets(ctx, group, chunk)
+		if err != nil {
+			return hasMoved, err
+		}
+		hasMoved = hasMoved || moved
+	}
+	return hasMoved, nil
 }

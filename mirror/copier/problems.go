@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"errors"
@@ -6,20 +6,18 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// toRisk returns the risk for a failure that is due. name is the topic that the remedy is for.
-func (f failure) toRisk(what, name string) safety.Risk {
-	r := riskOfError(what, name, f.err)
-	r.Severity = safety.Failure
-	return r
-}
-
 // reportedReason makes a risk fit into a report.
 func reportedReason(r safety.Risk) *multiraftv1.HealthReason {
-	return &multiraftv1.HealthReason{What: reportText(r.What), Why: reportText(r.Why), Try: reportText(r.Try)}
+	return &multiraftv1.HealthReason{
+		What: clusters.ReportText(r.What),
+		Why:  clusters.ReportText(r.Why),
+		Try:  clusters.ReportText(r.Try),
+	}
 }
 
 func buildTopicReport(t *mirroredTopic, result *roundResult) *multiraftv1.MirrorTopicReport {
@@ -62,7 +60,7 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 		Partitions:  t.sourceEnds,
 		HasSettings: result.topicFailures[name].err == nil,
 		HasGroups:   result.groupPairs != nil,
-		Groups:      result.groupPairs.groupsOf(t.GetTopicId()),
+		Groups:      result.groupPairs.GroupsOf(t.GetTopicId()),
 	}
 
 	if f := result.topicFailures[name]; f.isDue() {
@@ -70,7 +68,7 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 	}
 	if t.GetPromoted() {
 		if errors.Is(t.sourceErr, source.ErrTopicRecreated) {
-			o.Errors = append(o.Errors, risksOfPromotedSource(t.MirroredTopic, t.sourceErr)...)
+			o.Errors = append(o.Errors, clusters.RisksOfPromotedSource(t.MirroredTopic, t.sourceErr)...)
 		}
 		return o
 	}
@@ -90,19 +88,6 @@ func observeTopic(t *mirroredTopic, statuses []*partitionStatus, result *roundRe
 		o.Partitions = append(o.Partitions, make([]safety.Partition, len(t.source.Leaders)-len(statuses))...)
 	}
 	return o
-}
-
-// risksOfPromotedSource interprets the error in finding the source of a promoted topic. Deleting the
-// source topic is the last step of a migration.
-func risksOfPromotedSource(t *multiraftv1.MirroredTopic, err error) safety.Risks {
-	switch {
-	case err == nil || errors.Is(err, source.ErrTopicDeleted):
-		return nil
-	case errors.Is(err, source.ErrTopicRecreated):
-		return safety.Risks{safety.WrittenAfterPromotion(t.GetName(),
-			"the source topic was created again, perhaps by a client that has not moved")}
-	}
-	return safety.Risks{riskOfError("promoted topic "+t.GetName()+" cannot be checked", t.GetName(), err)}
 }
 
 // partitionRisks returns one risk for each kind of error, with the first partition that has it.
@@ -130,7 +115,7 @@ func partitionRisks(topic string, statuses []*partitionStatus) (risks safety.Ris
 
 func tombstoneRisks(topic string, statuses []*partitionStatus) safety.Risks {
 	for i, s := range statuses {
-		if !s.mayLackTombstones && !s.exceedsTombstoneRetention(roundInterval) {
+		if !s.mayLackTombstones && !s.exceedsTombstoneRetention(RoundInterval) {
 			continue
 		}
 

@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -23,7 +24,7 @@ const catchUpTimeout = 5 * time.Minute
 // only in its effect: a key that this cluster has, and the source does not. It compares one topic at
 // a time, which bounds its memory.
 type keyVerifier struct {
-	*Clusters
+	*clusters.Pair
 	logger *slog.Logger
 
 	running sync.WaitGroup
@@ -36,7 +37,7 @@ func isUnverified(f *multiraftv1.MirrorFault) bool {
 
 // startNext starts a comparison, unless one is running. The random order of the map keeps a topic that
 // fails from holding up the others.
-func (v *keyVerifier) startNext(ctx context.Context, topics topicSet, limits sizeLimits) {
+func (v *keyVerifier) startNext(ctx context.Context, topics topicSet, limits clusters.SizeLimits) {
 	for _, t := range topics {
 		if !t.isReadyToVerify() || v.isBusy.Swap(true) {
 			continue
@@ -47,7 +48,7 @@ func (v *keyVerifier) startNext(ctx context.Context, topics topicSet, limits siz
 
 			if err := v.verify(ctx, t, limits); err != nil && ctx.Err() == nil {
 				v.logger.Warn("cannot compare the keys with the source", "topic", t.GetName(), "err", err)
-				sleep.For(ctx, settingsInterval)
+				sleep.For(ctx, SettingsInterval)
 			}
 		})
 	}
@@ -67,14 +68,14 @@ func (t *mirroredTopic) isReadyToVerify() bool {
 		// Right after a gap, the next one would not be recorded.
 		s := t.copiers[f.GetPartition()].tracker.status()
 		isCaughtUp := s.isVerified && s.end >= f.GetToOffset() && s.lagMillis() < sourceSilenceMax.Milliseconds()
-		if isUnverified(f) && (!isCaughtUp || time.Since(s.compactedGapAt) < roundInterval) {
+		if isUnverified(f) && (!isCaughtUp || time.Since(s.compactedGapAt) < RoundInterval) {
 			return false
 		}
 	}
 	return slices.ContainsFunc(t.GetFaults(), isUnverified)
 }
 
-func (v *keyVerifier) verify(ctx context.Context, t *mirroredTopic, limits sizeLimits) error {
+func (v *keyVerifier) verify(ctx context.Context, t *mirroredTopic, limits clusters.SizeLimits) error {
 	req := &multiraftv1.StartMirrorRequest{TopicId: t.GetTopicId(), Source: t.GetSource(), OnlyIfFollowing: true}
 	for _, f := range t.GetFaults() {
 		if !isUnverified(f) {
@@ -82,7 +83,7 @@ func (v *keyVerifier) verify(ctx context.Context, t *mirroredTopic, limits sizeL
 		}
 
 		from := t.source.Partition(int(f.GetPartition()))
-		isEqual, err := v.hasOnlyKeysOfSource(ctx, newComparison(t.MirroredTopic, from, limits))
+		isEqual, err := v.hasOnlyKeysOfSource(ctx, clusters.NewComparison(t.MirroredTopic, from, limits))
 		if err != nil {
 			return err
 		}
@@ -99,18 +100,18 @@ func (v *keyVerifier) verify(ctx context.Context, t *mirroredTopic, limits sizeL
 	defer cancel()
 
 	v.logger.Info("compared the keys with the source", "topic", t.GetName(), "different_partitions", len(req.Faults))
-	return v.local.Mirrors().StartWith(ctx, req)
+	return v.Local.Mirrors().StartWith(ctx, req)
 }
 
-func (v *keyVerifier) hasOnlyKeysOfSource(ctx context.Context, of comparison) (_ bool, err error) {
-	s := &logScan{isSourceCompacted: true}
-	if s.logPair, err = v.openLogPair(ctx, of); err == nil {
-		err = s.compareAll(ctx, func(*client.Record) error { return nil })
+func (v *keyVerifier) hasOnlyKeysOfSource(ctx context.Context, of clusters.Comparison) (_ bool, err error) {
+	s := &clusters.LogScan{IsSourceCompacted: true}
+	if s.LogPair, err = v.OpenLogPair(ctx, of); err == nil {
+		err = s.CompareAll(ctx, func(*client.Record) error { return nil })
 	}
-	if err != nil || min(s.firstDifference, s.firstUnread) != noDifference {
+	if err != nil || min(s.FirstDifference, s.FirstUnread) != clusters.NoDifference {
 		return false, err
 	}
-	if len(s.staleKeys) == 0 {
+	if len(s.StaleKeys) == 0 {
 		return true, nil
 	}
 
@@ -120,25 +121,25 @@ func (v *keyVerifier) hasOnlyKeysOfSource(ctx context.Context, of comparison) (_
 		return false, err
 	}
 
-	for record, err := range later.localRecords(ctx, max(s.end, later.start), later.end) {
+	for record, err := range later.LocalRecords(ctx, max(s.End, later.Start), later.End) {
 		if err != nil {
 			return false, err
 		}
-		s.replaceKey(&record)
+		s.ReplaceKey(&record)
 	}
-	return len(s.staleKeys) == 0, nil
+	return len(s.StaleKeys) == 0, nil
 }
 
 // awaitCopy returns once a partition has the records that its source has now.
-func (v *keyVerifier) awaitCopy(ctx context.Context, of comparison) (*logPair, error) {
+func (v *keyVerifier) awaitCopy(ctx context.Context, of clusters.Comparison) (*clusters.LogPair, error) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 
-	first, err := v.openLogPair(ctx, of)
+	first, err := v.OpenLogPair(ctx, of)
 	l := first
-	for err == nil && l.end < first.sourceEnd {
+	for err == nil && l.End < first.SourceEnd {
 		sleep.For(ctx, time.Second)
-		l, err = v.openLogPair(ctx, of)
+		l, err = v.OpenLogPair(ctx, of)
 	}
 	return l, err
 }

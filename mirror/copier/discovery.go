@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"cmp"
@@ -13,22 +13,23 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// settingsInterval is how often settings are copied, and failed topics are tried again. A new topic
+// SettingsInterval is how often settings are copied, and failed topics are tried again. A new topic
 // or partition does not wait for it.
-const settingsInterval = 30 * time.Second
+const SettingsInterval = 30 * time.Second
 
 // excludedTopicsMax limits the excluded topics that a copier reports.
 const excludedTopicsMax = 1000
 
 // discovery creates and alters topics so that they match the source.
 type discovery struct {
-	*Clusters
-	topics    Filter
+	*clusters.Pair
+	topics    clusters.Filter
 	selection *multiraftv1.MirrorSelection
 	existing  bool
 	logger    *slog.Logger
@@ -57,7 +58,7 @@ func (d *discovery) update(
 	ctx context.Context, meta *source.Metadata, mirrors *multiraftv1.ListMirrorsResponse,
 ) (*multiraftv1.ListMirrorsResponse, error) {
 	maps.DeleteFunc(d.failures, func(name string, _ failure) bool { return meta.Topics[name] == nil })
-	includesSettings := time.Since(d.settingsCopiedAt) >= settingsInterval
+	includesSettings := time.Since(d.settingsCopiedAt) >= SettingsInterval
 	pairs := d.selectTopics(meta, mirrors, includesSettings)
 	if len(pairs) == 0 {
 		return mirrors, nil
@@ -71,11 +72,11 @@ func (d *discovery) update(
 	})
 	for i, p := range pairs {
 		// Comparing a topic can take longer than one request, and has its own concurrency.
-		if errors.Is(errs[i], errTopicExists) && d.existing {
+		if errors.Is(errs[i], clusters.ErrTopicExists) && d.existing {
 			errs[i] = d.followWithExisting(ctx, meta, mirrors, p)
 		}
 		if errs[i] == nil && p.mirrored != nil {
-			d.hasSelection[p.mirrored.GetTopicId()] = supportsRepair(mirrors)
+			d.hasSelection[p.mirrored.GetTopicId()] = clusters.SupportsRepair(mirrors)
 		}
 		d.failures[p.source.Name] = d.failures[p.source.Name].after(errs[i])
 	}
@@ -83,13 +84,14 @@ func (d *discovery) update(
 	if includesSettings {
 		d.settingsCopiedAt = time.Now()
 	}
-	return d.listMirrors(ctx)
+	return d.ListMirrors(ctx)
 }
 
 // markFollowing records that t follows this source. Another copier may have created it just now.
 func (d *discovery) markFollowing(t *multiraftv1.MirroredTopic) {
 	d.hasFollowed[t.GetTopicId()] = true
-	if err := d.failures[t.GetName()].err; errors.Is(err, errTopicExists) || errors.Is(err, client.TopicExists) {
+	err := d.failures[t.GetName()].err
+	if errors.Is(err, clusters.ErrTopicExists) || errors.Is(err, client.TopicExists) {
 		delete(d.failures, t.GetName())
 	}
 }
@@ -110,14 +112,14 @@ func (d *discovery) selectTopics(
 			(!d.existing || d.hasFollowed[p.mirrored.GetTopicId()])
 		hasGrown := int(p.mirrored.GetPartitions()) < len(p.source.Leaders)
 
-		isSelected := d.topics.Matches(name) && (p.mirrored != nil || d.topics.selectsNewTopic(meta, name))
-		if !isSelected && d.topics.includes(name) && len(d.excluded) < excludedTopicsMax {
-			d.excluded = append(d.excluded, reportText(name))
+		isSelected := d.topics.Matches(name) && (p.mirrored != nil || d.topics.SelectsNewTopic(meta, name))
+		if !isSelected && d.topics.Includes(name) && len(d.excluded) < excludedTopicsMax {
+			d.excluded = append(d.excluded, clusters.ReportText(name))
 		}
 
 		// A topic that has just begun to follow must not run with its old settings for long.
 		isNew := p.mirrored != nil && !p.mirrored.GetPromoted() &&
-			time.Since(time.UnixMilli(p.mirrored.GetStartMs())) < 2*roundInterval
+			time.Since(time.UnixMilli(p.mirrored.GetStartMs())) < 2*RoundInterval
 		switch {
 		case isFinished || !isSelected:
 			delete(d.failures, name)
@@ -132,7 +134,7 @@ func (d *discovery) addLocalTopics(ctx context.Context, pairs []*topicPair) erro
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	all, err := d.local.ListTopicsFromLeader(ctx)
+	all, err := d.Local.ListTopicsFromLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -156,7 +158,7 @@ func (d *discovery) updateTopic(
 	case p.local == nil:
 		return d.createTopic(ctx, meta, cluster, p.source)
 	case p.mirrored.GetTopicId() != p.local.GetTopicId() || p.mirrored.GetPromoted():
-		return errTopicExists
+		return clusters.ErrTopicExists
 	}
 
 	_, err := meta.SourceOf(p.mirrored)
@@ -168,7 +170,7 @@ func (d *discovery) updateTopic(
 	}
 
 	stored := p.mirrored.GetSource().GetSelection()
-	if supportsRepair(cluster) && !proto.Equal(stored, d.selection) &&
+	if clusters.SupportsRepair(cluster) && !proto.Equal(stored, d.selection) &&
 		(stored == nil || !d.hasSelection[p.mirrored.GetTopicId()]) {
 		req := &multiraftv1.StartMirrorRequest{
 			TopicId:         p.mirrored.GetTopicId(),
@@ -177,50 +179,22 @@ func (d *discovery) updateTopic(
 		}
 
 		req.Source.Selection = d.selection
-		if err := d.local.Mirrors().StartWith(ctx, req); err != nil {
+		if err := d.Local.Mirrors().StartWith(ctx, req); err != nil {
 			return err
 		}
 	}
 	return d.alterTopic(ctx, cluster, p)
 }
 
-// planTopic returns an empty copy of a source topic.
-func (c *Clusters) planTopic(
-	ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, from *source.Topic,
-) (t client.NewTopic, err error) {
-	settings, err := c.wantedSettings(ctx, from.Name, cluster)
-	if err != nil {
-		return t, err
-	}
-
-	partitions := source.PartitionsOf(from)
-	starts, err := c.Source.ListOffsets(ctx, source.LogStart, partitions...)
-	if err != nil {
-		return t, err
-	}
-
-	t = client.NewTopic{
-		Name:       from.Name,
-		Partitions: uint32(len(partitions)),
-		Replicas:   cluster.GetDefaultReplicas(),
-		Settings:   settings.values,
-		Compacting: &settings.isCompacting,
-	}
-	for _, p := range partitions {
-		t.FirstOffsets = append(t.FirstOffsets, starts[p.TopicPartition])
-	}
-	return t, nil
-}
-
 func (d *discovery) createTopic(
 	ctx context.Context, meta *source.Metadata, cluster *multiraftv1.ListMirrorsResponse, from *source.Topic,
 ) error {
-	t, err := d.planTopic(ctx, cluster, from)
+	t, err := d.PlanTopic(ctx, cluster, from)
 	if err != nil {
 		return err
 	}
 
-	if err := d.local.Mirrors().CreateTopic(ctx, t, meta.Identify(from, d.selection)); err != nil {
+	if err := d.Local.Mirrors().CreateTopic(ctx, t, meta.Identify(from, d.selection)); err != nil {
 		return err
 	}
 	d.logger.Info("created mirrored topic", "topic", t.Name, "partitions", t.Partitions)
@@ -230,22 +204,22 @@ func (d *discovery) createTopic(
 func (d *discovery) alterTopic(ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, p *topicPair) error {
 	name, id := p.source.Name, p.local.GetTopicId()
 	if count := uint32(len(p.source.Leaders)); count > p.local.GetPartitions() {
-		if err := d.local.Mirrors().AddPartitions(ctx, id, count); err != nil {
+		if err := d.Local.Mirrors().AddPartitions(ctx, id, count); err != nil {
 			return err
 		}
 		d.logger.Info("added partitions", "topic", name, "partitions", count)
 	}
 
-	wanted, err := d.wantedSettings(ctx, name, cluster)
+	wanted, err := d.WantedSettings(ctx, name, cluster)
 	if err != nil {
 		return err
 	}
 
-	change := wanted.changeFrom(p.local.GetSettings(), p.local.GetCompacting())
-	if err := d.copySettings(ctx, id, change); err != nil || len(change.names) == 0 {
+	change := wanted.ChangeFrom(p.local.GetSettings(), p.local.GetCompacting())
+	if err := d.CopySettings(ctx, id, change); err != nil || len(change.Names) == 0 {
 		return err
 	}
-	d.logger.Info("copied settings", "topic", name, "settings", change.values, "compaction", change.isCompacting)
+	d.logger.Info("copied settings", "topic", name, "settings", change.Values, "compaction", change.IsCompacting)
 	return nil
 }
 
@@ -254,23 +228,23 @@ func (d *discovery) followWithExisting(
 	ctx context.Context, meta *source.Metadata, cluster *multiraftv1.ListMirrorsResponse, p *topicPair,
 ) error {
 	if int(p.local.GetPartitions()) > len(p.source.Leaders) {
-		return errExtraPartitions
+		return clusters.ErrExtraPartitions
 	}
 
 	partitions := source.PartitionsOf(p.source)[:p.local.GetPartitions()]
 	ends := make([]int64, len(partitions))
 	compare := func(ctx context.Context, i int, s source.LedPartition) error {
-		c := newComparison(p.mirrored, s, limitsOf(cluster))
-		c.topicID, c.needsMatch = p.local.GetTopicId(), true
-		result, err := d.compare(ctx, c)
+		c := clusters.NewComparison(p.mirrored, s, clusters.LimitsOf(cluster))
+		c.TopicID, c.NeedsMatch = p.local.GetTopicId(), true
+		result, err := d.Compare(ctx, c)
 		if err != nil {
 			return fmt.Errorf("compare %v with the source: %w", s.TopicPartition, err)
 		}
 
-		ends[i] = result.end
+		ends[i] = result.End
 		return nil
 	}
-	if err := cmp.Or(bounded.ForEachWithin(ctx, comparisonTimeout, partitions, compare)...); err != nil {
+	if err := cmp.Or(bounded.ForEachWithin(ctx, clusters.ComparisonTimeout, partitions, compare)...); err != nil {
 		return err
 	}
 
@@ -280,13 +254,13 @@ func (d *discovery) followWithExisting(
 	if err := d.startUnusedPartitions(ctx, p, ends); err != nil {
 		return err
 	}
-	if err := d.local.Mirrors().Start(ctx, p.local.GetTopicId(), meta.Identify(p.source, d.selection)); err != nil {
+	if err := d.Local.Mirrors().Start(ctx, p.local.GetTopicId(), meta.Identify(p.source, d.selection)); err != nil {
 		return err
 	}
 	d.logger.Info("existing topic now follows the source", "topic", p.source.Name)
 
 	// Until this call returns, the metadata leader may still take the topic for promoted.
-	if _, err := d.listMirrors(ctx); err != nil {
+	if _, err := d.ListMirrors(ctx); err != nil {
 		return err
 	}
 	return d.alterTopic(ctx, cluster, p)
@@ -307,7 +281,7 @@ func (d *discovery) startUnusedPartitions(ctx context.Context, p *topicPair, end
 
 	return cmp.Or(bounded.ForEach(ctx, partitions, func(ctx context.Context, i int, at source.LedPartition) error {
 		if start := starts[at.TopicPartition]; ends[i] == 0 && start > 0 {
-			return d.appendGap(ctx, p.local.GetTopicId(), uint32(i), 0, start)
+			return d.AppendGap(ctx, p.local.GetTopicId(), uint32(i), 0, start)
 		}
 		return nil
 	})...)

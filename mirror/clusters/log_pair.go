@@ -1,11 +1,13 @@
-package mirror
+package clusters
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
@@ -16,12 +18,12 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
-// logPair reads a partition and its source side by side, within their bounds at the opening.
-type logPair struct {
-	*Clusters
-	comparison
-	start, end             int64
-	sourceStart, sourceEnd int64
+// LogPair reads a partition and its source side by side, within their bounds at the opening.
+type LogPair struct {
+	*Pair
+	Comparison
+	Start, End             int64
+	SourceStart, SourceEnd int64
 	cleanEnd               int64 // compaction here may have removed records below this offset
 }
 
@@ -32,40 +34,41 @@ type recordPair struct {
 }
 
 func (p recordPair) isMatch() bool {
-	return p.local != nil && p.source != nil && isSameRecord(*p.local, *p.source)
+	return p.local != nil && p.source != nil && IsSameRecord(*p.local, *p.source)
 }
 
-func (c *Clusters) openLogPair(ctx context.Context, p comparison) (*logPair, error) {
-	local, err := c.readLocalPartition(ctx, p)
+// OpenLogPair reads the current bounds of a partition and of its source.
+func (c *Pair) OpenLogPair(ctx context.Context, p Comparison) (*LogPair, error) {
+	local, err := c.ReadLocalPartition(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 
-	starts, startErr := c.Source.ListOffsets(ctx, source.LogStart, p.source)
-	ends, endErr := c.Source.ListOffsets(ctx, source.HighWatermark, p.source)
-	return &logPair{
-		Clusters:    c,
-		comparison:  p,
-		start:       local.info.GetLogStart(),
-		end:         local.tail.End,
-		sourceStart: starts[p.source.TopicPartition],
-		sourceEnd:   ends[p.source.TopicPartition],
-		cleanEnd:    local.tail.CleanEnd,
+	starts, startErr := c.Source.ListOffsets(ctx, source.LogStart, p.Source)
+	ends, endErr := c.Source.ListOffsets(ctx, source.HighWatermark, p.Source)
+	return &LogPair{
+		Pair:        c,
+		Comparison:  p,
+		Start:       local.Info.GetLogStart(),
+		End:         local.Tail.End,
+		SourceStart: starts[p.Source.TopicPartition],
+		SourceEnd:   ends[p.Source.TopicPartition],
+		cleanEnd:    local.Tail.CleanEnd,
 	}, cmp.Or(startErr, endErr)
 }
 
 // mayLackRecord reports whether compaction here or an operator's skip explains a missing offset.
-func (l *logPair) mayLackRecord(offset int64) bool {
-	return offset < l.cleanEnd || offset >= l.skipped.GetFromOffset() && offset < l.skipped.GetToOffset()
+func (l *LogPair) mayLackRecord(offset int64) bool {
+	return offset < l.cleanEnd || offset >= l.Skipped.GetFromOffset() && offset < l.Skipped.GetToOffset()
 }
 
 // pairs yields the offsets in a range at which either log has a record. A pair is valid until the
 // next one.
-func (l *logPair) pairs(ctx context.Context, from, to int64) iter.Seq2[recordPair, error] {
+func (l *LogPair) pairs(ctx context.Context, from, to int64) iter.Seq2[recordPair, error] {
 	return func(yield func(recordPair, error) bool) {
-		nextLocal, stopLocal := iter.Pull2(l.localRecords(ctx, max(from, l.start), min(to, l.end)))
+		nextLocal, stopLocal := iter.Pull2(l.LocalRecords(ctx, max(from, l.Start), min(to, l.End)))
 		defer stopLocal()
-		nextSource, stopSource := iter.Pull2(l.sourceRecords(ctx, max(from, l.sourceStart), min(to, l.sourceEnd)))
+		nextSource, stopSource := iter.Pull2(l.sourceRecords(ctx, max(from, l.SourceStart), min(to, l.SourceEnd)))
 		defer stopSource()
 
 		local, localErr, hasLocal := nextLocal()
@@ -97,7 +100,8 @@ func (l *logPair) pairs(ctx context.Context, from, to int64) iter.Seq2[recordPai
 	}
 }
 
-func (l *logPair) localRecords(ctx context.Context, from, to int64) iter.Seq2[client.Record, error] {
+// LocalRecords yields this cluster's committed records in a range of offsets.
+func (l *LogPair) LocalRecords(ctx context.Context, from, to int64) iter.Seq2[client.Record, error] {
 	return func(yield func(client.Record, error) bool) {
 		if from >= to {
 			return
@@ -106,11 +110,11 @@ func (l *logPair) localRecords(ctx context.Context, from, to int64) iter.Seq2[cl
 		err := l.readLimiter.Wait(ctx)
 		var r *client.Reader
 		if err == nil {
-			r, err = l.local.NewReader(ctx, l.comparison.source.Topic, client.ReadConfig{
-				Partition:    uint32(l.comparison.source.Partition),
+			r, err = l.Local.NewReader(ctx, l.Comparison.Source.Topic, client.ReadConfig{
+				Partition:    uint32(l.Comparison.Source.Partition),
 				From:         client.Offset(from),
 				To:           client.Offset(to),
-				RetryTimeout: temporaryErrorPeriod,
+				RetryTimeout: TemporaryErrorPeriod,
 			})
 		}
 		if err != nil {
@@ -119,8 +123,8 @@ func (l *logPair) localRecords(ctx context.Context, from, to int64) iter.Seq2[cl
 		}
 		defer r.Close()
 
-		if r.TopicID() != l.topicID {
-			yield(client.Record{}, errLocalTopicReplaced)
+		if r.TopicID() != l.TopicID {
+			yield(client.Record{}, ErrLocalTopicReplaced)
 			return
 		}
 		r.All(ctx)(yield)
@@ -128,20 +132,20 @@ func (l *logPair) localRecords(ctx context.Context, from, to int64) iter.Seq2[cl
 }
 
 // sourceRecords omits the records that cannot be copied.
-func (l *logPair) sourceRecords(ctx context.Context, from, to int64) iter.Seq2[client.Record, error] {
+func (l *LogPair) sourceRecords(ctx context.Context, from, to int64) iter.Seq2[client.Record, error] {
 	return func(yield func(client.Record, error) bool) {
-		cursor := l.limits.newCursorAt(from)
+		cursor := l.Limits.NewCursorAt(from)
 		for progressAt := time.Now(); cursor.FetchOffset() < to; {
 			offset := cursor.FetchOffset()
-			items, _, err := l.advanceCursor(ctx, l.comparison.source, cursor, source.PartitionFetchBytesMax)
+			items, _, err := l.AdvanceCursor(ctx, l.Comparison.Source, cursor, source.PartitionFetchBytesMax)
 			if !yieldRecords(items, to, yield) || cursor.End() >= to {
 				return
 			}
 
 			if source.NeedsSkip(err) {
 				var next int64
-				next, err = l.findUncopyableEnd(ctx, l.comparison, cursor.FetchOffset(), err)
-				cursor = l.limits.newCursorAt(next)
+				next, err = l.FindUncopyableEnd(ctx, l.Comparison, cursor.FetchOffset(), err)
+				cursor = l.Limits.NewCursorAt(next)
 			}
 
 			if cursor.FetchOffset() != offset {
@@ -185,15 +189,15 @@ func yieldRecords(items []convert.Item, to int64, yield func(client.Record, erro
 	return true
 }
 
-// findFirstDifference lowers the offset of a DivergedError in err to the first one at which the logs
+// FindFirstDifference lowers the offset of a DivergedError in err to the first one at which the logs
 // differ. The comparison of the last records finds only the start of its own range.
-func (c *Clusters) findFirstDifference(ctx context.Context, p comparison, err error) error {
+func (c *Pair) FindFirstDifference(ctx context.Context, p Comparison, err error) error {
 	diverged, ok := errors.AsType[*convert.DivergedError](err)
 	if !ok {
 		return err
 	}
 
-	l, searchErr := c.openLogPair(ctx, p)
+	l, searchErr := c.OpenLogPair(ctx, p)
 	if searchErr == nil {
 		searchErr = l.bisect(ctx, &diverged.Offset)
 	}
@@ -205,8 +209,8 @@ func (c *Clusters) findFirstDifference(ctx context.Context, p comparison, err er
 }
 
 // bisect relies on log matching: below an offset with the same record, both logs are the same.
-func (l *logPair) bisect(ctx context.Context, first *int64) error {
-	low, high := max(l.start, l.sourceStart), *first
+func (l *LogPair) bisect(ctx context.Context, first *int64) error {
+	low, high := max(l.Start, l.SourceStart), *first
 	hasMatch := false
 	for low < high {
 		middle := low + (high-low)/2
@@ -224,7 +228,7 @@ func (l *logPair) bisect(ctx context.Context, first *int64) error {
 	}
 
 	// The source may have compacted its own records at the first offsets that differ.
-	at, _, err := l.probe(ctx, low, *first, hasMatch || l.needsMatch)
+	at, _, err := l.probe(ctx, low, *first, hasMatch || l.NeedsMatch)
 	if err == nil {
 		*first = at
 	}
@@ -233,7 +237,7 @@ func (l *logPair) bisect(ctx context.Context, first *int64) error {
 
 // probe returns the first offset in a range at which the logs match or differ, or the end of the
 // range. Compaction can explain a record that only this cluster has, so that counts only if isStrict.
-func (l *logPair) probe(ctx context.Context, from, to int64, isStrict bool) (at int64, isMatch bool, err error) {
+func (l *LogPair) probe(ctx context.Context, from, to int64, isStrict bool) (at int64, isMatch bool, err error) {
 	for pair, err := range l.pairs(ctx, from, to) {
 		switch {
 		case err != nil:
@@ -244,4 +248,12 @@ func (l *logPair) probe(ctx context.Context, from, to int64, isStrict bool) (at 
 		}
 	}
 	return to, false, nil
+}
+
+// IsSameRecord reports whether two records are equal, apart from their offsets.
+func IsSameRecord(a, b client.Record) bool {
+	same := func(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
+	sameHeader := func(a, b recordbatch.Header) bool { return a.Key == b.Key && same(a.Value, b.Value) }
+	return a.TimestampMillis == b.TimestampMillis && same(a.Key, b.Key) && same(a.Value, b.Value) &&
+		slices.EqualFunc(a.Headers, b.Headers, sameHeader)
 }

@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -30,7 +31,7 @@ type partitionCopier struct {
 	*pipeline
 	topic  *multiraftv1.MirroredTopic
 	index  int
-	limits sizeLimits
+	limits clusters.SizeLimits
 	// canRecordCause is true if the cluster version stores the cause of a fault.
 	canRecordCause bool
 	tracker        partitionTracker
@@ -47,7 +48,7 @@ func (p *partitionCopier) currentSlots() slots {
 func (p *partitionCopier) run(ctx context.Context) {
 	for {
 		err := p.copyUntilError(ctx)
-		if isDiverged(err) {
+		if clusters.IsDiverged(err) {
 			err = p.recordDivergence(ctx, err)
 			if err == nil {
 				p.tracker.setDiverged()
@@ -71,23 +72,24 @@ func (p *partitionCopier) run(ctx context.Context) {
 // recordDivergence stores the first offset at which the logs differ. It returns client.OffsetInUse if
 // an operator has skipped records since this copier started, which explains the difference.
 func (p *partitionCopier) recordDivergence(ctx context.Context, cause error) error {
-	ctx, cancel := context.WithTimeout(ctx, comparisonTimeout)
+	ctx, cancel := context.WithTimeout(ctx, clusters.ComparisonTimeout)
 	defer cancel()
 
-	mirrors, listErr := p.listMirrors(ctx)
+	mirrors, listErr := p.ListMirrors(ctx)
 	from, findErr := p.findSource(ctx)
 	if err := cmp.Or(listErr, findErr); err != nil {
 		return fmt.Errorf("%w; %w", cause, err)
 	}
 
-	c := newComparison(p.topic, from, p.limits)
+	c := clusters.NewComparison(p.topic, from, p.limits)
 	for _, t := range mirrors.GetTopics() {
-		if t.GetTopicId() == c.topicID && skippedRange(t, uint32(p.index)).GetToOffset() != c.skipped.GetToOffset() {
+		if t.GetTopicId() == c.TopicID &&
+			clusters.SkippedRange(t, uint32(p.index)).GetToOffset() != c.Skipped.GetToOffset() {
 			return client.OffsetInUse
 		}
 	}
 
-	cause = p.findFirstDifference(ctx, c, cause)
+	cause = p.FindFirstDifference(ctx, c, cause)
 	first, _ := errors.AsType[*convert.DivergedError](cause)
 	fault := &multiraftv1.MirrorFault{Diverged: true, FromOffset: first.Offset, ToOffset: first.Offset + 1}
 	if err := p.recordFault(ctx, fault); err != nil {
@@ -142,7 +144,7 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 	}
 	defer starts.Release(1)
 
-	local, err := p.readLocalPartition(ctx, newComparison(p.topic, from, p.limits))
+	local, err := p.ReadLocalPartition(ctx, clusters.NewComparison(p.topic, from, p.limits))
 	if err != nil {
 		return nil, err
 	}
@@ -150,11 +152,11 @@ func (p *partitionCopier) startAttempt(ctx context.Context) (*copyAttempt, error
 
 	a := &copyAttempt{
 		from:        from,
-		localLeader: local.info.GetLeader(),
-		cursor:      p.limits.newCursor(local.tail),
+		localLeader: local.Info.GetLeader(),
+		cursor:      p.limits.NewCursor(local.Tail),
 		sequencer:   convert.NewSequencer(rand.Uint64()),
 	}
-	if local.tail.End > local.info.GetLogStart() {
+	if local.Tail.End > local.Info.GetLogStart() {
 		a.backlogEnd = unknownBacklogEnd
 	}
 
@@ -173,7 +175,7 @@ func (p *partitionCopier) findSource(ctx context.Context) (none source.LedPartit
 	case err != nil:
 		return none, err
 	case p.index >= len(t.Leaders):
-		return none, errExtraPartitions
+		return none, clusters.ErrExtraPartitions
 	case t.Leaders[p.index].Broker < 0:
 		return none, source.ErrNoLeader
 	}
@@ -199,7 +201,7 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *s
 		a.backlogEnd = r.HighWatermark
 	}
 
-	items, convertErr := p.convert(ctx, a.cursor, r.Fetched)
+	items, convertErr := p.Convert(ctx, a.cursor, r.Fetched)
 	slot.shrinkTo(items)
 	if convertErr == nil {
 		a.subscription.Request(a.cursor.FetchOffset()) // the next fetch overlaps with the append
@@ -231,7 +233,7 @@ func (p *partitionCopier) handleResult(ctx context.Context, a *copyAttempt, r *s
 // outlives the copier, which could not find the gap again.
 func (p *partitionCopier) recordCompactedGap(ctx context.Context, items []convert.Item, isInBacklog bool) error {
 	status := p.tracker.status()
-	isRecorded := time.Since(status.compactedGapAt) < roundInterval
+	isRecorded := time.Since(status.compactedGapAt) < RoundInterval
 	if isRecorded || !status.exceededTombstoneRetention() && !(isInBacklog && p.canRecordCause) {
 		return nil
 	}
@@ -262,11 +264,11 @@ func (p *partitionCopier) skipDeletedRecords(ctx context.Context, a *copyAttempt
 
 	for _, skip := range items {
 		// Another copier may have stored the records in time.
-		local, err := p.readLocalPartition(ctx, newComparison(p.topic, a.from, p.limits))
+		local, err := p.ReadLocalPartition(ctx, clusters.NewComparison(p.topic, a.from, p.limits))
 		if err != nil {
 			return err
 		}
-		if local.tail.End != skip.Expected {
+		if local.Tail.End != skip.Expected {
 			return client.OffsetInUse
 		}
 
@@ -285,5 +287,5 @@ func (p *partitionCopier) recordFault(ctx context.Context, fault *multiraftv1.Mi
 	defer cancel()
 
 	fault.Partition = uint32(p.index)
-	return p.local.Mirrors().RecordFault(ctx, p.topic.GetTopicId(), fault)
+	return p.Local.Mirrors().RecordFault(ctx, p.topic.GetTopicId(), fault)
 }

@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -110,7 +111,7 @@ type copierKey struct {
 	convert.Partition
 	startMillis int64
 	recovery    uint64
-	limits      sizeLimits
+	limits      clusters.SizeLimits
 	canRepair   bool
 	hasDiverged bool
 	skippedTo   int64
@@ -136,10 +137,10 @@ func (p *copierPool) update(ctx context.Context, topics topicSet, cluster *multi
 				Partition:   convert.Partition{TopicID: id, Index: i},
 				startMillis: t.GetStartMs(),
 				recovery:    cluster.GetRecovery(),
-				limits:      limitsOf(cluster),
-				canRepair:   supportsRepair(cluster),
-				hasDiverged: hasDiverged(t.MirroredTopic, i),
-				skippedTo:   skippedRange(t.MirroredTopic, i).GetToOffset(),
+				limits:      clusters.LimitsOf(cluster),
+				canRepair:   clusters.SupportsRepair(cluster),
+				hasDiverged: clusters.HasDiverged(t.MirroredTopic, i),
+				skippedTo:   clusters.SkippedRange(t.MirroredTopic, i).GetToOffset(),
 			}
 
 			// A divergence can be recorded and resolved between two rounds.

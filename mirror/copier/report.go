@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"context"
@@ -7,20 +7,19 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 const (
 	reportsPerRequest = 250
-	// These are the limits of MirrorService.ReportMirrors.
+	// problemsPerTopicMax is a limit of MirrorService.ReportMirrors.
 	problemsPerTopicMax = 5
-	reportTextBytesMax  = 1024
 	// catchUpPeriod is the shortest period over which the time remaining is estimated, once the
 	// copier has run for that long.
 	catchUpPeriod = time.Minute
@@ -60,7 +59,7 @@ func (r *reporter) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case result = <-r.results:
-		case <-time.After(roundInterval + 2*checkpointWait):
+		case <-time.After(RoundInterval + 2*checkpointWait):
 			result.groups = nil // an outdated report could call a consumer group ready
 		}
 
@@ -94,8 +93,10 @@ func (r *reporter) buildTopicReports(result *roundResult) (reports []*multiraftv
 	for name, f := range result.skipped {
 		if f.isDue() {
 			problem := reportedReason(f.toRisk(fmt.Sprintf("source topic %s is not mirrored", name), name))
-			reports = append(reports,
-				&multiraftv1.MirrorTopicReport{Name: reportText(name), Problems: []*multiraftv1.HealthReason{problem}})
+			reports = append(reports, &multiraftv1.MirrorTopicReport{
+				Name:     clusters.ReportText(name),
+				Problems: []*multiraftv1.HealthReason{problem},
+			})
 		}
 	}
 	return reports
@@ -161,7 +162,7 @@ func (r *reporter) logProblems(topics []*multiraftv1.MirrorTopicReport, result *
 
 	r.hasProblems = len(current) > 0
 	if len(result.excluded) > 0 {
-		warn("source topics are excluded: " + summarizeNames(result.excluded))
+		warn("source topics are excluded: " + clusters.SummarizeNames(result.excluded))
 	}
 	r.loggedProblems = current
 }
@@ -217,11 +218,6 @@ func FormatCopiedShare(lag, sourceOffsets int64) string {
 		return "100%"
 	}
 	return fmt.Sprintf("%d%%", min(99, int(100*float64(max(0, sourceOffsets-lag))/float64(max(sourceOffsets, lag)))))
-}
-
-// reportText makes text from the source fit into a report.
-func reportText(s string) string {
-	return strings.ToValidUTF8(s[:min(len(s), reportTextBytesMax)], "?")
 }
 
 // catchUpEstimator estimates when a lag will reach 0, from its recent decrease.

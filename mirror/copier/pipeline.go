@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	"github.com/multiraftd/multiraftd/mirror/source"
@@ -23,16 +24,16 @@ const (
 
 // pipeline holds what the copiers of all partitions share.
 type pipeline struct {
-	*Clusters
+	*clusters.Pair
 	fetcher *source.Fetcher
 	streams client.AppendStreams
 	// slotsAfterTimeout keeps the partitions that are unavailable here from delaying the others.
 	slots, slotsAfterTimeout slots
 }
 
-func newPipeline(ctx context.Context, pair *Clusters, bytesPerSecond int) *pipeline {
+func newPipeline(ctx context.Context, pair *clusters.Pair, bytesPerSecond int) *pipeline {
 	return &pipeline{
-		Clusters:          pair,
+		Pair:              pair,
 		fetcher:           source.NewFetcher(ctx, pair.Source, bytesPerSecond),
 		slots:             newSlots(concurrentAppendsMax),
 		slotsAfterTimeout: newSlots(bounded.ConcurrentRequestsMax),
@@ -111,5 +112,5 @@ func (p *partitionCopier) send(ctx context.Context, a *copyAttempt, items []conv
 			appends[i].Content = &multiraftv1.AppendItem_SkipTo{SkipTo: it.End}
 		}
 	}
-	return p.local.Mirrors().AppendShared(ctx, &p.streams, a.localLeader, appends)
+	return p.Local.Mirrors().AppendShared(ctx, &p.streams, a.localLeader, appends)
 }

@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"cmp"
@@ -10,19 +10,22 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/convert"
 	"github.com/multiraftd/multiraftd/mirror/source"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-// roundInterval is how often the copier looks for new topics, copies offsets and reports.
-const roundInterval = 5 * time.Second
+// RoundInterval is how often the copier looks for new topics, copies offsets and reports.
+const RoundInterval = 5 * time.Second
 
-// RunConfig configures the copier.
-type RunConfig struct {
-	Topics, Groups Filter
+// Config configures the copier.
+type Config struct {
+	Topics, Groups clusters.Filter
 	// Existing makes a topic that already exists here follow the source, if the source continues
 	// its log.
 	Existing       bool
@@ -33,8 +36,8 @@ type RunConfig struct {
 // Run copies topics and committed offsets until ctx ends, and then returns nil. It returns an error
 // if a cluster cannot be used at the start, or if this cluster is replaced by another. It reports
 // and retries all other errors.
-func Run(ctx context.Context, pair *Clusters, cfg RunConfig) error {
-	meta, _, err := pair.describeBoth(ctx)
+func Run(ctx context.Context, pair *clusters.Pair, cfg Config) error {
+	meta, _, err := pair.DescribeBoth(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -61,8 +64,8 @@ func Run(ctx context.Context, pair *Clusters, cfg RunConfig) error {
 
 // copier holds the state of the goroutine that runs the rounds.
 type copier struct {
-	*Clusters
-	cfg             RunConfig
+	*clusters.Pair
+	cfg             Config
 	sourceClusterID string // as of the start
 	canRepair       bool   // the cluster version has raftcore.FeatureMirrorRepair
 	discovery       discovery
@@ -72,8 +75,8 @@ type copier struct {
 	reporter        *reporter
 	last            roundResult
 
-	// localGroups is read only once per settingsInterval, because it takes a request per group.
-	localGroups       localGroups
+	// clusters.LocalGroups is read only once per SettingsInterval, because it takes a request per group.
+	localGroups       clusters.LocalGroups
 	localGroupsReadAt time.Time
 
 	loggedShareGroups string
@@ -87,20 +90,20 @@ type roundResult struct {
 	topicFailures, skipped map[string]failure
 	excluded               []string
 	groups                 []*multiraftv1.MirrorGroupReport
-	groupPairs             groupPairs // nil if the consumer groups could not be read
-	offsetsReadAt          time.Time  // when the offsets that were last copied were read at the source
+	groupPairs             clusters.GroupPairs // nil if the consumer groups could not be read
+	offsetsReadAt          time.Time           // when the offsets that were last copied were read at the source
 	failure                failure
 	finishedAt             time.Time
 }
 
-func newCopier(ctx context.Context, pair *Clusters, cfg RunConfig) *copier {
+func newCopier(ctx context.Context, pair *clusters.Pair, cfg Config) *copier {
 	return &copier{
-		Clusters: pair,
-		cfg:      cfg,
+		Pair: pair,
+		cfg:  cfg,
 		discovery: discovery{
-			Clusters:     pair,
+			Pair:         pair,
 			topics:       cfg.Topics,
-			selection:    &multiraftv1.MirrorSelection{Topics: cfg.Topics.toStored(), Groups: cfg.Groups.toStored()},
+			selection:    &multiraftv1.MirrorSelection{Topics: cfg.Topics.ToStored(), Groups: cfg.Groups.ToStored()},
 			existing:     cfg.Existing,
 			logger:       cfg.Logger,
 			failures:     map[string]failure{},
@@ -108,9 +111,9 @@ func newCopier(ctx context.Context, pair *Clusters, cfg RunConfig) *copier {
 			hasSelection: map[uint64]bool{},
 		},
 		pool:         copierPool{pipeline: newPipeline(ctx, pair, cfg.BytesPerSecond)},
-		verifier:     keyVerifier{Clusters: pair, logger: cfg.Logger},
-		checkpointer: checkpointer{local: pair.local, appliedAt: time.Now()},
-		reporter:     newReporter(pair.local, cfg.Logger),
+		verifier:     keyVerifier{Pair: pair, logger: cfg.Logger},
+		checkpointer: checkpointer{local: pair.Local, appliedAt: time.Now()},
+		reporter:     newReporter(pair.Local, cfg.Logger),
 	}
 }
 
@@ -126,7 +129,7 @@ func (c *copier) runRounds(ctx context.Context) error {
 		c.last.failure = c.last.failure.after(err)
 		c.last.finishedAt = time.Now()
 		c.reporter.publish(c.last)
-		if !sleep.For(ctx, roundInterval-time.Since(start)) {
+		if !sleep.For(ctx, RoundInterval-time.Since(start)) {
 			return nil
 		}
 	}
@@ -175,18 +178,18 @@ func (c *copier) runRound(ctx context.Context) error {
 	c.last.groups = c.checkpointer.groups.buildReports(r.groups, latest.Offsets, latest.waitExplainer(&c.last))
 	c.last.offsetsReadAt = c.checkpointer.readAt
 	if r.groupsErr == nil && localErr == nil {
-		c.last.groupPairs = pairGroups(topics.following(), r.groups, c.localGroups)
+		c.last.groupPairs = clusters.PairGroups(topics.following(), r.groups, c.localGroups)
 		localErr = c.deleteOffsets(ctx, r.groups)
 	}
 	return cmp.Or(r.groupsErr, endsErr, startsErr, err, localErr, meta.CoordinatorErr)
 }
 
 func (c *copier) refreshLocalGroups(ctx context.Context) error {
-	if time.Since(c.localGroupsReadAt) < settingsInterval {
+	if time.Since(c.localGroupsReadAt) < SettingsInterval {
 		return nil
 	}
 
-	groups, err := c.describeLocalGroups(ctx, c.cfg.Groups.Matches)
+	groups, err := c.DescribeLocalGroups(ctx, c.cfg.Groups.Matches)
 	if err == nil {
 		c.localGroups, c.localGroupsReadAt = groups, time.Now()
 	}
@@ -201,7 +204,7 @@ func (c *copier) deleteOffsets(ctx context.Context, read []source.Group) error {
 		isRead[g.Name] = true
 	}
 
-	deleted := c.last.groupPairs.deletedAtSource()
+	deleted := c.last.groupPairs.DeletedAtSource()
 	maps.DeleteFunc(deleted, func(name string, _ []*multiraftv1.OffsetToCommit) bool { return !isRead[name] })
 	if len(deleted) == 0 || !c.canRepair {
 		return nil
@@ -209,8 +212,8 @@ func (c *copier) deleteOffsets(ctx context.Context, read []source.Group) error {
 
 	c.localGroupsReadAt = time.Time{}
 	c.cfg.Logger.Info("deleting offsets that the source no longer has",
-		"groups", summarizeNames(slices.Collect(maps.Keys(deleted))))
-	return cmp.Or(slices.Collect(maps.Values(c.copyOffsets(ctx, deleted)))...)
+		"groups", clusters.SummarizeNames(slices.Collect(maps.Keys(deleted))))
+	return cmp.Or(slices.Collect(maps.Values(c.CopyOffsets(ctx, deleted)))...)
 }
 
 func (c *copier) readGroups(ctx context.Context) ([]source.Group, error) {
@@ -220,7 +223,7 @@ func (c *copier) readGroups(ctx context.Context) ([]source.Group, error) {
 	}
 
 	c.logShareGroups(listed)
-	expected := c.localGroups.withCopiedOffsets(c.last.topics.following())
+	expected := c.localGroups.WithCopiedOffsets(c.last.topics.following())
 
 	var topics []*source.Topic
 	for _, t := range c.last.topics {
@@ -244,7 +247,7 @@ func (c *copier) readGroups(ctx context.Context) ([]source.Group, error) {
 
 // updateTopics makes this cluster's topics and the running partition copiers match the source.
 func (c *copier) updateTopics(ctx context.Context) error {
-	meta, mirrors, err := c.describeBoth(ctx)
+	meta, mirrors, err := c.DescribeBoth(ctx)
 	if err != nil {
 		return err
 	}
@@ -265,7 +268,7 @@ func (c *copier) updateTopics(ctx context.Context) error {
 // dropFinishedTopics stops copying the topics that were promoted or deleted while the source is
 // lost.
 func (c *copier) dropFinishedTopics(ctx context.Context) error {
-	mirrors, err := c.listMirrors(ctx)
+	mirrors, err := c.ListMirrors(ctx)
 	if err == nil {
 		c.setTopics(ctx, &source.Metadata{}, mirrors)
 	}
@@ -300,7 +303,23 @@ func (c *copier) setTopics(ctx context.Context, meta *source.Metadata, mirrors *
 	}
 
 	c.last.excluded = c.discovery.excluded
-	c.canRepair = supportsRepair(mirrors)
+	c.canRepair = clusters.SupportsRepair(mirrors)
 	c.pool.update(ctx, c.last.topics, mirrors)
-	c.verifier.startNext(ctx, c.last.topics, limitsOf(mirrors))
+	c.verifier.startNext(ctx, c.last.topics, clusters.LimitsOf(mirrors))
+}
+
+// logShareGroups logs the source's share groups whenever they change.
+func (c *copier) logShareGroups(listed []kadm.ListedGroup) {
+	var names []string
+	for _, g := range listed {
+		if source.IsShareGroup(g) {
+			names = append(names, clusters.ReportText(g.Group))
+		}
+	}
+
+	summary := clusters.SummarizeNames(names)
+	if len(names) > 0 && summary != c.loggedShareGroups {
+		c.cfg.Logger.Warn("share groups are not copied; mrctl mirror check prints how to move them", "groups", summary)
+	}
+	c.loggedShareGroups = summary
 }

@@ -1,11 +1,10 @@
-package mirror
+package clusters
 
 import (
 	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -17,15 +16,16 @@ import (
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// topicSettings holds the settings that a copy of a source topic must have.
-type topicSettings struct {
-	values       map[string]string
-	isCompacting bool
+// TopicSettings holds the settings that a copy of a source topic must have.
+type TopicSettings struct {
+	Values       map[string]string
+	IsCompacting bool
 }
 
-func (c *Clusters) wantedSettings(
+// WantedSettings reads the settings of a source topic, and returns those that its copy must have.
+func (c *Pair) WantedSettings(
 	ctx context.Context, topic string, cluster *multiraftv1.ListMirrorsResponse,
-) (wanted topicSettings, err error) {
+) (wanted TopicSettings, err error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
@@ -34,18 +34,18 @@ func (c *Clusters) wantedSettings(
 		return wanted, err
 	}
 
-	wanted.values, err = settingsToCopy(described.Configs, cluster)
-	policy := settings.SplitList(wanted.values[metadata.SettingCleanupPolicy])
-	wanted.isCompacting = slices.Contains(policy, metadata.CompactPolicy)
+	wanted.Values, err = SettingsToCopy(described.Configs, cluster)
+	policy := settings.SplitList(wanted.Values[metadata.SettingCleanupPolicy])
+	wanted.IsCompacting = slices.Contains(policy, metadata.CompactPolicy)
 	described.UnknownTags.Each(func(tag uint32, _ []byte) {
-		wanted.isCompacting = wanted.isCompacting && tag != settings.CompactionOffTag
+		wanted.IsCompacting = wanted.IsCompacting && tag != settings.CompactionOffTag
 	})
 	return wanted, err
 }
 
-// settingsToCopy returns the effective values of the settings that take effect here, normalized as
+// SettingsToCopy returns the effective values of the settings that take effect here, normalized as
 // the nodes store them. Defaults are included, because the two clusters have different ones.
-func settingsToCopy(
+func SettingsToCopy(
 	described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
 ) (map[string]string, error) {
 	var changes []*metav1.TopicSetting
@@ -71,40 +71,32 @@ func settingsToCopy(
 	return values, nil
 }
 
-// settingsChange holds the wanted settings that a topic does not have yet.
-type settingsChange struct {
-	topicSettings
-	names []string // empty if nothing changes
+// SettingsChange holds the wanted settings that a topic does not have yet.
+type SettingsChange struct {
+	TopicSettings
+	Names []string // empty if nothing changes
 }
 
-func (s topicSettings) changeFrom(current []*multiraftv1.TopicSetting, isCompacting bool) settingsChange {
-	change := settingsChange{topicSettings: topicSettings{maps.Clone(s.values), s.isCompacting}}
+// ChangeFrom returns the change that gives a topic the settings s.
+func (s TopicSettings) ChangeFrom(current []*multiraftv1.TopicSetting, isCompacting bool) SettingsChange {
+	change := SettingsChange{TopicSettings: TopicSettings{maps.Clone(s.Values), s.IsCompacting}}
 	for _, c := range current {
-		if s.values[c.GetName()] == c.GetValue() {
-			delete(change.values, c.GetName())
+		if s.Values[c.GetName()] == c.GetValue() {
+			delete(change.Values, c.GetName())
 		}
 	}
 
-	change.names = slices.Sorted(maps.Keys(change.values))
-	if s.isCompacting != isCompacting {
-		change.names = append(change.names, "compaction")
+	change.Names = slices.Sorted(maps.Keys(change.Values))
+	if s.IsCompacting != isCompacting {
+		change.Names = append(change.Names, "compaction")
 	}
 	return change
 }
 
-func (c *Clusters) copySettings(ctx context.Context, topicID uint64, change settingsChange) error {
-	if len(change.names) == 0 {
+// CopySettings applies a change to a mirrored topic. It sends no request if the change is empty.
+func (c *Pair) CopySettings(ctx context.Context, topicID uint64, change SettingsChange) error {
+	if len(change.Names) == 0 {
 		return nil
 	}
-	return c.local.Mirrors().CopySettings(ctx, topicID, change.values, &change.isCompacting)
-}
-
-func tieringSettingsOf(all []*multiraftv1.TopicSetting) map[string]string {
-	values := map[string]string{}
-	for _, s := range all {
-		if strings.HasPrefix(s.GetName(), "local.") || strings.HasPrefix(s.GetName(), "remote.") {
-			values[s.GetName()] = s.GetValue()
-		}
-	}
-	return values
+	return c.Local.Mirrors().CopySettings(ctx, topicID, change.Values, &change.IsCompacting)
 }

@@ -1,4 +1,4 @@
-package mirror
+package clusters
 
 import (
 	"context"
@@ -21,28 +21,28 @@ const (
 	concurrentConversionsMax = 2
 )
 
-// Clusters holds the clients of the source and of this cluster. The caller closes both.
-type Clusters struct {
+// Pair holds the clients of the source and of this cluster. The caller closes both.
+type Pair struct {
 	Source          *source.Cluster
-	local           *client.Client
+	Local           *client.Client
 	readLimiter     *rate.Limiter
 	conversionSlots *semaphore.Weighted
 }
 
-// NewClusters returns the Clusters for two clients. kafka must come from package source, which
+// NewPair returns the Pair for two clients. kafka must come from package source, which
 // limits the memory for responses.
-func NewClusters(kafka *kgo.Client, local *client.Client) *Clusters {
-	return &Clusters{
+func NewPair(kafka *kgo.Client, local *client.Client) *Pair {
+	return &Pair{
 		Source:          &source.Cluster{Client: kafka},
-		local:           local,
+		Local:           local,
 		readLimiter:     rate.NewLimiter(readsPerSecond, readsPerSecond),
 		conversionSlots: semaphore.NewWeighted(concurrentConversionsMax),
 	}
 }
 
-// describeBoth returns the current topics of the source, and the mirrors of this cluster.
-func (c *Clusters) describeBoth(ctx context.Context) (*source.Metadata, *multiraftv1.ListMirrorsResponse, error) {
-	mirrors, err := c.listMirrors(ctx)
+// DescribeBoth returns the current topics of the source, and the mirrors of this cluster.
+func (c *Pair) DescribeBoth(ctx context.Context) (*source.Metadata, *multiraftv1.ListMirrorsResponse, error) {
+	mirrors, err := c.ListMirrors(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -57,9 +57,10 @@ func (c *Clusters) describeBoth(ctx context.Context) (*source.Metadata, *multira
 	return meta, mirrors, nil
 }
 
-func (c *Clusters) listMirrors(ctx context.Context) (*multiraftv1.ListMirrorsResponse, error) {
+// ListMirrors returns the mirrored topics of this cluster.
+func (c *Pair) ListMirrors(ctx context.Context) (*multiraftv1.ListMirrorsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, bounded.RequestTimeout)
 	defer cancel()
 
-	return c.local.Mirrors().List(ctx)
+	return c.Local.Mirrors().List(ctx)
 }

@@ -1,4 +1,4 @@
-package mirror
+package copier
 
 import (
 	"cmp"
@@ -20,9 +20,9 @@ const (
 	// older one.
 	checkpointWait         = time.Second
 	checkpointPollInterval = 50 * time.Millisecond
-	// logStartDelayMax limits how long records that the source has deleted wait for a checkpoint,
+	// LogStartDelayMax limits how long records that the source has deleted wait for a checkpoint,
 	// so that one blocked partition cannot fill the disks.
-	logStartDelayMax = 5 * time.Minute
+	LogStartDelayMax = 5 * time.Minute
 )
 
 // checkpoint adds the source's log start offsets to a convert.Checkpoint. They wait like committed
@@ -164,7 +164,7 @@ func (c *checkpointer) advance(ctx context.Context, latest *checkpoint, topics t
 		c.appliedAt, c.readAt = time.Now(), reached.readAt
 		c.groups.stored = storeOffsets(ctx, c.local, &reached.Checkpoint, topics.progressOf)
 		return c.advanceLogStarts(ctx, reached.logStarts, topics)
-	case time.Since(c.appliedAt) > logStartDelayMax:
+	case time.Since(c.appliedAt) > LogStartDelayMax:
 		return c.advanceLogStarts(ctx, latest.logStarts, topics)
 	}
 	return nil

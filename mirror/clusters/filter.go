@@ -1,4 +1,4 @@
-package mirror
+package clusters
 
 import (
 	"regexp"
@@ -28,15 +28,8 @@ func CompilePatterns(texts []string) (all Patterns, err error) {
 	return all, nil
 }
 
-// exactNames returns patterns for the names of the reported topics.
-func exactNames(topics []*multiraftv1.MirrorTopicReport) (all Patterns) {
-	for _, t := range topics {
-		all = append(all, regexp.MustCompile(regexp.QuoteMeta(t.GetName())))
-	}
-	return all
-}
-
-func (all Patterns) match(name string) bool {
+// Match reports whether any pattern matches the whole name.
+func (all Patterns) Match(name string) bool {
 	return slices.ContainsFunc(all, func(re *regexp.Regexp) bool {
 		at := re.FindStringIndex(name)
 		return at != nil && at[0] == 0 && at[1] == len(name)
@@ -54,43 +47,23 @@ func (all Patterns) texts() (texts []string) {
 type Filter struct{ Include, Exclude Patterns }
 
 // Matches reports whether f selects name.
-func (f Filter) Matches(name string) bool { return f.includes(name) && !f.Exclude.match(name) }
+func (f Filter) Matches(name string) bool { return f.Includes(name) && !f.Exclude.Match(name) }
 
-func (f Filter) includes(name string) bool { return len(f.Include) == 0 || f.Include.match(name) }
+// Includes is like Matches, but ignores f.Exclude.
+func (f Filter) Includes(name string) bool { return len(f.Include) == 0 || f.Include.Match(name) }
 
-// selectsNewTopic reports whether f selects a source topic that is not mirrored yet. An operational
+// SelectsNewTopic reports whether f selects a source topic that is not mirrored yet. An operational
 // topic is selected only by its exact name.
-func (f Filter) selectsNewTopic(meta *source.Metadata, name string) bool {
+func (f Filter) SelectsNewTopic(meta *source.Metadata, name string) bool {
 	isExactName := func(text string) bool { return text == name || text == regexp.QuoteMeta(name) }
 	return f.Matches(name) && (!meta.IsOperational(name) || slices.ContainsFunc(f.Include.texts(), isExactName))
 }
 
-// toStored returns nil if f is too large to be stored with a topic.
-func (f Filter) toStored() *multiraftv1.NameFilter {
+// ToStored returns nil if f is too large to be stored with a topic.
+func (f Filter) ToStored() *multiraftv1.NameFilter {
 	stored := &multiraftv1.NameFilter{Include: f.Include.texts(), Exclude: f.Exclude.texts()}
 	if proto.Size(stored) > metadata.NameFilterBytesMax {
 		return nil
 	}
 	return stored
-}
-
-// storedFilters compiles the filters that are stored with topics. Most topics have the same ones.
-type storedFilters map[string]*Filter
-
-// compile returns nil if the filter is absent or invalid, which both leave the selection unknown.
-func (cache storedFilters) compile(stored *multiraftv1.NameFilter) *Filter {
-	if stored == nil {
-		return nil
-	}
-
-	key := stored.String()
-	if _, ok := cache[key]; !ok {
-		include, includeErr := CompilePatterns(stored.GetInclude())
-		exclude, excludeErr := CompilePatterns(stored.GetExclude())
-		cache[key] = nil
-		if includeErr == nil && excludeErr == nil {
-			cache[key] = &Filter{include, exclude}
-		}
-	}
-	return cache[key]
 }

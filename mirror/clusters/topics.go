@@ -1,0 +1,60 @@
+package clusters
+
+import (
+	"context"
+	"slices"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/mirror/source"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// PlanTopic returns an empty copy of a source topic.
+func (c *Pair) PlanTopic(
+	ctx context.Context, cluster *multiraftv1.ListMirrorsResponse, from *source.Topic,
+) (t client.NewTopic, err error) {
+	settings, err := c.WantedSettings(ctx, from.Name, cluster)
+	if err != nil {
+		return t, err
+	}
+
+	partitions := source.PartitionsOf(from)
+	starts, err := c.Source.ListOffsets(ctx, source.LogStart, partitions...)
+	if err != nil {
+		return t, err
+	}
+
+	t = client.NewTopic{
+		Name:       from.Name,
+		Partitions: uint32(len(partitions)),
+		Replicas:   cluster.GetDefaultReplicas(),
+		Settings:   settings.Values,
+		Compacting: &settings.IsCompacting,
+	}
+	for _, p := range partitions {
+		t.FirstOffsets = append(t.FirstOffsets, starts[p.TopicPartition])
+	}
+	return t, nil
+}
+
+// SupportsRepair reports whether the cluster version has raftcore.FeatureMirrorRepair.
+func SupportsRepair(cluster *multiraftv1.ListMirrorsResponse) bool {
+	return raftcore.Version(cluster.GetClusterVersion()).Has(raftcore.FeatureMirrorRepair)
+}
+
+// Following returns the topics that have not been promoted.
+func Following(topics []*multiraftv1.MirroredTopic) []*multiraftv1.MirroredTopic {
+	return slices.DeleteFunc(slices.Clone(topics), (*multiraftv1.MirroredTopic).GetPromoted)
+}
+
+// AppendGap advances the end of a partition without storing records.
+func (c *Pair) AppendGap(ctx context.Context, topicID uint64, partition uint32, from, to int64) error {
+	return c.Local.Mirrors().Append(ctx, 0, []*multiraftv1.AppendItem{{
+		TopicId:        topicID,
+		Partition:      partition,
+		Content:        &multiraftv1.AppendItem_SkipTo{SkipTo: to},
+		ExpectedOffset: &from,
+		KeepOffsets:    true,
+	}})
+}
