@@ -1,6 +1,10 @@
 package settings
 
 import (
+	"errors"
+	"strings"
+	"unicode"
+
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -20,7 +24,13 @@ func IsLeadersPreference(name string) bool {
 	return name == LeadersPreference || name == RedpandaLeadersPreference
 }
 
+// checkLeadersPreference is stricter than the parser, because rack names are printed to terminals
+// and logs.
 func checkLeadersPreference(_ TopicProperties, v string) error {
+	if strings.ContainsFunc(v, unicode.IsControl) {
+		return errors.New("the value must not contain control characters")
+	}
+
 	_, err := leadership.ParsePreference(v)
 	return err
 }
