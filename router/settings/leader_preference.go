@@ -17,7 +17,8 @@ const (
 	RedpandaLeadersPreference = metadata.SettingRedpandaLeadersPreference
 )
 
-const leadersPreferenceDescription = "The racks in which leaders should be: none, racks:A,B or ordered_racks:A,B."
+const leadersPreferenceDescription = "The racks in which leaders should be. " +
+	"With ordered_racks, an earlier rack is better than a later one."
 
 // IsLeadersPreference reports whether name is one of the names of that topic setting.
 func IsLeadersPreference(name string) bool {

@@ -34,3 +34,11 @@ func TestPreferenceRejectsControlCharacters(t *testing.T) {
 		}
 	}
 }
+
+func TestPreferenceErrorGivesSyntaxOnce(t *testing.T) {
+	for what, err := range preferenceErrors("rack:a") {
+		if err == nil || strings.Count(err.Error(), "none, racks:A,B or ordered_racks:A,B") != 1 {
+			t.Errorf("setting %s to rack:a = %v, want an error that gives the syntax once", what, err)
+		}
+	}
+}
