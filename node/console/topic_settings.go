@@ -35,7 +35,7 @@ func (a topicAdminPages) topicProperties(v *visitor, t *metav1.Topic) (settings.
 		ReplicationFactor: int(t.GetReplicas()),
 		RecordBytesMax:    int(described.GetRecordBytesMax()),
 		ClusterVersion:    a.console.cfg.Meta().Version(),
-		MessageMaxBytes:   settings.DefaultsOf(a.console.cfg.Meta())[settings.MessageMaxBytes],
+		ClusterDefaults:   settings.DefaultsOf(a.console.cfg.Meta()),
 	}, err
 }
 

@@ -146,6 +146,67 @@ func TestElectLeadersRespectsPreference(t *testing.T) {
 	})
 }
 
+func TestDescribeConfigsInheritsPreference(t *testing.T) {
+	withLongRunningCluster(t, 3, func(*node.Config) {}, func(c *cluster, cl *kgo.Client) {
+		// A nil value deletes the setting.
+		alter := func(kind kmsg.ConfigResourceType, resource, name string, value *string) {
+			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: value}
+			if value == nil {
+				change.Op = kmsg.IncrementalAlterConfigOpDelete
+			}
+
+			resp := sendRequestToNode[*kmsg.IncrementalAlterConfigsResponse](c, cl, 1,
+				&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+					ResourceType: kind, ResourceName: resource,
+					Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{change},
+				}}})
+			must(c.t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+		}
+
+		// The value and the source of the entry are followed by those of its synonyms.
+		wantListed := func(topic string, want ...string) {
+			c.t.Helper()
+			described := sendRequestToNode[*kmsg.DescribeConfigsResponse](c, cl, 1, &kmsg.DescribeConfigsRequest{
+				IncludeSynonyms: true, Resources: []kmsg.DescribeConfigsRequestResource{
+					{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic},
+				}}).Resources[0]
+			must(c.t, kerr.ErrorForCode(described.ErrorCode))
+
+			var got []string
+			for _, d := range described.Configs {
+				if d.Name != "leaders.preference" {
+					continue
+				}
+
+				got = append(got, fmt.Sprintf("%s %v", *d.Value, d.Source))
+				for _, s := range d.ConfigSynonyms {
+					got = append(got, fmt.Sprintf("%s=%s %v", s.Name, *s.Value, s.Source))
+				}
+			}
+			if !slices.Equal(got, want) {
+				c.t.Errorf("DescribeConfigs(%s) lists leaders.preference as %q, want %q", topic, got, want)
+			}
+		}
+
+		c.createKafkaTopic(cl, 1, "inherits", 1, "")
+		c.createKafkaTopic(cl, 1, "own", 1, "none")
+		c.createKafkaTopic(cl, 1, "redpanda", 1, "")
+		alter(kmsg.ConfigResourceTypeTopic, "redpanda", "redpanda.leaders.preference", new("racks:b"))
+		wantListed("inherits")
+
+		const inherited = "leaders.preference=racks:a DYNAMIC_DEFAULT_BROKER_CONFIG"
+		const builtIn = "leaders.preference= DEFAULT_CONFIG"
+		alter(kmsg.ConfigResourceTypeBroker, "", "leaders.preference", new("racks:a"))
+		wantListed("inherits", "racks:a DYNAMIC_DEFAULT_BROKER_CONFIG", inherited, builtIn)
+		wantListed("own", "none DYNAMIC_TOPIC_CONFIG", "leaders.preference=none DYNAMIC_TOPIC_CONFIG",
+			inherited, builtIn)
+		wantListed("redpanda")
+
+		alter(kmsg.ConfigResourceTypeBroker, "", "leaders.preference", nil)
+		wantListed("inherits")
+	})
+}
+
 // One of ten topics is busy. Its partitions get equally many bytes, so a node's share of the bytes is
 // its share of the leaders.
 func TestGrowthSpreadsBusyTopic(t *testing.T) {

@@ -67,8 +67,15 @@ func (s *Setting) Default(t TopicProperties) string {
 
 // ClusterDefault returns the cluster-wide default of s that applies to topic t, if there is one.
 func (s *Setting) ClusterDefault(t TopicProperties) (value string, ok bool) {
-	if s.Name == MaxMessageBytes {
-		return t.MessageMaxBytes, t.MessageMaxBytes != ""
+	switch s.Name {
+	case MaxMessageBytes:
+		value = t.ClusterDefaults[MessageMaxBytes]
+		return value, value != ""
+	case LeadersPreference:
+		// A topic that has the setting under Redpanda's name does not inherit the default.
+		redpanda, _ := metadata.LookupSetting(t.Config, RedpandaLeadersPreference)
+		value = t.ClusterDefaults[LeadersPreference]
+		return value, value != "" && redpanda == ""
 	}
 
 	value, ok = t.Config.GetRetentionDefaults()[s.Name]

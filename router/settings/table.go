@@ -47,8 +47,8 @@ type TopicProperties struct {
 	// RecordBytesMax is the nodes' record size limit.
 	RecordBytesMax int
 	ClusterVersion raftcore.Version
-	// MessageMaxBytes is the cluster-wide default of max.message.bytes, or empty.
-	MessageMaxBytes string
+	// ClusterDefaults holds the current defaults. Those for retention are in Config instead.
+	ClusterDefaults ClusterDefaults
 	// RemoteStorageError is why no further topic can be tiered, or nil.
 	RemoteStorageError error
 	// FollowsSource is true if the changes come from a mirror's source, which has no local retention.
@@ -324,13 +324,15 @@ var KafkaTopicSettings = []Setting{
 }
 
 // IsListed reports whether s is included when all settings of topic t are listed. As in Kafka 4, a
-// setting that is internal, or that Kafka does not have, is listed only while it is set.
+// setting that is internal, or that Kafka does not have, is listed only while it is set or has a
+// cluster-wide default.
 func (s *Setting) IsListed(t TopicProperties) bool {
 	switch s.Name {
 	case internalSegmentBytes, downconversionEnable, messageFormatVersion, timestampDifferenceMaxMs,
 		LeadersPreference, RedpandaLeadersPreference:
 		_, set := metadata.LookupSetting(t.Config, s.Name)
-		return set
+		_, hasClusterDefault := s.ClusterDefault(t)
+		return set || hasClusterDefault
 	}
 	return true
 }

@@ -68,7 +68,7 @@ func topicValidationProperties(s *Deps, c *metav1.TopicConfig, replicas uint32) 
 		ReplicationFactor: int(replicas),
 		RecordBytesMax:    s.Config.RecordBytesMax,
 		ClusterVersion:    version,
-		MessageMaxBytes:   settings.DefaultsOf(s.Backend.Table().Meta)[settings.MessageMaxBytes],
+		ClusterDefaults:   settings.DefaultsOf(s.Backend.Table().Meta),
 
 		RemoteStorageError: s.Backend.Table().Meta.CheckRemoteStorageOfNodes(),
 	}
