@@ -1,0 +1,64 @@
+package topicsetting
+
+// Settings for retention.
+const (
+	CleanupPolicy  = "cleanup.policy"
+	RetentionBytes = "retention.bytes"
+	RetentionMs    = "retention.ms"
+)
+
+// Settings for compaction. The segment limits also apply to the objects of a tiered topic.
+const (
+	DeleteRetentionMs      = "delete.retention.ms"
+	MaxCompactionLagMs     = "max.compaction.lag.ms"
+	MinCleanableDirtyRatio = "min.cleanable.dirty.ratio"
+	MinCompactionLagMs     = "min.compaction.lag.ms"
+	SegmentBytes           = "segment.bytes"
+	SegmentMs              = "segment.ms"
+)
+
+// Settings for tiered storage.
+const (
+	LocalRetentionBytes      = "local.retention.bytes"
+	LocalRetentionMs         = "local.retention.ms"
+	RemoteLogCopyDisable     = "remote.log.copy.disable"
+	RemoteLogDeleteOnDisable = "remote.log.delete.on.disable"
+	RemoteStorageEnable      = "remote.storage.enable"
+)
+
+// Settings that affect an append.
+const (
+	CompressionType             = "compression.type"
+	GzipLevel                   = "compression.gzip.level"
+	LZ4Level                    = "compression.lz4.level"
+	MaxDecompressedMessageBytes = "max.decompressed.message.bytes"
+	MaxMessageBytes             = "max.message.bytes"
+	TimestampAfterMaxMs         = "message.timestamp.after.max.ms"
+	TimestampBeforeMaxMs        = "message.timestamp.before.max.ms"
+	TimestampDifferenceMaxMs    = "message.timestamp.difference.max.ms"
+	TimestampType               = "message.timestamp.type"
+	ZstdLevel                   = "compression.zstd.level"
+)
+
+// Two names of the setting that keeps leaders in some racks. Kafka has neither. LeadersPreference
+// also names the cluster-wide default.
+const (
+	LeadersPreference         = "leaders.preference"
+	RedpandaLeadersPreference = "redpanda.leaders.preference"
+)
+
+// DeadLetterEnable lets share groups write dead letters to a topic.
+const DeadLetterEnable = "errors.deadletterqueue.group.enable"
+
+// Settings that are validated and stored, but have no effect.
+const (
+	DownconversionEnable      = "message.downconversion.enable"
+	FlushMessages             = "flush.messages"
+	FollowerThrottledReplicas = "follower.replication.throttled.replicas"
+	InternalSegmentBytes      = "internal.segment.bytes"
+	LeaderThrottledReplicas   = "leader.replication.throttled.replicas"
+	MessageFormatVersion      = "message.format.version"
+	MinInsyncReplicas         = "min.insync.replicas"
+	RemoteCopyLagBytes        = "remote.copy.lag.bytes"
+	RemoteCopyLagMs           = "remote.copy.lag.ms"
+)
