@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/proto/trace"
@@ -166,7 +167,7 @@ func newProducer(c *Client, cfg ProducerConfig, desc *multiraftv1.DescribeRespon
 	p.compressor = compressor{producer: p, wake: make(chan struct{}, 1)}
 	p.keepsLogAppendTime = cfg.KeepTimestamps &&
 		slices.ContainsFunc(desc.GetSettings(), func(s *multiraftv1.TopicSetting) bool {
-			return s.GetName() == "message.timestamp.type" && s.GetValue() == "LogAppendTime"
+			return s.GetName() == topicsetting.TimestampType && s.GetValue() == "LogAppendTime"
 		})
 	if p.recordBytesMax == 0 {
 		p.recordBytesMax = math.MaxInt32 // no limit reported; the node checks record sizes

@@ -12,8 +12,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const remoteStorageConfig = "remote.storage.enable"
-
 // checkOutsideRemoteStorage rejects a backup location that overlaps with the cluster's remote storage,
 // which may be "". The cluster and the backup each delete the files that they do not need.
 func checkOutsideRemoteStorage(p Place, remote string) error {

@@ -14,11 +14,8 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
-
-// minInsyncReplicasConfig is the Kafka topic config for how many replicas must have a record before
-// it is acknowledged.
-const minInsyncReplicasConfig = "min.insync.replicas"
 
 // RestoreOptions configures [Restore].
 type RestoreOptions struct {
@@ -389,10 +386,10 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 	// Ignore the second result, which reports whether the new partitions have leaders yet. The
 	// Producer that appends the records waits for the leaders itself.
 	id, _, err := r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic)
-	if topic.Settings[remoteStorageConfig] == "true" &&
+	if topic.Settings[topicsetting.RemoteStorageEnable] == "true" &&
 		(errors.Is(err, client.InvalidArgument) || errors.Is(err, client.UpgradeIncomplete)) {
 		cause := err
-		topic.Settings[remoteStorageConfig] = "false"
+		topic.Settings[topicsetting.RemoteStorageEnable] = "false"
 		if id, _, err = r.client.CreateTopicOf(callCtx, r.topicCreationRequestID(t), topic); err == nil {
 			r.options.Note(fmt.Sprintf("topic %s is restored without tiered storage, so all its records stay on "+
 				"the nodes. The cluster rejected tiered storage with: %v", topic.Name, cause))
@@ -437,9 +434,9 @@ func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 	}
 
 	set := maps.Clone(t.Settings)
-	n, err := strconv.ParseUint(set[minInsyncReplicasConfig], 10, 32)
+	n, err := strconv.ParseUint(set[topicsetting.MinInsyncReplicas], 10, 32)
 	if err == nil && replicas < t.Replicas && n > uint64(replicas/2+1) {
-		delete(set, minInsyncReplicasConfig)
+		delete(set, topicsetting.MinInsyncReplicas)
 	}
 	return set
 }

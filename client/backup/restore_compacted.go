@@ -9,6 +9,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
 // compactionMinClusterVersion is the first cluster version that supports compaction and gaps
@@ -23,8 +24,6 @@ const (
 	clusterVersionWaitMax      = 15 * time.Second
 	clusterVersionPollInterval = 100 * time.Millisecond
 )
-
-const cleanupPolicyConfig = "cleanup.policy"
 
 // fitOffsetRangesToRecords updates each partition's manifest entry to match the records that
 // verification found in its segment files:
@@ -116,7 +115,7 @@ func (r *restoreRun) awaitSettledClusterVersion(ctx context.Context) (uint32, er
 // policy disabled the limits, but NoSettings drops the policy. The limits would then delete the
 // latest values of keys, so the topic is restored without limits.
 func (r *restoreRun) retentionToRestore(t *Topic) client.Retention {
-	policy := strings.Split(t.Settings[cleanupPolicyConfig], ",")
+	policy := strings.Split(t.Settings[topicsetting.CleanupPolicy], ",")
 	if r.options.NoSettings && slices.Contains(policy, "compact") && !slices.Contains(policy, "delete") {
 		return client.Retention{}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/parallel"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -42,7 +43,8 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	defer cancel()
 
 	deliveryTimeout := r.options.Timeout
-	if deliveryTimeout > 0 && r.topicConfigs(topic.Topic, topic.Topic.Replicas)[remoteStorageConfig] == "true" {
+	if deliveryTimeout > 0 &&
+		r.topicConfigs(topic.Topic, topic.Topic.Replicas)[topicsetting.RemoteStorageEnable] == "true" {
 		deliveryTimeout = 0 // the watchdog ends the restore instead
 		defer r.countUploadsAsProgress(ctx, topic.As)()
 	}
@@ -129,7 +131,7 @@ func (r *restoreRun) checkSizesFit(
 	}
 
 	// With max.message.bytes, RecordBytesMax limits compressed batches, so a larger record may fit.
-	_, limitsBatches := topic.Topic.Settings["max.message.bytes"]
+	_, limitsBatches := topic.Topic.Settings[topicsetting.MaxMessageBytes]
 	switch n := p.RecordBytesMax(); {
 	case largest.batch > recordbatch.InflatedBytesMax:
 		return fmt.Errorf("the backup contains a batch of %d bytes, which needs cluster version 10; "+

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -77,7 +78,7 @@ func (t *topic) initLogStartOffsets(offsets []int64) {
 func invalidTopicConfigReason(req *multiraftv1.CreateTopicRequest) string {
 	for _, set := range req.GetSettings() {
 		n, err := strconv.Atoi(set.GetValue())
-		if set.GetName() == "min.insync.replicas" && (err != nil || n > int(req.GetReplicas()/2+1)) {
+		if set.GetName() == topicsetting.MinInsyncReplicas && (err != nil || n > int(req.GetReplicas()/2+1)) {
 			return "settings: min.insync.replicas cannot be " + set.GetValue()
 		}
 	}

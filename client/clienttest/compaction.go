@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
@@ -33,7 +34,7 @@ func isCompactionRequested(req *multiraftv1.CreateTopicRequest) bool {
 		return req.GetCompacting()
 	}
 	return slices.ContainsFunc(req.GetSettings(), func(s *multiraftv1.TopicSetting) bool {
-		return s.GetName() == "cleanup.policy" && strings.Contains(s.GetValue(), "compact")
+		return s.GetName() == topicsetting.CleanupPolicy && strings.Contains(s.GetValue(), "compact")
 	})
 }
 

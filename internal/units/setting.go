@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
 // Kafka has no unit in the value of a topic setting. The end of the setting's name gives the unit.
@@ -18,10 +20,13 @@ const (
 // unlimitedSettingValue returns the number by which a Kafka topic setting expresses "no limit". ok
 // is false if the setting has no such number.
 func unlimitedSettingValue(name string) (value int64, ok bool) {
-	switch {
-	case strings.TrimPrefix(name, "local.") == "retention.ms", strings.TrimPrefix(name, "local.") == "retention.bytes":
+	switch name {
+	case topicsetting.RetentionMs, topicsetting.RetentionBytes,
+		topicsetting.LocalRetentionMs, topicsetting.LocalRetentionBytes:
 		return -1, true
-	case strings.HasSuffix(name, millisSuffix), name == "flush.messages":
+	}
+
+	if strings.HasSuffix(name, millisSuffix) || name == topicsetting.FlushMessages {
 		return math.MaxInt64, true
 	}
 	return 0, false

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -32,9 +32,9 @@ func implicitRetentionWarnings(t *metav1.Topic, setting string, version raftcore
 	}
 
 	switch setting {
-	case settings.RetentionMs:
+	case topicsetting.RetentionMs:
 		check("resetting this setting", nil, setting)
-	case metadata.SettingCleanupPolicy:
+	case topicsetting.CleanupPolicy:
 		check("the default policy delete", nil, setting)
 		check("the policy compact,delete", map[string]string{setting: "compact,delete"})
 		if len(warnings) > 0 {
@@ -50,9 +50,9 @@ func describeLoweredLimits(before, after *metav1.TopicConfig) string {
 	var limits []string
 	for _, d := range settings.FindDeletions(before, after) {
 		switch d.Setting {
-		case settings.RetentionMs:
+		case topicsetting.RetentionMs:
 			limits = append(limits, units.FormatMillis(after.GetRetentionMs()))
-		case settings.RetentionBytes:
+		case topicsetting.RetentionBytes:
 			limits = append(limits, units.FormatSize(after.GetRetentionBytes())+" per partition")
 		}
 	}
@@ -68,12 +68,12 @@ func describeDeletions(before, after *metav1.TopicConfig) (text []string) {
 
 	for _, d := range settings.FindDeletions(before, after) {
 		switch d.Setting {
-		case settings.RetentionMs, settings.RetentionBytes:
-		case metadata.SettingCleanupPolicy:
+		case topicsetting.RetentionMs, topicsetting.RetentionBytes:
+		case topicsetting.CleanupPolicy:
 			text = append(text, "Compaction will permanently delete all but the latest record of each key.")
-		case settings.RemoteStorageEnable:
+		case topicsetting.RemoteStorageEnable:
 			text = append(text, "The records in the bucket will be deleted permanently, because "+
-				settings.RemoteLogDeleteOnDisable+" is true.")
+				topicsetting.RemoteLogDeleteOnDisable+" is true.")
 		default:
 			text = append(text, "Compaction will permanently delete records sooner.")
 		}

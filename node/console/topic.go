@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -354,14 +355,14 @@ func (c *Console) createTopicFromForm(r *http.Request, v *visitor) error {
 	}
 
 	policy := cmp.Or(r.FormValue("cleanup"), metadata.DeletePolicy)
-	_, bytes := settings.DefaultsOf(c.cfg.Meta()).Retention(map[string]string{metadata.SettingCleanupPolicy: policy})
+	_, bytes := settings.DefaultsOf(c.cfg.Meta()).Retention(map[string]string{topicsetting.CleanupPolicy: policy})
 
 	var settings []*multiraftv1.TopicSetting
 	if policy == metadata.CompactPolicy && retention > 0 {
 		return usageError(
 			"the cleanup policy compact ignores the retention: leave the retention empty, or select compact,delete")
 	} else if policy != metadata.DeletePolicy {
-		settings = []*multiraftv1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}}
+		settings = []*multiraftv1.TopicSetting{{Name: topicsetting.CleanupPolicy, Value: &policy}}
 	}
 
 	id := [16]byte([]byte(fmt.Sprintf("%-16.16s", r.FormValue("request"))))

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -203,8 +203,8 @@ func (a topicAdminPages) confirmSettingForm(
 // for it, but earlier releases accept a direct POST of some settings without it.
 func needsConfirmation(r *http.Request, setting string) bool {
 	switch setting {
-	case compaction.SettingMaxLagMs, compaction.SettingMinDirtyRatio, compaction.SettingSegmentMs,
-		compaction.SettingSegmentBytes:
+	case topicsetting.MaxCompactionLagMs, topicsetting.MinCleanableDirtyRatio, topicsetting.SegmentMs,
+		topicsetting.SegmentBytes:
 		return r.URL.Query().Has("reviewed")
 	}
 	return settings.CanDeleteRecords(setting)

@@ -4,18 +4,9 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-)
-
-// Names of the Kafka topic settings that affect compaction.
-const (
-	SettingDeleteRetentionMs = "delete.retention.ms"
-	SettingMinLagMs          = "min.compaction.lag.ms"
-	SettingMaxLagMs          = "max.compaction.lag.ms"
-	SettingMinDirtyRatio     = "min.cleanable.dirty.ratio"
-	SettingSegmentMs         = "segment.ms"
-	SettingSegmentBytes      = "segment.bytes"
 )
 
 // The default values of delete.retention.ms and min.cleanable.dirty.ratio, as in Kafka.
@@ -72,8 +63,8 @@ const (
 // SourceHeadOf returns the active segment that Kafka has with config c, up to Kafka's default size.
 func SourceHeadOf(c *metav1.TopicConfig) SourceHead {
 	return SourceHead{
-		Millis: min(intSetting(c, SettingSegmentMs, kafkaSegmentMillis), kafkaSegmentMillis),
-		Bytes:  min(intSetting(c, SettingSegmentBytes, kafkaSegmentBytes), kafkaSegmentBytes),
+		Millis: min(intSetting(c, topicsetting.SegmentMs, kafkaSegmentMillis), kafkaSegmentMillis),
+		Bytes:  min(intSetting(c, topicsetting.SegmentBytes, kafkaSegmentBytes), kafkaSegmentBytes),
 	}
 }
 
@@ -85,21 +76,21 @@ func PolicyOf(c *metav1.TopicConfig) Policy {
 
 	p := Policy{
 		Enabled:               true,
-		DeleteRetentionMillis: intSetting(c, SettingDeleteRetentionMs, deleteRetentionMillisDefault),
-		MinLagMillis:          intSetting(c, SettingMinLagMs, 0),
-		MaxLagMillis:          intSetting(c, SettingMaxLagMs, math.MaxInt64),
+		DeleteRetentionMillis: intSetting(c, topicsetting.DeleteRetentionMs, deleteRetentionMillisDefault),
+		MinLagMillis:          intSetting(c, topicsetting.MinCompactionLagMs, 0),
+		MaxLagMillis:          intSetting(c, topicsetting.MaxCompactionLagMs, math.MaxInt64),
 		DirtyRatioMin:         dirtyRatioMinDefault,
-		HeadBytes: min(intSetting(c, SettingSegmentBytes, uncompactedHeadBytesMax),
+		HeadBytes: min(intSetting(c, topicsetting.SegmentBytes, uncompactedHeadBytesMax),
 			uncompactedHeadBytesMax),
 	}
 
 	// Keep HeadMillis at most half of MaxLagMillis. A compaction pass may skip records younger than
 	// HeadMillis, and a record older than MaxLagMillis forces a new pass. If the two were equal,
 	// each pass would force the next, and a busy partition would be compacted continuously.
-	p.HeadMillis = min(intSetting(c, SettingSegmentMs, uncompactedHeadMillisMax), p.MaxLagMillis/2,
+	p.HeadMillis = min(intSetting(c, topicsetting.SegmentMs, uncompactedHeadMillisMax), p.MaxLagMillis/2,
 		uncompactedHeadMillisMax)
 
-	value, _ := metadata.LookupSetting(c, SettingMinDirtyRatio)
+	value, _ := metadata.LookupSetting(c, topicsetting.MinCleanableDirtyRatio)
 	if ratio, err := strconv.ParseFloat(value, 64); err == nil && ratio >= 0 {
 		p.DirtyRatioMin = ratio
 	}

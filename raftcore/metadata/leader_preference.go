@@ -1,22 +1,16 @@
 package metadata
 
 import (
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
 )
 
-// Names of the topic setting that keeps leaders in some racks. The first also names the cluster-wide
-// default.
-const (
-	SettingLeadersPreference         = "leaders.preference"
-	SettingRedpandaLeadersPreference = "redpanda.leaders.preference"
-)
-
 // LeaderPreference returns the preference that applies to a topic or to the coordinators.
 func (s *State) LeaderPreference(t *metav1.Topic) leadership.Preference {
-	own, _ := LookupSetting(t.GetConfig(), SettingLeadersPreference)
-	redpanda, _ := LookupSetting(t.GetConfig(), SettingRedpandaLeadersPreference)
-	for _, text := range [...]string{own, redpanda, s.ClusterDefaults()[SettingLeadersPreference]} {
+	own, _ := LookupSetting(t.GetConfig(), topicsetting.LeadersPreference)
+	redpanda, _ := LookupSetting(t.GetConfig(), topicsetting.RedpandaLeadersPreference)
+	for _, text := range [...]string{own, redpanda, s.ClusterDefaults()[topicsetting.LeadersPreference]} {
 		if text == "" {
 			continue
 		}

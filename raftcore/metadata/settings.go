@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -17,13 +18,10 @@ import (
 //   - While the cluster version lacks FeatureCompaction, a topic with that policy has no retention
 //     limit. Older builds would ignore the policy and delete records at the limit.
 
-// Kafka setting names and values that several packages use.
+// The items of cleanup.policy.
 const (
-	SettingCleanupPolicy  = "cleanup.policy"
-	CompactPolicy         = "compact"
-	DeletePolicy          = "delete"
-	SettingRetentionMs    = "retention.ms"
-	SettingRetentionBytes = "retention.bytes"
+	CompactPolicy = "compact"
+	DeletePolicy  = "delete"
 )
 
 // LookupSetting returns the value of a topic setting and whether it is set.
@@ -42,7 +40,7 @@ type CleanupPolicies struct{ Compact, Delete bool }
 // CleanupPolicyOf returns the cleanup policy of a topic with config c, which may be nil. The policy
 // "compact" alone does not turn compaction on: c.Compacting must be set too.
 func CleanupPolicyOf(c *metav1.TopicConfig) CleanupPolicies {
-	value, set := LookupSetting(c, SettingCleanupPolicy)
+	value, set := LookupSetting(c, topicsetting.CleanupPolicy)
 	items := strings.Split(value, ",")
 	return CleanupPolicies{
 		Compact: slices.Contains(items, CompactPolicy),
@@ -71,19 +69,19 @@ func isCompactedAfterAlter(
 
 // validateCleanupPolicy checks a topic's cleanup policy against its other settings.
 func validateCleanupPolicy(c *metav1.TopicConfig, entryVersion raftcore.Version) error {
-	policy, _ := LookupSetting(c, SettingCleanupPolicy)
+	policy, _ := LookupSetting(c, topicsetting.CleanupPolicy)
 	switch supported := entryVersion.Has(raftcore.FeatureCompaction); {
 	case !supported && policy == CompactPolicy && (c.GetRetentionMs() != 0 || c.GetRetentionBytes() != 0):
 		return invalidFieldErrorf("settings",
 			"%s=%s keeps all records and cannot be combined with a retention limit; remove one of the two",
-			SettingCleanupPolicy, CompactPolicy)
+			topicsetting.CleanupPolicy, CompactPolicy)
 	case c.GetCompacting() && !supported:
 		return invalidFieldErrorf("compacting",
 			"cluster version %d does not support log compaction; "+
 				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	case c.GetCompacting() && !CleanupPolicyOf(c).Compact:
 		return invalidFieldErrorf("compacting", "cannot turn on compaction, because the topic's %s does not include %s",
-			SettingCleanupPolicy, CompactPolicy)
+			topicsetting.CleanupPolicy, CompactPolicy)
 	}
 	return nil
 }
@@ -130,8 +128,8 @@ func copyRetentionToKafkaSettings(c *metav1.TopicConfig, entryVersion raftcore.V
 	for i, s := range c.GetSettings() {
 		n := c.GetRetentionMs()
 		switch s.GetName() {
-		case SettingRetentionMs:
-		case SettingRetentionBytes:
+		case topicsetting.RetentionMs:
+		case topicsetting.RetentionBytes:
 			n = c.GetRetentionBytes()
 		default:
 			continue
@@ -171,8 +169,8 @@ func preserveInactiveRetention(c *metav1.TopicConfig, entryVersion raftcore.Vers
 		}
 	}
 
-	mark(SettingRetentionMs, c.GetRetentionMs())
-	mark(SettingRetentionBytes, c.GetRetentionBytes())
+	mark(topicsetting.RetentionMs, c.GetRetentionMs())
+	mark(topicsetting.RetentionBytes, c.GetRetentionBytes())
 }
 
 // checkSettingsSupported rejects topic settings if the cluster version (entryVersion) lacks

@@ -4,12 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 )
-
-// SettingDeadLetterEnable is the topic setting that lets share groups write dead letters to a
-// topic.
-const SettingDeadLetterEnable = "errors.deadletterqueue.group.enable"
 
 // DeadLetterTopic returns the topic that g's settings name for dead letters, or the reason why they
 // cannot be written there.
@@ -23,14 +20,15 @@ func (s *State) DeadLetterTopic(g *ShareGroup) (*metav1.Topic, error) {
 		return nil, fmt.Errorf("the queue reads its own dead-letter topic %s", name)
 	}
 	if !AcceptsDeadLetters(t) {
-		return nil, fmt.Errorf("the dead-letter topic %s lacks the setting %s=true", name, SettingDeadLetterEnable)
+		return nil, fmt.Errorf("the dead-letter topic %s lacks the setting %s=true",
+			name, topicsetting.DeadLetterEnable)
 	}
 	return t, s.CheckDeadLetterPath(g)
 }
 
-// AcceptsDeadLetters reports whether t has SettingDeadLetterEnable.
+// AcceptsDeadLetters reports whether t has topicsetting.DeadLetterEnable.
 func AcceptsDeadLetters(t *metav1.Topic) bool {
-	value, _ := LookupSetting(t.GetConfig(), SettingDeadLetterEnable)
+	value, _ := LookupSetting(t.GetConfig(), topicsetting.DeadLetterEnable)
 	return value == "true"
 }
 

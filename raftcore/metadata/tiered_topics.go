@@ -5,16 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-// SettingRemoteStorageEnable is Kafka's name of the topic setting that turns tiered storage on.
-const SettingRemoteStorageEnable = "remote.storage.enable"
-
 // IsTiered reports whether tiered storage is on for a topic with config c, which may be nil.
 func IsTiered(c *metav1.TopicConfig) bool {
-	value, _ := LookupSetting(c, SettingRemoteStorageEnable)
+	value, _ := LookupSetting(c, topicsetting.RemoteStorageEnable)
 	return value == "true"
 }
 
@@ -42,10 +40,10 @@ func (t *machineState) applyTieringRules(before, next *metav1.Topic, entryVersio
 	switch {
 	case before.GetConfig().GetWasTiered() && compacts:
 		return invalidFieldErrorf("settings", "%s cannot include %s, because the topic uses or has used tiered storage",
-			SettingCleanupPolicy, CompactPolicy)
+			topicsetting.CleanupPolicy, CompactPolicy)
 	case next.GetConfig().GetWasTiered() && (compacts || next.GetWasCompacted()):
 		return invalidFieldErrorf("settings", "%s cannot be true for a topic that is or was compacted",
-			SettingRemoteStorageEnable)
+			topicsetting.RemoteStorageEnable)
 	case IsTiered(next.GetConfig()) && !IsTiered(before.GetConfig()):
 		if err := t.state.CheckRemoteStorageOfNodes(); err != nil {
 			return invalidFieldErrorf("settings", "%v", err)

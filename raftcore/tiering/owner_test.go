@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -164,7 +165,7 @@ func newClaimedBucket(t *testing.T, seed uint64) (*sharedBucket, *testCluster) {
 	topic := &metav1.CreateTopic{
 		Name: "t", Partitions: 1, Replicas: 1, RequestId: make([]byte, metadata.RequestIDBytes),
 		Config: &metav1.TopicConfig{
-			Settings: []*metav1.TopicSetting{{Name: metadata.SettingRemoteStorageEnable, Value: new("true")}},
+			Settings: []*metav1.TopicSetting{{Name: topicsetting.RemoteStorageEnable, Value: new("true")}},
 		},
 	}
 	c := b.startCluster([]*metav1.Command{

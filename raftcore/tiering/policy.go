@@ -3,18 +3,10 @@ package tiering
 import (
 	"strconv"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-)
-
-// Kafka's names of the topic settings that PolicyOf and DeletesRemote read.
-const (
-	SettingCopyDisable         = "remote.log.copy.disable"
-	SettingDeleteOnDisable     = "remote.log.delete.on.disable"
-	SettingLocalRetentionMs    = "local.retention.ms"
-	SettingLocalRetentionBytes = "local.retention.bytes"
 )
 
 // partialAfterMillisMax is how long records that are due wait for a full object.
@@ -36,21 +28,21 @@ func PolicyOf(t *metav1.Topic, index int) Policy {
 
 	c := t.GetConfig()
 	p := Policy{Prefix: PartitionPrefix(t.GetTopicId(), index)}
-	if !metadata.IsTiered(c) || isTrue(c, SettingCopyDisable) {
+	if !metadata.IsTiered(c) || isTrue(c, topicsetting.RemoteLogCopyDisable) {
 		return p
 	}
 
 	p.Enabled = true
-	p.Millis = localLimit(c, SettingLocalRetentionMs, c.GetRetentionMs())
-	p.Bytes = localLimit(c, SettingLocalRetentionBytes, c.GetRetentionBytes())
-	p.ObjectBytes = settingAtMost(c, compaction.SettingSegmentBytes, ObjectBytesMax)
-	p.PartialAfterMillis = settingAtMost(c, compaction.SettingSegmentMs, partialAfterMillisMax)
+	p.Millis = localLimit(c, topicsetting.LocalRetentionMs, c.GetRetentionMs())
+	p.Bytes = localLimit(c, topicsetting.LocalRetentionBytes, c.GetRetentionBytes())
+	p.ObjectBytes = settingAtMost(c, topicsetting.SegmentBytes, ObjectBytesMax)
+	p.PartialAfterMillis = settingAtMost(c, topicsetting.SegmentMs, partialAfterMillisMax)
 	return p
 }
 
 // DeletesRemote reports whether a topic with config c deletes the records that are only in the bucket.
 func DeletesRemote(c *metav1.TopicConfig) bool {
-	return c.GetWasTiered() && !metadata.IsTiered(c) && isTrue(c, SettingDeleteOnDisable)
+	return c.GetWasTiered() && !metadata.IsTiered(c) && isTrue(c, topicsetting.RemoteLogDeleteOnDisable)
 }
 
 // localLimit returns 0, which means no limit, if retention deletes the records before they would be due.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	v1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -232,10 +233,10 @@ func TestQueueHealthNotes(t *testing.T) {
 
 		dead := n.createTopic(ctx, "dead", 1, 1)
 		n.awaitHealthNote(ctx, "mrctl topic alter dead --config", true)
-		must(t, n.setTopicSetting(ctx, dead, metadata.SettingDeadLetterEnable, "true"))
+		must(t, n.setTopicSetting(ctx, dead, topicsetting.DeadLetterEnable, "true"))
 		n.awaitHealthNote(ctx, "cannot write the dead letters", false)
 
-		must(t, n.setTopicSetting(ctx, id, metadata.SettingRetentionMs, "10000"))
+		must(t, n.setTopicSetting(ctx, id, topicsetting.RetentionMs, "10000"))
 		n.awaitHealthNote(ctx, "queue q will soon lose unfinished records of topic t", true)
 		n.awaitHealthNote(ctx, "queue q has lost records of topic t", true)
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/internal/request"
@@ -90,7 +91,7 @@ func (s *batchValidator) annotateSizeError(err error, rules *settings.AppendRule
 	case f.Reason != reason.BatchTooLarge:
 	case !isDecompressed && lim.BatchBytesMax == rules.BatchBytesMax && lim.BatchBytesMax < lim.decompressedBytesMax:
 		f.Message += fmt.Sprintf("; the topic's %s limits batches to at most %d bytes (its default is %s)",
-			settings.MaxMessageBytes, lim.BatchBytesMax, settings.MessageMaxBytes)
+			topicsetting.MaxMessageBytes, lim.BatchBytesMax, settings.MessageMaxBytes)
 	case lim.limitingNode != 0:
 		f.Message += fmt.Sprintf("; node %d has memory only for batches of at most %d bytes: "+
 			"give every node %d times the size of a batch as --memory",
@@ -112,8 +113,8 @@ func (s *batchValidator) adviceForLargerBatches(rules *settings.AppendRules) str
 	case s.cfg.LargeBatchBytesMax == 0:
 		return ""
 	case !s.allowsLargeBatches() && rules.BatchBytesMax != math.MaxInt:
-		return "; a higher " + settings.MaxMessageBytes + " takes effect after mrctl cluster finalize"
+		return "; a higher " + topicsetting.MaxMessageBytes + " takes effect after mrctl cluster finalize"
 	}
 	return fmt.Sprintf("; to allow more, set the topic's %s above %d and above the size of the batch",
-		settings.MaxMessageBytes, s.cfg.RecordBytesMax)
+		topicsetting.MaxMessageBytes, s.cfg.RecordBytesMax)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -165,7 +166,7 @@ func (s *batchValidator) decompressAndValidate(
 		// Return InvalidBatch instead of a size error, as Kafka does for this limit. After a size
 		// error, producers would split the batch and retry.
 		return reason.Errorf(reason.InvalidBatch, "%v; the topic's %s sets this limit",
-			err, settings.MaxDecompressedMessageBytes)
+			err, topicsetting.MaxDecompressedMessageBytes)
 	}
 
 	return err

@@ -3,6 +3,7 @@ package settings
 import (
 	"math"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -44,25 +45,25 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 	differenceMillisMax := int64(math.MaxInt64)
 	for _, s := range c.GetSettings() {
 		switch v := s.GetValue(); s.GetName() {
-		case MaxMessageBytes:
+		case topicsetting.MaxMessageBytes:
 			r.BatchBytesMax = int(parseIntOrMinInt64(v))
-		case MaxDecompressedMessageBytes:
+		case topicsetting.MaxDecompressedMessageBytes:
 			r.DecompressedRecordBytesMax = int(parseIntOrMinInt64(v))
-		case compressionType:
+		case topicsetting.CompressionType:
 			r.Codec, r.RequiresCodec = codecsByCompressionType[v]
-		case gzipLevel:
+		case topicsetting.GzipLevel:
 			levels[recordbatch.Gzip] = int(parseIntOrMinInt64(v))
-		case lz4Level:
+		case topicsetting.LZ4Level:
 			levels[recordbatch.LZ4] = int(parseIntOrMinInt64(v))
-		case zstdLevel:
+		case topicsetting.ZstdLevel:
 			levels[recordbatch.Zstd] = int(parseIntOrMinInt64(v))
-		case timestampType:
+		case topicsetting.TimestampType:
 			r.LogAppendTime = v == logAppendTimeValue
-		case timestampBeforeMaxMs:
+		case topicsetting.TimestampBeforeMaxMs:
 			r.TimestampPastMillisMax = parseIntOrMinInt64(v)
-		case timestampAfterMaxMs:
+		case topicsetting.TimestampAfterMaxMs:
 			r.TimestampFutureMillisMax = parseIntOrMinInt64(v)
-		case timestampDifferenceMaxMs:
+		case topicsetting.TimestampDifferenceMaxMs:
 			differenceMillisMax = parseIntOrMinInt64(v)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -48,7 +48,7 @@ func (s *Setting) EffectiveValue(t TopicProperties) (value string, set bool) {
 	// A retention limit that was set through the gRPC API is stored only in a numeric field of the
 	// config, and not as a named setting. Check those fields too.
 	value = s.Default(t)
-	if s.Name == RetentionMs || s.Name == RetentionBytes {
+	if s.Name == topicsetting.RetentionMs || s.Name == topicsetting.RetentionBytes {
 		if limit := storedLimit(t.Config, s.Name); limit != defaultLimitForPolicy(t.Config, s.Name) {
 			value = formatRetentionLimit(limit)
 		}
@@ -68,13 +68,13 @@ func (s *Setting) Default(t TopicProperties) string {
 // ClusterDefault returns the cluster-wide default of s that applies to topic t, if there is one.
 func (s *Setting) ClusterDefault(t TopicProperties) (value string, ok bool) {
 	switch s.Name {
-	case MaxMessageBytes:
+	case topicsetting.MaxMessageBytes:
 		value = t.ClusterDefaults[MessageMaxBytes]
 		return value, value != ""
-	case LeadersPreference:
+	case topicsetting.LeadersPreference:
 		// A topic that has the setting under Redpanda's name does not inherit the default.
-		redpanda, _ := metadata.LookupSetting(t.Config, RedpandaLeadersPreference)
-		value = t.ClusterDefaults[LeadersPreference]
+		redpanda, _ := metadata.LookupSetting(t.Config, topicsetting.RedpandaLeadersPreference)
+		value = t.ClusterDefaults[topicsetting.LeadersPreference]
 		return value, value != "" && redpanda == ""
 	}
 
@@ -107,8 +107,8 @@ func ApplyChanges(
 	}
 
 	next.Settings = metadata.MergeSettings(next.GetSettings(), changes)
-	if value, set := metadata.LookupSetting(next, MinInsyncReplicas); set {
-		if _, err := t.parseSetting(MinInsyncReplicas, value); err != nil {
+	if value, set := metadata.LookupSetting(next, topicsetting.MinInsyncReplicas); set {
+		if _, err := t.parseSetting(topicsetting.MinInsyncReplicas, value); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -122,12 +122,12 @@ func ApplyChanges(
 		return nil, nil, err
 	}
 
-	policy, _ := metadata.LookupSetting(next, metadata.SettingCleanupPolicy)
+	policy, _ := metadata.LookupSetting(next, topicsetting.CleanupPolicy)
 	if policy == metadata.CompactPolicy && !t.ClusterVersion.Has(raftcore.FeatureCompaction) &&
 		(next.GetRetentionMs() != 0 || next.GetRetentionBytes() != 0) {
-		return nil, nil, newInvalidSettingError(metadata.SettingCleanupPolicy,
+		return nil, nil, newInvalidSettingError(topicsetting.CleanupPolicy,
 			"cannot be set to compact while the topic has a retention limit; to use cleanup.policy=compact, "+
-				"also set %s=-1 and %s=-1", RetentionMs, RetentionBytes)
+				"also set %s=-1 and %s=-1", topicsetting.RetentionMs, topicsetting.RetentionBytes)
 	}
 
 	return next, changes, nil
@@ -136,12 +136,12 @@ func ApplyChanges(
 // checkCompactionLagRange rejects a minimum compaction lag above the maximum. As in Kafka, it does
 // so whatever the cleanup policy is.
 func checkCompactionLagRange(c *metav1.TopicConfig) error {
-	minLag, _ := metadata.LookupSetting(c, compaction.SettingMinLagMs)
-	maxLag, set := metadata.LookupSetting(c, compaction.SettingMaxLagMs)
+	minLag, _ := metadata.LookupSetting(c, topicsetting.MinCompactionLagMs)
+	maxLag, set := metadata.LookupSetting(c, topicsetting.MaxCompactionLagMs)
 	if set && parseIntOrMinInt64(minLag) > parseIntOrMinInt64(maxLag) {
-		return newInvalidSettingError(compaction.SettingMinLagMs,
+		return newInvalidSettingError(topicsetting.MinCompactionLagMs,
 			"cannot be %s while %s is %s: the minimum lag must not exceed the maximum lag",
-			minLag, compaction.SettingMaxLagMs, maxLag)
+			minLag, topicsetting.MaxCompactionLagMs, maxLag)
 	}
 	return nil
 }
@@ -206,7 +206,7 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	valueType := s.Type
 	// Earlier releases accepted 64-bit values for the segment settings that Kafka defines as
 	// 32-bit. Backups can contain such values, so keep accepting them.
-	if valueType == Int && (s.Description == segmentSettingDescription || name == compaction.SettingSegmentBytes) {
+	if valueType == Int && (s.Description == segmentSettingDescription || name == topicsetting.SegmentBytes) {
 		valueType = Long
 	}
 
@@ -214,7 +214,7 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 	// Like Kafka, remove duplicate items only from cleanup.policy. Keep the original value if the
 	// result is empty. Otherwise the invalid value "," would turn into the empty list, which is
 	// valid.
-	if name == metadata.SettingCleanupPolicy {
+	if name == topicsetting.CleanupPolicy {
 		value = cmp.Or(deduplicateList(value), value)
 	}
 
@@ -243,7 +243,7 @@ func (s *Setting) featureFor(t TopicProperties, value string) (f raftcore.Featur
 	if IsLeadersPreference(s.Name) {
 		return raftcore.FeatureLeaderPreference, true
 	}
-	if s.Name == RemoteStorageEnable {
+	if s.Name == topicsetting.RemoteStorageEnable {
 		return raftcore.FeatureTieredStorage, value == "true"
 	}
 	return raftcore.FeatureExtendedTopicSettings, !s.isValidInClusterVersion7(t, value)
@@ -251,8 +251,8 @@ func (s *Setting) featureFor(t TopicProperties, value string) (f raftcore.Featur
 
 // applyRetentionChanges sets next.RetentionMs and next.RetentionBytes according to changes.
 func applyRetentionChanges(before, next *metav1.TopicConfig, changes []*metav1.TopicSetting) {
-	next.RetentionMs = limitAfterChanges(RetentionMs, before, next, changes)
-	next.RetentionBytes = limitAfterChanges(RetentionBytes, before, next, changes)
+	next.RetentionMs = limitAfterChanges(topicsetting.RetentionMs, before, next, changes)
+	next.RetentionBytes = limitAfterChanges(topicsetting.RetentionBytes, before, next, changes)
 }
 
 // limitAfterChanges returns the new value of the named retention limit. Unless the limit is set
@@ -281,7 +281,7 @@ func limitAfterChanges(name string, before, next *metav1.TopicConfig, changes []
 
 // storedLimit returns the numeric field that belongs to retention.ms or retention.bytes.
 func storedLimit(c *metav1.TopicConfig, name string) int64 {
-	if name == RetentionMs {
+	if name == topicsetting.RetentionMs {
 		return c.GetRetentionMs()
 	}
 	return c.GetRetentionBytes()
@@ -297,7 +297,7 @@ func defaultLimitForPolicy(c *metav1.TopicConfig, name string) int64 {
 		return 0
 	case hasClusterDefault:
 		return metadata.ParseRetentionLimit(value)
-	case name == RetentionMs:
+	case name == topicsetting.RetentionMs:
 		return RetentionDefault.Milliseconds()
 	}
 	return 0

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -30,8 +31,8 @@ const (
 
 // ClusterDefaultNames lists the names of all cluster-wide defaults in ascending order.
 var ClusterDefaultNames = []string{
-	DefaultReplicationFactor, LeadersPreference, LogRetentionBytes, LogRetentionMs, MessageMaxBytes, NumPartitions,
-	OffsetsRetentionMinutes, ProducerIDExpirationMs, TransactionalIDExpirationMs,
+	DefaultReplicationFactor, topicsetting.LeadersPreference, LogRetentionBytes, LogRetentionMs, MessageMaxBytes,
+	NumPartitions, OffsetsRetentionMinutes, ProducerIDExpirationMs, TransactionalIDExpirationMs,
 }
 
 // clusterDefaultRules holds the type and the range of each cluster-wide default.
@@ -40,15 +41,15 @@ var clusterDefaultRules = map[string]struct {
 	checkValue   valueCheck
 	topicSetting string // the setting that overrides the default, or empty
 }{
-	DefaultReplicationFactor:    {Int, checkRange(1, metadata.ReplicasMax), ""},
-	LeadersPreference:           {String, checkLeadersPreference, ""},
-	LogRetentionBytes:           {Long, checkAtLeast(-1), RetentionBytes},
-	LogRetentionMs:              {Long, checkAtLeast(-1), RetentionMs},
-	MessageMaxBytes:             {Int, checkAtLeast(0), MaxMessageBytes},
-	NumPartitions:               {Int, checkRange(1, metadata.PartitionsMax), ""},
-	OffsetsRetentionMinutes:     {Int, checkAtLeast(1), ""},
-	ProducerIDExpirationMs:      {Int, checkAtLeast(idExpirationMillisMin), ""},
-	TransactionalIDExpirationMs: {Int, checkAtLeast(idExpirationMillisMin), ""},
+	DefaultReplicationFactor:       {Int, checkRange(1, metadata.ReplicasMax), ""},
+	topicsetting.LeadersPreference: {String, checkLeadersPreference, ""},
+	LogRetentionBytes:              {Long, checkAtLeast(-1), topicsetting.RetentionBytes},
+	LogRetentionMs:                 {Long, checkAtLeast(-1), topicsetting.RetentionMs},
+	MessageMaxBytes:                {Int, checkAtLeast(0), topicsetting.MaxMessageBytes},
+	NumPartitions:                  {Int, checkRange(1, metadata.PartitionsMax), ""},
+	OffsetsRetentionMinutes:        {Int, checkAtLeast(1), ""},
+	ProducerIDExpirationMs:         {Int, checkAtLeast(idExpirationMillisMin), ""},
+	TransactionalIDExpirationMs:    {Int, checkAtLeast(idExpirationMillisMin), ""},
 }
 
 // idExpirationMillisMin rejects most values that were meant as days, hours or minutes.
@@ -59,7 +60,7 @@ func FeatureOfDefault(name string) raftcore.Feature {
 	switch {
 	case IsIDExpiration(name):
 		return raftcore.FeatureIdleExpiry
-	case name == LeadersPreference:
+	case name == topicsetting.LeadersPreference:
 		return raftcore.FeatureLeaderPreference
 	}
 	return raftcore.FeatureClusterDefaults
@@ -134,15 +135,15 @@ func (d ClusterDefaults) RetentionDefaults() (byTopicSetting map[string]string) 
 // KafkaTopicConfig returns the config of a topic that a Kafka client creates without settings.
 func (d ClusterDefaults) KafkaTopicConfig() *metav1.TopicConfig {
 	c := &metav1.TopicConfig{RetentionDefaults: d.RetentionDefaults()}
-	c.RetentionMs = defaultLimitForPolicy(c, RetentionMs)
-	c.RetentionBytes = defaultLimitForPolicy(c, RetentionBytes)
+	c.RetentionMs = defaultLimitForPolicy(c, topicsetting.RetentionMs)
+	c.RetentionBytes = defaultLimitForPolicy(c, topicsetting.RetentionBytes)
 	return c
 }
 
 // Retention returns the limits for a topic that mrctl or the console creates with the given settings.
 // A limit is 0, which means unlimited, if it has no default or the cleanup policy would ignore it.
 func (d ClusterDefaults) Retention(topicSettings map[string]string) (age time.Duration, bytes int64) {
-	policy, set := topicSettings[metadata.SettingCleanupPolicy]
+	policy, set := topicSettings[topicsetting.CleanupPolicy]
 	if set && !slices.Contains(SplitList(policy), metadata.DeletePolicy) {
 		return 0, 0
 	}

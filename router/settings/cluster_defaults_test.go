@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 func TestClusterDefaultNamesHaveRules(t *testing.T) {
@@ -66,15 +66,15 @@ func TestResetUsesStoredDefaults(t *testing.T) {
 		ClusterVersion:    raftcore.LatestSupportedVersion,
 	}
 
-	const policy = metadata.SettingCleanupPolicy
+	const policy = topicsetting.CleanupPolicy
 	for _, step := range []struct {
 		set           map[string]string
 		reset         []string
 		millis, bytes int64
 	}{
-		{nil, []string{RetentionMs, RetentionBytes}, 5000, 900},
-		{map[string]string{RetentionMs: "7", RetentionBytes: "-1"}, nil, 7, 0},
-		{nil, []string{RetentionMs, RetentionBytes}, 5000, 900},
+		{nil, []string{topicsetting.RetentionMs, topicsetting.RetentionBytes}, 5000, 900},
+		{map[string]string{topicsetting.RetentionMs: "7", topicsetting.RetentionBytes: "-1"}, nil, 7, 0},
+		{nil, []string{topicsetting.RetentionMs, topicsetting.RetentionBytes}, 5000, 900},
 		{map[string]string{policy: "compact"}, nil, 0, 0},
 		{map[string]string{policy: "compact,delete"}, nil, 5000, 900},
 	} {

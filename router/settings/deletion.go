@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 )
@@ -35,8 +35,8 @@ func StoredConfig(millis, bytes int64, t DescribedTopic) *metav1.TopicConfig {
 
 	// The API reports the limits of a topic without the delete policy only as settings.
 	if !metadata.CleanupPolicyOf(config).Delete {
-		millis, _ := metadata.LookupSetting(config, RetentionMs)
-		bytes, _ := metadata.LookupSetting(config, RetentionBytes)
+		millis, _ := metadata.LookupSetting(config, topicsetting.RetentionMs)
+		bytes, _ := metadata.LookupSetting(config, topicsetting.RetentionBytes)
 		config.RetentionMs = metadata.ParseRetentionLimit(millis)
 		config.RetentionBytes = metadata.ParseRetentionLimit(bytes)
 	}
@@ -67,8 +67,8 @@ func Predict(t TopicProperties, set map[string]string, reset []string) (*metav1.
 
 // Deletion is a part of a config change that can delete records which the topic would otherwise keep.
 type Deletion struct {
-	// Setting is the setting that is lowered, or metadata.SettingCleanupPolicy if compaction is
-	// turned on, or RemoteStorageEnable if the remote records of a topic that is no longer tiered are deleted.
+	// Setting is the setting that is lowered, or cleanup.policy if compaction is turned on, or
+	// remote.storage.enable if the remote records of a topic that is no longer tiered are deleted.
 	Setting string
 	// From and To are the values in effect. For a retention limit, -1 means unlimited.
 	From, To string
@@ -76,33 +76,37 @@ type Deletion struct {
 
 // compactionDelays lists the settings for which a lower value makes compaction remove records sooner.
 var compactionDelays = []string{
-	compaction.SettingDeleteRetentionMs, compaction.SettingMinLagMs, compaction.SettingMaxLagMs,
-	compaction.SettingMinDirtyRatio, compaction.SettingSegmentMs, compaction.SettingSegmentBytes,
+	topicsetting.DeleteRetentionMs, topicsetting.MinCompactionLagMs, topicsetting.MaxCompactionLagMs,
+	topicsetting.MinCleanableDirtyRatio, topicsetting.SegmentMs, topicsetting.SegmentBytes,
 }
 
 // CanDeleteRecords reports whether any change of a setting can cause a Deletion.
 func CanDeleteRecords(name string) bool {
-	return name == RetentionMs || name == RetentionBytes || name == metadata.SettingCleanupPolicy ||
-		name == RemoteStorageEnable || name == RemoteLogDeleteOnDisable || slices.Contains(compactionDelays, name)
+	switch name {
+	case topicsetting.RetentionMs, topicsetting.RetentionBytes, topicsetting.CleanupPolicy,
+		topicsetting.RemoteStorageEnable, topicsetting.RemoteLogDeleteOnDisable:
+		return true
+	}
+	return slices.Contains(compactionDelays, name)
 }
 
 // FindDeletions compares two configs of a topic.
 func FindDeletions(before, after *metav1.TopicConfig) (found []Deletion) {
-	for _, name := range []string{RetentionMs, RetentionBytes} {
+	for _, name := range []string{topicsetting.RetentionMs, topicsetting.RetentionBytes} {
 		if from, to := limitInEffect(before, name), limitInEffect(after, name); to > 0 && (from < 0 || to < from) {
 			found = append(found, Deletion{name, strconv.FormatInt(from, 10), strconv.FormatInt(to, 10)})
 		}
 	}
 
 	if !tiering.DeletesRemote(before) && tiering.DeletesRemote(after) {
-		found = append(found, Deletion{Setting: RemoteStorageEnable})
+		found = append(found, Deletion{Setting: topicsetting.RemoteStorageEnable})
 	}
 
 	if !after.GetCompacting() {
 		return found
 	}
 	if !before.GetCompacting() {
-		return append(found, Deletion{Setting: metadata.SettingCleanupPolicy})
+		return append(found, Deletion{Setting: topicsetting.CleanupPolicy})
 	}
 
 	for _, name := range compactionDelays {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -43,7 +44,7 @@ func TestFindDeletions(t *testing.T) {
 			"[{remote.storage.enable  }]"},
 	} {
 		before := change(nil, test.before)
-		before.WasTiered = strings.Contains(test.before, RemoteStorageEnable)
+		before.WasTiered = strings.Contains(test.before, topicsetting.RemoteStorageEnable)
 		if got := fmt.Sprint(FindDeletions(before, change(before, test.change))); got != test.want {
 			t.Errorf("FindDeletions(%q, %q) = %s, want %s", test.before, test.change, got, test.want)
 		}

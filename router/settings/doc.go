@@ -14,6 +14,8 @@
 // authoritative. The text of a retention setting records that the user set it explicitly. A topic
 // without the delete policy stores its limits but ignores them, as in Kafka.
 //
+// The names of the settings are in internal/topicsetting, and CONTRIBUTING.md describes how to add one.
+//
 // The package does not handle requests. Validation runs on the metadata leader, so it may differ
 // between builds. Logic on which all replicas must agree is in raftcore/metadata.
 package settings

@@ -5,24 +5,18 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/leadership"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// Names of the topic setting that keeps leaders in some racks. Kafka has neither. LeadersPreference
-// is also a cluster-wide default.
-const (
-	LeadersPreference         = metadata.SettingLeadersPreference
-	RedpandaLeadersPreference = metadata.SettingRedpandaLeadersPreference
-)
-
 const leadersPreferenceDescription = "The racks in which leaders should be. " +
 	"With ordered_racks, an earlier rack is better than a later one."
 
-// IsLeadersPreference reports whether name is one of the names of that topic setting.
+// IsLeadersPreference reports whether name is one of the two names of leaders.preference.
 func IsLeadersPreference(name string) bool {
-	return name == LeadersPreference || name == RedpandaLeadersPreference
+	return name == topicsetting.LeadersPreference || name == topicsetting.RedpandaLeadersPreference
 }
 
 // checkLeadersPreference is stricter than the parser, because rack names are printed to terminals
@@ -39,10 +33,11 @@ func checkLeadersPreference(_ TopicProperties, v string) error {
 // checkOneLeadersPreference rejects a topic that has the setting under both names, because a change of
 // one of them would have no effect.
 func checkOneLeadersPreference(c *metav1.TopicConfig) error {
-	own, _ := metadata.LookupSetting(c, LeadersPreference)
-	if redpanda, _ := metadata.LookupSetting(c, RedpandaLeadersPreference); own != "" && redpanda != "" {
-		return newInvalidSettingError(LeadersPreference,
-			"and %s are the same setting, so a topic cannot have both; delete one of them", RedpandaLeadersPreference)
+	own, _ := metadata.LookupSetting(c, topicsetting.LeadersPreference)
+	if redpanda, _ := metadata.LookupSetting(c, topicsetting.RedpandaLeadersPreference); own != "" && redpanda != "" {
+		return newInvalidSettingError(topicsetting.LeadersPreference,
+			"and %s are the same setting, so a topic cannot have both; delete one of them",
+			topicsetting.RedpandaLeadersPreference)
 	}
 	return nil
 }

@@ -4,15 +4,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
 // preferenceErrors returns the result of setting a leader preference in each possible way.
 func preferenceErrors(value string) map[string]error {
 	topic := TopicProperties{ClusterVersion: raftcore.FeatureLeaderPreference.Version()}
-	_, own := topic.parseSetting(LeadersPreference, value)
-	_, redpanda := topic.parseSetting(RedpandaLeadersPreference, value)
-	_, clusterDefault := normalizeDefault(LeadersPreference, value)
+	_, own := topic.parseSetting(topicsetting.LeadersPreference, value)
+	_, redpanda := topic.parseSetting(topicsetting.RedpandaLeadersPreference, value)
+	_, clusterDefault := normalizeDefault(topicsetting.LeadersPreference, value)
 	return map[string]error{"the setting": own, "Redpanda's setting": redpanda, "the default": clusterDefault}
 }
 

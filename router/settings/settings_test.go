@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
@@ -54,7 +55,8 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 		}
 	}
 
-	names[LeadersPreference], names[RedpandaLeadersPreference] = true, true // the only ones that Kafka lacks
+	// Kafka lacks only these.
+	names[topicsetting.LeadersPreference], names[topicsetting.RedpandaLeadersPreference] = true, true
 	for _, s := range KafkaTopicSettings {
 		if !names[s.Name] {
 			t.Errorf("KafkaTopicSettings lists %s, want only settings that a Kafka release in testdata has", s.Name)
@@ -330,7 +332,7 @@ func TestVersion7RejectsCompactWithRetention(t *testing.T) {
 
 func TestRetentionAfterCleanupPolicyChange(t *testing.T) {
 	const week = "604800000"
-	retentionMs, _ := FindByName(RetentionMs)
+	retentionMs, _ := FindByName(topicsetting.RetentionMs)
 	for _, x := range []struct {
 		compacting            bool
 		settings, newPolicy   string

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -72,35 +72,6 @@ type Setting struct {
 	checkValue valueCheck
 }
 
-// Names of the Kafka topic settings that other code looks up.
-const (
-	RetentionMs                 = metadata.SettingRetentionMs
-	RetentionBytes              = metadata.SettingRetentionBytes
-	MaxMessageBytes             = "max.message.bytes"
-	MaxDecompressedMessageBytes = "max.decompressed.message.bytes"
-	MinInsyncReplicas           = "min.insync.replicas"
-
-	compressionType = "compression.type"
-	gzipLevel       = "compression.gzip.level"
-	lz4Level        = "compression.lz4.level"
-	zstdLevel       = "compression.zstd.level"
-
-	timestampType            = "message.timestamp.type"
-	timestampAfterMaxMs      = "message.timestamp.after.max.ms"
-	timestampBeforeMaxMs     = "message.timestamp.before.max.ms"
-	timestampDifferenceMaxMs = "message.timestamp.difference.max.ms"
-
-	followerThrottledReplicas = "follower.replication.throttled.replicas"
-	leaderThrottledReplicas   = "leader.replication.throttled.replicas"
-
-	deadLetterQueueEnable = metadata.SettingDeadLetterEnable
-	downconversionEnable  = "message.downconversion.enable"
-	internalSegmentBytes  = "internal.segment.bytes"
-	messageFormatVersion  = "message.format.version"
-	remoteCopyLagBytes    = "remote.copy.lag.bytes"
-	remoteCopyLagMs       = "remote.copy.lag.ms"
-)
-
 // RetentionDefault is the retention time when neither a Kafka client nor the cluster sets one.
 const RetentionDefault = 7 * 24 * time.Hour
 
@@ -136,20 +107,23 @@ const CompactionOffTag = 10_000
 // KafkaTopicSettings lists every topic setting of Kafka 3.9 to 4.4, sorted by name. Where the range
 // of a setting differs between those releases, the table has the widest range.
 var KafkaTopicSettings = []Setting{
-	{metadata.SettingCleanupPolicy, "log.cleanup.policy", List, TakesEffect,
+	{topicsetting.CleanupPolicy, "log.cleanup.policy", List, TakesEffect,
 		"The delete policy removes old records according to the retention limits. " +
 			"The compact policy removes a record once a later record has the same key, and ignores the retention " +
 			"limits. The value compact,delete does both, and an empty value keeps every record.",
 		fixedDefault(metadata.DeletePolicy), checkCleanupPolicy},
-	{gzipLevel, gzipLevel, Int, TakesEffect, compressionLevelDescription, fixedDefault("-1"), checkRange(1, 9)},
-	{lz4Level, lz4Level, Int, TakesEffect, compressionLevelDescription, fixedDefault("9"), checkRange(1, 17)},
-	{compressionType, compressionType, String, TakesEffect,
+	{topicsetting.GzipLevel, topicsetting.GzipLevel, Int, TakesEffect, compressionLevelDescription,
+		fixedDefault("-1"), checkRange(1, 9)},
+	{topicsetting.LZ4Level, topicsetting.LZ4Level, Int, TakesEffect, compressionLevelDescription,
+		fixedDefault("9"), checkRange(1, 17)},
+	{topicsetting.CompressionType, topicsetting.CompressionType, String, TakesEffect,
 		"The codec with which batches are stored and sent to consumers: gzip, snappy, lz4, zstd or uncompressed. " +
 			"The default, producer, keeps the codec that the producer chose.",
 		fixedDefault("producer"), checkOneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd")},
-	{zstdLevel, zstdLevel, Int, TakesEffect, compressionLevelDescription, fixedDefault("3"), checkRange(-1<<17, 22)},
+	{topicsetting.ZstdLevel, topicsetting.ZstdLevel, Int, TakesEffect, compressionLevelDescription,
+		fixedDefault("3"), checkRange(-1<<17, 22)},
 	{
-		compaction.SettingDeleteRetentionMs,
+		topicsetting.DeleteRetentionMs,
 		"log.cleaner.delete.retention.ms",
 		Long,
 		TakesEffect,
@@ -158,34 +132,34 @@ var KafkaTopicSettings = []Setting{
 		fixedDefault("86400000"),
 		checkAtLeast(0),
 	},
-	{deadLetterQueueEnable, "", Boolean, TakesEffect,
+	{topicsetting.DeadLetterEnable, "", Boolean, TakesEffect,
 		"Queues (share groups) may write their dead letters to this topic.", fixedDefault("false"), checkBoolean},
 	{"file.delete.delay.ms", "log.segment.delete.delay.ms", Long, AlreadyGuaranteed, segmentSettingDescription,
 		fixedDefault("60000"), checkAtLeast(0)},
-	{"flush.messages", "log.flush.interval.messages", Long, AlreadyGuaranteed, flushSettingDescription,
+	{topicsetting.FlushMessages, "log.flush.interval.messages", Long, AlreadyGuaranteed, flushSettingDescription,
 		fixedDefault("1"), checkAtLeast(1)},
 	{"flush.ms", "log.flush.interval.ms", Long, AlreadyGuaranteed, flushSettingDescription, fixedDefault("0"),
 		checkAtLeast(0)},
-	{followerThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""),
+	{topicsetting.FollowerThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""),
 		checkReplicaList},
 	{"index.interval.bytes", "log.index.interval.bytes", Int, AlreadyGuaranteed, segmentSettingDescription,
 		fixedDefault("4096"), checkAtLeast(0)},
-	{internalSegmentBytes, "", Int, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("1073741824"),
-		checkAtLeast(math.MinInt32)},
-	{leaderThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""),
+	{topicsetting.InternalSegmentBytes, "", Int, AlreadyGuaranteed, segmentSettingDescription,
+		fixedDefault("1073741824"), checkAtLeast(math.MinInt32)},
+	{topicsetting.LeaderThrottledReplicas, "", List, AlreadyGuaranteed, throttleSettingDescription, fixedDefault(""),
 		checkReplicaList},
-	{LeadersPreference, LeadersPreference, String, TakesEffectPerCluster, leadersPreferenceDescription,
-		fixedDefault(""), checkLeadersPreference},
-	{LocalRetentionBytes, "log.local.retention.bytes", Long, TakesEffectPerCluster,
+	{topicsetting.LeadersPreference, topicsetting.LeadersPreference, String, TakesEffectPerCluster,
+		leadersPreferenceDescription, fixedDefault(""), checkLeadersPreference},
+	{topicsetting.LocalRetentionBytes, "log.local.retention.bytes", Long, TakesEffectPerCluster,
 		"On a tiered topic, the oldest records move to the bucket while a partition has more than this many bytes " +
 			"on the nodes. -2 means the value of retention.bytes, and -1 means no size limit.",
 		fixedDefault("-2"), checkAtLeast(-2)},
-	{LocalRetentionMs, "log.local.retention.ms", Long, TakesEffectPerCluster,
+	{topicsetting.LocalRetentionMs, "log.local.retention.ms", Long, TakesEffectPerCluster,
 		"On a tiered topic, records move to the bucket this many milliseconds after they were stored. " +
 			"-2 means the value of retention.ms, and -1 means no time limit.",
 		fixedDefault("-2"), checkAtLeast(-2)},
 	{
-		compaction.SettingMaxLagMs,
+		topicsetting.MaxCompactionLagMs,
 		"log.cleaner.max.compaction.lag.ms",
 		Long,
 		TakesEffect,
@@ -195,20 +169,20 @@ var KafkaTopicSettings = []Setting{
 		checkAtLeast(1),
 	},
 	{
-		MaxDecompressedMessageBytes, MaxDecompressedMessageBytes, Int, TakesEffect,
+		topicsetting.MaxDecompressedMessageBytes, topicsetting.MaxDecompressedMessageBytes, Int, TakesEffect,
 		"The maximum size in bytes of the key, value and headers of one record in a batch that the " +
 			"producer has compressed.", fixedDefault("2147483639"), checkRange(1, 2147483639),
 	},
-	{MaxMessageBytes, "message.max.bytes", Int, TakesEffect,
+	{topicsetting.MaxMessageBytes, "message.max.bytes", Int, TakesEffect,
 		"The maximum size in bytes of a record batch, measured after compression. It replaces the nodes' limit " +
 			"on a record (--record-bytes-max), and takes effect up to 64 MiB or 1/32 of a node's --memory.",
 		func(t TopicProperties) string { return strconv.Itoa(t.RecordBytesMax) }, checkAtLeast(0)},
-	{downconversionEnable, "", Boolean, AlreadyGuaranteed, messageFormatDescription,
+	{topicsetting.DownconversionEnable, "", Boolean, AlreadyGuaranteed, messageFormatDescription,
 		fixedDefault("true"), checkBoolean},
-	{messageFormatVersion, "", String, AlreadyGuaranteed, messageFormatDescription, fixedDefault("3.0-IV1"),
-		checkFormatVersion},
+	{topicsetting.MessageFormatVersion, "", String, AlreadyGuaranteed, messageFormatDescription,
+		fixedDefault("3.0-IV1"), checkFormatVersion},
 	{
-		timestampAfterMaxMs,
+		topicsetting.TimestampAfterMaxMs,
 		"log.message.timestamp.after.max.ms",
 		Long,
 		TakesEffect,
@@ -218,7 +192,7 @@ var KafkaTopicSettings = []Setting{
 		checkAtLeast(0),
 	},
 	{
-		timestampBeforeMaxMs,
+		topicsetting.TimestampBeforeMaxMs,
 		"log.message.timestamp.before.max.ms",
 		Long,
 		TakesEffect,
@@ -228,12 +202,12 @@ var KafkaTopicSettings = []Setting{
 		checkAtLeast(0),
 	},
 	{
-		timestampDifferenceMaxMs, "", Long, TakesEffect,
+		topicsetting.TimestampDifferenceMaxMs, "", Long, TakesEffect,
 		"This setting of Kafka 3.9 provides the value of message.timestamp.after.max.ms and " +
 			"message.timestamp.before.max.ms if they have no limit.", fixedDefault(maxInt64Text), checkAtLeast(0),
 	},
 	{
-		timestampType,
+		topicsetting.TimestampType,
 		"log.message.timestamp.type",
 		String,
 		TakesEffect,
@@ -242,11 +216,11 @@ var KafkaTopicSettings = []Setting{
 		fixedDefault("CreateTime"),
 		checkOneOf("CreateTime", logAppendTimeValue),
 	},
-	{compaction.SettingMinDirtyRatio, "log.cleaner.min.cleanable.ratio", Double, TakesEffect,
+	{topicsetting.MinCleanableDirtyRatio, "log.cleaner.min.cleanable.ratio", Double, TakesEffect,
 		"On a compacted topic, compaction starts once this share of a partition's bytes has not been compacted yet.",
 		fixedDefault("0.5"), checkRatio},
 	{
-		compaction.SettingMinLagMs,
+		topicsetting.MinCompactionLagMs,
 		"log.cleaner.min.compaction.lag.ms",
 		Long,
 		TakesEffect,
@@ -255,30 +229,30 @@ var KafkaTopicSettings = []Setting{
 		fixedDefault("0"),
 		checkAtLeast(0),
 	},
-	{MinInsyncReplicas, "min.insync.replicas", Int, AlreadyGuaranteed,
+	{topicsetting.MinInsyncReplicas, topicsetting.MinInsyncReplicas, Int, AlreadyGuaranteed,
 		"A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks " +
 			"setting. min.insync.replicas cannot be set higher than that majority.",
 		func(t TopicProperties) string { return strconv.Itoa(t.quorumSize()) },
 		func(t TopicProperties, v string) error { return checkRange(1, int64(t.quorumSize()))(t, v) }},
 	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, segmentSettingDescription,
 		fixedDefault("false"), checkBoolean},
-	{RedpandaLeadersPreference, "", String, TakesEffectPerCluster, "Redpanda's name for leaders.preference.",
-		fixedDefault(""), checkLeadersPreference},
-	{remoteCopyLagBytes, "log.remote.copy.lag.bytes", Long, AlreadyGuaranteed, remoteCopyLagDescription,
+	{topicsetting.RedpandaLeadersPreference, "", String, TakesEffectPerCluster,
+		"Redpanda's name for leaders.preference.", fixedDefault(""), checkLeadersPreference},
+	{topicsetting.RemoteCopyLagBytes, "log.remote.copy.lag.bytes", Long, AlreadyGuaranteed, remoteCopyLagDescription,
 		fixedDefault("-1"), checkAtLeast(-1)},
-	{remoteCopyLagMs, "log.remote.copy.lag.ms", Long, AlreadyGuaranteed, remoteCopyLagDescription, fixedDefault("0"),
-		checkAtLeast(-1)},
-	{RemoteLogCopyDisable, "", Boolean, TakesEffectPerCluster,
+	{topicsetting.RemoteCopyLagMs, "log.remote.copy.lag.ms", Long, AlreadyGuaranteed, remoteCopyLagDescription,
+		fixedDefault("0"), checkAtLeast(-1)},
+	{topicsetting.RemoteLogCopyDisable, "", Boolean, TakesEffectPerCluster,
 		"A tiered topic moves no more records to the bucket. Those that are there stay readable.",
 		fixedDefault("false"), checkBoolean},
-	{RemoteLogDeleteOnDisable, "", Boolean, TakesEffectPerCluster,
+	{topicsetting.RemoteLogDeleteOnDisable, "", Boolean, TakesEffectPerCluster,
 		"While remote.storage.enable is false, the topic's records in the bucket are deleted. " +
 			"By default they stay readable until retention deletes them.", fixedDefault("false"), checkBoolean},
-	{RemoteStorageEnable, "", Boolean, TakesEffectPerCluster,
+	{topicsetting.RemoteStorageEnable, "", Boolean, TakesEffectPerCluster,
 		"Records move to the nodes' bucket (--remote-storage) when their local retention ends. " +
 			"A topic that is or was compacted cannot be tiered.", fixedDefault("false"), checkBoolean},
 	{
-		RetentionBytes,
+		topicsetting.RetentionBytes,
 		LogRetentionBytes,
 		Long,
 		TakesEffect,
@@ -288,12 +262,12 @@ var KafkaTopicSettings = []Setting{
 		checkAtLeast(math.MinInt64),
 	},
 	{
-		RetentionMs, LogRetentionMs, Long, TakesEffect,
+		topicsetting.RetentionMs, LogRetentionMs, Long, TakesEffect,
 		"Records are deleted this many milliseconds after they were stored; -1 means no time limit. " +
 			"The limit applies only if cleanup.policy includes delete.", defaultRetentionMs, checkAtLeast(-1),
 	},
 	{
-		compaction.SettingSegmentBytes,
+		topicsetting.SegmentBytes,
 		"log.segment.bytes",
 		Int,
 		TakesEffect,
@@ -308,7 +282,7 @@ var KafkaTopicSettings = []Setting{
 	{"segment.jitter.ms", "log.roll.jitter.ms", Long, AlreadyGuaranteed, segmentSettingDescription, fixedDefault("0"),
 		checkAtLeast(0)},
 	{
-		compaction.SettingSegmentMs,
+		topicsetting.SegmentMs,
 		"log.roll.ms",
 		Long,
 		TakesEffect,
@@ -328,8 +302,8 @@ var KafkaTopicSettings = []Setting{
 // cluster-wide default.
 func (s *Setting) IsListed(t TopicProperties) bool {
 	switch s.Name {
-	case internalSegmentBytes, downconversionEnable, messageFormatVersion, timestampDifferenceMaxMs,
-		LeadersPreference, RedpandaLeadersPreference:
+	case topicsetting.InternalSegmentBytes, topicsetting.DownconversionEnable, topicsetting.MessageFormatVersion,
+		topicsetting.TimestampDifferenceMaxMs, topicsetting.LeadersPreference, topicsetting.RedpandaLeadersPreference:
 		_, set := metadata.LookupSetting(t.Config, s.Name)
 		_, hasClusterDefault := s.ClusterDefault(t)
 		return set || hasClusterDefault
@@ -341,8 +315,9 @@ func (s *Setting) IsListed(t TopicProperties) bool {
 // cluster version 7.
 func (s *Setting) existsInClusterVersion7() bool {
 	switch s.Name {
-	case deadLetterQueueEnable, downconversionEnable, MaxDecompressedMessageBytes, messageFormatVersion,
-		remoteCopyLagBytes, remoteCopyLagMs, timestampDifferenceMaxMs:
+	case topicsetting.DeadLetterEnable, topicsetting.DownconversionEnable, topicsetting.MaxDecompressedMessageBytes,
+		topicsetting.MessageFormatVersion, topicsetting.RemoteCopyLagBytes, topicsetting.RemoteCopyLagMs,
+		topicsetting.TimestampDifferenceMaxMs:
 		return false
 	}
 	return true
@@ -353,17 +328,18 @@ func (s *Setting) existsInClusterVersion7() bool {
 // builds reject requires raftcore.FeatureExtendedTopicSettings.
 func (s *Setting) isValidInClusterVersion7(t TopicProperties, value string) bool {
 	switch s.Name {
-	case metadata.SettingCleanupPolicy:
+	case topicsetting.CleanupPolicy:
 		return value == metadata.DeletePolicy || value == metadata.CompactPolicy
-	case compaction.SettingMaxLagMs, compaction.SettingMinDirtyRatio, compressionType, gzipLevel, lz4Level, zstdLevel,
-		timestampType, timestampAfterMaxMs, timestampBeforeMaxMs,
-		followerThrottledReplicas, leaderThrottledReplicas, LocalRetentionBytes, LocalRetentionMs:
+	case topicsetting.MaxCompactionLagMs, topicsetting.MinCleanableDirtyRatio, topicsetting.CompressionType,
+		topicsetting.GzipLevel, topicsetting.LZ4Level, topicsetting.ZstdLevel, topicsetting.TimestampType,
+		topicsetting.TimestampAfterMaxMs, topicsetting.TimestampBeforeMaxMs, topicsetting.FollowerThrottledReplicas,
+		topicsetting.LeaderThrottledReplicas, topicsetting.LocalRetentionBytes, topicsetting.LocalRetentionMs:
 		return value == s.defaultValue(t)
-	case MaxMessageBytes:
+	case topicsetting.MaxMessageBytes:
 		return checkRange(1, int64(t.RecordBytesMax))(t, value) == nil
-	case RetentionMs, RetentionBytes:
+	case topicsetting.RetentionMs, topicsetting.RetentionBytes:
 		return value == unlimitedValue || parseIntOrMinInt64(value) >= 1
-	case internalSegmentBytes:
+	case topicsetting.InternalSegmentBytes:
 		return parseIntOrMinInt64(value) >= 1
 	}
 	return s.existsInClusterVersion7()

@@ -3,18 +3,9 @@ package settings
 import (
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/raftcore/tiering"
-)
-
-// Names of Kafka's topic settings for tiered storage.
-const (
-	RemoteStorageEnable      = metadata.SettingRemoteStorageEnable
-	RemoteLogCopyDisable     = tiering.SettingCopyDisable
-	RemoteLogDeleteOnDisable = tiering.SettingDeleteOnDisable
-	LocalRetentionMs         = tiering.SettingLocalRetentionMs
-	LocalRetentionBytes      = tiering.SettingLocalRetentionBytes
 )
 
 // checkTiering applies Kafka's rules to the config of a tiered topic. The state machine repeats those
@@ -22,26 +13,29 @@ const (
 // changes concern them, because the gRPC API can lower retention without this check.
 func (t TopicProperties) checkTiering(next *metav1.TopicConfig, changes []*metav1.TopicSetting) error {
 	if t.Config.GetWasTiered() && metadata.CleanupPolicyOf(next).Compact {
-		return newInvalidSettingError(metadata.SettingCleanupPolicy,
+		return newInvalidSettingError(topicsetting.CleanupPolicy,
 			"cannot include %s, because the topic uses or has used tiered storage", metadata.CompactPolicy)
 	}
 	if !metadata.IsTiered(next) {
 		return nil
 	}
 	if !metadata.IsTiered(t.Config) && t.RemoteStorageError != nil {
-		return newInvalidSettingError(RemoteStorageEnable, "cannot be true: %v", t.RemoteStorageError)
+		return newInvalidSettingError(topicsetting.RemoteStorageEnable, "cannot be true: %v", t.RemoteStorageError)
 	}
 	if metadata.CleanupPolicyOf(next).Compact {
-		return newInvalidSettingError(RemoteStorageEnable, "cannot be true while %s includes %s",
-			metadata.SettingCleanupPolicy, metadata.CompactPolicy)
+		return newInvalidSettingError(topicsetting.RemoteStorageEnable, "cannot be true while %s includes %s",
+			topicsetting.CleanupPolicy, metadata.CompactPolicy)
 	}
 	if t.FollowsSource {
 		return nil
 	}
 
-	for _, names := range [][2]string{{LocalRetentionMs, RetentionMs}, {LocalRetentionBytes, RetentionBytes}} {
+	for _, names := range [][2]string{
+		{topicsetting.LocalRetentionMs, topicsetting.RetentionMs},
+		{topicsetting.LocalRetentionBytes, topicsetting.RetentionBytes},
+	} {
 		isChanged := slices.ContainsFunc(changes, func(c *metav1.TopicSetting) bool {
-			return c.GetName() == RemoteStorageEnable || slices.Contains(names[:], c.GetName())
+			return c.GetName() == topicsetting.RemoteStorageEnable || slices.Contains(names[:], c.GetName())
 		})
 		local, isSet := metadata.LookupSetting(next, names[0])
 		total := limitInEffect(next, names[1])

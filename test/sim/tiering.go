@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/actors"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
@@ -176,12 +176,12 @@ func (d *tieringDriver) alterSettings(r *trackedTopic, turnsOff bool) {
 		bytes = -2
 	}
 
-	set(tiering.SettingLocalRetentionBytes, bytes)
-	set(tiering.SettingLocalRetentionMs, millis)
-	set(tiering.SettingDeleteOnDisable, d.deletesOnDisable)
-	set(metadata.SettingRemoteStorageEnable, !turnsOff)
-	set(compaction.SettingSegmentBytes, 1+d.rnd.Int64N(2*d.objectBytes))
-	set(compaction.SettingSegmentMs, 1+d.rnd.Int64N(500))
+	set(topicsetting.LocalRetentionBytes, bytes)
+	set(topicsetting.LocalRetentionMs, millis)
+	set(topicsetting.RemoteLogDeleteOnDisable, d.deletesOnDisable)
+	set(topicsetting.RemoteStorageEnable, !turnsOff)
+	set(topicsetting.SegmentBytes, 1+d.rnd.Int64N(2*d.objectBytes))
+	set(topicsetting.SegmentMs, 1+d.rnd.Int64N(500))
 
 	d.sim.proposeMetadata(nil, &metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: c}},
 		func(res actors.ProposeResult) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -91,7 +92,7 @@ func (c *topicClient) create(ctx context.Context) error {
 	requestID := uuid.New()
 	copy(requestID[:], requestIDPrefix)
 
-	policy := &multiraftv1.TopicSetting{Name: metadata.SettingCleanupPolicy, Value: new(metadata.CompactPolicy)}
+	policy := &multiraftv1.TopicSetting{Name: topicsetting.CleanupPolicy, Value: new(metadata.CompactPolicy)}
 	_, err := multiraftv1.NewAdminServiceClient(c.Conn).CreateTopic(ctx, &multiraftv1.CreateTopicRequest{
 		Name:       registry.Topic,
 		Partitions: 1,

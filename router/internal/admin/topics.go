@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -161,8 +162,8 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	}
 
 	if err := checkPolicyAllowsRetention(config,
-		limitWithoutSetting(metadata.SettingRetentionMs, config.GetRetentionMs()),
-		limitWithoutSetting(metadata.SettingRetentionBytes, config.GetRetentionBytes())); err != nil {
+		limitWithoutSetting(topicsetting.RetentionMs, config.GetRetentionMs()),
+		limitWithoutSetting(topicsetting.RetentionBytes, config.GetRetentionBytes())); err != nil {
 		return nil, err
 	}
 

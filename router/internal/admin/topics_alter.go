@@ -11,10 +11,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
@@ -183,11 +183,11 @@ func affectsRetentionOrCompaction(c *metav1.AlterTopic, after *metav1.TopicConfi
 	return c.RetentionMs != nil || c.RetentionBytes != nil || c.Compacting != nil ||
 		slices.ContainsFunc(c.GetSettings(), func(s *metav1.TopicSetting) bool {
 			name := s.GetName()
-			return name == metadata.SettingCleanupPolicy && v.Has(raftcore.FeatureCompaction) ||
-				(name == settings.RemoteStorageEnable || name == settings.RemoteLogDeleteOnDisable) &&
+			return name == topicsetting.CleanupPolicy && v.Has(raftcore.FeatureCompaction) ||
+				(name == topicsetting.RemoteStorageEnable || name == topicsetting.RemoteLogDeleteOnDisable) &&
 					v.Has(raftcore.FeatureTieredStorage) ||
 				after.GetCompacting() &&
-					(name == compaction.SettingDeleteRetentionMs || name == compaction.SettingMinLagMs)
+					(name == topicsetting.DeleteRetentionMs || name == topicsetting.MinCompactionLagMs)
 		})
 }
 
@@ -245,7 +245,7 @@ func checkPolicyAllowsRetention(c *metav1.TopicConfig, millis, bytes int64) erro
 	}
 	return reason.InvalidField("settings",
 		"a retention limit has no effect unless %s includes %s: remove the limit, or set %[1]s=compact,delete",
-		metadata.SettingCleanupPolicy, metadata.DeletePolicy)
+		topicsetting.CleanupPolicy, metadata.DeletePolicy)
 }
 
 // reloadSettingsOnLeaders makes every partition leader of a topic load the topic's new settings, so

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 func TestHealthReportsUncompactedTopics(t *testing.T) {
@@ -15,7 +15,7 @@ func TestHealthReportsUncompactedTopics(t *testing.T) {
 			Name: name,
 			Config: &metav1.TopicConfig{
 				Compacting: compacting,
-				Settings:   []*metav1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}},
+				Settings:   []*metav1.TopicSetting{{Name: topicsetting.CleanupPolicy, Value: &policy}},
 			},
 		}
 	}

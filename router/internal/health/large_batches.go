@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -26,9 +27,9 @@ func largeBatchNotes(meta *metadata.State) []*multiraftv1.HealthReason {
 		if limit := int(n.GetBatchBytesMax()); limit > 0 && limit < neededBytes {
 			notes.Add(fmt.Sprintf("node %d has too little memory for the batches of topic %s", n.GetNodeId(), topic),
 				fmt.Sprintf("the topic's %s is %d, but batches of more than %d bytes are rejected on all nodes",
-					settings.MaxMessageBytes, wantedBytes, limit),
+					topicsetting.MaxMessageBytes, wantedBytes, limit),
 				fmt.Sprintf("restart node %d with --memory %s or more, or lower the topic's %s",
-					n.GetNodeId(), settings.MemoryForBatch(neededBytes), settings.MaxMessageBytes))
+					n.GetNodeId(), settings.MemoryForBatch(neededBytes), topicsetting.MaxMessageBytes))
 		}
 	}
 	return notes.findingsWithOverflowSummary()

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 func TestHealthGroupsFutureLogTimeByTopic(t *testing.T) {
@@ -25,7 +25,7 @@ func TestHealthGroupsFutureLogTimeByTopic(t *testing.T) {
 		topic := &metav1.Topic{Name: "t", Partitions: make([]*metav1.Partition, 3), Config: &metav1.TopicConfig{
 			RetentionMs: 1000,
 			Compacting:  strings.Contains(policy, "compact"),
-			Settings:    []*metav1.TopicSetting{{Name: metadata.SettingCleanupPolicy, Value: &policy}},
+			Settings:    []*metav1.TopicSetting{{Name: topicsetting.CleanupPolicy, Value: &policy}},
 		}}
 
 		notes := futureLogTimeNotes([]*metav1.Topic{{Name: "other"}, topic}, groups, 0)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -226,7 +227,7 @@ func (c *queueCheck) failingDeadLetters() *multiraftv1.HealthReason {
 	}
 
 	name := c.Group.Config.DeadLetterTopic
-	const flag = " --config " + metadata.SettingDeadLetterEnable + "=true"
+	const flag = " --config " + topicsetting.DeadLetterEnable + "=true"
 	advice := "fix the cause, or choose another dead-letter topic with mrctl queue alter"
 	if t, exists := c.meta.TopicByName(name); !exists {
 		advice = "create the topic: " + quote.Command("mrctl topic create %s"+flag, name)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
@@ -76,7 +77,7 @@ func (s *Admin) checkDeadLetterChange(ctx context.Context, meta *metadata.State,
 	_, setsTopic := a.GetSettings()[share.ConfigDeadLetterTopic]
 	if t, ok := meta.TopicByName(topic); ok && setsTopic && !metadata.AcceptsDeadLetters(t) {
 		return reason.InvalidField("settings", "topic %s does not accept dead letters; to allow them, run %s", topic,
-			quote.Command("mrctl topic alter %s --config "+metadata.SettingDeadLetterEnable+"=true", topic))
+			quote.Command("mrctl topic alter %s --config "+topicsetting.DeadLetterEnable+"=true", topic))
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
@@ -203,7 +204,7 @@ func (r *fileReader) readTopic(n *yaml.Node) *topicSpec {
 
 	if !isAbsent(fields["localRetention"]) {
 		text := r.text(fields["localRetention"], "localRetention")
-		if err := flagvalue.SetLocalRetention(t.config, settings.LocalRetentionMs, text); err != nil {
+		if err := flagvalue.SetLocalRetention(t.config, topicsetting.LocalRetentionMs, text); err != nil {
 			retentionErr = fmt.Errorf("invalid localRetention %.40q: %w", text, err)
 		}
 	}
@@ -215,7 +216,7 @@ func (r *fileReader) readTopic(n *yaml.Node) *topicSpec {
 }
 
 func (t *topicSpec) setRetention(text string) (err error) {
-	if _, ok := t.config[settings.RetentionMs]; ok {
+	if _, ok := t.config[topicsetting.RetentionMs]; ok {
 		return errors.New("retention and the setting retention.ms cannot be used together, " +
 			"because they set the same limit")
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -73,14 +74,14 @@ func (p *planner) planDefaults() *item {
 // inheritsRetention reports whether a topic without a retention time in the file has, or is about to
 // get, the cluster-wide default instead of unlimited retention. Its entry then has no retention time.
 func (p *planner) inheritsRetention(t *topicSpec, entry *topicEntry) bool {
-	if _, isInConfig := t.config[settings.RetentionMs]; isInConfig || t.hasRetention {
+	if _, isInConfig := t.config[topicsetting.RetentionMs]; isInConfig || t.hasRetention {
 		return false
 	}
 
-	_, isRecorded := entry.Values[settings.RetentionMs]
+	_, isRecorded := entry.Values[topicsetting.RetentionMs]
 	live := p.cluster.topics[t.name]
 	switch {
-	case isRecorded || slices.Contains(entry.Unconfirmed, settings.RetentionMs):
+	case isRecorded || slices.Contains(entry.Unconfirmed, topicsetting.RetentionMs):
 		return false
 	case entry.InheritsRetention:
 		return true
@@ -90,6 +91,6 @@ func (p *planner) inheritsRetention(t *topicSpec, entry *topicEntry) bool {
 	}
 
 	// A Kafka client or an interrupted run may have created the topic.
-	inherited, hasDefault := live.GetRetentionDefaults()[settings.RetentionMs]
-	return hasDefault && settingValue(liveConfig(live), live.GetReplicas(), settings.RetentionMs) == inherited
+	inherited, hasDefault := live.GetRetentionDefaults()[topicsetting.RetentionMs]
+	return hasDefault && settingValue(liveConfig(live), live.GetReplicas(), topicsetting.RetentionMs) == inherited
 }

@@ -10,9 +10,9 @@ import (
 	"strconv"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // The keys of topicSpec.values that are not Kafka topic settings.
@@ -24,9 +24,9 @@ const (
 // values returns all that the file specifies about the topic, in normalized form. The retention
 // time is always included, because its default here is unlimited and not Kafka's 7 days.
 func (t *topicSpec) values() map[string]string {
-	values := map[string]string{settings.RetentionMs: formatLimit(t.retention.Milliseconds())}
+	values := map[string]string{topicsetting.RetentionMs: formatLimit(t.retention.Milliseconds())}
 	for key, value := range t.config { // order does not matter: this copies a map
-		if key == settings.RetentionMs || key == settings.RetentionBytes {
+		if key == topicsetting.RetentionMs || key == topicsetting.RetentionBytes {
 			value = formatLimit(metadata.ParseRetentionLimit(value))
 		}
 		values[key] = value
@@ -79,7 +79,7 @@ func (p *planner) planTopic(t *topicSpec) *item {
 	values := t.values()
 	inherits := p.inheritsRetention(t, entry)
 	if inherits {
-		delete(values, settings.RetentionMs)
+		delete(values, topicsetting.RetentionMs)
 	}
 
 	changed := entry.changedKeys(values)
@@ -246,9 +246,9 @@ func planSettings(t *topicSpec, live *multiraftv1.TopicSummary, replicas uint32,
 	}
 
 	// A new cleanup policy would otherwise bring Kafka's default retention time with it.
-	_, setsRetention := change.Settings[settings.RetentionMs]
-	if !setsRetention && slices.Contains(changed, metadata.SettingCleanupPolicy) {
-		change.Settings[settings.RetentionMs], _ = liveValue(live, settings.RetentionMs)
+	_, setsRetention := change.Settings[topicsetting.RetentionMs]
+	if !setsRetention && slices.Contains(changed, topicsetting.CleanupPolicy) {
+		change.Settings[topicsetting.RetentionMs], _ = liveValue(live, topicsetting.RetentionMs)
 	}
 
 	before := liveConfig(live)

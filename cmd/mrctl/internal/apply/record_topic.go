@@ -8,9 +8,9 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // prepareRecordTopic creates RecordTopic, or makes sure that the existing topic keeps its entries.
@@ -19,7 +19,7 @@ func (r *runner) prepareRecordTopic(ctx context.Context, cluster *clusterState) 
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
 
-	config := map[string]string{metadata.SettingCleanupPolicy: metadata.CompactPolicy}
+	config := map[string]string{topicsetting.CleanupPolicy: metadata.CompactPolicy}
 	live := cluster.topics[RecordTopic]
 	if live == nil {
 		replicas = min(topicdefaults.ReplicationFactor, cluster.usableNodeCount)
@@ -37,8 +37,8 @@ func (r *runner) prepareRecordTopic(ctx context.Context, cluster *clusterState) 
 
 	switch {
 	case metadata.CleanupPolicyOf(liveConfig(live)) != metadata.CleanupPolicies{Compact: true}:
-		config[settings.RetentionMs] = formatLimit(0)
-		config[settings.RetentionBytes] = formatLimit(0)
+		config[topicsetting.RetentionMs] = formatLimit(0)
+		config[topicsetting.RetentionBytes] = formatLimit(0)
 		_, err = r.client.AlterTopicWith(ctx, RecordTopic, client.TopicChange{Settings: config})
 	case !live.GetCompacting() && cluster.version.Has(raftcore.FeatureCompaction):
 		// The topic was created before the cluster supported compaction.

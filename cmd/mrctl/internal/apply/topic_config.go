@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -42,9 +43,9 @@ func liveValue(t *multiraftv1.TopicSummary, key string) (value string, isSet boo
 		return strconv.Itoa(int(t.GetPartitions())), true
 	case keyReplicas:
 		return strconv.Itoa(int(t.GetReplicas())), true
-	case settings.RetentionMs:
+	case topicsetting.RetentionMs:
 		return formatLimit(config.GetRetentionMs()), true
-	case settings.RetentionBytes:
+	case topicsetting.RetentionBytes:
 		return formatLimit(config.GetRetentionBytes()), isSet || config.GetRetentionBytes() > 0
 	}
 	return settingValue(config, t.GetReplicas(), key), isSet
@@ -75,11 +76,11 @@ func deletionCause(before, after *metav1.TopicConfig) string {
 	}
 
 	d := found[0]
-	if d.Setting == metadata.SettingCleanupPolicy {
+	if d.Setting == topicsetting.CleanupPolicy {
 		return "turning on compaction"
 	}
-	if d.Setting == settings.RemoteStorageEnable {
-		return "deleting the remote records with " + settings.RemoteLogDeleteOnDisable
+	if d.Setting == topicsetting.RemoteStorageEnable {
+		return "deleting the remote records with " + topicsetting.RemoteLogDeleteOnDisable
 	}
 	return fmt.Sprintf("lowering %s from %s to %s", displayKey(d.Setting), displayValue(d.Setting, d.From),
 		displayValue(d.Setting, d.To))
@@ -94,7 +95,7 @@ func formatLimit(limit int64) string {
 }
 
 func displayKey(key string) string {
-	if key == settings.RetentionMs {
+	if key == topicsetting.RetentionMs {
 		return "retention"
 	}
 	return key
@@ -102,11 +103,11 @@ func displayKey(key string) string {
 
 func displayValue(key, value string) string {
 	switch {
-	case key == settings.RetentionMs:
+	case key == topicsetting.RetentionMs:
 		return flagvalue.FormatRetentionTime(metadata.ParseRetentionLimit(value))
-	case key == settings.RetentionBytes:
+	case key == topicsetting.RetentionBytes:
 		return flagvalue.FormatSize(metadata.ParseRetentionLimit(value))
-	case key == settings.MaxMessageBytes && value == strconv.Itoa(unknownRecordBytesMax):
+	case key == topicsetting.MaxMessageBytes && value == strconv.Itoa(unknownRecordBytesMax):
 		return "the default"
 	case value == "":
 		return `""`

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
@@ -131,7 +132,7 @@ func describeBuiltInDefault(name string) string {
 	switch name {
 	case settings.DefaultReplicationFactor:
 		return fmt.Sprintf("%d, or the number of nodes if that is lower", topicdefaults.ReplicationFactor)
-	case settings.LeadersPreference:
+	case topicsetting.LeadersPreference:
 		return "none"
 	case settings.LogRetentionMs:
 		return settings.FormatDefault(name, fmt.Sprint(settings.RetentionDefault.Milliseconds())) +

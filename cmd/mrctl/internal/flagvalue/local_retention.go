@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/multiraftd/multiraftd/router/settings"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 )
 
 // SetLocalRetention parses text as a local retention time or size, depending on the name of the
@@ -15,13 +15,13 @@ func SetLocalRetention(config map[string]string, name, text string) error {
 		return fmt.Errorf("the setting %s sets the same limit", name)
 	}
 
-	enable, isSet := config[settings.RemoteStorageEnable]
+	enable, isSet := config[topicsetting.RemoteStorageEnable]
 	if isSet && !strings.EqualFold(strings.TrimSpace(enable), "true") {
-		return fmt.Errorf("local retention has no effect unless %s is true", settings.RemoteStorageEnable)
+		return fmt.Errorf("local retention has no effect unless %s is true", topicsetting.RemoteStorageEnable)
 	}
 
 	limit, err := ParseSize(text)
-	if name == settings.LocalRetentionMs {
+	if name == topicsetting.LocalRetentionMs {
 		age, ageErr := ParseRetentionTime(text)
 		limit, err = age.Milliseconds(), ageErr
 	}
@@ -32,6 +32,6 @@ func SetLocalRetention(config map[string]string, name, text string) error {
 	if limit == 0 {
 		limit = -2 // Kafka's value for no limit other than the topic's retention
 	}
-	config[name], config[settings.RemoteStorageEnable] = strconv.FormatInt(limit, 10), "true"
+	config[name], config[topicsetting.RemoteStorageEnable] = strconv.FormatInt(limit, 10), "true"
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
@@ -182,12 +183,12 @@ func prepareDeadLetterTopic(
 func enableDeadLetters(ctx context.Context, o *cli.Options, c *client.Client, topic string) error {
 	existing, err := c.Describe(ctx, topic, false, 0)
 	for _, s := range existing.GetSettings() {
-		if s.GetName() == topicSettingDeadLetters && s.GetValue() == "true" {
+		if s.GetName() == topicsetting.DeadLetterEnable && s.GetValue() == "true" {
 			return nil
 		}
 	}
 
-	settings := map[string]string{topicSettingDeadLetters: "true"}
+	settings := map[string]string{topicsetting.DeadLetterEnable: "true"}
 	if errors.Is(err, client.UnknownTopic) {
 		err = createDeadLetterTopic(ctx, c, client.NewTopic{Name: topic, Partitions: 1, Settings: settings})
 		if err == nil {
@@ -201,7 +202,7 @@ func enableDeadLetters(ctx context.Context, o *cli.Options, c *client.Client, to
 
 	_, err = c.AlterTopicWith(ctx, topic, client.TopicChange{Settings: settings})
 	if err == nil {
-		fmt.Fprintf(o.Stderr, "mrctl: set %s=true on topic %s\n", topicSettingDeadLetters, topic)
+		fmt.Fprintf(o.Stderr, "mrctl: set %s=true on topic %s\n", topicsetting.DeadLetterEnable, topic)
 	}
 	return err
 }

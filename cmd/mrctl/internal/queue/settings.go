@@ -24,9 +24,6 @@ const (
 	settingIsolation          = "share.isolation.level"
 	settingDeadLetterTopic    = "errors.deadletterqueue.topic.name"
 	settingDeadLetterContents = "errors.deadletterqueue.copy.record.enable"
-
-	// topicSettingDeadLetters allows queues to write dead letters to a topic.
-	topicSettingDeadLetters = "errors.deadletterqueue.group.enable"
 )
 
 // createDefaults replaces those Kafka defaults that would skip existing jobs, run aborted ones, use

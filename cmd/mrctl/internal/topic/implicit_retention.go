@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -30,7 +31,7 @@ type implicitRetentionCheck struct {
 // confirm warns about the limits that the change is expected to introduce. It returns an error if
 // the user declines them. The time that the user takes does not count toward --timeout.
 func (r *implicitRetentionCheck) confirm(o *cli.Options, cmd *cobra.Command) error {
-	if !r.sets(metadata.SettingCleanupPolicy) && r.change.Settings[settings.RemoteStorageEnable] != "false" &&
+	if !r.sets(topicsetting.CleanupPolicy) && r.change.Settings[topicsetting.RemoteStorageEnable] != "false" &&
 		!slices.ContainsFunc(r.change.ResetSettings, settings.CanDeleteRecords) {
 		return nil
 	}
@@ -81,23 +82,24 @@ func (r *implicitRetentionCheck) warn(stderr io.Writer, after *metav1.TopicConfi
 
 	for _, d := range settings.FindDeletions(r.before, after) {
 		from, to := metadata.ParseRetentionLimit(d.From), metadata.ParseRetentionLimit(d.To)
-		isLimit := d.Setting == settings.RetentionMs || d.Setting == settings.RetentionBytes
+		isLimit := d.Setting == topicsetting.RetentionMs || d.Setting == topicsetting.RetentionBytes
 		switch {
 		case slices.Contains(r.warned, d):
 			continue
-		case d.Setting == settings.RetentionMs && r.change.Retention.Age == nil && !r.sets(d.Setting):
+		case d.Setting == topicsetting.RetentionMs && r.change.Retention.Age == nil && !r.sets(d.Setting):
 			fmt.Fprintf(stderr, format, "retention time", r.topic, flagvalue.FormatRetentionTime(from),
 				flagvalue.FormatRetentionTime(to), "--retention DURATION or --retention unlimited")
-		case d.Setting == settings.RetentionBytes && r.change.Retention.Bytes == nil && !r.sets(d.Setting):
+		case d.Setting == topicsetting.RetentionBytes && r.change.Retention.Bytes == nil && !r.sets(d.Setting):
 			fmt.Fprintf(stderr, format, "retention size", r.topic, flagvalue.FormatSize(from),
 				flagvalue.FormatSize(to), "--retention-bytes SIZE or --retention-bytes unlimited")
-		case d.Setting == settings.RemoteStorageEnable && !r.sets(settings.RemoteLogDeleteOnDisable):
+		case d.Setting == topicsetting.RemoteStorageEnable && !r.sets(topicsetting.RemoteLogDeleteOnDisable):
 			fmt.Fprintf(stderr, "mrctl: warning: this change permanently deletes the records of topic %s that are in "+
-				"the bucket. To choose, pass --config %s=true or false\n", r.topic, settings.RemoteLogDeleteOnDisable)
-		case d.Setting == metadata.SettingCleanupPolicy && r.change.Compacting == nil:
+				"the bucket. To choose, pass --config %s=true or false\n",
+				r.topic, topicsetting.RemoteLogDeleteOnDisable)
+		case d.Setting == topicsetting.CleanupPolicy && r.change.Compacting == nil:
 			fmt.Fprintf(stderr, "mrctl: warning: this change can turn on compaction of topic %s, which permanently "+
 				"deletes all but the latest record of each key. To choose, pass --compaction on or off\n", r.topic)
-		case d.Setting != metadata.SettingCleanupPolicy && !isLimit && r.resets(d.Setting):
+		case d.Setting != topicsetting.CleanupPolicy && !isLimit && r.resets(d.Setting):
 			fmt.Fprintf(stderr, "mrctl: warning: this change lowers %s of topic %s from %s to %s, so compaction "+
 				"deletes records sooner. To choose the value, use --config instead\n", d.Setting, r.topic, d.From,
 				d.To)

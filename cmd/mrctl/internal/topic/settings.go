@@ -10,16 +10,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // retentionFlagBySetting maps the Kafka settings for retention to the flags that set the same limits.
 var retentionFlagBySetting = map[string]string{
-	settings.RetentionMs:    "retention",
-	settings.RetentionBytes: "retention-bytes",
+	topicsetting.RetentionMs:    "retention",
+	topicsetting.RetentionBytes: "retention-bytes",
 }
 
 // topicSettingsFlags holds the values of --config and --reset-config.
@@ -87,7 +86,7 @@ func settingsFromProto(all []*multiraftv1.TopicSetting) topicSettings {
 func (s topicSettings) hasCompactPolicy() bool { return s.listsPolicy("compact") }
 
 func (s topicSettings) listsPolicy(policy string) bool {
-	items := strings.Split(s[metadata.SettingCleanupPolicy], ",")
+	items := strings.Split(s[topicsetting.CleanupPolicy], ",")
 	return slices.ContainsFunc(items, func(item string) bool { return strings.TrimSpace(item) == policy })
 }
 

@@ -10,16 +10,16 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/internal/units"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/router/settings"
 )
 
 // localRetentionFlags are the flags that set a local retention limit, and turn tiered storage on.
 var localRetentionFlags = []struct{ flag, setting, usage string }{
-	{"local-retention", settings.LocalRetentionMs,
+	{"local-retention", topicsetting.LocalRetentionMs,
 		"turn tiered storage on, and move records to the bucket after this `duration`, such as 1d"},
-	{"local-retention-bytes", settings.LocalRetentionBytes,
+	{"local-retention-bytes", topicsetting.LocalRetentionBytes,
 		"turn tiered storage on, and keep about this `size` of each partition on the nodes, such as 10GiB"},
 }
 
@@ -36,9 +36,9 @@ func (s topicSettings) addLocalRetention(cmd *cobra.Command, reset []string) err
 		if !cmd.Flags().Changed(f.flag) {
 			continue
 		}
-		if slices.Contains(reset, f.setting) || slices.Contains(reset, settings.RemoteStorageEnable) {
+		if slices.Contains(reset, f.setting) || slices.Contains(reset, topicsetting.RemoteStorageEnable) {
 			return cli.UsageError(fmt.Errorf("--%s cannot be used with a reset of %s or %s",
-				f.flag, f.setting, settings.RemoteStorageEnable))
+				f.flag, f.setting, topicsetting.RemoteStorageEnable))
 		}
 
 		text := cmd.Flags().Lookup(f.flag).Value.String()
