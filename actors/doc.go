@@ -41,6 +41,7 @@
 //
 //	retentionEnforcer         proposes the deletion of old records
 //	compactionScheduler       requests compaction passes and proposes their commands
+//	offloader                 uploads old records to the bucket and proposes their offload
 //	retentionSettingsChecker  confirms that the topic's retention settings are current
 //	producerExpiry            proposes the expiry of idle producers' state
 //	transactionLeader         admits transactional writes
