@@ -42,13 +42,13 @@ const (
 	// fit in the response. That happens because the size of a batch is known only after reading it.
 	// At the limit, the Fetch reads no more partitions.
 	discardedBytesMax = 256 << 10
-	// largeBatchBytes is the size above which a batch may exceed a Fetch's per-partition byte
-	// limit. The batch must still fit in the response.
+	// partitionLimitExemptBytes is the size above which a batch may exceed a Fetch's per-partition
+	// byte limit. The batch must still fit in the response.
 	//
 	// Kafka rejects batches of this size by default, so the clients' default per-partition limit is
 	// too small for them. Normally only the first batch of a response may exceed that limit, so
 	// each response would hold just one large batch.
-	largeBatchBytes = 1 << 20
+	partitionLimitExemptBytes = 1 << 20
 )
 
 // These are the first Fetch versions that support KAFKA_STORAGE_ERROR, topic IDs and leader hints
@@ -546,7 +546,7 @@ func (f *activeFetch) readRecords(ctx context.Context, replica partitionReader, 
 	r.setOffsetBounds(records.LogStart, records.LastStable, records.HighWatermark)
 	switch size := totalBytes(records.Batches); {
 	case size == 0:
-	case f.inMemoryRecordBytes == 0 || size <= limit || size > largeBatchBytes && size <= spaceLeft:
+	case f.inMemoryRecordBytes == 0 || size <= limit || size > partitionLimitExemptBytes && size <= spaceLeft:
 		// The batches may be a small part of a large Raft entry, as is usual in a compacted
 		// partition. In that case, copy them and release the entry's buffer. Otherwise the Fetch
 		// would use far more memory than inMemoryRecordBytes shows.
