@@ -185,7 +185,7 @@ func (h shareHost) FindOffsetAtTime(millis int64, done func(raftcore.Offset, err
 	h.searchInBackground(diskbudget.Consumer, func(v store.View) (err error) {
 		entries := partition.NewRaftEntrySource(v, group, generation)
 		offset, err = partition.RoundDownRemoteSearch(
-			partition.OffsetAtAppendTime(v, store.StateMachineKeyPrefix(group, generation), entries, millis))
+			partition.OffsetAtAppendTime(v, store.StateMachineKeyPrefix(group, generation), entries, nil, millis))
 		return err
 	}, func(err error) { done(offset, err) })
 }
@@ -196,7 +196,8 @@ func (h shareHost) FindOffsetAtTimestamp(millis int64, done func(raftcore.Offset
 	group, generation := h.cfg.Group, h.keyGeneration()
 	h.searchInBackground(diskbudget.Consumer, func(v store.View) error {
 		entries := partition.NewRaftEntrySource(v, group, generation)
-		found, ok, err := partition.FindByTimestamp(v, store.StateMachineKeyPrefix(group, generation), entries, millis)
+		prefix := store.StateMachineKeyPrefix(group, generation)
+		found, ok, err := partition.FindByTimestamp(v, prefix, entries, nil, millis)
 		if ok {
 			offset = found.Offset
 		}

@@ -192,9 +192,9 @@ func (m *model) checkTimestampSearch(s *Source, served []storedRecord) {
 		}
 	}
 
-	got, ok, err := partition.FindByTimestamp(s.view, testPrefix, s.entries, millis)
+	got, ok, err := partition.FindByTimestamp(s.view, testPrefix, s.entries, nil, millis)
 	compare(millis, got, ok, err)
-	got, ok, err = partition.FindMaxTimestamp(s.view, testPrefix, s.entries)
+	got, ok, err = partition.FindMaxTimestamp(s.view, testPrefix, s.entries, nil)
 	compare(latest, got, ok, err)
 }
 

@@ -46,5 +46,5 @@ func (s *Source) endOfRecordsOlderThan(ageMillis, nowMillis int64) (raftcore.Off
 		// Include every record, even one whose append time is slightly ahead of this node's clock.
 		return s.HighWatermark, nil
 	}
-	return partition.OffsetAtAppendTime(s.view, s.keyPrefix, s.entries, nowMillis-ageMillis+1)
+	return partition.OffsetAtAppendTime(s.view, s.keyPrefix, s.entries, nil, nowMillis-ageMillis+1)
 }

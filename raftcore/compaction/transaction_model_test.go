@@ -306,9 +306,9 @@ func (m *transactionModel) checkTimestampSearch(s *Source, offsets []raftcore.Of
 		latest = max(latest, m.records[o].TimestampMillis)
 	}
 
-	got, ok, err := partition.FindByTimestamp(s.view, testPrefix, s.entries, millis)
+	got, ok, err := partition.FindByTimestamp(s.view, testPrefix, s.entries, nil, millis)
 	compare(millis, got, ok, err)
-	got, ok, err = partition.FindMaxTimestamp(s.view, testPrefix, s.entries)
+	got, ok, err = partition.FindMaxTimestamp(s.view, testPrefix, s.entries, nil)
 	compare(latest, got, ok, err)
 }
 

@@ -11,7 +11,7 @@ import (
 // timestampMillis, by the Raft leader's clock. It returns the high watermark if there is none. If
 // that record follows a gap in the offsets, as after compaction, the result may lie in the gap.
 func OffsetAtAppendTime(
-	v store.View, prefix []byte, src RaftEntrySource, timestampMillis int64,
+	v store.View, prefix []byte, src RaftEntrySource, sections SectionSource, timestampMillis int64,
 ) (raftcore.Offset, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
@@ -20,7 +20,7 @@ func OffsetAtAppendTime(
 
 	end, err := b.endOfBatchesBefore(v, prefix, src, timestampMillis)
 	if err == nil && end < b.remote.End {
-		return b.remoteOffsetAtAppendTime(v, prefix, timestampMillis)
+		return b.remoteOffsetAtAppendTime(v, prefix, sections, timestampMillis)
 	}
 	return end, err
 }

@@ -105,8 +105,8 @@
 // never has both packs and objects.
 //
 // Retention and the search by leader epoch use only the list. Reads and searches by time need a
-// SectionSource (WithSections), and otherwise return a *RemoteError. That error never matches
-// ErrCorrupt, because a bad object is no reason to replace a replica.
+// SectionSource, and return a *RemoteError if it is nil. That error never matches ErrCorrupt,
+// because a bad object is no reason to replace a replica.
 //
 // # Transactions
 //

@@ -38,13 +38,13 @@ func TestFirstOffsetAppliesToAllReads(t *testing.T) {
 			o.Index != 0 {
 			t.Errorf("LoadOldestRecord(empty partition) = %+v, %v, want offset %d and index 0", o, err, first)
 		}
-		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 5); err != nil || o != first {
+		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, nil, 5); err != nil || o != first {
 			t.Errorf("OffsetAtAppendTime(empty partition) = %d, %v, want %d", o, err, first)
 		}
-		if _, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, 0); ok || err != nil {
+		if _, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, nil, 0); ok || err != nil {
 			t.Errorf("FindByTimestamp(empty partition) = %v, %v, want false, nil", ok, err)
 		}
-		if _, ok, err := FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry); ok || err != nil {
+		if _, ok, err := FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry, nil); ok || err != nil {
 			t.Errorf("FindMaxTimestamp(empty partition) = %v, %v, want false, nil", ok, err)
 		}
 		if last, end, err := LeaderEpochEndOffset(v, testKeyPrefix, w.readRaftEntry, 9); last != 0 || end != first ||

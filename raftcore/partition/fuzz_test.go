@@ -309,8 +309,8 @@ func checkReads(t *testing.T, w *fixture) {
 
 	for _, at := range []int64{math.MinInt64, 0, 6, math.MaxInt64} {
 		v := w.newStoreView()
-		if o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, at); err == nil && (o < start || o > high) ||
-			err != nil && !errors.Is(err, ErrCorrupt) {
+		o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, nil, at)
+		if err == nil && (o < start || o > high) || err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("OffsetAtAppendTime(%d) = %d, %v, want an offset in [%d, %d] or ErrCorrupt",
 				at, o, err, start, high)
 		}

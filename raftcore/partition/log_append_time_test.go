@@ -48,7 +48,7 @@ func TestLogAppendTimeComesFromEntry(t *testing.T) {
 	}
 
 	v := w.newStoreView()
-	found, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, 1001)
+	found, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, nil, 1001)
 	if err = errors.Join(err, v.Close()); err != nil || !ok || found.Offset != 4 || found.TimeMillis != 2000 {
 		t.Errorf("FindByTimestamp(1001) = %+v, %v, %v, want offset 4 at time 2000", found, ok, err)
 	}

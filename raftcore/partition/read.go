@@ -34,6 +34,9 @@ type ReadOptions struct {
 	Prefetch func(first, last raftcore.Index) error
 	// PackSections, if set, lets a read that is smaller than a pack load only a part of the pack.
 	PackSections PackSectionSource
+	// RemoteSections provides the records that are only in the bucket. If it is nil, a read of those
+	// records returns a *RemoteError.
+	RemoteSections SectionSource
 	// EntryBytesMax, if set, ends the read before a Raft entry with more bytes of batches, even if that
 	// is the first one. See Chunk.UnreadEntryBytes.
 	EntryBytesMax int
@@ -110,7 +113,8 @@ func (f *readResultBuilder) finishChunk(from raftcore.Offset) Chunk {
 
 // ReadStoredBatches is like Read, but also returns the header and append time of each batch. It
 // stops at the last stable offset, and includes transaction markers and aborted batches. It may
-// exceed maxBytes to finish a Raft entry, so that the next call need not read that entry again.
+// exceed maxBytes to finish a Raft entry, so that the next call need not read that entry again. It
+// does not read remote records.
 func ReadStoredBatches(
 	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset, maxBytes int,
 ) ([]StoredBatch, error) {

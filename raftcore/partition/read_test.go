@@ -88,7 +88,7 @@ func TestReadOutOfRangeReportsBounds(t *testing.T) {
 	if c, err := w.readBatches(7, 1); err != nil || baseOffsets(c)[0] != 5 || c.LogStart != 7 {
 		t.Fatalf("Read(offset 7) = %+v, %v, want the batch at 5 and LogStart 7", c, err)
 	}
-	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0); err != nil || o != 7 {
+	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, nil, 0); err != nil || o != 7 {
 		t.Fatalf("OffsetAtAppendTime(0) = %d, %v, want log start 7", o, err)
 	}
 
@@ -107,7 +107,7 @@ func TestReadEmptyPartition(t *testing.T) {
 	if start, high, err := ReadBounds(w.newStoreView(), testKeyPrefix); start != 0 || high != 0 || err != nil {
 		t.Fatalf("ReadBounds(empty partition) = %d, %d, %v, want 0, 0, nil", start, high, err)
 	}
-	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 5); o != 0 || err != nil {
+	if o, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, nil, 5); o != 0 || err != nil {
 		t.Fatalf("OffsetAtAppendTime(empty partition) = %d, %v, want 0, nil", o, err)
 	}
 }
@@ -187,7 +187,7 @@ func TestOffsetAtAppendTimeMatchesScan(t *testing.T) {
 			want++
 		}
 
-		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, at); err != nil ||
+		if got, err := OffsetAtAppendTime(w.newStoreView(), testKeyPrefix, w.readRaftEntry, nil, at); err != nil ||
 			got != raftcore.Offset(want) {
 			t.Fatalf("OffsetAtAppendTime(%d) = %d, %v, want %d", at, got, err, want)
 		}

@@ -18,7 +18,7 @@ func (f *readResultBuilder) addRemoteBatches(v store.View, prefix []byte, b *par
 	}
 
 	for i := o.sectionAt(f.result.Next); i < len(o.Sections) && !f.isFull(); i++ {
-		err := b.scanSection(v, o, i, func(batch *StoredBatch) bool {
+		err := b.scanSection(opts.RemoteSections, o, i, func(batch *StoredBatch) bool {
 			f.addRemoteBatch(batch, opts)
 			return !f.isFull()
 		})
@@ -57,7 +57,9 @@ func (f *readResultBuilder) addRemoteBatch(b *StoredBatch, opts *ReadOptions) {
 }
 
 // remoteOffsetAtAppendTime is OffsetAtAppendTime for a time that is not after any local record.
-func (b *partitionState) remoteOffsetAtAppendTime(v store.View, prefix []byte, millis int64) (raftcore.Offset, error) {
+func (b *partitionState) remoteOffsetAtAppendTime(
+	v store.View, prefix []byte, sections SectionSource, millis int64,
+) (raftcore.Offset, error) {
 	start, err := b.endOfObjectsBefore(v, prefix, millis)
 	if err != nil || start == b.remote.End {
 		return start, err
@@ -78,7 +80,7 @@ func (b *partitionState) remoteOffsetAtAppendTime(v store.View, prefix []byte, m
 		return end, nil
 	}
 
-	err = b.scanSection(v, o, i, func(batch *StoredBatch) bool {
+	err = b.scanSection(sections, o, i, func(batch *StoredBatch) bool {
 		if batch.AppendTimeMillis < millis {
 			end = batch.EndOffset()
 		}
@@ -181,7 +183,7 @@ func (s *timeSearch) maxRemoteTimestamp(floor int64) (int64, error) {
 // forEachRemoteRecord is like forEachRecordOfIndexRow, but reads section i of o.
 func (s *timeSearch) forEachRemoteRecord(o *RemoteObject, i int, millis int64, f func(Timed) bool) error {
 	var batches []StoredBatch
-	if err := s.scanSection(s.view, o, i, func(b *StoredBatch) bool {
+	if err := s.scanSection(s.sections, o, i, func(b *StoredBatch) bool {
 		batches = append(batches, *b)
 		return true
 	}); err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // An object is a sequence of sections, and a section is:
@@ -84,28 +83,20 @@ func decodeSection(data []byte, each func(*StoredBatch) bool) bool {
 	return f.fullyDecoded()
 }
 
-// SectionSource provides the sections of remote objects.
+// SectionSource provides the sections of remote objects. A function that is given a nil source
+// returns a *RemoteError if it needs remote records.
 type SectionSource interface {
 	// Section returns the verified content of section i, which the caller does not modify. Its error
 	// must not match ErrCorrupt or an error of package store: the replica is not at fault.
 	Section(o *RemoteObject, i int) ([]byte, error)
 }
 
-type viewWithSections struct {
-	store.View
-	SectionSource
-}
-
-// WithSections returns a view with which the functions of this package also read remote records.
-// With any other view, they return a *RemoteError if they need such records.
-func WithSections(v store.View, source SectionSource) store.View { return viewWithSections{v, source} }
-
 // RemoteError means that an operation needs a section of a remote object, and could not get it.
 type RemoteError struct {
 	// Offset is the first retained offset of the section. No search has its result before it.
 	Offset raftcore.Offset
 	End    raftcore.Offset // the offset after the section
-	Err    error           // nil if the view has no SectionSource
+	Err    error           // nil if there was no SectionSource
 }
 
 func (e *RemoteError) Error() string {
@@ -125,10 +116,11 @@ var _ share.UnreadableError = (*RemoteError)(nil)
 func (e *RemoteError) UnreadableEnd() raftcore.Offset { return e.End }
 
 // scanSection calls each for the retained batches of section i of o, until it returns false.
-func (b *partitionState) scanSection(v store.View, o *RemoteObject, i int, each func(*StoredBatch) bool) error {
+func (b *partitionState) scanSection(
+	source SectionSource, o *RemoteObject, i int, each func(*StoredBatch) bool,
+) error {
 	failure := &RemoteError{Offset: max(o.sectionStart(i), b.logStart), End: o.Sections[i].End}
-	source, ok := v.(SectionSource)
-	if !ok {
+	if source == nil {
 		return failure
 	}
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
 )
 
@@ -34,8 +33,6 @@ func (w *tieredFixture) Section(o *RemoteObject, i int) ([]byte, error) {
 	return data, nil
 }
 
-func (w *tieredFixture) view() store.View { return WithSections(w.newStoreView(), w) }
-
 func (w *tieredFixture) must(err error) {
 	w.t.Helper()
 	if err != nil {
@@ -46,7 +43,7 @@ func (w *tieredFixture) must(err error) {
 // upload returns nil if no object is due.
 func (w *tieredFixture) upload(r LocalRetention, after raftcore.Offset, now int64, sectionBytes int) *Offload {
 	w.t.Helper()
-	plan, err := r.PlanUpload(w.view(), testKeyPrefix, after, now)
+	plan, err := r.PlanUpload(w.newStoreView(), testKeyPrefix, after, now)
 	w.must(err)
 	if !plan.IsDue() {
 		return nil
@@ -54,7 +51,7 @@ func (w *tieredFixture) upload(r LocalRetention, after raftcore.Offset, now int6
 
 	builder := NewObjectBuilder(plan, fmt.Sprint(len(w.objects)))
 	for isComplete := false; !isComplete; {
-		isComplete, err = builder.AddSection(w.view(), testKeyPrefix, w.readRaftEntry, sectionBytes)
+		isComplete, err = builder.AddSection(w.newStoreView(), testKeyPrefix, w.readRaftEntry, sectionBytes)
 		w.must(err)
 	}
 
@@ -73,8 +70,9 @@ func (w *tieredFixture) applyCommand(now int64, c Command) raftcore.Outcome {
 // readAll returns every batch from an offset on, in reads of the given size.
 func (w *tieredFixture) readAll(from raftcore.Offset, opts ReadOptions) (batches [][]byte, end raftcore.Offset) {
 	w.t.Helper()
+	opts.RemoteSections = w
 	for {
-		c, err := Read(w.view(), testKeyPrefix, w.readRaftEntry, from, opts)
+		c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, from, opts)
 		w.must(err)
 		if c.Next == from {
 			return batches, from
@@ -87,10 +85,10 @@ func (w *tieredFixture) readAll(from raftcore.Offset, opts ReadOptions) (batches
 
 // describeSearches returns the results of all searches for one time and one term.
 func (w *tieredFixture) describeSearches(millis int64, term uint64) string {
-	v, src := w.view(), w.readRaftEntry
-	return fmt.Sprintln(FindByTimestamp(v, testKeyPrefix, src, millis)) +
-		fmt.Sprintln(FindMaxTimestamp(v, testKeyPrefix, src)) +
-		fmt.Sprintln(OffsetAtAppendTime(v, testKeyPrefix, src, millis)) +
+	v, src := w.newStoreView(), w.readRaftEntry
+	return fmt.Sprintln(FindByTimestamp(v, testKeyPrefix, src, w, millis)) +
+		fmt.Sprintln(FindMaxTimestamp(v, testKeyPrefix, src, w)) +
+		fmt.Sprintln(OffsetAtAppendTime(v, testKeyPrefix, src, w, millis)) +
 		fmt.Sprintln(LeaderEpochEndOffset(v, testKeyPrefix, src, term))
 }
 
@@ -161,7 +159,7 @@ func (m *tieringModel) upload(t *rapid.T) {
 func (m *tieringModel) truncate(t *rapid.T) {
 	w := m.tiered
 	start, end := w.machine.Bounds()
-	truncation, ok, err := NewTruncationToOffset(w.view(), testKeyPrefix,
+	truncation, ok, err := NewTruncationToOffset(w.newStoreView(), testKeyPrefix,
 		min(end, start+raftcore.Offset(rapid.IntRange(0, 7).Draw(t, "deleted"))))
 
 	if rapid.Bool().Draw(t, "byRetention") {
@@ -169,7 +167,7 @@ func (m *tieringModel) truncate(t *rapid.T) {
 		policy.Bytes = rapid.Int64Range(0, 3000).Draw(t, "bytes")
 		truncation, ok, err = policy.Truncation(w.newStoreView(), testKeyPrefix, w.readRaftEntry, m.now)
 
-		exact, _, plainErr := policy.Truncation(m.plain.view(), testKeyPrefix, m.plain.readRaftEntry, m.now)
+		exact, _, plainErr := policy.Truncation(m.plain.newStoreView(), testKeyPrefix, m.plain.readRaftEntry, m.now)
 		w.must(plainErr)
 		if ok && truncation.To > exact.To {
 			t.Fatalf("%+v deletes up to offset %d, want at most %d as without tiering", policy, truncation.To, exact.To)
@@ -195,7 +193,7 @@ func (m *tieringModel) applyQueued(t *rapid.T) {
 
 	m.queued = nil
 	start, _ := m.tiered.machine.Bounds()
-	truncation, ok, err := NewTruncationToOffset(m.plain.view(), testKeyPrefix, start)
+	truncation, ok, err := NewTruncationToOffset(m.plain.newStoreView(), testKeyPrefix, start)
 	m.plain.must(err)
 	if ok {
 		m.plain.applyCommand(m.now, truncation.Command())
@@ -266,13 +264,14 @@ func TestRemoteFaultIsNotReplicaCorruption(t *testing.T) {
 	object := w.objects["0"]
 	object[len(object)-1]++
 
-	c, err := Read(w.view(), testKeyPrefix, w.readRaftEntry, 0, ReadOptions{MaxBytes: 1 << 20})
+	c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 0,
+		ReadOptions{MaxBytes: 1 << 20, RemoteSections: w})
 	if err != nil || c.Next != 4 {
 		t.Fatalf("Read(0) ended at %d with %v, want the intact section, which ends at 4", c.Next, err)
 	}
 
-	for name, v := range map[string]store.View{"a corrupt object": w.view(), "no bucket": w.newStoreView()} {
-		_, err := Read(v, testKeyPrefix, w.readRaftEntry, 5, ReadOptions{})
+	for name, sections := range map[string]SectionSource{"a corrupt object": w, "no bucket": nil} {
+		_, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, 5, ReadOptions{RemoteSections: sections})
 		remote, ok := errors.AsType[*RemoteError](err)
 		if !ok || remote.Offset != 4 || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrOutOfRange) {
 			t.Errorf("Read(5) with %s = %v, want only a RemoteError for offset 4", name, err)
@@ -331,12 +330,12 @@ func TestMaxTimestampIgnoresRecordDeletedBeforeUpload(t *testing.T) {
 	w.applyRaftEntry(1, batch)
 	w.applyRaftEntry(1, nonIdempotentBatch(1))
 
-	truncation, _, err := NewTruncationToOffset(w.view(), testKeyPrefix, 1)
+	truncation, _, err := NewTruncationToOffset(w.newStoreView(), testKeyPrefix, 1)
 	w.must(err)
 	w.applyCommand(2, truncation.Command())
 	w.applyCommand(2, w.upload(LocalRetention{All: true, ObjectBytes: 1}, 0, 2, 1).Command())
 
-	got, ok, err := FindMaxTimestamp(w.view(), testKeyPrefix, w.readRaftEntry)
+	got, ok, err := FindMaxTimestamp(w.newStoreView(), testKeyPrefix, w.readRaftEntry, w)
 	if !ok || err != nil || got.Offset != 1 || got.TimeMillis != 5 {
 		t.Errorf("FindMaxTimestamp() = %+v, %v, %v, want offset 1 with timestamp 5", got, ok, err)
 	}

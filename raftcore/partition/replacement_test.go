@@ -118,7 +118,8 @@ func TestCompactionKeepsAppendTimesAndTerms(t *testing.T) {
 
 		// The order does not matter.
 		for millis, want := range map[int64]raftcore.Offset{100: 0, 101: 2, 300: 2, 301: 8, 401: 12} {
-			if got, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, millis); got != want || err != nil {
+			got, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, nil, millis)
+			if got != want || err != nil {
 				t.Errorf("OffsetAtAppendTime(%d) = %d, %v, want %d", millis, got, err, want)
 			}
 		}

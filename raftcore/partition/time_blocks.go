@@ -84,7 +84,7 @@ func (m *StateMachine) applyTimeIndexBackfill(
 func NextTimeIndexBackfill(
 	v store.View, prefix []byte, src RaftEntrySource, shouldStop func() bool,
 ) (TimeIndexBackfill, bool, error) {
-	s, err := newTimeSearch(v, prefix, src)
+	s, err := newTimeSearch(v, prefix, src, nil)
 	if err != nil {
 		return TimeIndexBackfill{}, false, err
 	}

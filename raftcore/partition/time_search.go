@@ -23,8 +23,10 @@ type Timed struct {
 
 // FindByTimestamp returns the first record whose timestamp is at least millis, or false if there is
 // none. Record timestamps need not be ordered.
-func FindByTimestamp(v store.View, prefix []byte, src RaftEntrySource, millis int64) (Timed, bool, error) {
-	s, err := newTimeSearch(v, prefix, src)
+func FindByTimestamp(
+	v store.View, prefix []byte, src RaftEntrySource, sections SectionSource, millis int64,
+) (Timed, bool, error) {
+	s, err := newTimeSearch(v, prefix, src, sections)
 	if err != nil {
 		return Timed{}, false, err
 	}
@@ -33,8 +35,8 @@ func FindByTimestamp(v store.View, prefix []byte, src RaftEntrySource, millis in
 
 // FindMaxTimestamp returns the first record with the maximum timestamp, or false if the partition
 // is empty.
-func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource) (Timed, bool, error) {
-	s, err := newTimeSearch(v, prefix, src)
+func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource, sections SectionSource) (Timed, bool, error) {
+	s, err := newTimeSearch(v, prefix, src, sections)
 	if err != nil || s.logStart == s.highWatermark {
 		return Timed{}, false, err
 	}
@@ -77,19 +79,21 @@ type timeSearch struct {
 	view             store.View
 	keyPrefix        []byte
 	entrySource      RaftEntrySource
+	sections         SectionSource
 	offsetIndexStart raftcore.Offset // offset at which the offset index's first row begins
 	// firstTimeIndexedOffset is the offset from which rows of the offset index include a record
 	// timestamp. Rows written before cluster version 4 have none.
 	firstTimeIndexedOffset raftcore.Offset
 }
 
-func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource) (*timeSearch, error) {
+func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource, sections SectionSource) (*timeSearch, error) {
 	b, err := loadPartitionState(v, prefix)
 	s := &timeSearch{
 		partitionState:         b,
 		view:                   v,
 		keyPrefix:              prefix,
 		entrySource:            src,
+		sections:               sections,
 		offsetIndexStart:       b.highWatermark,
 		firstTimeIndexedOffset: b.highWatermark,
 	}

@@ -27,7 +27,7 @@ func BenchmarkTimeSearchMillionRows(b *testing.B) {
 
 	v := w.newStoreView()
 	for b.Loop() {
-		got, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, rows-2)
+		got, ok, err := FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, nil, rows-2)
 		if err != nil || !ok || got.Offset != rows-2 {
 			b.Fatalf("FindByTimestamp(%d) = %+v, %v, %v, want offset %d", rows-2, got, ok, err, rows-2)
 		}

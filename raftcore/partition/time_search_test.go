@@ -76,13 +76,13 @@ func withView[T any](w *fixture, query func(store.View) (T, bool, error)) (T, bo
 
 func (w *fixture) findByTimestamp(millis int64) (Timed, bool, error) {
 	return withView(w, func(v store.View) (Timed, bool, error) {
-		return FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, millis)
+		return FindByTimestamp(v, testKeyPrefix, w.readRaftEntry, nil, millis)
 	})
 }
 
 func (w *fixture) findMaxTimestamp() (Timed, bool, error) {
 	return withView(w, func(v store.View) (Timed, bool, error) {
-		return FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry)
+		return FindMaxTimestamp(v, testKeyPrefix, w.readRaftEntry, nil)
 	})
 }
 

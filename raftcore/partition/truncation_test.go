@@ -440,7 +440,7 @@ func TestRetentionAfterPartialTruncation(t *testing.T) {
 	}
 
 	if o, _, err := withView(w, func(v store.View) (raftcore.Offset, bool, error) {
-		o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, 0)
+		o, err := OffsetAtAppendTime(v, testKeyPrefix, w.readRaftEntry, nil, 0)
 		return o, true, err
 	}); err != nil || o != 7 {
 		t.Errorf("OffsetAtAppendTime(0) = %d, %v, want log start 7", o, err)

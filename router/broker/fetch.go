@@ -193,11 +193,12 @@ func (r *readCursor) readFromCacheOrStore(bytesMax int) (Records, error) {
 		source := partition.NewRaftEntrySource(c.Memory.View(v), r.replica.Group, generation)
 		opts.BeforeRead = c.Memory.Expect
 		opts.PackSections = &packSections{r.reader.packLayouts, v, r.replica.Group, generation}
+		opts.RemoteSections = r.reader.remoteSections()
 		opts.Prefetch = func(first, last raftcore.Index) error {
 			return store.PrefetchEntries(v, r.replica.Group, generation, first, last, bytesMax)
 		}
 
-		c.Chunk, err = partition.Read(r.reader.withRemoteRecords(v), prefix, source, r.nextOffset, opts)
+		c.Chunk, err = partition.Read(v, prefix, source, r.nextOffset, opts)
 		return treatMismatchAsCorruption(err)
 	})
 	// A concurrent write cannot make the cache serve stale batches. The cache key contains the
@@ -267,7 +268,7 @@ func (r *readCursor) withRaftEntrySource(
 	f func(v store.View, prefix []byte, src partition.RaftEntrySource) error,
 ) error {
 	return r.withStoreView(func(v store.View, prefix []byte, generation uint64) error {
-		return f(r.reader.withRemoteRecords(v), prefix, partition.NewRaftEntrySource(v, r.replica.Group, generation))
+		return f(v, prefix, partition.NewRaftEntrySource(v, r.replica.Group, generation))
 	})
 }
 
@@ -300,7 +301,7 @@ func (r *readCursor) localLogBounds() (b request.LogBounds, err error) {
 func (r *readCursor) offsetForTimestamp(millis int64) (o raftcore.Offset, err error) {
 	for {
 		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
-			o, err = partition.OffsetAtAppendTime(v, prefix, src, millis)
+			o, err = partition.OffsetAtAppendTime(v, prefix, src, r.reader.remoteSections(), millis)
 			return err
 		})
 		if !awaitRemoteSection(r.ctx, err, remoteWaitMax) {

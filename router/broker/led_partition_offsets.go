@@ -75,10 +75,11 @@ func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, e
 // none. It fails with the retriable partition.ErrTimeIndexIncomplete while the time index for old
 // records is still being built.
 func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bool, error) {
-	return l.findByTime(ctx,
-		func(v store.View, prefix []byte, src partition.RaftEntrySource) (partition.Timed, bool, error) {
-			return partition.FindByTimestamp(v, prefix, src, millis)
-		})
+	return l.findByTime(ctx, func(
+		v store.View, prefix []byte, src partition.RaftEntrySource, sections partition.SectionSource,
+	) (partition.Timed, bool, error) {
+		return partition.FindByTimestamp(v, prefix, src, sections, millis)
+	})
 }
 
 // Latest returns the record with the largest timestamp, or the first such record if there are
@@ -88,9 +89,12 @@ func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, partition.FindMaxTimestamp)
 }
 
-func (l *Led) findByTime(
-	ctx context.Context, find func(store.View, []byte, partition.RaftEntrySource) (partition.Timed, bool, error),
-) (t partition.Timed, ok bool, err error) {
+// timeLookup is a search of package partition for one record.
+type timeLookup func(
+	store.View, []byte, partition.RaftEntrySource, partition.SectionSource,
+) (partition.Timed, bool, error)
+
+func (l *Led) findByTime(ctx context.Context, find timeLookup) (t partition.Timed, ok bool, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err != nil {
 		return t, false, request.ClientError(l.reader.deps.Backend, err)
@@ -101,7 +105,7 @@ func (l *Led) findByTime(
 
 	for {
 		err = r.withDecompressionLimit(func(v store.View, prefix []byte, src partition.RaftEntrySource) error {
-			t, ok, err = find(v, prefix, src)
+			t, ok, err = find(v, prefix, src, l.reader.remoteSections())
 			return err
 		})
 		if awaitRemoteSection(ctx, err, remoteWaitMax) {

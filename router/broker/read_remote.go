@@ -9,7 +9,6 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
-	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/internal/request"
 	"github.com/multiraftd/multiraftd/router/internal/sectioncache"
 )
@@ -20,13 +19,12 @@ const remoteWaitMax = 10 * time.Second
 
 const remoteCacheBytesDefault = 256 << 20
 
-// withRemoteRecords returns a view with which package partition also reads the cached sections of
-// remote objects.
-func (r *Reader) withRemoteRecords(v store.View) store.View {
+// remoteSections returns the cached sections of remote objects, or nil if the node has no bucket.
+func (r *Reader) remoteSections() partition.SectionSource {
 	if r.sections == nil {
-		return v
+		return nil // a nil *Cache would not be a nil interface
 	}
-	return partition.WithSections(v, r.sections)
+	return r.sections
 }
 
 // readError converts err for a client, unless NotifyWhenLoaded has to recognize it.

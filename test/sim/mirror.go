@@ -204,7 +204,7 @@ func (n mirrorNode) Metadata() *metadata.State            { return n.node.router
 
 func (n mirrorNode) Read(g raftcore.GroupID, from raftcore.Offset) (partition.Chunk, error) {
 	sim := n.node.sim
-	return readChunk(sim.tiering.withRemoteRecords(n.node.memStore.View), g, from, sim.readOptions(1<<20))
+	return readChunk(n.node.memStore.View, g, from, sim.readOptions(1<<20))
 }
 
 // recoveredMirrorNode implements mirrored.Node after a disaster recovery.
@@ -218,5 +218,5 @@ func (n recoveredMirrorNode) Dispatch(g raftcore.GroupID, msg any) {
 }
 
 func (n recoveredMirrorNode) Read(g raftcore.GroupID, from raftcore.Offset) (partition.Chunk, error) {
-	return readChunk(n.sim.tiering.withRemoteRecords(n.kv.View), g, from, n.sim.readOptions(1<<20))
+	return readChunk(n.kv.View, g, from, n.sim.readOptions(1<<20))
 }

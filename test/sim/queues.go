@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/test/sim/compacted"
@@ -210,8 +211,10 @@ func (c queueClusterAdapter) CountEvent(e queued.Event) {
 	c.sim.recordFault(firstQueueEvent+faultKind(e), "")
 }
 
-func (c queueClusterAdapter) WithBucketFaults(v store.View) store.View {
-	return c.sim.tiering.withBucketFaults(v)
+func (c queueClusterAdapter) Sections() partition.SectionSource { return c.sim.tiering.sections() }
+
+func (c queueClusterAdapter) SectionsWithFaults() partition.SectionSource {
+	return c.sim.tiering.sectionsWithFaults()
 }
 
 func (c queueClusterAdapter) Leader(g raftcore.GroupID) queued.Node {
@@ -249,7 +252,7 @@ func (n queueNode) Board(g raftcore.GroupID) *actors.Board { return boardOf(n.no
 func (n queueNode) SteadyMillis() int64                    { return n.node.clock.SteadyMillis() }
 
 func (n queueNode) View() (store.View, error) {
-	return n.node.sim.tiering.withRemoteRecords(n.node.memStore.View)()
+	return n.node.memStore.View()
 }
 
 func (n queueNode) RejectsAppend(g raftcore.GroupID) bool {
@@ -264,7 +267,7 @@ func (n recoveredQueueNode) Board(g raftcore.GroupID) *actors.Board { return boa
 func (recoveredQueueNode) RejectsAppend(raftcore.GroupID) bool      { return false }
 
 func (n recoveredQueueNode) View() (store.View, error) {
-	return n.sim.tiering.withRemoteRecords(n.kv.View)()
+	return n.kv.View()
 }
 
 func boardOf(core *dispatch.Core, g raftcore.GroupID) *actors.Board {

@@ -58,7 +58,7 @@ func (r *readerClient) read(l *observedPartition) {
 
 // readFromNode reads from n's store. If mustHaveData is set, an empty result is a violation.
 func (r *readerClient) readFromNode(n *node, l *observedPartition, from raftcore.Offset, mustHaveData bool) {
-	v, err := r.sim.tiering.withRemoteRecords(n.routerCore.View)()
+	v, err := n.routerCore.View()
 	if err != nil {
 		return // The error comes from an injected fault, or the node is down.
 	}

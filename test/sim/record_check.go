@@ -252,7 +252,7 @@ func readRecords(
 
 // readAll reads a whole partition from a node's disk.
 func (n *node) readAll(g raftcore.GroupID) (start raftcore.Offset, values []uint64, err error) {
-	v, err := n.sim.tiering.withRemoteRecords(n.memStore.View)()
+	v, err := n.memStore.View()
 	if err != nil {
 		return 0, nil, err
 	}

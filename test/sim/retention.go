@@ -73,7 +73,7 @@ func (ta *topicAdmin) alterRetentionLoop() {
 // checkLogAfterTruncation checks a replica's disk after log truncation. The first retained record
 // must be readable, and the log must not be truncated past the applied index.
 func (rc *recordChecker) checkLogAfterTruncation(n *node, g raftcore.GroupID) {
-	v, err := rc.sim.tiering.withRemoteRecords(n.memStore.View)()
+	v, err := n.memStore.View()
 	if err != nil {
 		return
 	}

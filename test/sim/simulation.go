@@ -271,7 +271,9 @@ func (sim *simulation) randomOtherNode(n *node) *node {
 // readOptions returns the options for one read of at most the given number of bytes. The options
 // also limit how many rows of the partition's index one scan may visit.
 func (sim *simulation) readOptions(bytes int) partition.ReadOptions {
-	return partition.ReadOptions{MaxBytes: bytes, IndexRowsPerScan: sim.limits.indexRowsPerReadMax}
+	return partition.ReadOptions{
+		MaxBytes: bytes, IndexRowsPerScan: sim.limits.indexRowsPerReadMax, RemoteSections: sim.tiering.sections(),
+	}
 }
 
 func (sim *simulation) randomNodeIfUp() *node {

@@ -200,27 +200,20 @@ func (d *tieringDriver) timestampOf(value uint64) int64 {
 	return 1 + int64(value*fnvPrime>>8%2000)
 }
 
-// withRemoteRecords makes the views that open returns read remote records, without faults.
-func (d *tieringDriver) withRemoteRecords(open func() (store.View, error)) func() (store.View, error) {
+// sections returns the source of remote records without faults, or nil if the run has no bucket.
+func (d *tieringDriver) sections() partition.SectionSource {
 	if d == nil {
-		return open
+		return nil
 	}
-
-	return func() (store.View, error) {
-		v, err := open()
-		if err != nil {
-			return nil, err
-		}
-		return partition.WithSections(v, d.checker.Bucket), nil
-	}
+	return d.checker.Bucket
 }
 
-// withBucketFaults returns a view whose reads of remote records can fail.
-func (d *tieringDriver) withBucketFaults(v store.View) store.View {
+// sectionsWithFaults is like sections, but its reads can fail.
+func (d *tieringDriver) sectionsWithFaults() partition.SectionSource {
 	if d == nil {
-		return v
+		return nil
 	}
-	return partition.WithSections(v, d.checker.ClientSections())
+	return d.checker.ClientSections()
 }
 
 // onEntryApplied passes an entry to the checks when the first replica, on node n, has applied it.

@@ -256,7 +256,7 @@ func (sc *transactionScenario) read(
 ) (next raftcore.Offset, ok bool) {
 	opts := sc.sim.readOptions(1 + sc.rnd.IntN(2000))
 	opts.ReadCommitted, opts.WithTransactionMarkers = committedOnly, sc.rnd.IntN(2) == 0
-	chunk, err := readChunk(sc.sim.tiering.withRemoteRecords(n.routerCore.View), l.group, from, opts)
+	chunk, err := readChunk(n.routerCore.View, l.group, from, opts)
 	if model := sc.modelByGroup[l.group]; err == nil {
 		model.CheckOffsets(chunk.LogStart, chunk.LastStable, chunk.HighWatermark, l.retention.requestedDeleteOffset)
 		if sc.sim.violation == nil {

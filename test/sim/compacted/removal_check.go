@@ -195,11 +195,11 @@ func (p *Partition) checkOffsetLookups(s ReplicaView, retained []*modelRecord) e
 
 	_, end, err := partition.LeaderEpochEndOffset(s.View, s.keyPrefix, s.entries, uint64(probe.leaderEpoch))
 	byEpoch := check("leader epoch", end, err, func(r *modelRecord) bool { return r.leaderEpoch > probe.leaderEpoch })
-	first, err := partition.OffsetAtAppendTime(s.View, s.keyPrefix, s.entries, probe.appendTimeMillis)
+	first, err := partition.OffsetAtAppendTime(s.View, s.keyPrefix, s.entries, nil, probe.appendTimeMillis)
 	byAppendTime := check("append time", first, err, func(r *modelRecord) bool {
 		return r.appendTimeMillis >= probe.appendTimeMillis
 	})
-	found, _, err := partition.FindByTimestamp(s.View, s.keyPrefix, s.entries, probe.TimestampMillis)
+	found, _, err := partition.FindByTimestamp(s.View, s.keyPrefix, s.entries, nil, probe.TimestampMillis)
 	if errors.Is(err, partition.ErrTimeIndexIncomplete) { // the partition predates the time index
 		return errors.Join(byEpoch, byAppendTime)
 	}

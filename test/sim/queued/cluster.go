@@ -6,6 +6,7 @@ import (
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -23,8 +24,10 @@ type Cluster interface {
 	// ElectStaleLeader withholds metadata from one node, and soon tries to make it the leader of g.
 	ElectStaleLeader(g raftcore.GroupID)
 	InjectsFaults() bool
-	// WithBucketFaults returns a view whose reads of remote records can fail.
-	WithBucketFaults(store.View) store.View
+	// Sections returns the source of remote records without faults, or nil if there is no bucket.
+	Sections() partition.SectionSource
+	// SectionsWithFaults is like Sections, but its reads can fail.
+	SectionsWithFaults() partition.SectionSource
 	CountEvent(Event)
 	Logf(format string, args ...any)
 	// Failf reports a broken invariant.

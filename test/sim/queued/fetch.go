@@ -94,8 +94,9 @@ func (r replica) collect(wanted []share.Delivery) share.Collected {
 func (r replica) read(from raftcore.Offset, bytesMax int) ([][]byte, raftcore.Offset, error) {
 	chunk := partition.Chunk{Next: from}
 	opts := partition.ReadOptions{MaxBytes: bytesMax, ReadCommitted: r.subscription.Settings.ReadCommitted}
+	opts.RemoteSections = r.SectionsWithFaults()
 	err := withStore(r.node, r.group, func(s storedPartition) (err error) {
-		chunk, err = partition.Read(r.WithBucketFaults(s.view), s.prefix, s.entries, from, opts)
+		chunk, err = partition.Read(s.view, s.prefix, s.entries, from, opts)
 		return err
 	})
 

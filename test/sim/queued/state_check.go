@@ -46,7 +46,7 @@ func (w *Workload) checkStore(g raftcore.GroupID) (states []*storedState) {
 		for _, s := range states {
 			if l := w.ledgers[ledgerKey{g, s.subscription, s.Epoch}]; l != nil && err == nil {
 				l.checkLossCounted(s)
-				err = l.checkRecords(p, s)
+				err = l.checkRecords(p, w.Sections(), s)
 			}
 		}
 		return err
@@ -82,8 +82,9 @@ func (p storedPartition) loadStates() (states []*storedState, err error) {
 }
 
 // checkRecords checks every record that the queue can read now or later, and sets s.readableEnd.
-func (l *ledger) checkRecords(p storedPartition, s *storedState) error {
+func (l *ledger) checkRecords(p storedPartition, sections partition.SectionSource, s *storedState) error {
 	opts := partition.ReadOptions{MaxBytes: 1 << 20, ReadCommitted: l.subscription.Settings.ReadCommitted}
+	opts.RemoteSections = sections
 	s.readableEnd = s.HighWatermark
 
 	for from := s.LogStart; from < s.HighWatermark; {

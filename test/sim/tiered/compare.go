@@ -19,9 +19,15 @@ const readsPerComparison = 4
 
 // log is a consistent view of a partition.
 type log struct {
-	view    store.View
-	prefix  []byte
-	entries partition.RaftEntrySource
+	view     store.View
+	prefix   []byte
+	entries  partition.RaftEntrySource
+	sections partition.SectionSource // nil for the untiered copy
+}
+
+func (l log) read(from raftcore.Offset, opts partition.ReadOptions) (partition.Chunk, error) {
+	opts.RemoteSections = l.sections
+	return partition.Read(l.view, l.prefix, l.entries, from, opts)
 }
 
 // ClientSections returns a source that reads like a broker, with the faults of the bucket.
@@ -42,9 +48,9 @@ func (p *Partition) Compare(v store.View, g raftcore.GroupID, generation uint64)
 	}
 
 	entries := partition.NewRaftEntrySource(v, g, generation)
-	replica := log{partition.WithSections(v, c.ClientSections()), prefix, entries}
+	replica := log{v, prefix, entries, c.ClientSections()}
 	err = withView(p.untiered.kv, func(v store.View) error {
-		untiered := log{v, nil, p.untiered.readEntry}
+		untiered := log{v, nil, p.untiered.readEntry, nil}
 		if err := p.compareReads(replica, untiered); err != nil {
 			return err
 		}
@@ -83,7 +89,7 @@ func (p *Partition) compareReads(replica, untiered log) error {
 
 	from := p.randomOffset()
 	for range readsPerComparison {
-		got, err := partition.Read(replica.view, replica.prefix, replica.entries, from, opts)
+		got, err := replica.read(from, opts)
 		if err != nil {
 			return fmt.Errorf("read from offset %d: %w", from, err)
 		}
@@ -109,7 +115,7 @@ func (l log) readUpTo(from, end raftcore.Offset, opts partition.ReadOptions) (pa
 	opts.MaxBytes = 0
 	var batches [][]byte
 	for {
-		c, err := partition.Read(l.view, l.prefix, l.entries, from, opts)
+		c, err := l.read(from, opts)
 		if err != nil {
 			return c, err
 		}
@@ -156,7 +162,7 @@ func (p *Partition) compareSearches(replica, untiered log) error {
 		return err
 	}
 
-	latest, _, err := partition.FindMaxTimestamp(untiered.view, nil, untiered.entries)
+	latest, _, err := partition.FindMaxTimestamp(untiered.view, nil, untiered.entries, nil)
 	if errors.Is(err, partition.ErrTimeIndexIncomplete) {
 		return nil // the copy has records from before an upgrade, and no one backfills its time index
 	}
@@ -182,9 +188,9 @@ func (p *Partition) compareSearches(replica, untiered log) error {
 }
 
 func (l log) describeSearches(appendMillis, timestamp int64, term uint64) (string, error) {
-	byAppendTime, appendErr := partition.OffsetAtAppendTime(l.view, l.prefix, l.entries, appendMillis)
-	byTimestamp, isFound, timestampErr := partition.FindByTimestamp(l.view, l.prefix, l.entries, timestamp)
-	latest, hasLatest, latestErr := partition.FindMaxTimestamp(l.view, l.prefix, l.entries)
+	byAppendTime, appendErr := partition.OffsetAtAppendTime(l.view, l.prefix, l.entries, l.sections, appendMillis)
+	byTimestamp, isFound, timestampErr := partition.FindByTimestamp(l.view, l.prefix, l.entries, l.sections, timestamp)
+	latest, hasLatest, latestErr := partition.FindMaxTimestamp(l.view, l.prefix, l.entries, l.sections)
 	epoch, epochEnd, epochErr := partition.LeaderEpochEndOffset(l.view, l.prefix, l.entries, term)
 
 	return fmt.Sprint(byAppendTime, byTimestamp, isFound, latest, hasLatest, epoch, epochEnd),
