@@ -30,12 +30,14 @@ func (a topicAdminPages) topicProperties(v *visitor, t *metav1.Topic) (settings.
 		Partitions: []uint32{0},
 	})
 
+	defaults := settings.DefaultsOf(a.console.cfg.Meta())
 	return settings.TopicProperties{
 		Config:            t.GetConfig(),
 		ReplicationFactor: int(t.GetReplicas()),
 		RecordBytesMax:    int(described.GetRecordBytesMax()),
 		ClusterVersion:    a.console.cfg.Meta().Version(),
-		ClusterDefaults:   settings.DefaultsOf(a.console.cfg.Meta()),
+		MessageMaxBytes:   defaults[settings.MessageMaxBytes],
+		LeadersPreference: defaults[topicsetting.LeadersPreference],
 	}, err
 }
 

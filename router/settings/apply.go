@@ -69,13 +69,11 @@ func (s *Setting) Default(t TopicProperties) string {
 func (s *Setting) ClusterDefault(t TopicProperties) (value string, ok bool) {
 	switch s.Name {
 	case topicsetting.MaxMessageBytes:
-		value = t.ClusterDefaults[MessageMaxBytes]
-		return value, value != ""
+		return t.MessageMaxBytes, t.MessageMaxBytes != ""
 	case topicsetting.LeadersPreference:
 		// A topic that has the setting under Redpanda's name does not inherit the default.
 		redpanda, _ := metadata.LookupSetting(t.Config, topicsetting.RedpandaLeadersPreference)
-		value = t.ClusterDefaults[topicsetting.LeadersPreference]
-		return value, value != "" && redpanda == ""
+		return t.LeadersPreference, t.LeadersPreference != "" && redpanda == ""
 	}
 
 	value, ok = t.Config.GetRetentionDefaults()[s.Name]

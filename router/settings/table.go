@@ -47,8 +47,10 @@ type TopicProperties struct {
 	// RecordBytesMax is the nodes' record size limit.
 	RecordBytesMax int
 	ClusterVersion raftcore.Version
-	// ClusterDefaults holds the current defaults. Those for retention are in Config instead.
-	ClusterDefaults ClusterDefaults
+	// MessageMaxBytes is the cluster-wide default of max.message.bytes, or empty.
+	MessageMaxBytes string
+	// LeadersPreference is the cluster-wide default of leaders.preference, or empty.
+	LeadersPreference string
 	// RemoteStorageError is why no further topic can be tiered, or nil.
 	RemoteStorageError error
 	// FollowsSource is true if the changes come from a mirror's source, which has no local retention.

@@ -63,12 +63,14 @@ func topicValidationProperties(s *Deps, c *metav1.TopicConfig, replicas uint32) 
 	// While the cluster version is being raised, the version in the local store and the version in
 	// the metadata can briefly differ. Use the higher one.
 	version := max(s.Backend.Version(), s.Backend.Table().Meta.Version())
+	defaults := settings.DefaultsOf(s.Backend.Table().Meta)
 	return settings.TopicProperties{
 		Config:            c,
 		ReplicationFactor: int(replicas),
 		RecordBytesMax:    s.Config.RecordBytesMax,
 		ClusterVersion:    version,
-		ClusterDefaults:   settings.DefaultsOf(s.Backend.Table().Meta),
+		MessageMaxBytes:   defaults[settings.MessageMaxBytes],
+		LeadersPreference: defaults[topicsetting.LeadersPreference],
 
 		RemoteStorageError: s.Backend.Table().Meta.CheckRemoteStorageOfNodes(),
 	}
