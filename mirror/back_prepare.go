@@ -15,10 +15,9 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -81,9 +80,9 @@ func (r *rollback) overrideSourceSettings(ctx context.Context, t *backTopic) err
 		}
 	}
 
-	t.batchBytesMax, err = strconv.Atoi(cmp.Or(current[settings.MaxMessageBytes], "1000000"))
+	t.batchBytesMax, err = strconv.Atoi(cmp.Or(current[topicsetting.MaxMessageBytes], "1000000"))
 	if err != nil {
-		return fmt.Errorf("read %s at the source: %w", settings.MaxMessageBytes, err)
+		return fmt.Errorf("read %s at the source: %w", topicsetting.MaxMessageBytes, err)
 	}
 
 	// After an earlier call, only the topic in this cluster still has the original values.
@@ -94,7 +93,7 @@ func (r *rollback) overrideSourceSettings(ctx context.Context, t *backTopic) err
 
 	var changes []kadm.AlterConfig
 	var undo []string
-	wanted := sourceOverrides(current[metadata.SettingCleanupPolicy])
+	wanted := sourceOverrides(current[topicsetting.CleanupPolicy])
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		value := wanted[name]
 		if current[name] != "" && current[name] != value {
@@ -136,8 +135,8 @@ func sourceOverrides(cleanupPolicy string) map[string]string {
 	}
 
 	if slices.Contains(settings.SplitList(cleanupPolicy), "compact") {
-		overrides[compaction.SettingMinLagMs] = unlimited
-		overrides[compaction.SettingMaxLagMs] = unlimited
+		overrides[topicsetting.MinCompactionLagMs] = unlimited
+		overrides[topicsetting.MaxCompactionLagMs] = unlimited
 	}
 	return overrides
 }
@@ -147,7 +146,7 @@ func (r *rollback) pauseLocalCleanup(ctx context.Context, t *backTopic) error {
 		"delete the topic here when you no longer need it, or turn them on with mrctl topic alter")
 
 	if t.described.GetRetentionMs() > 0 || t.described.GetRetentionBytes() > 0 {
-		unlimited := map[string]string{settings.RetentionMs: "-1", settings.RetentionBytes: "-1"}
+		unlimited := map[string]string{topicsetting.RetentionMs: "-1", topicsetting.RetentionBytes: "-1"}
 		if _, err := r.Local.AlterTopicWith(ctx, t.GetName(), client.TopicChange{Settings: unlimited}); err != nil {
 			return err
 		}

@@ -12,11 +12,11 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
@@ -48,7 +48,7 @@ func (c *checker) mayHaveLargeRecords(ctx context.Context, topic string) bool {
 }
 
 func allowsLargeRecords(d kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse) bool {
-	if d.Name != settings.MaxMessageBytes || d.Value == nil {
+	if d.Name != topicsetting.MaxMessageBytes || d.Value == nil {
 		return false
 	}
 
@@ -79,7 +79,7 @@ func reviewSettings(
 				text, cluster.GetRecordBytesMax()),
 				"if the topic has such records, finalize any upgrade, and give every node 32 times their size as "+
 					"--memory; a record can have at most 64 MiB")
-		case d.Name == compaction.SettingMinLagMs && err == nil && number == math.MaxInt64:
+		case d.Name == topicsetting.MinCompactionLagMs && err == nil && number == math.MaxInt64:
 			f.addNote(subject, text+" suspends compaction, and is copied; mrctl mirror back leaves this value",
 				"restore the settings with the command that mrctl mirror back printed, or use the broker's default: "+
 					quote.Command("kafka-configs.sh --bootstrap-server HOST:PORT --alter --topic %s --delete-config %s",
@@ -87,11 +87,11 @@ func reviewSettings(
 		case d.Source != kmsg.ConfigSourceDynamicTopicConfig:
 		case !isKnown, s.Support == settings.Unsupported && *d.Value != s.Default(settings.TopicProperties{}):
 			f.addNote(subject, text+" is not supported, and is omitted", "make sure that you do not depend on it")
-		case d.Name == settings.RemoteStorageEnable && *d.Value == "true":
+		case d.Name == topicsetting.RemoteStorageEnable && *d.Value == "true":
 			f.addNote(subject, text+" is not copied, so the copy keeps all records on the nodes",
 				"if they do not fit there, turn tiered storage on once the copy exists: "+
 					quote.Command("mrctl topic alter %s --local-retention 1d", strings.TrimPrefix(subject, "topic ")))
-		case d.Name == settings.MinInsyncReplicas && exceeds(cluster.GetDefaultReplicas()/2+1):
+		case d.Name == topicsetting.MinInsyncReplicas && exceeds(cluster.GetDefaultReplicas()/2+1):
 			f.addNote(subject, text+" is omitted, and is more than a majority of the replicas here",
 				"raise the replication factor of the copy with mrctl topic alter")
 		}

@@ -14,10 +14,10 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-	"github.com/multiraftd/multiraftd/raftcore/compaction"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -118,9 +118,9 @@ func TestBackFixesWork(t *testing.T) {
 			s.wantSolved(s.runCheck(CheckConfig{}).Findings, "suspends compaction")
 
 			for name, want := range map[string]string{
-				compaction.SettingMinLagMs: "0",
-				compaction.SettingMaxLagMs: "1000",
-				"message.timestamp.type":   "LogAppendTime",
+				topicsetting.MinCompactionLagMs: "0",
+				topicsetting.MaxCompactionLagMs: "1000",
+				"message.timestamp.type":        "LogAppendTime",
 			} {
 				if got := s.old.settingOfOrders(name); got != want {
 					s.t.Errorf("%s at the source = %s, want %s", name, got, want)
@@ -135,8 +135,8 @@ func TestBackFixesWork(t *testing.T) {
 
 			s.run(copier.Config{})
 			s.finish()
-			if got := s.here.settingOfOrders(compaction.SettingMinLagMs); got != "0" {
-				s.t.Errorf("%s after the second migration = %s, want 0", compaction.SettingMinLagMs, got)
+			if got := s.here.settingOfOrders(topicsetting.MinCompactionLagMs); got != "0" {
+				s.t.Errorf("%s after the second migration = %s, want 0", topicsetting.MinCompactionLagMs, got)
 			}
 		},
 		"cleanup here": func(s *scene) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -53,7 +54,7 @@ func (r *testCluster) mustApply(c *metav1.Command) {
 func (r *testCluster) setPreference(groups []raftcore.GroupID, value string) {
 	r.mustApply(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
 		TopicId:  r.topicOf(groups).GetTopicId(),
-		Settings: []*metav1.TopicSetting{{Name: metadata.SettingLeadersPreference, Value: &value}},
+		Settings: []*metav1.TopicSetting{{Name: topicsetting.LeadersPreference, Value: &value}},
 	}}})
 }
 

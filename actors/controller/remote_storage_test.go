@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 func TestTieredLeadersFollowRemoteStorage(t *testing.T) {
@@ -57,7 +57,7 @@ func (r *testCluster) createTieredTopic(partitions uint32) []raftcore.GroupID {
 
 	groups := r.createTopic("t", partitions, 3)
 	out := r.applyMetadataCommand(&metav1.Command{Command: &metav1.Command_AlterTopic{AlterTopic: &metav1.AlterTopic{
-		TopicId: 1, Settings: []*metav1.TopicSetting{{Name: metadata.SettingRemoteStorageEnable, Value: new("true")}},
+		TopicId: 1, Settings: []*metav1.TopicSetting{{Name: topicsetting.RemoteStorageEnable, Value: new("true")}},
 	}}})
 	if out.Verdict != raftcore.Accepted {
 		r.t.Fatalf("AlterTopic() = %v, want Accepted", out)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -35,7 +36,7 @@ func (c *Pair) WantedSettings(
 	}
 
 	wanted.Values, err = SettingsToCopy(described.Configs, cluster)
-	policy := settings.SplitList(wanted.Values[metadata.SettingCleanupPolicy])
+	policy := settings.SplitList(wanted.Values[topicsetting.CleanupPolicy])
 	wanted.IsCompacting = slices.Contains(policy, metadata.CompactPolicy)
 	described.UnknownTags.Each(func(tag uint32, _ []byte) {
 		wanted.IsCompacting = wanted.IsCompacting && tag != settings.CompactionOffTag
