@@ -7,6 +7,8 @@ import (
 	"math"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/multiraftd/multiraftd/raftcore/internal/varint"
 )
 
 // The first byte of an encoded Entry identifies its encoding. These are the only two encodings that
@@ -113,7 +115,7 @@ func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 			ErrUndecodableEntry)
 	}
 
-	number, n := decodeCanonicalUvarint(data[1:])
+	number, n := varint.Uvarint(data[1:])
 	if n <= 0 || number < uint64(FeatureStoredClusterVersion.Version()) || number > math.MaxUint32 {
 		return 0, nil, fmt.Errorf("%w: the format version in the entry header is invalid", ErrUndecodableEntry)
 	}
@@ -133,7 +135,7 @@ func DecodeEntry(data []byte) (Entry, error) {
 
 	var head [5]uint64
 	for i := range head {
-		v, n := decodeCanonicalUvarint(rest)
+		v, n := varint.Uvarint(rest)
 		if n <= 0 {
 			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed",
 				ErrUndecodableEntry, i)
@@ -155,7 +157,7 @@ func DecodeEntry(data []byte) (Entry, error) {
 		Payloads: make([][]byte, head[4]),
 	}
 	for i := range e.Payloads {
-		size, n := decodeCanonicalUvarint(rest)
+		size, n := varint.Uvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
 			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length",
 				ErrUndecodableEntry, i)
@@ -169,16 +171,6 @@ func DecodeEntry(data []byte) (Entry, error) {
 			ErrUndecodableEntry, len(rest))
 	}
 	return e, nil
-}
-
-// decodeCanonicalUvarint is like binary.Uvarint but accepts only the shortest form, so that every
-// entry has exactly one encoding.
-func decodeCanonicalUvarint(data []byte) (v uint64, n int) {
-	v, n = binary.Uvarint(data)
-	if n > 1 && data[n-1] == 0 {
-		return 0, 0
-	}
-	return v, n
 }
 
 // AddEntryToLogHash adds one applied entry of any type to a replica's running hash of its Raft log.

@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/internal/varint"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
@@ -273,7 +274,7 @@ func newVarintFieldDecoder(value []byte, oldest, newest byte) varintFieldDecoder
 }
 
 func (f *varintFieldDecoder) uvarint() uint64 {
-	v, n := binary.Uvarint(f.unreadBytes)
+	v, n := varint.Uvarint(f.unreadBytes)
 	f.advance(n)
 	return v
 }
@@ -291,13 +292,13 @@ func (f *varintFieldDecoder) offset() raftcore.Offset {
 }
 
 func (f *varintFieldDecoder) varint() int64 {
-	v, n := binary.Varint(f.unreadBytes)
+	v, n := varint.Varint(f.unreadBytes)
 	f.advance(n)
 	return v
 }
 
 func (f *varintFieldDecoder) advance(n int) {
-	if n <= 0 || n > 1 && f.unreadBytes[n-1] == 0 {
+	if n == 0 {
 		f.unreadBytes = nil
 		f.malformed = true
 		return

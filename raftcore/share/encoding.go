@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/internal/varint"
 )
 
 func appendUvarints(dst []byte, values ...uint64) []byte {
@@ -21,7 +22,7 @@ type decoder struct {
 }
 
 func (d *decoder) atMost(limit uint64) uint64 {
-	v, n := binary.Uvarint(d.rest)
+	v, n := varint.Uvarint(d.rest)
 	if n <= 0 || v > limit {
 		d.isMalformed = true
 		d.rest = nil

@@ -84,7 +84,7 @@ var determinismRules = []determinismRule{
 	{
 		appliesToPaths: "raftcore raftcore/diskspace raftcore/measure raftcore/partition raftcore/compaction " +
 			"raftcore/metadata raftcore/acl raftcore/coordinator raftcore/transaction raftcore/recovery " +
-			"raftcore/tiering mirror/convert internal/safety registry",
+			"raftcore/tiering raftcore/leadership raftcore/internal/varint mirror/convert internal/safety registry",
 		exemptFiles:   "raftcore/acl/host.go",
 		bannedImports: "time os net/... sync log/... context math/rand/... crypto/rand io/fs",
 		reason:        "the core and the machines take messages and ticks and return effects, nothing else",

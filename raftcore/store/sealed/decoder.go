@@ -1,6 +1,10 @@
 package sealed
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/multiraftd/multiraftd/raftcore/internal/varint"
+)
 
 // decoder reads the fields of a directory or footer. After the first error it returns zeros.
 type decoder struct {
@@ -9,7 +13,7 @@ type decoder struct {
 }
 
 func (d *decoder) atMost(limit uint64) uint64 {
-	value, n := binary.Uvarint(d.rest)
+	value, n := varint.Uvarint(d.rest)
 	if n <= 0 || value > limit {
 		*d = decoder{isMalformed: true}
 		return 0

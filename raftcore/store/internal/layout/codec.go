@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/multiraftd/multiraftd/raftcore/internal/varint"
 )
 
 // ErrDamaged is store.ErrDamaged.
@@ -54,8 +56,8 @@ func (d *Decoder) ReadUvarint() uint64 {
 		return 0
 	}
 
-	v, n := binary.Uvarint(d.Remaining)
-	if n <= 0 || n > 1 && d.Remaining[n-1] == 0 {
+	v, n := varint.Uvarint(d.Remaining)
+	if n == 0 {
 		d.Invalid = true
 		return 0
 	}
