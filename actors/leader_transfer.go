@@ -202,6 +202,9 @@ func (h *leaderTransfer) advancePhase() {
 	}
 
 	if t.raftTransferStarted && t.ticksUntilTimeout <= 0 {
+		// Raft drops proposals until its own timeout, but it may have received fewer ticks, and it
+		// gets none once the Raft group has quiesced.
+		h.raftCore.AbortLeaderTransfer()
 		h.finish(0, ErrTransferTimeout)
 	}
 }

@@ -161,6 +161,29 @@ func TestTransferTimeoutKeepsLeader(t *testing.T) {
 	}
 }
 
+// Raft gets one tick for any number of late ticks, so its own transfer timeout can pass much later.
+func TestTransferTimeoutAfterLateTicksAcceptsAppends(t *testing.T) {
+	r := newFixture(t, nil)
+	r.electAsLeader()
+	end := r.requestLeaderTransfer(TransferLeadership{ToNode: 2})
+	r.tickAndCollectMessages(2)
+	for range ElectionTicksDefault {
+		r.ticks.addTick()
+	}
+
+	r.tickAndCollectMessages(1)
+	if !end.completed || !errors.Is(end.err, ErrTransferTimeout) {
+		t.Fatalf("leader transfer after an election timeout = %+v, want ErrTransferTimeout", end)
+	}
+
+	ms, results := newProposals(t, "a")
+	r.queueForReplica(ms...)
+	r.tickAndCollectMessages(2)
+	if !results[0].completed || results[0].Err != nil {
+		t.Fatalf("append after the transfer timed out = %+v, want success", results[0])
+	}
+}
+
 func TestTransferTimeoutResumesAllAppends(t *testing.T) {
 	const size = 128
 	r := newFixtureWith(t, nil, func(cfg *ReplicaConfig) { cfg.EntryBytesMax = 4 * messagesPerIterationMax * size })
