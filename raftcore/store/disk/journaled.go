@@ -17,7 +17,7 @@ import (
 const directoryCacheDivisor = 4
 
 // journaledPebble is an on-disk JournaledKV that uses Pebble as its index. It runs the store's
-// periodic maintenance in the background (pebble_maintenance.go).
+// periodic maintenance in the background (maintenance.go).
 type journaledPebble struct {
 	*engine.JournaledKV
 	index           *pebbleKV

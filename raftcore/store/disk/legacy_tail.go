@@ -31,7 +31,7 @@ type previousOpening struct {
 	hasFlushed bool // set only with isLegacy
 }
 
-// containsFlush stops at the first invalid record, which dircheck.Judge has found to be a torn tail.
+// containsFlush stops at the first invalid record, which dircheck.Validate has found to be a torn tail.
 func containsFlush(manifest []byte) bool {
 	records := record.NewReader(bytes.NewReader(manifest), 0)
 	for {

@@ -115,7 +115,7 @@ func findParts(o PebbleOptions) (hasJournal bool, err error) {
 	}
 
 	_, err = o.FS.Stat(o.Dir)
-	return hasJournal, dircheck.JudgeParts(o.dirs(), !errors.Is(err, fs.ErrNotExist), hasJournal, hasSealedFiles)
+	return hasJournal, dircheck.ValidateParts(o.dirs(), !errors.Is(err, fs.ErrNotExist), hasJournal, hasSealedFiles)
 }
 
 // diskKV is the interface that a node needs from an on-disk store.

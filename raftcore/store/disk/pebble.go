@@ -155,6 +155,7 @@ func (k *pebbleKV) open(o PebbleOptions) error {
 	return nil
 }
 
+// checkBeforeOpen rejects a damaged directory before Pebble can change it.
 func checkBeforeOpen(o PebbleOptions) (previousOpening, error) {
 	facts, err := dircheck.Read(o.dirs())
 	if err != nil {
@@ -162,7 +163,7 @@ func checkBeforeOpen(o PebbleOptions) (previousOpening, error) {
 	}
 
 	facts.IsJournaled = o.syncJournal != nil
-	if err := dircheck.Judge(facts); err != nil {
+	if err := dircheck.Validate(facts); err != nil {
 		return previousOpening{}, err
 	}
 
@@ -305,11 +306,11 @@ func (k *pebbleKV) buildPebbleBatch(b *store.Batch) error {
 // batch, which would leave earlier commits unsynced.
 func (k *pebbleKV) addWALSyncMarker() error {
 	var buf [dircheck.SyncMarkerBytes]byte
-	var note dircheck.WALSyncMarker
+	var marker dircheck.WALSyncMarker
 	if last := k.lastWALSyncMarker.Load(); last != nil {
-		note = *last
+		marker = *last
 	}
-	return k.reusedBatch.LogData(note.Encode(buf[:0]), nil)
+	return k.reusedBatch.LogData(marker.Encode(buf[:0]), nil)
 }
 
 func (k *pebbleKV) addOpToBatch(op store.Op) error {

@@ -94,7 +94,7 @@ func (k *JournaledKV) hasNewDeletes() bool {
 
 // CollectGarbage drops the journal segments that hold no live values. It also copies the live values
 // of mostly empty segments to the end of the journal, and drops those too. The fuller the disk is,
-// the more segments it copies (journaled_gc_policy.go). It scans the whole index unless the store has
+// the more segments it copies (gc_policy.go). It scans the whole index unless the store has
 // a complete spaceLedger.
 //
 // CollectGarbage calls proceed after every few copied segments, with the bytes copied. If proceed

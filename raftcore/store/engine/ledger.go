@@ -23,7 +23,7 @@ const (
 )
 
 // spaceLedger counts the live bytes of each journal segment, at a cost that is proportional to the
-// data written and deleted. It keeps its records in the index (journaled_ledger_keys.go):
+// data written and deleted. It keeps its records in the index (ledger_keys.go):
 //
 //   - A segment's summary lists the key blocks that have ever pointed into the segment.
 //   - A pending deletion is a deleted key range whose blocks have not been recounted yet.

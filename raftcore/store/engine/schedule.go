@@ -36,12 +36,12 @@ func (k *JournaledKV) SealerStatus(lastSegment uint32) (sealer.Status, error) {
 type GCStatus struct {
 	// IsCountCheap is true once the ledger gives the live bytes without a scan of the index.
 	IsCountCheap  bool
-	IsUrgent      bool // the disk is nearly full
+	IsUrgent      bool // the garbage is at least as large as the spare space
 	HasNewDeletes bool // since the last collection
 	HasBacklog    bool // the last collection has left segments to copy
 }
 
-// GCStatus must be called by the goroutine that collects garbage.
+// GCStatus reports whether a collection is needed. Only the goroutine that collects garbage may call it.
 func (k *JournaledKV) GCStatus() GCStatus {
 	return GCStatus{
 		IsCountCheap:  k.ledger.isComplete.Load(),

@@ -16,9 +16,9 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
-func readAndJudge(o Dirs) error {
+func readAndValidate(o Dirs) error {
 	facts, err := Read(o)
-	return errors.Join(err, Judge(facts))
+	return errors.Join(err, Validate(facts))
 }
 
 // intactFacts describes a store that was opened twice, has recovered from a crash in segment 1, and was
@@ -40,7 +40,7 @@ func intactFacts(t *testing.T) Facts {
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestValidate(t *testing.T) {
 	const mixed, olderMarker = "mixes files of two copies", "marker.manifest.000001.MANIFEST-000001"
 	with := func(name string) func(*Facts) {
 		return func(f *Facts) { f.indexFiles = append(f.indexFiles, name) }
@@ -73,10 +73,10 @@ func TestJudge(t *testing.T) {
 	} {
 		f := intactFacts(t)
 		tt.change(&f)
-		err := Judge(f)
+		err := Validate(f)
 		if (err == nil) != (tt.want == "") ||
 			err != nil && (!errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), tt.want)) {
-			t.Errorf("%s: Judge() = %v, want ErrDamaged with %q, or nil if that is empty", tt.name, err, tt.want)
+			t.Errorf("%s: Validate() = %v, want ErrDamaged with %q, or nil if that is empty", tt.name, err, tt.want)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestInterruptedOpenKeepsNewestMarker(t *testing.T) {
 		must(t, createMarker(o.FS, o.Dir, openMarkerPrefix, strings.Repeat("32", openIDBytes)))
 
 		checked := o
-		checked.FS = errorfs.Wrap(o.FS, errorfs.InjectorFunc(func(errorfs.Op) error { return readAndJudge(o) }))
+		checked.FS = errorfs.Wrap(o.FS, errorfs.InjectorFunc(func(errorfs.Op) error { return readAndValidate(o) }))
 		must(t, RecordOpen(checked))
 	}
 }
@@ -99,7 +99,7 @@ func TestOpenHistoryIsBounded(t *testing.T) {
 	must(t, o.FS.MkdirAll(o.Dir, 0o700))
 	for range openHistoryIDsMax + 2 {
 		must(t, RecordOpen(o))
-		must(t, readAndJudge(o))
+		must(t, readAndValidate(o))
 	}
 
 	ids, err := readOpenHistory(o)

@@ -19,7 +19,7 @@ type Dirs struct {
 	JournalDir string // empty for a store that is only Pebble
 }
 
-// Facts holds everything that Judge needs to know about a store's files.
+// Facts holds everything that Validate needs to know about a store's files.
 type Facts struct {
 	// IsJournaled is true if the index is opened for a journal.
 	IsJournaled bool
@@ -39,7 +39,8 @@ type Facts struct {
 	hasManifest                  bool
 }
 
-// Read must run before the index is opened, which deletes the files that its state does not use.
+// Read collects the facts for Validate. It must run before the index is opened, which deletes the files
+// that its state does not use.
 func Read(o Dirs) (f Facts, err error) {
 	f.hasJournalDir = o.JournalDir != ""
 	f.manifestMarkerPath = o.FS.PathJoin(o.Dir, ManifestMarkerPrefix)
@@ -94,7 +95,7 @@ func (f *Facts) readManifest(o Dirs) (err error) {
 	return err
 }
 
-// LegacyManifest returns the manifest if a release before 0.5.0 has written it. Judge must have accepted f.
+// LegacyManifest returns the manifest if a release before 0.5.0 has written it. Validate must have accepted f.
 func (f *Facts) LegacyManifest() (manifest []byte, isLegacy bool) {
 	syncedBytes, err := f.syncedManifestBytes()
 	return f.manifest, err == nil && f.manifestName != "" && syncedBytes == 0

@@ -14,9 +14,9 @@ import (
 
 var errMixedCopies = fmt.Errorf("%w: the directory mixes files of two copies of the store", store.ErrDamaged)
 
-// Judge returns store.ErrDamaged for the damage that Pebble or the journal would take for an older,
+// Validate returns store.ErrDamaged for the damage that Pebble or the journal would take for an older,
 // valid state.
-func Judge(f Facts) error {
+func Validate(f Facts) error {
 	if err := cmp.Or(f.checkOpenHistory(), f.checkSegmentRanges(), f.checkRecoveredEnds(),
 		f.checkNoCopiedManifestMarker()); err != nil {
 		return err
@@ -24,8 +24,8 @@ func Judge(f Facts) error {
 	return errors.Join(f.checkManifestMarker(), f.checkManifest())
 }
 
-// JudgeParts returns store.ErrDamaged if only a part of a store exists. It needs no lock.
-func JudgeParts(o Dirs, hasIndex, hasJournal, hasSealedFiles bool) error {
+// ValidateParts returns store.ErrDamaged if only a part of a store exists. It needs no lock.
+func ValidateParts(o Dirs, hasIndex, hasJournal, hasSealedFiles bool) error {
 	if hasJournal && !hasIndex {
 		return fmt.Errorf("%w: there is a journal, but its index %s is missing", store.ErrDamaged, o.Dir)
 	}
