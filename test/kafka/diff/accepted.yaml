@@ -351,6 +351,10 @@
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[default.replication.factor | num.partitions | offsets.retention.minutes | transactional.id.expiration.ms].ReadOnly", kafka: "true", multiraftd: "false"}
     - {request: AlterConfigs, versions: 0+, field: "Resources[BROKER].ErrorCode", kafka: INVALID_CONFIG, multiraftd: NONE}
 
+- reason: A node also reports the default of [`leaders.preference`](leaders.md#preferred-zones), which Kafka does not have.
+  cases:
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[leaders.preference]", kafka: absent, multiraftd: present}
+
 - reason: >-
     `advertised.listeners` labels each address `PLAINTEXT` or `SSL`, even if clients use SASL there.
     `log.dirs` is the data directory. `transaction.max.timeout.ms` is 1 hour instead of 15 minutes, and
