@@ -26,21 +26,24 @@ const (
 )
 
 // scheduleTopicDeletion creates, fills and deletes an extra topic during the fault phase, in half
-// of the simulations.
+// of the simulations. With tiered topics it always does so, and keeps the topic long enough for uploads.
 func (ta *topicAdmin) scheduleTopicDeletion() {
 	sim := ta.sim
-	if !sim.randomBoolPerMille(topicDeletionPerMille) {
+	phase := sim.config.faultPhaseDuration
+	createdBy, lifeMin, lifeMax := phase/2, commandInFlightTimeMax, phase/2
+	if sim.tiering != nil {
+		createdBy, lifeMin, lifeMax = phase/8, phase/2, phase*7/8
+	} else if !sim.randomBoolPerMille(topicDeletionPerMille) {
 		return
 	}
 
-	sim.eventLoop.scheduleAfter(sim.randomDuration(0, sim.config.faultPhaseDuration/2), func() {
+	sim.eventLoop.scheduleAfter(sim.randomDuration(0, createdBy), func() {
 		var r *trackedTopic
 		r = ta.createNamedTopic("passing", 1+sim.rnd.IntN(2), 3, func() {
 			for i := range r.partitions {
 				sim.workload.startProducer(r.partitions[i])
 			}
-			sim.eventLoop.scheduleAfter(sim.randomDuration(commandInFlightTimeMax, sim.config.faultPhaseDuration/2),
-				r.delete)
+			sim.eventLoop.scheduleAfter(sim.randomDuration(lifeMin, lifeMax), r.delete)
 		})
 	})
 }
