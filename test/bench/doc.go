@@ -7,5 +7,5 @@
 // case is grpc. Results go to standard output. docs/benchmarks.md has the published results.
 //
 // Each case is a package under internal, with a row in the table in main.go. The cases share
-// package harness, and never import each other.
+// package harness, and import each other only for cost.LightClient.
 package main

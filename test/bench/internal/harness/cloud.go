@@ -17,6 +17,7 @@ func (c *Cluster) mountVolumes(config *cloudvolume.Config) error {
 			return err
 		}
 
+		c.Volumes = append(c.Volumes, v)
 		c.cleanups = append(c.cleanups, v.Close)
 		if err := emptyDir(c.DataDirs[i]); err != nil { // Kafka rejects lost+found
 			return err

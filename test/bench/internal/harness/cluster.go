@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,13 +19,16 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit/localcluster"
 )
 
-// ServerCount is the number of servers in a cluster, and the replication factor of its topics.
+// ServerCount is the default number of servers in a cluster, and the replication factor of its topics.
 const ServerCount = 3
 
 // Config describes the Apache Kafka or multiraftd cluster that Start starts.
 type Config struct {
 	Name   string // the cluster's name in log and error messages
 	BinDir string // directory of multiraftd and mrctl, with Kafka's JAR files in kafka/server
+
+	// Servers is the number of servers. 0 selects ServerCount.
+	Servers int
 
 	UseApacheKafka bool
 	KafkaSettings  []string // broker settings, each as name=value
@@ -49,6 +53,7 @@ type Cluster struct {
 	PIDs     []int    // process IDs of the servers that Start launched
 	DataDirs []string
 	Nodes    *localcluster.Cluster // nil for Apache Kafka
+	Volumes  []*cloudvolume.Volume // set only with Config.Volume
 
 	// These fields are set only with Config.TLS.
 	SASLBrokers []string // addresses that accept SASL_SSL
@@ -68,12 +73,13 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 		return nil, context.Cause(ctx)
 	}
 
-	port, err := localcluster.FreePorts(3 * ServerCount)
+	config.Servers = cmp.Or(config.Servers, ServerCount)
+	port, err := localcluster.FreePorts(3 * config.Servers)
 	if err != nil {
 		return nil, err
 	}
 
-	c := &Cluster{Name: config.Name, Brokers: loopbackAddrs(port)}
+	c := &Cluster{Name: config.Name, Brokers: loopbackAddrs(port, config.Servers)}
 	c.dir, err = os.MkdirTemp("", "multiraftd-benchmark-")
 	if err != nil {
 		return nil, err
@@ -87,24 +93,25 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 }
 
 func (c *Cluster) start(ctx context.Context, config Config, firstPort int) error {
+	n := config.Servers
 	if config.TLS {
 		if err := c.createCertificates(ctx, config.BinDir); err != nil {
 			return err
 		}
 		c.SASLBrokers = c.Brokers
 		if config.UseApacheKafka { // Kafka needs a separate listener for SASL.
-			c.SASLBrokers = loopbackAddrs(firstPort + 2*ServerCount)
+			c.SASLBrokers = loopbackAddrs(firstPort+2*n, n)
 		}
 	}
 
 	if config.UseApacheKafka {
-		return c.startKafka(ctx, config, loopbackAddrs(firstPort+ServerCount), loopbackAddrs(firstPort+2*ServerCount))
+		return c.startKafka(ctx, config, loopbackAddrs(firstPort+n, n), loopbackAddrs(firstPort+2*n, n))
 	}
 	return c.startMultiraftd(ctx, config)
 }
 
-func loopbackAddrs(firstPort int) (addrs []string) {
-	for i := range ServerCount {
+func loopbackAddrs(firstPort, count int) (addrs []string) {
+	for i := range count {
 		addrs = append(addrs, fmt.Sprintf("127.0.0.1:%d", firstPort+i))
 	}
 	return addrs
@@ -119,6 +126,7 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 	nodes := localcluster.Config{
 		Bin:       config.BinDir,
 		Dir:       c.dir,
+		Nodes:     config.Servers,
 		Flags:     config.Flags,
 		NodeFlags: nodeFlags,
 		Env:       config.Env,
@@ -132,7 +140,7 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 		return err
 	}
 
-	for id := 1; id <= ServerCount; id++ {
+	for id := 1; id <= config.Servers; id++ {
 		c.DataDirs = append(c.DataDirs, c.Nodes.DataDir(id))
 		if config.RoundTrip > 0 {
 			addr, err := c.delayedAddr(c.Nodes.PeerAddr(id), config)
@@ -146,7 +154,7 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 		return err
 	}
 
-	for id := 1; id <= ServerCount; id++ {
+	for id := 1; id <= config.Servers; id++ {
 		c.Nodes.SetBinary(id, config.Binary)
 		if err := c.Nodes.Start(id); err != nil {
 			return err
@@ -154,6 +162,28 @@ func (c *Cluster) startMultiraftd(ctx context.Context, config Config) (err error
 		c.PIDs = append(c.PIDs, c.Nodes.PID(id))
 	}
 
+	return c.WaitHealthy(ctx)
+}
+
+// Restart stops each multiraftd node in turn, and starts binary on its data. "" selects the binary
+// in Config.BinDir.
+func (c *Cluster) Restart(ctx context.Context, binary string) error {
+	for i := range c.PIDs {
+		id := i + 1
+		code, err := c.Nodes.Stop(id)
+		if err != nil {
+			return err
+		}
+		if code != 0 {
+			return fmt.Errorf("node %d exited with code %d; the end of its log:\n%s", id, code, c.Nodes.LogTail(id))
+		}
+
+		c.Nodes.SetBinary(id, binary)
+		if err := c.Nodes.Start(id); err != nil {
+			return err
+		}
+		c.PIDs[i] = c.Nodes.PID(id)
+	}
 	return c.WaitHealthy(ctx)
 }
 
@@ -188,7 +218,7 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers, sp
 		servers.Settings = slices.Concat(tlsSettings, servers.Settings)
 	}
 
-	for i := range ServerCount {
+	for i := range config.Servers {
 		c.DataDirs = append(c.DataDirs, filepath.Join(c.dir, fmt.Sprintf("kafka%d", i+1)))
 		if config.RoundTrip > 0 {
 			addr, err := c.delayedAddr(spareAddrs[i], config)
@@ -207,7 +237,7 @@ func (c *Cluster) startKafka(ctx context.Context, config Config, controllers, sp
 		return err
 	}
 
-	for i := range ServerCount {
+	for i := range config.Servers {
 		p, err := servers.Start(i, c.kafkaLogFile(i))
 		if err != nil {
 			return err
@@ -280,5 +310,10 @@ func (c *Cluster) Metrics(ctx context.Context) (map[string]float64, error) {
 	if c.Nodes == nil {
 		return nil, nil
 	}
-	return c.Nodes.Metrics(ctx, 1, 2, 3)
+
+	var ids []int
+	for i := range c.Brokers {
+		ids = append(ids, i+1)
+	}
+	return c.Nodes.Metrics(ctx, ids...)
 }

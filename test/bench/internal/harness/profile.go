@@ -48,13 +48,17 @@ func (c *Cluster) SaveCPUProfile(ctx context.Context, node, seconds int, file st
 	return c.SaveProfile(ctx, node, fmt.Sprint("profile?seconds=", seconds), file)
 }
 
+// NodeProfileFile returns the file in which SaveCPUProfilesDuring saves a node's profile.
+func NodeProfileFile(prefix string, node int) string {
+	return fmt.Sprintf("%s-node%d.prof", prefix, node)
+}
+
 // SaveCPUProfilesDuring calls load, and meanwhile saves each node's CPU profile as PREFIX-nodeN.prof.
 func (c *Cluster) SaveCPUProfilesDuring(ctx context.Context, seconds int, prefix string, load func() error) error {
 	var wg sync.WaitGroup
-	errs := make([]error, 1+ServerCount)
-	for node := 1; node <= ServerCount; node++ {
-		file := fmt.Sprintf("%s-node%d.prof", prefix, node)
-		wg.Go(func() { errs[node] = c.SaveCPUProfile(ctx, node, seconds, file) })
+	errs := make([]error, 1+len(c.Brokers))
+	for node := 1; node <= len(c.Brokers); node++ {
+		wg.Go(func() { errs[node] = c.SaveCPUProfile(ctx, node, seconds, NodeProfileFile(prefix, node)) })
 	}
 
 	errs[0] = load()

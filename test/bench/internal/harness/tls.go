@@ -23,7 +23,7 @@ func (c *Cluster) certificateFiles(node int) (cert, key string) {
 // createCertificates issues a CA and a certificate per server, and makes Connect trust that CA.
 func (c *Cluster) createCertificates(ctx context.Context, binDir string) error {
 	commands := [][]string{{"cert", "ca", c.certificateDir()}}
-	for id := 1; id <= ServerCount; id++ {
+	for id := 1; id <= len(c.Brokers); id++ {
 		commands = append(commands, []string{"cert", "node", c.certificateDir(), fmt.Sprint(id), "127.0.0.1"})
 	}
 
@@ -54,7 +54,7 @@ func (c *Cluster) addTLSFlags(nodes *localcluster.Config) {
 	// replaces the system's CAs instead.
 	nodes.Env = []string{"SSL_CERT_FILE=" + c.CAFile}
 
-	for id := 1; id <= ServerCount; id++ {
+	for id := 1; id <= len(c.Brokers); id++ {
 		cert, key := c.certificateFiles(id)
 		nodes.NodeFlags[id] = append(nodes.NodeFlags[id], "--client-tls-cert", cert, "--client-tls-key", key,
 			"--peer-tls-cert", cert, "--peer-tls-key", key, "--peer-tls-ca", c.CAFile)

@@ -3,6 +3,7 @@ package harness
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -50,10 +51,17 @@ func Sleep(ctx context.Context, d time.Duration) error {
 func CreateTopic(
 	ctx context.Context, client *kgo.Client, topic string, partitions int, settings ...string,
 ) (id [16]byte, err error) {
+	return CreateTopicWithReplicas(ctx, client, topic, partitions, ServerCount, settings...)
+}
+
+// CreateTopicWithReplicas is like CreateTopic with another replication factor.
+func CreateTopicWithReplicas(
+	ctx context.Context, client *kgo.Client, topic string, partitions, replicas int, settings ...string,
+) (id [16]byte, err error) {
 	spec := kmsg.NewCreateTopicsRequestTopic()
 	spec.Topic = topic
 	spec.NumPartitions = int32(partitions)
-	spec.ReplicationFactor = ServerCount
+	spec.ReplicationFactor = int16(replicas)
 	for _, s := range settings {
 		name, value, _ := strings.Cut(s, "=")
 		spec.Configs = append(spec.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
@@ -72,7 +80,7 @@ func CreateTopic(
 		case kerr.TopicAlreadyExists.Code: // an earlier attempt succeeded
 			return nil
 		case kerr.InvalidReplicationFactor.Code:
-			return errors.New("fewer than three brokers have registered")
+			return fmt.Errorf("fewer than %d brokers have registered", replicas)
 		default:
 			return kerr.ErrorForCode(code)
 		}

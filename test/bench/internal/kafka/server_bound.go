@@ -28,7 +28,7 @@ func (c *cluster) lightClient(ctx context.Context, name string) (*cost.LightClie
 	if err := c.createTopics(ctx, topic{name: name, partitions: defaultPartitions}); err != nil {
 		return nil, err
 	}
-	return cost.NewLightClient(ctx, c.admin, name)
+	return cost.NewLightClient(ctx, c.admin, cost.DefaultShape(), name)
 }
 
 // measureBatches measures a run of a light client, which returns its number of batches.
