@@ -4,7 +4,7 @@
 
 .PHONY: bench test-bench
 
-NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions mirror sealing startup tenants,$(CASE))
+NEEDS_KAFKA := $(filter kafka fsync restarts compaction transactions mirror sealing speed startup tenants,$(CASE))
 bench: build $(if $(NEEDS_KAFKA),bin/kafka/server) $(if $(filter mirror,$(CASE)),bin/kafka/mirror4.3) $(if $(filter queues,$(CASE)),bin/queues/ShareProbe.class) ## run a benchmark, by default mrbench against three processes (CASE=help lists the others; ARGS='-h')
 	$(if $(NEEDS_KAFKA),@test/tools/need java=default-jre-headless)
 	$(if $(filter distant,$(CASE)),@$(NEED_NETNS) kcat=kcat)

@@ -26,6 +26,7 @@ import (
 	"github.com/multiraftd/multiraftd/test/bench/internal/restarts"
 	"github.com/multiraftd/multiraftd/test/bench/internal/sealing"
 	"github.com/multiraftd/multiraftd/test/bench/internal/soak"
+	"github.com/multiraftd/multiraftd/test/bench/internal/speed"
 	"github.com/multiraftd/multiraftd/test/bench/internal/startup"
 	"github.com/multiraftd/multiraftd/test/bench/internal/tenants"
 	"github.com/multiraftd/multiraftd/test/bench/internal/tiering"
@@ -44,6 +45,7 @@ var cases = []struct {
 	{"kafka", kafka.Run, "Apache Kafka's own tools and hard loads, compared with Kafka (50 minutes; -short for 3)"},
 	{"fsync", fsync.Run, "large batches, compared with Kafka with and without fsync (30 minutes; -short for 2)"},
 	{"cost", cost.Run, "CPU time and work per batch, compared with a minimal server and other builds (3 minutes)"},
+	{"speed", speed.Run, "reads, cloud volumes and serial stages, compared with another build (root; 15 minutes)"},
 	{"restarts", restarts.Run, "a rolling restart of a consumer group, compared with Kafka (20 minutes)"},
 	{"compaction", compaction.Run, "log compaction, compared with Kafka"},
 	{"transactions", transactions.Run, "transactions, compared with Kafka or an earlier build (5 minutes)"},
