@@ -18,6 +18,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/recovery"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/disk"
+	"github.com/multiraftd/multiraftd/raftcore/store/journal"
 )
 
 // OpenOffline opens the store in the data directory of a stopped node. Pass change=true to write to
@@ -139,7 +140,7 @@ func copyFiles(from, to string) error {
 
 	for _, n := range names {
 		// Skip the lock file: closing any descriptor of it would release this process's lock.
-		if n.Name() == storeLockFile || n.IsDir() {
+		if n.Name() == storeLockFile || n.IsDir() || journal.IsSpareFileName(n.Name()) {
 			continue
 		}
 		immutable := n.Name() != last &&

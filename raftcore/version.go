@@ -223,6 +223,9 @@ const (
 	// FeatureTransferReasons sends the reason for a leadership transfer to the other voters. An earlier
 	// build does not know that message.
 	FeatureTransferReasons = Feature(Version11)
+	// FeatureSegmentReuse keeps deleted journal segments as spare files. An earlier build would refuse a
+	// directory that has one.
+	FeatureSegmentReuse = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

@@ -3,6 +3,7 @@ package disk
 import (
 	"errors"
 	"io/fs"
+	"os"
 	"slices"
 	"time"
 
@@ -78,6 +79,23 @@ func (f *segmentFS) List() (map[string]int64, error) {
 
 // Remove implements journal.FS.
 func (f *segmentFS) Remove(name string) error { return f.FS.Remove(f.PathJoin(f.dir, name)) }
+
+var _ journal.ReusingFS = (*segmentFS)(nil)
+
+// CanReuse implements journal.ReusingFS.
+func (f *segmentFS) CanReuse(name string) bool {
+	return f.FS == vfs.Default && isWorthOverwriting(f.PathJoin(f.dir, name))
+}
+
+// Rename implements journal.ReusingFS.
+func (f *segmentFS) Rename(from, to string) error {
+	return f.FS.Rename(f.PathJoin(f.dir, from), f.PathJoin(f.dir, to))
+}
+
+// Truncate implements journal.ReusingFS. Only files on the real disk are reused.
+func (f *segmentFS) Truncate(name string, size int64) error {
+	return os.Truncate(f.PathJoin(f.dir, name), size)
+}
 
 // SyncDir implements journal.FS.
 func (f *segmentFS) SyncDir() error { return dircheck.SyncDir(f.FS, f.dir) }

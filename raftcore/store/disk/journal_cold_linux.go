@@ -4,26 +4,53 @@ import (
 	"errors"
 	"os"
 	"runtime"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
 
-// WriteUncached implements journal.UncachedWriter. It writes the whole pages of the uncached parts
-// with direct I/O. Partial pages go through the page cache, because they are shared with adjacent
-// data. The caller must still call Sync, to flush the disk's cache and persist the file size.
+// WriteUncached implements journal.UncachedWriter. It writes the inner pages of the uncached parts with
+// direct I/O. The first and the last page go through the page cache, because they are shared with
+// adjacent data. Each is written in one piece, so that the kernel need not read it in a reused file.
+// The caller must still call Sync, to flush the disk's cache and persist the file size.
 func (f *segmentFile) WriteUncached(cached, uncached [][]byte, at int64) error {
 	from := at + totalLength(cached)
-	if err := f.WriteParts(cached, at); err != nil {
-		return err
+	directFrom := (from + osPageBytes - 1) / osPageBytes * osPageBytes
+	directTo := (from + totalLength(uncached) - 1) / osPageBytes * osPageBytes
+	parts := slices.Concat(cached, uncached)
+	if directTo <= directFrom {
+		return f.WriteParts(parts, at)
 	}
 
 	direct, ok := f.openForDirectIO()
 	if !ok {
-		return f.WriteParts(uncached, from)
+		return f.WriteParts(parts, at)
 	}
 
-	f.fs.counters.WrittenBytes.Add(uint64(totalLength(uncached)))
-	return errors.Join(f.writeWithDirectIO(direct, uncached, from), direct.Close())
+	head, parts := splitParts(parts, directFrom-at)
+	inner, tail := splitParts(parts, directTo-directFrom)
+	f.fs.counters.WrittenBytes.Add(uint64(directTo - directFrom))
+
+	err := f.WriteParts(head, at)
+	if err == nil {
+		err = f.writeWithDirectIO(direct, inner, directFrom)
+	}
+	if err == nil {
+		err = f.WriteParts(tail, directTo)
+	}
+	return errors.Join(err, direct.Close())
+}
+
+// splitParts divides parts after n bytes, which must be fewer than all. It modifies parts.
+func splitParts(parts [][]byte, n int64) (head, rest [][]byte) {
+	i := 0
+	for ; n >= int64(len(parts[i])); i++ {
+		n -= int64(len(parts[i]))
+	}
+
+	head = append(parts[:i:i], parts[i][:n])
+	parts[i] = parts[i][n:]
+	return head, parts[i:]
 }
 
 // openForDirectIO opens the file again with O_DIRECT. It does so only on ext4 and XFS, which keep
@@ -41,28 +68,15 @@ func (f *segmentFile) openForDirectIO() (*os.File, bool) {
 
 var osPageBytes = int64(os.Getpagesize())
 
+// writeWithDirectIO writes whole pages.
 func (f *segmentFile) writeWithDirectIO(direct *os.File, parts [][]byte, at int64) error {
 	stage, err := f.fs.directIOBuffer()
-	for end := at + totalLength(parts); at < end && err == nil; {
-		n, whole := nextWriteSize(at, end)
+	for end := at + totalLength(parts); at < end && err == nil; at += directIOBufferBytes {
+		n := min(end-at, directIOBufferBytes)
 		parts = fillFromParts(stage[:n], parts)
-		if whole {
-			_, err = direct.WriteAt(stage[:n], at)
-		} else {
-			_, err = f.WriteAt(stage[:n], at)
-		}
-		at += n
+		_, err = direct.WriteAt(stage[:n], at)
 	}
 	return err
-}
-
-// nextWriteSize returns the length of the next write in the file range [at, end). wholePages is
-// true if that write covers whole pages, and false if it covers part of one page.
-func nextWriteSize(at, end int64) (bytes int64, wholePages bool) {
-	if at%osPageBytes != 0 || end-at < osPageBytes {
-		return min(osPageBytes-at%osPageBytes, end-at), false
-	}
-	return min(end-end%osPageBytes-at, directIOBufferBytes), true
 }
 
 // fillFromParts fills b with bytes from the front of parts, and returns the bytes that remain.

@@ -1,6 +1,8 @@
 package disk
 
 import (
+	"slices"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
@@ -55,4 +57,23 @@ func (f *segmentFS) hasOtherLinks(segment uint32) bool {
 	err := unix.Stat(f.PathJoin(f.dir, journal.SegmentFileName(segment)), &stat)
 
 	return err == nil && stat.Nlink > 1
+}
+
+// These file system types are missing from package unix.
+const (
+	zfsMagic      = 0x2fc12fc1
+	bcachefsMagic = 0xca451a4e
+)
+
+// isCopyOnWrite reports whether a file system allocates new blocks for every write.
+func isCopyOnWrite(fs *unix.Statfs_t) bool {
+	return slices.Contains([]uint32{unix.BTRFS_SUPER_MAGIC, zfsMagic, bcachefsMagic}, uint32(fs.Type))
+}
+
+// isWorthOverwriting reports whether a file has no other hard link, and is overwritten in place. A file
+// that cannot be examined is not.
+func isWorthOverwriting(path string) bool {
+	var stat unix.Stat_t
+	var fs unix.Statfs_t
+	return unix.Stat(path, &stat) == nil && stat.Nlink == 1 && unix.Statfs(path, &fs) == nil && !isCopyOnWrite(&fs)
 }

@@ -168,7 +168,7 @@ func (p *journaledPebble) Close() error {
 
 // DiskBytes returns the disk usage of the index, the journal and the sealed files.
 func (p *journaledPebble) DiskBytes() uint64 {
-	return p.index.DiskBytes() + uint64(p.Journal().Bytes())
+	return p.index.DiskBytes() + uint64(p.Journal().Bytes()+p.Journal().SpareBytes())
 }
 
 // Progress implements ProgressReporter.

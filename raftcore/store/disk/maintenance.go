@@ -24,6 +24,8 @@ const (
 	scrubBytesPerInterval = 4 << 20
 	// scrubFlushInterval limits the progress that the scrub loses in a crash.
 	scrubFlushInterval = 10 * time.Minute
+	// Deleted data that is kept for overwriting is removed after one or two spareSpaceIntervals.
+	spareSpaceInterval = 3 * time.Minute
 )
 
 // runMaintenance performs periodic maintenance until ctx is canceled or the store fails. Garbage
@@ -33,6 +35,7 @@ func (p *journaledPebble) runMaintenance(ctx context.Context) {
 	tasks.Go(func() { repeatMaintenance(ctx, p.newGCTask()) })
 	tasks.Go(func() { repeatMaintenance(ctx, p.newScrubTask()) })
 	tasks.Go(func() { repeatMaintenance(ctx, p.newSyncedPositionTask()) })
+	tasks.Go(func() { repeatMaintenance(ctx, p.newSpareSpaceTask()) })
 	if p.sealingOptions != nil {
 		tasks.Go(func() { repeatMaintenance(ctx, p.newSealTask(ctx)) })
 	}
@@ -74,6 +77,18 @@ func (p *journaledPebble) newFlushTask() func() error {
 
 		last = p.Journal().EndPosition()
 		return err
+	}
+}
+
+func (p *journaledPebble) newSpareSpaceTask() func() error {
+	last := time.Now()
+	return func() error {
+		if time.Since(last) < spareSpaceInterval {
+			return nil
+		}
+
+		last = time.Now()
+		return p.RemoveUnusedSpareSpace()
 	}
 }
 

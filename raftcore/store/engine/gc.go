@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"maps"
 	"slices"
 
@@ -73,9 +74,9 @@ func (k *JournaledKV) WriteSyncMarker() error {
 }
 
 // DeleteDroppedSegments deletes the segment files that CollectGarbage has dropped, unless an open
-// view still needs them.
+// view still needs them. If the disk has room, it keeps a few for reuse.
 func (k *JournaledKV) DeleteDroppedSegments() error {
-	if err := k.journal.DeleteDropped(); err != nil {
+	if err := errors.Join(k.limitSpareFiles(), k.journal.DeleteDropped()); err != nil {
 		return k.MarkFailed("delete unused journal segments: %w", err)
 	}
 	return nil
@@ -128,19 +129,26 @@ func (k *JournaledKV) convertToLedger(stepsMax int) error {
 	return k.failUnlessClosed("summarize the journal segments", err)
 }
 
-// startLedgerIfAllowed starts the ledger once the storage format rules out older builds, which would
-// write values that are in no summary.
-func (k *JournaledKV) startLedgerIfAllowed() error {
-	if k.ledger.isStarted.Load() {
-		return nil
+// refreshFormat reads the storage format again, unless it is the latest.
+func (k *JournaledKV) refreshFormat() (raftcore.Version, error) {
+	format := k.format.Load()
+	if raftcore.Version(format) == raftcore.LatestSupportedVersion {
+		return raftcore.LatestSupportedVersion, nil
 	}
 
-	var format uint32
 	err := k.withIndexView(func(v store.View) (err error) {
 		format, err = store.LoadFormatVersion(v)
 		return err
 	})
-	if err != nil || !raftcore.Version(format).Has(raftcore.FeatureSpaceAccounting) {
+	k.format.Store(format)
+	return raftcore.Version(format), err
+}
+
+// startLedgerIfAllowed starts the ledger once the storage format rules out older builds, which would
+// write values that are in no summary.
+func (k *JournaledKV) startLedgerIfAllowed() error {
+	format, err := k.refreshFormat()
+	if err != nil || k.ledger.isStarted.Load() || !format.Has(raftcore.FeatureSpaceAccounting) {
 		return err
 	}
 

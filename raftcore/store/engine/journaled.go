@@ -36,7 +36,7 @@ type JournalIndex interface {
 // indexBuffer). As with any KV, a view can show data that is not yet durable.
 //
 // JournaledKV starts no goroutine. Its owner must call WriteSyncMarker when it is idle, and Flush,
-// CollectGarbage, DeleteDroppedSegments, Seal and Scrub periodically.
+// CollectGarbage, DeleteDroppedSegments, RemoveUnusedSpareSpace, Seal and Scrub periodically.
 type JournaledKV struct {
 	index         indexBuffer
 	journal       *journal.Journal
@@ -59,7 +59,8 @@ type JournaledKV struct {
 	bytesSinceIndexFlush uint64
 	watch                keyWatch // see checkThenWrite
 
-	hasReplayed bool // the index lacked some frames when it was opened
+	format      atomic.Uint32 // the storage format when maintenance last read it
+	hasReplayed bool          // the index lacked some frames when it was opened
 
 	rewriteMu sync.Mutex  // serializes the users of watch; commits do not need it
 	stepBytes int         // size of one read or write of maintenance

@@ -83,7 +83,7 @@ func (j *Journal) countUncachedBuffers(values []Value, end Position) int {
 	if first == len(values) || !j.pageCacheBypass.shouldBypass(uncachedRange{j.valueSpans[first].Position, end}) {
 		return 0
 	}
-	return 2 * (len(values) - first)
+	return len(j.frameBuffers) - 2*(1+first) // the header with the operations, and each value, have two
 }
 
 // writeBuffersToSegment writes j.frameBuffers to the current segment. The last uncachedParts

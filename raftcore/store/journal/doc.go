@@ -27,6 +27,8 @@
 // was never acknowledged and is discarded. While the journal is idle, WriteSyncMarker writes an
 // empty frame into the next block so that the last frame is covered too.
 //
+// A new segment can overwrite the file of a deleted one (spares.go). Old data then follows its last frame.
+//
 // Only one goroutine at a time may append; any goroutine may sync and read. Nothing is written
 // after the first failure, because the kernel may drop the pages of a failed fsync and report
 // success the next time. The package starts no goroutine and reads no clock. It does not decide

@@ -18,6 +18,16 @@ type ReadOnlyOpener interface {
 	OpenForReading(name string) (File, error)
 }
 
+// ReusingFS is an FS in which a new segment can overwrite the file of a deleted one.
+type ReusingFS interface {
+	FS
+	// CanReuse reports whether overwriting a file is useful, and changes no other hard link.
+	CanReuse(name string) bool
+	// Rename is durable after SyncDir. It returns fs.ErrNotExist if the file is missing.
+	Rename(from, to string) error
+	Truncate(name string, size int64) error
+}
+
 // File is an open segment file.
 type File interface {
 	// At the end of the file, ReadAt returns the available bytes and io.EOF.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"slices"
 	"sync"
@@ -130,6 +131,38 @@ func (m *MemFS) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.files, name)
+	return m.injectedErr
+}
+
+var _ ReusingFS = (*MemFS)(nil)
+
+// CanReuse implements ReusingFS.
+func (m *MemFS) CanReuse(string) bool { return true }
+
+// Rename implements ReusingFS.
+func (m *MemFS) Rename(from, to string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if m.files[from] == nil {
+		return fs.ErrNotExist
+	}
+	m.files[to] = m.files[from]
+	delete(m.files, from)
+	return m.injectedErr
+}
+
+// Truncate implements ReusingFS. It is durable immediately.
+func (m *MemFS) Truncate(name string, size int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	f := m.files[name]
+	if f == nil {
+		return fs.ErrNotExist
+	}
+	f.data = f.data[:min(size, int64(len(f.data)))]
+	f.syncedData = f.syncedData[:min(size, int64(len(f.syncedData)))]
 	return m.injectedErr
 }
 

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,12 +19,10 @@ var ErrLostTail = errors.New("recent writes are missing")
 // replay callback, in order, and then begins a new segment. start must be 0 or a position returned
 // by Journal.EndPosition. After ErrDamaged or ErrForeignDirectory, the journal must not be used.
 func Open(o Options, start Position, replay func(*Frame) error) (*Journal, error) {
+	segmentBytes := cmp.Or(o.SegmentBytes, segmentBytesDefault)
 	j := &Journal{
-		segmentRegistry: newSegmentRegistry(o.FS, o.SealedFS), segmentBytes: o.SegmentBytes, onTornTail: o.OnTornTail,
-		onNewSegment: o.OnNewSegment, knownSynced: o.KnownSynced,
-	}
-	if j.segmentBytes == 0 {
-		j.segmentBytes = segmentBytesDefault
+		segmentRegistry: newSegmentRegistry(o.FS, o.SealedFS, segmentBytes), segmentBytes: segmentBytes,
+		onTornTail: o.OnTornTail, onNewSegment: o.OnNewSegment, knownSynced: o.KnownSynced,
 	}
 
 	if err := j.discoverSealedFiles(); err != nil {

@@ -127,6 +127,7 @@ func (sc *scenario) checkAtRest() {
 	// The replay position, the ledger's state, the cursors of the scrub and the sealer, and the active
 	// segment's count stay.
 	sc.collectAllGarbage()
+	sc.check(errors.Join(sc.kv.RemoveUnusedSpareSpace(), sc.kv.RemoveUnusedSpareSpace()))
 	if keys := sc.dumpIndex(internalPrefix); len(keys) > 5 || sc.files.Bytes()+sc.sealedFiles.Bytes() > 0 {
 		sc.failf("an empty store keeps %d bytes of segments, %d of sealed files and %d internal keys",
 			sc.files.Bytes(), sc.sealedFiles.Bytes(), len(keys))

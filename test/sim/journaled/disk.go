@@ -77,6 +77,25 @@ func (d observedDir) Remove(name string) error {
 	return err
 }
 
+// Rename makes or reuses a spare file. It is durable immediately for half of the files.
+func (d observedDir) Rename(from, to string) error {
+	if !d.sc.allowsReuse {
+		d.sc.failf("the store keeps a spare file before its format allows that")
+	}
+	if journal.IsSpareFileName(from) {
+		d.sc.counts.ReusedSegments++
+		d.sc.lastReusedSegment = to
+	} else {
+		defer d.sc.afterDiskAccess(1)
+	}
+
+	err := d.MemFS.Rename(from, to)
+	if err == nil && d.sc.rnd.IntN(2) == 0 {
+		err = d.SyncDir()
+	}
+	return err
+}
+
 type observedFile struct {
 	journal.File
 	sc       *scenario

@@ -22,7 +22,7 @@ const (
 type Counts struct {
 	RemovedSegments, CopiedSegments, CommitsInMaintenance, CrashesInMaintenance int
 	SealedFiles, NestedRounds, WriteFaults, RepairedEntries, ReplacedLogs       int
-	SyncedCommits                                                               int
+	SyncedCommits, ReusedSegments, CrashesInReusedSegments                      int
 }
 
 type scenario struct {
@@ -42,9 +42,10 @@ type scenario struct {
 	unsyncedEnds []journal.Position
 
 	heldView, heldModelView store.View
+	lastReusedSegment       string
 
-	isInterruptible, erasesCounts bool
-	isSealing, isCollecting       bool
+	isInterruptible, erasesCounts, allowsReuse bool
+	isSealing, isCollecting                    bool
 }
 
 // Run runs the scenario for a seed, and returns the first violation.
@@ -66,10 +67,15 @@ func Run(seed uint64) (Counts, error) {
 	sc.setFormat(raftcore.FeatureSpaceAccounting.Version() - 1)
 
 	upgradeAt := rnd.IntN(2) * rnd.IntN(actionCount)
+	reuseAt := upgradeAt + rnd.IntN(actionCount/2)
 	for i := 0; i < actionCount && sc.violation == nil; i++ {
 		if i == upgradeAt {
 			sc.checkRollbackIsPossible()
 			sc.setFormat(raftcore.FeatureSpaceAccounting.Version())
+		}
+		if i == reuseAt {
+			sc.allowsReuse = true
+			sc.setFormat(raftcore.FeatureSegmentReuse.Version())
 		}
 
 		sc.runRandomAction()
@@ -111,6 +117,12 @@ func (sc *scenario) runRandomAction() {
 		sc.runInterrupted(sc.collectGarbage)
 	case n < 40:
 		sc.runInterrupted(sc.seal)
+	case n < 42:
+		sc.check(sc.kv.RemoveUnusedSpareSpace())
+	case n < 44:
+		sc.check(sc.kv.WriteSyncMarker())
+	case n < 46 && sc.isInReusedSegment():
+		sc.crash()
 	default:
 		sc.commit(sc.workload.nextBatch(), sc.rnd.IntN(3) == 0)
 	}
@@ -181,7 +193,15 @@ func (sc *scenario) commit(b *store.Batch, sync bool) {
 	}
 }
 
+func (sc *scenario) isInReusedSegment() bool {
+	return journal.SegmentFileName(sc.kv.JournalEndPosition().Segment()) == sc.lastReusedSegment
+}
+
 func (sc *scenario) crash() {
+	if sc.kv != nil && sc.isInReusedSegment() {
+		sc.counts.CrashesInReusedSegments++
+	}
+
 	sc.kv, sc.heldView = nil, nil
 	sc.index = sc.index.Crash(nil)
 	keep := func(_ uint64, bytes int) int { return min(bytes, sc.rnd.IntN(2*bytes+1)) }

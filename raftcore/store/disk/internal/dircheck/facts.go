@@ -66,7 +66,7 @@ func (f *Facts) readJournal(o Dirs) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f.segmentFiles = slices.DeleteFunc(names, portable.IsFinderFile)
+	f.segmentFiles = slices.DeleteFunc(slices.DeleteFunc(names, portable.IsFinderFile), journal.IsSpareFileName)
 
 	for _, end := range fileNumbers(f.indexFiles, recoveredEndMarkerPrefix) {
 		continues, err := segmentContinuesAt(o, journal.Position(end))
