@@ -25,6 +25,14 @@ func (n *Node) sealingOptions() *disk.SealingOptions {
 			return g == raftcore.MetadataGroup || topic != nil && topic == meta.Coordinators() ||
 				millis > 0 && millis <= shortRetentionMax.Milliseconds()
 		},
+		HasOtherReplica: func(id raftcore.GroupID) bool {
+			if !n.actorsStarted.Load() {
+				return false
+			}
+
+			g, ok := n.core.Table().Meta.Group(id)
+			return ok && len(g.Current) > 1 && (!g.Moving || len(g.Open.Voters) > 1)
+		},
 	}
 }
 

@@ -280,7 +280,8 @@ func (n *node) openJournal() {
 
 func (j *journaledDisk) open() {
 	kv, err := engine.OpenJournaled(meteredIndex{engine.MemIndex{MemKV: j.indexStore}, j.node}, engine.JournalOptions{
-		SegmentDir: j.fileSystem, SegmentBytes: journalSegmentBytes, LargeValueBytesMin: journaledValueBytesMin,
+		SegmentDir: reuseCountingFS{j.fileSystem, j.sim}, SegmentBytes: journalSegmentBytes,
+		LargeValueBytesMin: journaledValueBytesMin, HasOtherReplica: func(g raftcore.GroupID) bool { return g%4 != 0 },
 		DiskSpace: j.node.diskSpace, SealedDir: j.sealedFiles, SealLimits: simulatedSealLimits,
 	})
 	if err != nil {
@@ -296,6 +297,19 @@ func (j *journaledDisk) open() {
 			j.node.disk.onCorruption(e)
 		}
 	})
+}
+
+// reuseCountingFS counts the segments that overwrite a spare file.
+type reuseCountingFS struct {
+	*journal.MemFS
+	sim *simulation
+}
+
+func (f reuseCountingFS) Rename(from, to string) error {
+	if journal.IsSpareFileName(from) {
+		f.sim.recordFault(segmentReused, "")
+	}
+	return f.MemFS.Rename(from, to)
 }
 
 func (j *journaledDisk) commit(b *store.Batch, sync bool) {

@@ -101,6 +101,7 @@ const (
 	writePendingAtDrainEnd
 	valuesSealed
 	sealedEntryCorrupted
+	segmentReused
 	transactionMessageDelayed
 	firstTransactionEvent // first of a range of values, one for each transactional.Event
 	firstRebalancingEvent = firstTransactionEvent + faultKind(transactional.EventKindCount)
@@ -142,6 +143,7 @@ var faultNames = [numFaultKinds]string{
 	"compacted partitions read to the end",
 	"backlogs followed by records within the minimum lag", "clusters that reclaimed space on small disks",
 	"writes pending when a drain ended", "rounds of sealing", "entries corrupted in sealed files",
+	"journal segments reused",
 	"transaction messages delayed",
 	"transactions committed", "transactions aborted", "transactions aborted by a timeout or an operator",
 	"zombie producers fenced", "producer IDs that ran out of epochs",

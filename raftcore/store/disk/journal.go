@@ -140,5 +140,8 @@ func writePartsOneByOne(f vfs.File, parts [][]byte, at int64) error {
 	return nil
 }
 
-// The journal detects the support for prefetching only at run time.
-var _ journal.Prefetcher = (*segmentFile)(nil)
+// The journal detects these interfaces only at run time.
+var (
+	_ journal.Prefetcher   = (*segmentFile)(nil)
+	_ journal.RangeFlusher = (*segmentFile)(nil)
+)

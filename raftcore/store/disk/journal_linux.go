@@ -42,6 +42,21 @@ func writeParts(f vfs.File, parts [][]byte, at int64) error {
 	return nil
 }
 
+// FlushRange implements journal.RangeFlusher. It makes an fsync where sync_file_range is missing, or does
+// nothing, as on ZFS.
+func (f *segmentFile) FlushRange(offset, length int64) error {
+	var fs unix.Statfs_t
+	if f.Fd() == vfs.InvalidFd || unix.Fstatfs(int(f.Fd()), &fs) != nil || uint32(fs.Type) == zfsMagic {
+		return f.Sync()
+	}
+
+	err := unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
+	if err == unix.ENOSYS || err == unix.EINTR {
+		return f.Sync()
+	}
+	return err
+}
+
 // DropCache implements journal.CacheDropper.
 func (f *segmentFile) DropCache() error {
 	if f.Fd() == vfs.InvalidFd { // an in-memory file

@@ -10,3 +10,6 @@ func (*segmentFS) hasOtherLinks(uint32) bool { return false }
 
 // isWorthOverwriting is false, because the hard links are unknown.
 func isWorthOverwriting(string) bool { return false }
+
+// FlushRange implements journal.RangeFlusher with an fsync.
+func (f *segmentFile) FlushRange(_, _ int64) error { return f.Sync() }

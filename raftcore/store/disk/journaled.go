@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,6 +77,7 @@ func openIndexAndJournal(o PebbleOptions) (*engine.JournaledKV, *pebbleKV, error
 
 	segments := &segmentFS{FS: o.FS, dir: o.JournalDir, counters: o.Counters}
 	sealedFiles := newSealedFS(o)
+	sealing := cmp.Or(o.Sealing, new(SealingOptions))
 	synced, err := dircheck.RequiredJournalEnd(o.dirs(), o.AcceptLostTail)
 	err = errors.Join(err, segments.createDirDurably())
 	if err == nil {
@@ -103,6 +105,7 @@ func openIndexAndJournal(o PebbleOptions) (*engine.JournaledKV, *pebbleKV, error
 			Budget:       diskbudget.New(),
 
 			DirectoryCacheBytes: int(o.CacheBytes / directoryCacheDivisor),
+			HasOtherReplica:     sealing.HasOtherReplica,
 			HasOtherLinks: func(id uint32) bool {
 				if journal.IsSealed(id) {
 					return sealedFiles.hasOtherLinks(id)

@@ -29,9 +29,9 @@ const (
 type SealingOptions struct {
 	// After is the time from the end of a journal segment until it is sealed; 0 selects a default.
 	After time.Duration
-	// IsPaused and Skips may be nil, and must be safe for concurrent use. See SealOptions.
-	IsPaused func() bool
-	Skips    func(raftcore.GroupID) bool
+	// These may be nil, and must be safe for concurrent use. See engine.SealOptions and engine.JournalOptions.
+	IsPaused               func() bool
+	Skips, HasOtherReplica func(raftcore.GroupID) bool
 }
 
 // SealingStatus describes the sealing of a store.

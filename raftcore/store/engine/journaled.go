@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
@@ -104,6 +105,9 @@ type JournalOptions struct {
 	// HasOtherLinks, if not nil, reports whether a segment's file has another hard link, as in the safety
 	// copy of a recovery. Copying such a segment would free nothing.
 	HasOtherLinks func(segment uint32) bool
+	// HasOtherReplica, if not nil, reports whether a Raft group's corrupt entries could be repaired. A new
+	// sealed file is read back from the disk unless that holds for all of its Raft groups.
+	HasOtherReplica func(raftcore.GroupID) bool
 	// Budget, if not nil, limits the disk work of maintenance and of background views.
 	Budget *diskbudget.Budget
 	// Logf, if not nil, receives a notice about each damaged sealed file that the store repairs by

@@ -79,10 +79,16 @@ func (k *JournaledKV) reportIfCorrupt(key []byte, s journal.ValueSpan, err error
 // Scrub verifies about bytesMax bytes of the journal in file order, and a part of the index. It
 // reports corrupt live values to the OnCorruption callback. Each call resumes where the previous one
 // stopped, and the next Flush makes that position durable. Only one goroutine at a time may call it.
+//
+// It first verifies up to bytesMax bytes of the new sealed files that were not read back from the disk.
+// They have a limit of their own, so that constant sealing does not slow down the pass over older data.
 func (k *JournaledKV) Scrub(bytesMax int) error {
 	job := maintenanceJob{kv: k, priority: func() diskbudget.Priority { return diskbudget.Idle }}
 	before := k.scrubCursor.encode()
-	err := k.scrubCursor.scrubJournal(job, bytesMax)
+	err := k.sealing.postponeScrub(k.sealing.newFileScrubber.ScrubNext(job.run, bytesMax))
+	if err == nil {
+		err = k.scrubCursor.scrubJournal(job, bytesMax)
+	}
 	if err == nil {
 		err = k.scrubCursor.scrubIndex(job, bytesMax)
 	}
@@ -96,6 +102,15 @@ func (k *JournaledKV) Scrub(bytesMax int) error {
 	return k.failUnlessClosed("scan the journal for corruption", err)
 }
 
+// postponeScrub leaves a sealed file that cannot be opened to the next pass. It returns any other error.
+func (s *sealingState) postponeScrub(err error) error {
+	if errors.Is(err, sealer.ErrAbandoned) {
+		s.scrubErr.Store(&err)
+		return nil
+	}
+	return err
+}
+
 func (c *scrubCursor) scrubJournal(job maintenanceJob, bytesLeft int) error {
 	files, sealing := job.kv.journal, &job.kv.sealing
 	if c.lastSegment == 0 {
@@ -107,11 +122,7 @@ func (c *scrubCursor) scrubJournal(job maintenanceJob, bytesLeft int) error {
 		if c.nextFrame = next; next == 0 {
 			c.lastSegment = 0
 		}
-		if errors.Is(err, sealer.ErrAbandoned) {
-			sealing.scrubErr.Store(&err)
-			return nil
-		}
-		return err
+		return sealing.postponeScrub(err)
 	}
 
 	for bytesLeft > 0 {

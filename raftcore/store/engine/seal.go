@@ -31,7 +31,9 @@ var ErrNoRoomToSeal = errors.New("the disk has too little free space for a seale
 // sealingState is the part of a JournaledKV that connects it with its Sealer.
 type sealingState struct {
 	*sealer.Sealer
-	scrubber sealer.Scrubber // used only by Scrub
+	// Only Scrub uses these.
+	scrubber        sealer.Scrubber
+	newFileScrubber sealer.NewFileScrubber
 
 	// The Sealer's edits bypass the journal. Those up to flushedEditCount are durable.
 	editCount, flushedEditCount atomic.Uint64
@@ -55,6 +57,10 @@ func (k *JournaledKV) loadSealer(index store.View, o *JournalOptions) (err error
 	limits.FileBytes = cmp.Or(limits.FileBytes, int(o.SegmentBytes))
 	k.sealing.Sealer, err = sealer.Load(index, sealer.Options{
 		Store: sealerStore{k}, Runs: k.runs, EditLock: &k.rewriteMu, Limits: limits,
+		HasOtherReplica: func(series string) bool {
+			g, _, _ := store.RaftGroupOfKey([]byte(series))
+			return o.HasOtherReplica != nil && o.HasOtherReplica(g)
+		},
 		OnDamage: func(file uint32, err error) {
 			if o.Logf != nil {
 				o.Logf("sealed file %s is damaged, and is rewritten: %v", journal.SegmentFileName(file), err)
@@ -62,6 +68,7 @@ func (k *JournaledKV) loadSealer(index store.View, o *JournalOptions) (err error
 		},
 	})
 	k.sealing.scrubber.Sealer = k.sealing.Sealer
+	k.sealing.newFileScrubber.Sealer = k.sealing.Sealer
 	return err
 }
 

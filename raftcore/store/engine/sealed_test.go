@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"slices"
 	"testing"
 
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -18,6 +19,8 @@ const sealedTestEntries = 500
 
 // sealedFixture has two logs with interleaved entries, each with a row.
 type sealedFixture struct {
+	replicated []raftcore.GroupID
+	badWrites  int // see badWriteFS
 	*testing.T
 	kv    *JournaledKV
 	files *journal.MemFS
@@ -35,8 +38,9 @@ func newSealedFixture(t *testing.T, space DiskSpace) *sealedFixture {
 	f := &sealedFixture{T: t, files: journal.NewMemFS()}
 	var err error
 	f.kv, err = OpenJournaled(MemIndex{MemKV: store.NewMem()}, JournalOptions{
-		SegmentDir: journal.NewMemFS(), SealedDir: f.files, SegmentBytes: 64 << 10, DiskSpace: space,
-		SealLimits: sealer.Limits{RunRows: 100, RunBytes: 64 << 10},
+		SegmentDir: journal.NewMemFS(), SealedDir: badWriteFS{f.files, &f.badWrites}, SegmentBytes: 64 << 10, DiskSpace: space,
+		SealLimits:      sealer.Limits{RunRows: 100, RunBytes: 64 << 10},
+		HasOtherReplica: func(g raftcore.GroupID) bool { return slices.Contains(f.replicated, g) },
 	})
 	must(t, err)
 

@@ -46,6 +46,12 @@ type Prefetcher interface {
 	Prefetch(offset, length int64) error
 }
 
+// RangeFlusher is a File that can send written data to the disk for less than an fsync costs.
+type RangeFlusher interface {
+	// FlushRange waits until the disk has received a range. It need not make the range durable.
+	FlushRange(offset, length int64) error
+}
+
 // CacheDropper is a File that can evict its data from the operating system's page cache.
 type CacheDropper interface {
 	// DropCache evicts the file from the page cache, so that later reads come from the disk. This

@@ -90,6 +90,16 @@ func (m *MemFS) Crash(keep func(write uint64, bytes int) int) *MemFS {
 
 // FlipBit inverts one bit of a file to simulate corruption.
 func (m *MemFS) FlipBit(name string, at int64, bit uint8) error {
+	return m.flipBit(name, at, bit, true)
+}
+
+// FlipBitOnDisk inverts one fsynced bit, as a bad write does. Reads return the right bit until the file is
+// evicted from the page cache, or until a crash.
+func (m *MemFS) FlipBitOnDisk(name string, at int64, bit uint8) error {
+	return m.flipBit(name, at, bit, false)
+}
+
+func (m *MemFS) flipBit(name string, at int64, bit uint8, isInCache bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -98,7 +108,9 @@ func (m *MemFS) FlipBit(name string, at int64, bit uint8) error {
 		return fmt.Errorf("cannot simulate corruption: file %s is missing or has no byte at position %d", name, at)
 	}
 
-	f.data[at] ^= 1 << bit
+	if isInCache {
+		f.data[at] ^= 1 << bit
+	}
 	if at < int64(len(f.syncedData)) {
 		f.syncedData[at] ^= 1 << bit
 	}
@@ -233,6 +245,16 @@ func (f *memoryFile) Sync() error {
 	}
 
 	f.unsyncedWrites = nil
+	return nil
+}
+
+func (f *memoryFile) DropCache() error {
+	f.dir.mu.Lock()
+	defer f.dir.mu.Unlock()
+
+	if len(f.unsyncedWrites) == 0 {
+		copy(f.data, f.syncedData)
+	}
 	return nil
 }
 

@@ -11,7 +11,8 @@
 // A round takes these steps for each file that it writes (output.go, publish.go):
 //
 //  1. It writes and fsyncs the file and its directory.
-//  2. It reads the file back from the disk, and compares it with the source.
+//  2. It reads the file back, and compares it with the source. It reads from the page cache if other
+//     replicas could repair a bad disk write, and otherwise from the disk.
 //  3. It publishes the runs: one batch adds their keys to the index, and removes the keys of their
 //     sources. It leaves out a run whose keys have changed since the round read them.
 //

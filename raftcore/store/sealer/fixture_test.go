@@ -108,7 +108,8 @@ func (f *fixture) open() {
 	f.must(err)
 
 	f.Sealer, err = Load(f.index, Options{
-		Store: f,
+		Store:           f,
+		HasOtherReplica: func(string) bool { return false },
 		Runs: runindex.New(runindex.Options{
 			Layout: testLayout{},
 			Read:   func(s journal.ValueSpan) ([]byte, error) { return j.ReadValueInto(nil, s) },

@@ -99,13 +99,34 @@ func (o *output) write(data []byte) error {
 	return o.pace(diskbudget.Cost{Ops: 2, Bytes: len(data)}, func() error { return abandoned(o.handle.Append(data)) })
 }
 
-// finish makes the file durable, and verifies it.
-func (o *output) finish() error {
+// isRepairable reports whether other replicas have all of the file's values.
+func (o *output) isRepairable() bool {
+	previous := ""
+	for _, run := range o.runs {
+		if run.replaces.Series != previous && !o.HasOtherReplica(run.replaces.Series) {
+			return false
+		}
+		previous = run.replaces.Series
+	}
+	return true
+}
+
+// finish makes the file durable, and verifies it. A verification in the page cache finds the Sealer's own
+// mistakes, but not a bad disk write.
+func (o *output) finish(readsDisk bool) error {
 	o.writer.Finish()
 	if err := o.writer.Drain(o.Limits.stepBytes(), true, o.write); err != nil {
 		return err
 	}
-	if err := o.pace(diskbudget.Cost{Ops: 1}, func() error { return abandoned(o.handle.Finish()) }); err != nil {
+
+	err := o.pace(diskbudget.Cost{Ops: 2}, func() error {
+		err := o.handle.Finish()
+		if err == nil && readsDisk {
+			err = o.journal.Evict(o.id)
+		}
+		return abandoned(err)
+	})
+	if err != nil {
 		return err
 	}
 
@@ -115,7 +136,7 @@ func (o *output) finish() error {
 		return abandoned(err)
 	}
 
-	err := o.verify()
+	err = o.verify()
 	if isCorruption(err) {
 		return abandoned(fmt.Errorf("read back %s: %w", journal.SegmentFileName(o.id), err))
 	}

@@ -130,7 +130,8 @@ func (p *packer) writeRun(to **output) (err error) {
 // publishOutput sets *slot to nil once the file has a record.
 func (p *packer) publishOutput(slot **output) error {
 	o := *slot
-	if err := o.finish(); err != nil {
+	isRepairable := o.isRepairable()
+	if err := o.finish(!isRepairable); err != nil {
 		return err
 	}
 
@@ -148,5 +149,8 @@ func (p *packer) publishOutput(slot **output) error {
 	*slot = nil
 	skipped, err := p.publish(o, f, p.source)
 	p.hasSkippedRuns = p.hasSkippedRuns || skipped > 0
+	if isRepairable {
+		p.addUnreadFile(o.id)
+	}
 	return err
 }

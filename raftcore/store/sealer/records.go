@@ -226,6 +226,9 @@ func (s *Sealer) adopt(c *change) {
 	for _, id := range c.removed {
 		delete(s.files, id)
 	}
+	if len(c.removed) > 0 {
+		s.unreadFiles = slices.DeleteFunc(s.unreadFiles, func(id uint32) bool { return slices.Contains(c.removed, id) })
+	}
 	if c.progress != nil {
 		s.progress = *c.progress
 	}

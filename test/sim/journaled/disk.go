@@ -46,7 +46,7 @@ type observedDir struct {
 
 func (d observedDir) Open(name string) (journal.File, error) {
 	f, err := d.MemFS.Open(name)
-	return observedFile{f, d.sc, d.isSealed}, err
+	return observedFile{f, d.sc, d.isSealed, name}, err
 }
 
 // OpenForReading fails for a removed file, as the real directory does.
@@ -100,6 +100,7 @@ type observedFile struct {
 	journal.File
 	sc       *scenario
 	isSealed bool
+	name     string
 }
 
 // WriteParts sometimes fails for a sealed file, or silently stores something else.
@@ -121,6 +122,25 @@ func (f observedFile) WriteParts(parts [][]byte, at int64) error {
 	}
 	return f.File.WriteParts(parts, at)
 }
+
+// Sync sometimes leaves a wrong bit on the disk in a sealed file that has no other replica. Only a read
+// that bypasses the page cache finds it.
+func (f observedFile) Sync() error {
+	sc, files := f.sc, f.sc.sealedFiles
+	if err := f.File.Sync(); err != nil || !f.isSealed || sc.isReplicated || !sc.isInterruptible || sc.rnd.IntN(10) > 0 {
+		return err
+	}
+
+	sizes, err := files.List()
+	if err != nil || sc.kv == nil {
+		return err
+	}
+
+	sc.counts.WriteFaults++
+	return files.FlipBitOnDisk(f.name, sc.rnd.Int64N(sizes[f.name]), 0)
+}
+
+func (f observedFile) DropCache() error { return f.File.(journal.CacheDropper).DropCache() }
 
 func (f observedFile) ReadAt(p []byte, at int64) (int, error) {
 	defer f.sc.afterDiskAccess(readsPerInterruption)

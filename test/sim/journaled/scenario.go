@@ -31,8 +31,9 @@ type scenario struct {
 	counts    Counts
 	violation error
 
-	sealLimits sealer.Limits
-	skippedLog raftcore.GroupID // often none of the logs
+	sealLimits   sealer.Limits
+	skippedLog   raftcore.GroupID // often none of the logs
+	isReplicated bool             // other replicas have all logs
 
 	files, sealedFiles *journal.MemFS
 	index              *store.MemKV
@@ -61,6 +62,7 @@ func Run(seed uint64) (Counts, error) {
 		index:        store.NewMem(),
 		model:        store.NewMem(),
 		erasesCounts: rnd.IntN(4) == 0,
+		isReplicated: rnd.IntN(2) == 0,
 	}
 
 	sc.restart()
@@ -220,6 +222,7 @@ func (sc *scenario) restart() {
 		SegmentDir: observedDir{sc.files, sc,
 			false}, SegmentBytes: segmentBytes, LargeValueBytesMin: largeValueBytesMin,
 		SealedDir: observedDir{sc.sealedFiles, sc, true}, SealLimits: sc.sealLimits, DirectoryCacheBytes: 2 << 10,
+		HasOtherReplica: func(raftcore.GroupID) bool { return sc.isReplicated },
 	})
 	if !sc.check(err) {
 		return
