@@ -94,9 +94,9 @@ func (c *Counters) observeSince(d *measure.Durations, startNanos int64) {
 
 // updateQueueGauges updates the queue gauges when a write is queued (delta = 1) or finished (delta
 // = -1).
-func (c *Counters) updateQueueGauges(w *WriteRequest, delta int64) {
-	c.QueueWrites.Add(delta)
-	c.QueueBytes.Add(delta * int64(w.Batch.Bytes()))
+func (c *Counters) updateQueueGauges(writes, bytes int) {
+	c.QueueWrites.Add(int64(writes))
+	c.QueueBytes.Add(int64(bytes))
 }
 
 // EachHistogram calls f for every histogram.

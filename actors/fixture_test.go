@@ -162,7 +162,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 
 	var asked ReplicaConfig
 	configure(&asked)
-	r.logWriterPID = r.system.Root.Spawn(LogWriterProps(LogWriterConfig{
+	r.logWriterPID = spawnLogWriter(r.system, LogWriterConfig{
 		Log:       r.kv,
 		Sender:    r,
 		Tracing:   asked.Tracing,
@@ -170,7 +170,7 @@ func newFixtureWith(t testing.TB, wrapStore func(store.KV) store.KV, configure f
 		Counters:  &r.counters,
 		Gate:      asked.Gate,
 		Backlog:   asked.Backlog,
-	}, opts...))
+	}, opts)
 
 	gate := r.system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		w, ok := ctx.Message().(*WriteRequest)
@@ -329,4 +329,9 @@ func newProposals(t testing.TB, payloads ...string) ([]any, []*proposalResult) {
 		ms = append(ms, &Propose{Payload: []byte(p), Reply: res})
 	}
 	return ms, rs
+}
+
+func spawnLogWriter(system *actor.ActorSystem, cfg LogWriterConfig, opts []actor.PropsOption) *actor.PID {
+	responder := system.Root.Spawn(ResponderProps(cfg, opts...))
+	return system.Root.Spawn(LogWriterProps(cfg, responder, opts...))
 }

@@ -172,12 +172,12 @@ func (m *testNode) start() {
 		})),
 	}
 
-	m.logWriterPID = m.group.system.Root.Spawn(LogWriterProps(LogWriterConfig{
+	m.logWriterPID = spawnLogWriter(m.group.system, LogWriterConfig{
 		Log:       m.kv,
 		Sender:    m,
 		OnFailure: func(err error) { m.group.t.Errorf("LogWriter of node %d failed: %v", m.id, err) },
 		Counters:  &m.counters,
-	}, opts...))
+	}, opts)
 
 	m.replicaPID = m.group.system.Root.Spawn(ReplicaProps(ReplicaConfig{
 		Group:       testGroupID,

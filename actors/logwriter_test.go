@@ -57,6 +57,10 @@ func TestSmallWritesWaitForOneLargeEntryAtMost(t *testing.T) {
 	}
 }
 
+type discardingContext struct{ actor.Context }
+
+func (discardingContext) Send(*actor.PID, any) {}
+
 func TestSlowWriteOfLargeEntryIsNoStall(t *testing.T) {
 	backlog := new(Backlog)
 	var stalled int
@@ -75,7 +79,7 @@ func TestSlowWriteOfLargeEntryIsNoStall(t *testing.T) {
 		backlog.recordWriteQueued()
 		l.queue = append(l.queue, w)
 
-		l.commitNextBatch(nil)
+		l.commitNextBatch(discardingContext{})
 		if stalled != tc.want {
 			t.Errorf("Stalled() after 30 ticks of writing %d bytes = %d, want %d", tc.bytes, stalled, tc.want)
 		}

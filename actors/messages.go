@@ -250,7 +250,7 @@ type loopIterationRequest struct{}
 // Messages to the LogWriter.
 
 // WriteRequest asks the LogWriter to commit one Raft group's batch, with an fsync if Sync is set.
-// Batches are committed in arrival order. After the commit, the LogWriter sends PeerResponses to
+// Batches are committed in arrival order. After the commit, the Responder sends PeerResponses to
 // the peers and CompletionMessage to the Requester.
 type WriteRequest struct {
 	Batch             *store.Batch

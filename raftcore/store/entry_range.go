@@ -5,8 +5,6 @@ import (
 	"hash/crc32"
 )
 
-var entryCursorTable = crc32.MakeTable(crc32.Castagnoli)
-
 // EntryCursor is a position in the data of a log entry, with the checksum of the bytes that the
 // cursor has passed. A caller that has read a whole entry can keep copies of a cursor, and later
 // read and verify the bytes between any two of them.
@@ -20,7 +18,7 @@ func NewEntryCursor(bytesLeft int) EntryCursor { return EntryCursor{bytesLeft: u
 
 // Advance returns the cursor after data, which must be the next bytes of the entry.
 func (c EntryCursor) Advance(data []byte) EntryCursor {
-	return EntryCursor{c.bytesLeft - uint32(len(data)), crc32.Update(c.checksum, entryCursorTable, data)}
+	return EntryCursor{c.bytesLeft - uint32(len(data)), crc32.Update(c.checksum, crc32cTable, data)}
 }
 
 // BytesUntil returns the distance from c to a later cursor.

@@ -43,6 +43,8 @@ type Config struct {
 	// additional options for all replicas except the metadata replica. Both are applied after
 	// Props.
 	WriterProps, PartitionProps []actor.PropsOption
+	// ResponderProps holds additional options for the Responder.
+	ResponderProps []actor.PropsOption
 	// KnownSince is the time of this node's last upgrade, in Unix seconds. Only an upgrade that
 	// raised the node's highest supported cluster version counts. The node reports how long it has
 	// run since then, so that the cluster can finalize the upgrade automatically. If KnownSince is

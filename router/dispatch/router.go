@@ -160,8 +160,10 @@ func (r *Router) receiveWhileStopping(msg any) {
 }
 
 func (r *Router) start(ctx actor.Context) {
-	r.logWriter = ctx.SpawnPrefix(actors.LogWriterProps(r.cfg.Writer, slices.Concat(r.cfg.Props, r.cfg.WriterProps)...),
-		"log")
+	responderOptions := slices.Concat(r.cfg.Props, r.cfg.ResponderProps)
+	responder := ctx.SpawnPrefix(actors.ResponderProps(r.cfg.Writer, responderOptions...), "responder")
+	writerOptions := slices.Concat(r.cfg.Props, r.cfg.WriterProps)
+	r.logWriter = ctx.SpawnPrefix(actors.LogWriterProps(r.cfg.Writer, responder, writerOptions...), "log")
 	r.clockActor = ctx.SpawnPrefix(actors.ClockProps(r.cfg.Replica.Backlog, r.cfg.Props...), "clock")
 	r.statusReporter.startController(ctx)
 

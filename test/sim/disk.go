@@ -283,6 +283,7 @@ func (j *journaledDisk) open() {
 		SegmentDir: reuseCountingFS{j.fileSystem, j.sim}, SegmentBytes: journalSegmentBytes,
 		LargeValueBytesMin: journaledValueBytesMin, HasOtherReplica: func(g raftcore.GroupID) bool { return g%4 != 0 },
 		DiskSpace: j.node.diskSpace, SealedDir: j.sealedFiles, SealLimits: simulatedSealLimits,
+		RunInBackground: j.scheduleIndexJob,
 	})
 	if err != nil {
 		j.sim.failf("journal", "a journal does not open: %v", err)
@@ -295,6 +296,16 @@ func (j *journaledDisk) open() {
 			j.sim.failf("journal", "node %d reports intact key %x as corrupt: %v", j.node.id, e.Key, e)
 		} else if j.node.up && j.node.disk.onCorruption != nil {
 			j.node.disk.onCorruption(e)
+		}
+	})
+}
+
+// scheduleIndexJob lets further commits, views and crashes come first.
+func (j *journaledDisk) scheduleIndexJob(job func()) {
+	kv := j.kv
+	j.sim.eventLoop.scheduleAfter(time.Duration(j.rnd.Int64N(int64(offloadedWorkDelayMax))), func() {
+		if j.kv == kv {
+			job()
 		}
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/asynkron/protoactor-go/actor"
+
 	"github.com/multiraftd/multiraftd/actors"
 	raftv1 "github.com/multiraftd/multiraftd/proto/multiraft/raft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -136,41 +138,49 @@ func (d *disk) commitBytesMax() int {
 	return 16 << 20
 }
 
-// checkCampaignAndVoteTiming checks an outgoing Raft message against two rules:
-//   - A node must not start an election while its log writes have long been waiting for the disk.
-//   - A vote response must not wait for the log writes of other Raft groups.
-func (d *disk) checkCampaignAndVoteTiming(env *raftv1.Envelope) {
-	n := d.node
-	sim := n.sim
-	wr := &d.logWriter
+// checkCampaignTiming checks that a node starts no election while its log writes have long been waiting
+// for the disk. A node that was paused during that wait is exempt, because it could not notice the delay.
+func (d *disk) checkCampaignTiming(env *raftv1.Envelope) {
+	n, wr := d.node, &d.logWriter
+	waited := n.sim.eventLoop.now - wr.waitingForDiskSince
+	if env.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE && wr.waitingForDisk && waited > logWriterLagMax &&
+		n.healthySince <= wr.waitingForDiskSince {
+		n.sim.failf("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v",
+			n.id, env.GetGroupId(), waited)
+	}
+}
+
+// observeCommittedWrites is the actor.SenderMiddleware that checks the responses which the log writer
+// passes to the responder.
+func (d *disk) observeCommittedWrites(next actor.SenderFunc) actor.SenderFunc {
+	return func(ctx actor.SenderContext, to *actor.PID, env *actor.MessageEnvelope) {
+		if m, ok := env.Message.(*actors.CommittedWrites); ok && d.node.stillRunning(d.incarnation) {
+			for _, w := range m.Writes {
+				for _, response := range w.PeerResponses {
+					d.checkVoteTiming(response.Envelope)
+				}
+			}
+		}
+		next(ctx, to, env)
+	}
+}
+
+// checkVoteTiming checks that a committed vote has not waited for the log writes of other Raft groups.
+func (d *disk) checkVoteTiming(env *raftv1.Envelope) {
+	n, wr := d.node, &d.logWriter
 	g := raftcore.GroupID(env.GetGroupId())
-	pre := env.GetType() == raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE
 
 	switch env.GetType() {
 	case raftv1.MessageType_MESSAGE_TYPE_APPEND_RESPONSE:
 		wr.recordResponseAsWrite(g)
-	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE:
-		// Fail if a node starts an election while its log writes have been waiting too long for the
-		// disk. A node that was paused during that wait is exempt, because it could not notice the
-		// delay.
-		if wr.waitingForDisk && sim.eventLoop.now-wr.waitingForDiskSince > logWriterLagMax &&
-			n.healthySince <= wr.waitingForDiskSince {
-			sim.failf("a campaign while the log is behind", "node %d, group %d: its log has taken nothing for %v",
-				n.id, g, sim.eventLoop.now-wr.waitingForDiskSince)
-		}
-	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE, raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
-		switch {
-		case !wr.running:
-		case pre:
-			wr.groupsWithPreVoteResponse = append(wr.groupsWithPreVoteResponse, g)
-		case !pre && sim.limits.messagesPerIterationMax == 0 && wr.voteDelayedByOtherRaftGroups(g):
-			sim.failf("a vote waits for other groups' records",
+	case raftv1.MessageType_MESSAGE_TYPE_PRE_VOTE_RESPONSE:
+		wr.groupsWithPreVoteResponse = append(wr.groupsWithPreVoteResponse, g)
+	case raftv1.MessageType_MESSAGE_TYPE_VOTE_RESPONSE:
+		if n.sim.limits.messagesPerIterationMax == 0 && wr.voteDelayedByOtherRaftGroups(g) {
+			n.sim.failf("a vote waits for other groups' records",
 				"node %d, group %d votes for replica %d after %d commits", n.id, g, env.GetToReplica(), wr.commitCount)
 		}
-
-		if !pre {
-			wr.recordResponseAsWrite(g)
-		}
+		wr.recordResponseAsWrite(g)
 	}
 }
 

@@ -140,6 +140,9 @@ func (n *node) applySimulationConfig(c *dispatch.Config) {
 	}
 
 	c.Props = append(c.Props, actor.WithReceiverMiddleware(n.disk.meterActor))
+	c.WriterProps = append(c.WriterProps, actor.WithSenderMiddleware(n.disk.observeCommittedWrites))
+	responder := responderDispatcher{mailboxDispatcher{n, n.incarnation}}
+	c.ResponderProps = append(c.ResponderProps, actor.WithDispatcher(responder))
 	r := &c.Replica
 	r.CacheBytes = sim.config.entryCacheBytes
 	r.ChunkBytes = s.chunkBytes
@@ -443,6 +446,25 @@ func (d mailboxDispatcher) Schedule(f func()) {
 // Throughput implements actor.Dispatcher.
 func (d mailboxDispatcher) Throughput() int { return 1 << 30 }
 
+// offloadedWorkDelayMax limits how long the work that the log writer leaves to others can wait for a CPU.
+const offloadedWorkDelayMax = 4 * time.Millisecond
+
+// responderDispatcher delays some runs of the responder, so that further commits, other messages and
+// crashes can come between a commit and its responses.
+type responderDispatcher struct{ mailboxDispatcher }
+
+// Schedule implements actor.Dispatcher.
+func (d responderDispatcher) Schedule(f func()) {
+	sim := d.node.sim
+	if !sim.randomBoolPerMille(250) {
+		d.mailboxDispatcher.Schedule(f)
+		return
+	}
+
+	delay := sim.randomDuration(0, offloadedWorkDelayMax)
+	sim.eventLoop.scheduleAfter(delay, func() { d.mailboxDispatcher.Schedule(f) })
+}
+
 // diskDispatcher schedules the log writer, the actor that writes a node's Raft logs. It delays each
 // run of that actor by the simulated disk latency.
 type diskDispatcher struct {
@@ -475,7 +497,7 @@ func (s invariantCheckingSender) Send(to raftcore.NodeID, env *raftv1.Envelope) 
 		s.node.sim.transactions.sendMessage(s.node, uint64(to), env)
 	} else if s.node.stillRunning(s.incarnation) {
 		s.node.durabilityChecker.checkFsyncedBeforeResponse(env)
-		s.node.disk.checkCampaignAndVoteTiming(env)
+		s.node.disk.checkCampaignTiming(env)
 		s.node.disk.checkStalledLeader(env)
 		s.node.sim.wrongClockFault.checkEntryTimestamps(s.node, env)
 		if s.node.sim.delayedLeaveJointFault.shouldDrop(s.node, env) {

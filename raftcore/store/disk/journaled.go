@@ -105,6 +105,7 @@ func openIndexAndJournal(o PebbleOptions) (*engine.JournaledKV, *pebbleKV, error
 			Budget:       diskbudget.New(),
 
 			DirectoryCacheBytes: int(o.CacheBytes / directoryCacheDivisor),
+			RunInBackground:     func(job func()) { go job() },
 			HasOtherReplica:     sealing.HasOtherReplica,
 			HasOtherLinks: func(id uint32) bool {
 				if journal.IsSealed(id) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
-	"sync"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -25,11 +24,10 @@ const indexBufferSlots = 4096
 // soon overwritten: five of the seven keys that one Raft entry sets. The buffer writes only the
 // last value of each key, in key order.
 //
-// Invariant: the index receives whole commits, in commit order.
+// Invariant: the index receives whole commits, in commit order. The indexWriter serializes the calls.
 type indexBuffer struct {
 	index JournalIndex
 
-	mu            sync.Mutex
 	ops           []bufferedOp
 	keyValueBytes []byte // keys and values of ops
 	sortedBatch   store.Batch
@@ -49,9 +47,6 @@ type bufferedOp struct {
 // bufferCommit buffers one commit, or applies it to the index if it cannot be buffered. The caller
 // may reuse the slices in b as soon as bufferCommit returns.
 func (g *indexBuffer) bufferCommit(b *store.Batch) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-
 	if len(g.keyValueBytes)+b.Bytes() > indexBufferBytesMax || slices.ContainsFunc(b.Ops(), isRangeDeletion) {
 		return g.applyBufferedOpsThenBatch(b)
 	}
@@ -120,27 +115,4 @@ func (g *indexBuffer) keyOf(op bufferedOp) []byte {
 }
 
 // applyBufferedOps applies all buffered operations to the index.
-func (g *indexBuffer) applyBufferedOps() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.applyBufferedOpsThenBatch(new(store.Batch))
-}
-
-// View returns a view that includes all commits added so far.
-func (g *indexBuffer) View() (store.View, error) {
-	if err := g.applyBufferedOps(); err != nil {
-		return nil, err
-	}
-	return g.index.View()
-}
-
-// Flush makes all commits added so far durable.
-func (g *indexBuffer) Flush() error {
-	if err := g.applyBufferedOps(); err != nil {
-		return err
-	}
-	return g.index.Flush()
-}
-
-// Close closes the index. The next journal replay restores any commits that were not flushed.
-func (g *indexBuffer) Close() error { return g.index.Close() }
+func (g *indexBuffer) applyBufferedOps() error { return g.applyBufferedOpsThenBatch(new(store.Batch)) }

@@ -31,9 +31,9 @@ func (w *recordingIndex) Apply(b *store.Batch) error {
 	return w.MemIndex.Apply(b)
 }
 
-func newTestIndexBuffer() (*indexBuffer, *recordingIndex) {
+func newTestIndexBuffer() (*indexWriter, *recordingIndex) {
 	index := &recordingIndex{MemIndex: MemIndex{MemKV: store.NewMem()}}
-	return &indexBuffer{index: index}, index
+	return &indexWriter{buffer: indexBuffer{index: index}}, index
 }
 
 func batchWithSet(key, value string) *store.Batch {
@@ -88,8 +88,9 @@ func TestIndexBufferSizeIsBounded(t *testing.T) {
 	g, index := newTestIndexBuffer()
 	for i := range 3 * indexBufferBytesMax / 100 {
 		must(t, g.bufferCommit(batchWithSet(fmt.Sprintf("%0100d", i), "")))
-		if len(g.keyValueBytes) > indexBufferBytesMax {
-			t.Fatalf("the index buffer holds %d bytes, want at most %d", len(g.keyValueBytes), indexBufferBytesMax)
+		if len(g.buffer.keyValueBytes) > indexBufferBytesMax {
+			t.Fatalf("the index buffer holds %d bytes, want at most %d",
+				len(g.buffer.keyValueBytes), indexBufferBytesMax)
 		}
 	}
 

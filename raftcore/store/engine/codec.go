@@ -59,7 +59,7 @@ func (p *valuePlacement) isInJournal(op *store.Op) bool {
 // and its value (the end key, for a range deletion). Large values are collected separately, for the
 // frame body.
 type frameEncoder struct {
-	placement           *valuePlacement
+	placement           valuePlacement
 	encodedOps          []byte
 	largeValues         []journal.Value
 	uncachedLargeValues []journal.Value
@@ -93,7 +93,7 @@ func (e *frameEncoder) addLargeValue(op *store.Op) {
 		list = &e.uncachedLargeValues
 	}
 	e.encodedOps = layout.AppendLengthPrefixed(append(e.encodedOps, byte(kind)), op.Key)
-	*list = append(*list, journal.Value{Header: op.Head, Data: op.Value, SkipPageCache: op.Cold})
+	*list = append(*list, journal.Value{Header: op.Head, Data: op.Value, SkipPageCache: op.Cold, Checksum: op.Checksum})
 }
 
 // releaseBuffers drops the encoder's references to the last batch's values. It also frees the
@@ -112,7 +112,6 @@ const reusedOpsBufferBytesMax = 1 << 20
 // values in the journal. It replaces each large value with a pointer into the journal. It also
 // records the journal position at which crash recovery must start to replay.
 type indexBatchBuilder struct {
-	placement       *valuePlacement
 	batch           store.Batch
 	encodedPointers []byte
 	recorder        ledgerRecorder
@@ -128,23 +127,7 @@ func (p *indexBatchBuilder) reset(valueCount int) {
 	p.encodedPointers = p.encodedPointers[:0]
 }
 
-func (p *indexBatchBuilder) buildFromCommit(b *store.Batch, spans []journal.ValueSpan, end journal.Position) {
-	p.reset(len(spans))
-	for i := range b.Ops() {
-		op := &b.Ops()[i]
-		if op.Kind == store.Set && p.placement.isInJournal(op) {
-			spans = p.addJournalPointer(op.Key, spans, op.Cold)
-			continue
-		}
-		addOp(&p.batch, *op)
-	}
-
-	p.recorder.record(&p.batch, end)
-	p.setReplayPosition(end)
-}
-
-// buildFromFrame builds the index batch from a replayed journal frame. The result equals the batch
-// that was built when the frame was written.
+// buildFromFrame builds the index batch from a new or a replayed journal frame.
 func (p *indexBatchBuilder) buildFromFrame(f *journal.Frame) error {
 	p.reset(len(f.ValueSpans))
 	d := layout.NewUnversionedDecoder("journal", f.EncodedOps)

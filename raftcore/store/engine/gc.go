@@ -161,8 +161,10 @@ func (k *JournaledKV) startLedgerIfAllowed() error {
 		state.conversionCursor = keySpaceEnd
 	}
 
-	k.indexBatchBuilder.recorder.isEnabled = true
-	k.placement.journalsAllEntries = true
+	if err := k.index.startRecording(); err != nil {
+		return err
+	}
+	k.encoder.placement.journalsAllEntries = true
 	return k.ledger.commitState(new(store.Batch), state)
 }
 
@@ -198,8 +200,7 @@ func (k *JournaledKV) advanceReplayPosition() (journal.Position, error) {
 	k.writeMu.Lock()
 	defer k.writeMu.Unlock()
 	end := k.journal.EndPosition()
-	k.indexBatchBuilder.buildFromCommit(new(store.Batch), nil, end)
-	if err := k.index.bufferCommit(&k.indexBatchBuilder.batch); err != nil {
+	if err := k.index.enqueueFrame(nil, nil, end); err != nil {
 		return 0, k.MarkFailed("update the journal index: %w", err)
 	}
 	return end, nil

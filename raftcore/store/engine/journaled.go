@@ -33,13 +33,13 @@ type JournalIndex interface {
 // the journal. A JournalIndex holds the keys, the small values and pointers to the large values.
 // After a crash, the index is brought up to date by replaying the journal.
 //
-// Commits are buffered and applied to the index together, at the latest when a view is taken (see
-// indexBuffer). As with any KV, a view can show data that is not yet durable.
+// Commits reach the index later and together, at the latest when a view is taken (see
+// indexWriter). As with any KV, a view can show data that is not yet durable.
 //
 // JournaledKV starts no goroutine. Its owner must call WriteSyncMarker when it is idle, and Flush,
 // CollectGarbage, DeleteDroppedSegments, RemoveUnusedSpareSpace, Seal and Scrub periodically.
 type JournaledKV struct {
-	index         indexBuffer
+	index         indexWriter
 	journal       *journal.Journal
 	counters      *store.Counters
 	diskSpace     DiskSpace                 // may be nil
@@ -51,12 +51,10 @@ type JournaledKV struct {
 	mu     sync.RWMutex // Close takes the write lock; other calls take the read lock
 	closed bool
 
-	// writeMu serializes commits and the writes of garbage collection. It guards the next five
+	// writeMu serializes commits and the writes of garbage collection. It guards the next three
 	// fields.
 	writeMu              sync.Mutex
-	placement            valuePlacement
 	encoder              frameEncoder
-	indexBatchBuilder    indexBatchBuilder
 	bytesSinceIndexFlush uint64
 	watch                keyWatch // see checkThenWrite
 
@@ -108,6 +106,9 @@ type JournalOptions struct {
 	// HasOtherReplica, if not nil, reports whether a Raft group's corrupt entries could be repaired. A new
 	// sealed file is read back from the disk unless that holds for all of its Raft groups.
 	HasOtherReplica func(raftcore.GroupID) bool
+	// RunInBackground runs a job that updates the index, so that commits need not wait for that. If it is nil,
+	// a commit runs the job.
+	RunInBackground func(job func())
 	// Budget, if not nil, limits the disk work of maintenance and of background views.
 	Budget *diskbudget.Budget
 	// Logf, if not nil, receives a notice about each damaged sealed file that the store repairs by
@@ -124,7 +125,6 @@ type JournalOptions struct {
 // OpenJournaled opens the journal and replays it into index. It does not close index on failure.
 func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	k := &JournaledKV{
-		index:     indexBuffer{index: index},
 		counters:  o.Counters,
 		onFatal:   o.OnFatal,
 		diskSpace: o.DiskSpace,
@@ -137,8 +137,16 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 		k.counters = new(store.Counters)
 	}
 
-	k.placement.largeValueBytesMin = cmp.Or(o.LargeValueBytesMin, journalValueBytesMin)
-	k.encoder.placement, k.indexBatchBuilder.placement = &k.placement, &k.placement
+	k.index = indexWriter{
+		buffer: indexBuffer{index: index}, stepBytes: k.stepBytes, runInBackground: o.RunInBackground,
+		// The next commit or view returns the failure that MarkFailed records.
+		onJobFailure: func(err error) { _ = k.MarkFailed("update the journal index: %w", err) },
+	}
+	if o.RunInBackground == nil {
+		k.index.runInBackground = func(job func()) { job() }
+	}
+
+	k.encoder.placement.largeValueBytesMin = cmp.Or(o.LargeValueBytesMin, journalValueBytesMin)
 	from, err := LoadReplayPosition(index)
 	if err == nil {
 		err = k.withIndexView(func(v store.View) error {
@@ -159,7 +167,7 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 	}
 
 	if err == nil {
-		err = k.index.applyBufferedOps()
+		err = k.index.applyAll()
 	}
 	if err == nil {
 		err = k.startLedgerIfAllowed()
@@ -179,20 +187,17 @@ func OpenJournaled(index JournalIndex, o JournalOptions) (*JournaledKV, error) {
 func (k *JournaledKV) loadMaintenanceState(index store.View) error {
 	k.ledger.index = &k.index
 	err := errors.Join(k.ledger.load(index), k.scrubCursor.load(index))
-	k.indexBatchBuilder.recorder.isEnabled = k.ledger.isStarted.Load()
-	k.placement.journalsAllEntries = k.ledger.isStarted.Load()
+	k.index.builder.recorder.isEnabled = k.ledger.isStarted.Load()
+	k.encoder.placement.journalsAllEntries = k.ledger.isStarted.Load()
 	return err
 }
 
 // replayFrame applies one journal frame to the index. Replaying frames twice is harmless, because
 // they hold only sets and deletes and are applied in order.
 func (k *JournaledKV) replayFrame(f *journal.Frame) error {
-	if err := k.indexBatchBuilder.buildFromFrame(f); err != nil {
-		return err
-	}
 	k.hasReplayed = true
 	k.bytesSinceIndexFlush += uint64(len(f.EncodedOps))
-	return k.index.bufferCommit(&k.indexBatchBuilder.batch)
+	return k.index.replayFrame(f)
 }
 
 // View implements KV.
@@ -247,23 +252,23 @@ func (k *JournaledKV) appendAndMaybeSync(b *store.Batch, sync bool) error {
 	return k.syncJournal()
 }
 
-// appendToJournalAndIndex writes b to the journal and then to the index. In the index, each large
-// value is replaced by a pointer into the journal.
+// appendToJournalAndIndex writes b to the journal and queues it for the index. In the index, each
+// large value is replaced by a pointer into the journal.
 func (k *JournaledKV) appendToJournalAndIndex(b *store.Batch) error {
 	if len(b.Ops()) == 0 {
 		return nil
 	}
 
-	spans, err := k.journal.Append(k.encoder.encode(b))
+	encodedOps, values := k.encoder.encode(b)
+	spans, err := k.journal.Append(encodedOps, values)
 	if err != nil {
 		return k.MarkFailed("append to the journal: %w", err)
 	}
 
 	k.encoder.releaseBuffers()
 	k.watch.markChanges(b)
-	k.indexBatchBuilder.buildFromCommit(b, spans, k.journal.EndPosition())
-	k.bytesSinceIndexFlush += uint64(min(b.Bytes(), k.indexBatchBuilder.batch.Bytes()+journal.ReplayReadBufferBytes))
-	if err := k.index.bufferCommit(&k.indexBatchBuilder.batch); err != nil {
+	k.bytesSinceIndexFlush += uint64(min(b.Bytes(), len(encodedOps)+journal.ReplayReadBufferBytes))
+	if err := k.index.enqueueFrame(encodedOps, spans, k.journal.EndPosition()); err != nil {
 		return k.MarkFailed("update the journal index: %w", err)
 	}
 	if hasDeletes(b) {

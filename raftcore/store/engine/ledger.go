@@ -38,7 +38,7 @@ const (
 //
 // The ledger belongs to the goroutine that collects garbage. Any goroutine may read the atomics.
 type spaceLedger struct {
-	index      *indexBuffer
+	index      *indexWriter
 	isStarted  atomic.Bool
 	isComplete atomic.Bool // the summaries also cover the values from before the ledger started
 

@@ -51,7 +51,7 @@ func (k *JournaledKV) loadSealer(index store.View, o *JournalOptions) (err error
 		Report:     k.reportIfCorrupt,
 		CacheBytes: cmp.Or(o.DirectoryCacheBytes, directoryCacheBytes),
 	})
-	k.indexBatchBuilder.recorder.runs = k.runs
+	k.index.builder.recorder.runs = k.runs
 
 	limits := o.SealLimits
 	limits.FileBytes = cmp.Or(limits.FileBytes, int(o.SegmentBytes))

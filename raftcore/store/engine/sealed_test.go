@@ -38,7 +38,8 @@ func newSealedFixture(t *testing.T, space DiskSpace) *sealedFixture {
 	f := &sealedFixture{T: t, files: journal.NewMemFS()}
 	var err error
 	f.kv, err = OpenJournaled(MemIndex{MemKV: store.NewMem()}, JournalOptions{
-		SegmentDir: journal.NewMemFS(), SealedDir: badWriteFS{f.files, &f.badWrites}, SegmentBytes: 64 << 10, DiskSpace: space,
+		SegmentDir: journal.NewMemFS(), SealedDir: badWriteFS{f.files, &f.badWrites},
+		SegmentBytes: 64 << 10, DiskSpace: space,
 		SealLimits:      sealer.Limits{RunRows: 100, RunBytes: 64 << 10},
 		HasOtherReplica: func(g raftcore.GroupID) bool { return slices.Contains(f.replicated, g) },
 	})

@@ -176,6 +176,7 @@ func TestBitFlipIsDetectedOrHarmless(t *testing.T) {
 		f := m.files[all[rnd.IntN(len(all))]]
 		used := len(bytes.TrimRight(f.data, "\x00"))
 		f.data[rnd.IntN(used)] ^= 1 << rnd.IntN(8)
+		f.syncedData = bytes.Clone(f.data)
 
 		j, replayed, err := openAndReplay(o, 0)
 		if errors.Is(err, ErrDamaged) {

@@ -23,7 +23,7 @@ func TestOpenDetectsLostLastBlock(t *testing.T) {
 	m = m.Crash(func(uint64, int) int { return 0 })
 
 	block := end / blockBytes * blockBytes
-	clear(m.files[SegmentFileName(1)].data[block:][:blockBytes])
+	clear(m.files[SegmentFileName(1)].syncedData[block:][:blockBytes])
 	if _, replayed, err := openAndReplay(Options{FS: m}, 0); !errors.Is(err, ErrDamaged) {
 		t.Errorf("Open() after losing the last synced block = %v with %d of 41 commits replayed, want ErrDamaged",
 			err, len(replayed))

@@ -127,7 +127,8 @@ func (f observedFile) WriteParts(parts [][]byte, at int64) error {
 // that bypasses the page cache finds it.
 func (f observedFile) Sync() error {
 	sc, files := f.sc, f.sc.sealedFiles
-	if err := f.File.Sync(); err != nil || !f.isSealed || sc.isReplicated || !sc.isInterruptible || sc.rnd.IntN(10) > 0 {
+	mayFail := f.isSealed && !sc.isReplicated && sc.isInterruptible
+	if err := f.File.Sync(); err != nil || !mayFail || sc.rnd.IntN(10) > 0 {
 		return err
 	}
 

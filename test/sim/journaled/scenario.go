@@ -22,7 +22,7 @@ const (
 type Counts struct {
 	RemovedSegments, CopiedSegments, CommitsInMaintenance, CrashesInMaintenance int
 	SealedFiles, NestedRounds, WriteFaults, RepairedEntries, ReplacedLogs       int
-	SyncedCommits, ReusedSegments, CrashesInReusedSegments                      int
+	SyncedCommits, IndexJobs, ReusedSegments, CrashesInReusedSegments           int
 }
 
 type scenario struct {
@@ -43,6 +43,7 @@ type scenario struct {
 	unsyncedEnds []journal.Position
 
 	heldView, heldModelView store.View
+	indexJobs               []func() // started, but not run yet
 	lastReusedSegment       string
 
 	isInterruptible, erasesCounts, allowsReuse bool
@@ -185,6 +186,7 @@ func (sc *scenario) setFormat(v raftcore.Version) {
 }
 
 func (sc *scenario) commit(b *store.Batch, sync bool) {
+	sc.runSomeIndexJobs()
 	sc.check(sc.kv.Commit(b, sync))
 	sc.check(sc.model.Commit(b, sync))
 
@@ -192,6 +194,14 @@ func (sc *scenario) commit(b *store.Batch, sync bool) {
 	if sync {
 		sc.counts.SyncedCommits++
 		sc.unsyncedEnds = nil
+	}
+}
+
+func (sc *scenario) runSomeIndexJobs() {
+	for len(sc.indexJobs) > 0 && sc.rnd.IntN(3) == 0 {
+		sc.counts.IndexJobs++
+		sc.indexJobs[0]()
+		sc.indexJobs = sc.indexJobs[1:]
 	}
 }
 
@@ -204,7 +214,7 @@ func (sc *scenario) crash() {
 		sc.counts.CrashesInReusedSegments++
 	}
 
-	sc.kv, sc.heldView = nil, nil
+	sc.kv, sc.heldView, sc.indexJobs = nil, nil, nil
 	sc.index = sc.index.Crash(nil)
 	keep := func(_ uint64, bytes int) int { return min(bytes, sc.rnd.IntN(2*bytes+1)) }
 	sc.files, sc.sealedFiles = sc.files.Crash(keep), sc.sealedFiles.Crash(keep)
@@ -222,6 +232,7 @@ func (sc *scenario) restart() {
 		SegmentDir: observedDir{sc.files, sc,
 			false}, SegmentBytes: segmentBytes, LargeValueBytesMin: largeValueBytesMin,
 		SealedDir: observedDir{sc.sealedFiles, sc, true}, SealLimits: sc.sealLimits, DirectoryCacheBytes: 2 << 10,
+		RunInBackground: func(job func()) { sc.indexJobs = append(sc.indexJobs, job) },
 		HasOtherReplica: func(raftcore.GroupID) bool { return sc.isReplicated },
 	})
 	if !sc.check(err) {
