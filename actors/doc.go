@@ -1,6 +1,6 @@
 // Package actors implements the actors that run a node's Raft groups: Replica (one per group),
-// LogWriter (one per disk) and the clock actor. The Controller is in actors/controller, the
-// Repairer in actors/repairer, and the cleaner in actors/cleaner.
+// LogWriter and Responder (one each per disk) and the clock actor. The Controller is in
+// actors/controller, the Repairer in actors/repairer, and the cleaner in actors/cleaner.
 //
 // A Replica owns one raftcore.Core and is its event loop. It steps Raft messages as they arrive and
 // queues proposals and reads. When its mailbox is empty, it runs one loop iteration (loop.go),
@@ -9,7 +9,7 @@
 //	InboundMessages, WriteCompleted -> Core.Step, in arrival order
 //	Propose, ReadEndOffset          -> queued until the iteration
 //	mailboxDrained                  -> ticks, one merged proposal, one ReadIndex, then Effects:
-//	    append    -> LogWriter -> after the fsync: responses to peers, WriteCompleted to self
+//	    append    -> LogWriter -> fsync -> Responder: responses to peers, WriteCompleted to self
 //	    messages  -> Sender, immediately, so that replication overlaps the fsync
 //	    apply     -> state machine, replies to clients -> LogWriter, without fsync
 //
@@ -79,7 +79,7 @@
 // # Disk writes
 //
 // The disk is treated as a peer (etcd/raft's AsyncStorageWrites). Acknowledgments and votes travel
-// with their write, and the LogWriter sends them after the fsync. In general, a request carries its
+// with their write, and the Responder sends them after the fsync. In general, a request carries its
 // reply, the code that fulfills the request sends the reply, and every request gets a result. A
 // response that needs no write waits only for its own replica's earlier writes
 // (fsync_barrier.go). A WriteCompleted that nothing waits for does not wake the replica

@@ -11,7 +11,7 @@ import (
 // Watcher receives the notifications of a [Watch].
 type Watcher interface {
 	// ReplicaChanged notifies the watcher of a change. It runs on the goroutine of the replica or
-	// of the LogWriter. It must not block or call methods of the Board.
+	// of the Responder. It must not block or call methods of the Board.
 	//
 	// visible reports whether readers can already observe the change. If it is true, the watch has
 	// ended. If it is false, the replica is about to apply entries. It may acknowledge their

@@ -38,7 +38,7 @@ func (r *Replica) onWriteCompleted(m *WriteCompleted) {
 }
 
 // deferCompletionsIfUnneeded decides whether the next WriteCompleted wakes the replica. Most
-// completions only release memory, because the LogWriter itself responds to peers and notifies
+// completions only release memory, because the Responder itself responds to peers and notifies
 // watchers. Such a completion waits in the mailbox until the next message or tick, and is still
 // processed in order (invariant 58).
 func (r *Replica) deferCompletionsIfUnneeded(st raftcore.Status) {

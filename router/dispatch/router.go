@@ -69,7 +69,7 @@ func newRouter(cfg Config) *Router {
 }
 
 // RouterProps returns the protoactor Props for spawning the Router. The Router spawns the
-// LogWriter, the Clock and the replicas as its children.
+// LogWriter, the Responder, the Clock and the replicas as its children.
 //
 // A replica that panics is stopped permanently and marked as failed. A panic in the Router shuts
 // down the node, because a restarted Router would spawn duplicates of the running replicas.

@@ -87,7 +87,12 @@ func runLoadAndCutPower(
 		}
 		return errors.Join(err, c.kill())
 	})
-	if err := errors.Join(l.err, disk.CutPower()); err != nil {
+
+	cutPower := disk.CutPower
+	if _, isReusing := c.(reusingCluster); isReusing { // a torn write leaves old frames instead of zeros
+		cutPower = disk.CutPowerWithTornWrites
+	}
+	if err := errors.Join(l.err, cutPower()); err != nil {
 		return got, err
 	}
 

@@ -11,7 +11,8 @@
 // unmounting it.
 //
 // The systems multiraftd-sealing and multiraftd-converting have small journal segments, so that the cut
-// interrupts the sealing and merging of files, or the conversion of an earlier release's data.
+// interrupts the sealing and merging of files, or the conversion of an earlier release's data. In
+// multiraftd-reusing, it tears the writes to segments that overwrite deleted ones.
 //
 // A record counts as lost if it was acknowledged but is missing, and as duplicated ("Doubled" in
 // the table) if it appears twice. Records that were in flight may or may not appear. The command

@@ -61,8 +61,8 @@ func parseFlags(args []string) (o options, err error) {
 	f.DurationVar(&o.loadDurationMax, "load", 10*time.Second,
 		"the longest load before a cut; the shortest is half of it")
 
-	list := f.String("systems", "multiraftd,multiraftd-sealing,multiraftd-converting,kafka-flush,kafka-default",
-		"which systems")
+	list := f.String("systems",
+		"multiraftd,multiraftd-sealing,multiraftd-reusing,multiraftd-converting,kafka-flush,kafka-default", "which systems")
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}

@@ -46,6 +46,7 @@ func (s systemUnderTest) isKafka() bool { return strings.HasPrefix(s.name, "kafk
 var systemsUnderTest = []systemUnderTest{
 	{"multiraftd", newMultiraftdCluster, 0},
 	{"multiraftd-sealing", newSealingCluster, smallDiskBytes},
+	{"multiraftd-reusing", newReusingCluster, smallDiskBytes},
 	{"multiraftd-converting", newConvertingCluster, smallDiskBytes},
 	{"kafka-flush", kafkaClusterFactory("min.insync.replicas=2", "log.flush.interval.messages=1"), 0},
 	{"kafka-default", kafkaClusterFactory("min.insync.replicas=2"), 0},

@@ -128,6 +128,9 @@ func (p *Process) ReportSize(bytes uint64) error {
 // CutPower discards all unsynced data. The processes that use the disk must have exited first.
 func (p *Process) CutPower() error { return p.sendCommand(commandCutPower) }
 
+// CutPowerWithTornWrites calls Disk.CutPowerWithTornWrites.
+func (p *Process) CutPowerWithTornWrites() error { return p.sendCommand(commandTornWrites) }
+
 func (p *Process) sendCommand(command string) error {
 	if _, err := fmt.Fprintln(p.in, command); err != nil {
 		return err
