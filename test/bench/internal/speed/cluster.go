@@ -121,9 +121,9 @@ func megabytes(client *cost.LightClient, batches int) float64 {
 	return float64(batches) * float64(client.BatchBytes()) / 1e6
 }
 
-// journalSegments returns the first node's journal segments, oldest first.
-func journalSegments(c *harness.Cluster) ([]string, error) {
-	dir := filepath.Join(c.DataDirs[0], "journal")
+// journalSegments returns a node's journal segments, oldest first.
+func journalSegments(dataDir string) ([]string, error) {
+	dir := filepath.Join(dataDir, "journal")
 	segments, err := filepath.Glob(filepath.Join(dir, "*.seg"))
 	if err == nil && len(segments) == 0 {
 		err = fmt.Errorf("%s has no journal segment", dir)
@@ -131,7 +131,7 @@ func journalSegments(c *harness.Cluster) ([]string, error) {
 	return segments, err
 }
 
-// awaitSealing waits until a single node has sealed at least megabytesMin, and has no backlog. The
+// awaitSealing waits until the nodes have sealed megabytesMin in total, and have no backlog. The
 // backlog alone is not enough, because it includes a full segment only after a delay.
 func awaitSealing(ctx context.Context, c *harness.Cluster, megabytesMin float64) error {
 	return poll(ctx, "the sealing", func() (bool, error) {
@@ -140,11 +140,11 @@ func awaitSealing(ctx context.Context, c *harness.Cluster, megabytesMin float64)
 	})
 }
 
-// awaitRemoval waits until a single node has removed its journal segments, except the newest keptMax.
+// awaitRemoval waits until the first node has removed its journal segments, except the newest keptMax.
 // The node does that about 20 s after it has sealed them.
 func awaitRemoval(ctx context.Context, c *harness.Cluster, keptMax int) error {
 	return poll(ctx, "the removal of sealed segments", func() (bool, error) {
-		segments, err := journalSegments(c)
+		segments, err := journalSegments(c.DataDirs[0])
 		return len(segments) <= keptMax, err
 	})
 }

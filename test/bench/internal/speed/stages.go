@@ -33,7 +33,7 @@ var stages = []stage{
 	{logWriterStage, 1, []string{
 		"actors.(*LogWriter).", "/store.(*indexBuffer).apply", "/store.(*pebbleKV).runWriterLoop",
 	}},
-	{"index updates", 1, []string{"engine.(*indexBuffer).", "disk.(*pebbleKV).runWriterLoop"}},
+	{"index updates", 1, []string{"engine.(*indexWriter).", "disk.(*pebbleKV).runWriterLoop"}},
 	{"responses", 1, []string{"actors.(*Responder)."}},
 	{"router", 1, []string{".(*Router).Receive"}},
 	{"encoding for a peer", peersPerNode, []string{"transport.(*peer).sendFrames"}},

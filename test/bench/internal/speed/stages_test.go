@@ -14,9 +14,9 @@ func TestFindStage(t *testing.T) {
 		stack []string // from the leaf to the root
 		want  string
 	}{
-		{[]string{"raftcore/store/engine.(*indexBuffer).bufferOp", "actors.(*LogWriter).Receive"}, logWriterStage},
+		{[]string{"raftcore/store/engine.(*indexWriter).enqueueFrame", "actors.(*LogWriter).Receive"}, logWriterStage},
 		{[]string{"runtime.gcAssistAlloc", "actors.(*LogWriter).Receive"}, "Go's garbage collector"},
-		{[]string{"raftcore/store/engine.(*indexBuffer).buildSortedBatch"}, "index updates"},
+		{[]string{"raftcore/store/engine.(*indexWriter).runJob"}, "index updates"},
 		{[]string{"raftcore/store/disk.(*pebbleKV).runWriterLoop"}, "index updates"},
 		{[]string{"actors.(*Responder).Receive", "node/internal/workers.(*Pool).runWorker"}, "responses"},
 		{[]string{"actors.(*Replica).Receive", "node/internal/workers.(*Pool).runWorker"}, ""},

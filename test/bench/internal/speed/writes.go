@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/multiraftd/multiraftd/test/bench/internal/cost"
 	"github.com/multiraftd/multiraftd/test/bench/internal/harness"
 )
@@ -30,14 +32,14 @@ var (
 	sustainedLoad = load{batchKiB: 16, partitions: 48, connections: 1, batchesPerRequest: 16, requestsInFlight: 5}
 )
 
-// writer is a single server on a cloud volume, with a client.
+// writer is a cluster on cloud volumes, with a client.
 type writer struct {
 	*harness.Cluster
 	client *cost.LightClient
 }
 
 func compareLatencies(ctx context.Context, o *options) ([]series, error) {
-	return compareWrites(ctx, o, pacedLoad, func(w writer, r *result) error {
+	return compareWrites(ctx, o, 1, pacedLoad, func(w writer, r *result) error {
 		if w.Nodes != nil {
 			if err := w.startSegment(ctx, r); err != nil {
 				return err
@@ -58,15 +60,21 @@ func compareLatencies(ctx context.Context, o *options) ([]series, error) {
 
 func compareSustainedWrites(ctx context.Context, o *options) ([]series, error) {
 	segments := int(math.Ceil(sustainedSegments * o.scale))
-	return compareWrites(ctx, o, sustainedLoad, func(w writer, r *result) error {
+
+	// A single node would read its sealed files back from the disk, because no replica could repair them.
+	return compareWrites(ctx, o, harness.ServerCount, sustainedLoad, func(w writer, r *result) error {
 		return w.measureSustained(ctx, segments, r)
 	})
 }
 
-// compareWrites keeps a server of each system running through all rounds. Before the first round, each
+// compareWrites keeps a cluster of each system running through all rounds. Before the first round, each
 // node has removed some segments, which it can then reuse.
-func compareWrites(ctx context.Context, o *options, l load, measure func(writer, *result) error) ([]series, error) {
-	systems := o.systems(singleServer(cloudVolume(pageCacheBytes)))
+func compareWrites(
+	ctx context.Context, o *options, servers int, l load, measure func(writer, *result) error,
+) ([]series, error) {
+	config := singleServer(cloudVolume(pageCacheBytes))
+	config.Servers = servers
+	systems := o.systems(config)
 	return withClusters(ctx, systems, func(clusters []*harness.Cluster) ([]series, error) {
 		var writers []writer
 		for _, c := range clusters {
@@ -140,7 +148,7 @@ func (w writer) startSegment(ctx context.Context, r *result) error {
 		return err
 	}
 
-	segments, err := journalSegments(w.Cluster)
+	segments, err := journalSegments(w.DataDirs[0])
 	if err != nil {
 		return err
 	}
@@ -160,7 +168,7 @@ func (w writer) fillAndSettle(ctx context.Context, segments int) error {
 	return w.settle(ctx)
 }
 
-// fillSegments writes until the node has started count more journal segments, and returns the number of
+// fillSegments writes until each node has started count more journal segments, and returns the number of
 // batches. Kafka gets the size of that many segments.
 func (w writer) fillSegments(ctx context.Context, count int) (int, error) {
 	if w.Nodes == nil {
@@ -170,27 +178,39 @@ func (w writer) fillSegments(ctx context.Context, count int) (int, error) {
 	var mu sync.Mutex
 	var listErr error
 	seen := map[string]bool{} // the segments that have been the newest
+	started := make([]int, len(w.DataDirs))
 	batches, err := w.client.ProduceWhile(ctx, func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 
-		segments, err := journalSegments(w.Cluster)
-		if err != nil {
-			listErr = err
-			return false
-		}
+		for i, dir := range w.DataDirs {
+			segments, err := journalSegments(dir)
+			if err != nil {
+				listErr = err
+				return false
+			}
 
-		seen[segments[len(segments)-1]] = true
-		return len(seen) <= count
+			if newest := segments[len(segments)-1]; !seen[newest] {
+				seen[newest] = true
+				started[i]++
+			}
+		}
+		return slices.Min(started) <= count
 	})
 	return batches, errors.Join(err, listErr)
 }
 
-// settle waits after fillSegments until a node has sealed its full segments. For Kafka, which
+// settle waits after fillSegments until the nodes have sealed their full segments. For Kafka, which
 // acknowledges from the page cache, it writes that cache to the volume.
 func (w writer) settle(ctx context.Context) error {
 	if w.Nodes == nil {
-		return w.Volumes[0].EvictCache()
+		var evictions errgroup.Group
+		for _, volume := range w.Volumes {
+			evictions.Go(volume.EvictCache)
+		}
+		return evictions.Wait()
 	}
-	return awaitSealing(ctx, w.Cluster, megabytes(w.client, w.client.Batches())-segmentBytes/2/1e6)
+
+	megabytesPerNode := megabytes(w.client, w.client.Batches()) - segmentBytes/2/1e6
+	return awaitSealing(ctx, w.Cluster, megabytesPerNode*float64(len(w.DataDirs)))
 }
