@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -128,16 +129,25 @@ func cutVersionPrefix(data []byte) (v Version, rest []byte, err error) {
 // DecodeEntry decodes an Entry whose payloads alias data. Its allocations are proportional to
 // len(data). Any error wraps ErrUndecodableEntry or is a *NewerVersionError.
 func DecodeEntry(data []byte) (Entry, error) {
+	e := Entry{Payloads: [][]byte{}}
+	if err := e.Decode(data); err != nil {
+		return Entry{}, err
+	}
+	return e, nil
+}
+
+// Decode is like DecodeEntry, but overwrites e and reuses the slice e.Payloads.
+func (e *Entry) Decode(data []byte) error {
 	version, rest, err := cutVersionPrefix(data)
 	if err != nil {
-		return Entry{}, err
+		return err
 	}
 
 	var head [5]uint64
 	for i := range head {
 		v, n := varint.Uvarint(rest)
 		if n <= 0 {
-			return Entry{}, fmt.Errorf("%w: field %d of the entry header is truncated or malformed",
+			return fmt.Errorf("%w: field %d of the entry header is truncated or malformed",
 				ErrUndecodableEntry, i)
 		}
 		head[i] = v
@@ -145,21 +155,21 @@ func DecodeEntry(data []byte) (Entry, error) {
 	}
 
 	if head[4] > uint64(len(rest)) {
-		return Entry{}, fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow",
+		return fmt.Errorf("%w: the entry header declares %d payloads, but only %d bytes follow",
 			ErrUndecodableEntry, head[4], len(rest))
 	}
 
-	e := Entry{
+	*e = Entry{
 		Origin:   Origin{ReplicaID(head[0]), head[1]},
 		FirstSeq: head[2],
 		Time:     int64(head[3]),
 		Version:  version,
-		Payloads: make([][]byte, head[4]),
+		Payloads: slices.Grow(e.Payloads[:0], int(head[4]))[:head[4]],
 	}
 	for i := range e.Payloads {
 		size, n := varint.Uvarint(rest)
 		if n <= 0 || size > uint64(len(rest)-n) {
-			return Entry{}, fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length",
+			return fmt.Errorf("%w: payload %d of the entry is truncated or has an invalid length",
 				ErrUndecodableEntry, i)
 		}
 		e.Payloads[i] = rest[n : n+int(size) : n+int(size)]
@@ -167,10 +177,10 @@ func DecodeEntry(data []byte) (Entry, error) {
 	}
 
 	if len(rest) != 0 {
-		return Entry{}, fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload",
+		return fmt.Errorf("%w: the entry has %d unexpected bytes after its last payload",
 			ErrUndecodableEntry, len(rest))
 	}
-	return e, nil
+	return nil
 }
 
 // AddEntryToLogHash adds one applied entry of any type to a replica's running hash of its Raft log.
