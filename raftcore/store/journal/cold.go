@@ -3,6 +3,7 @@ package journal
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -34,6 +35,9 @@ type pageCacheBypassPolicy struct {
 	recentUncachedRanges [trackedUncachedRangesMax]uncachedRange
 	uncachedRangeCount   int
 	bypassPauseBytesLeft int // bytes to write through the page cache before bypassing it again
+
+	// All recent ranges lie between these positions, so that most reads need not take the lock.
+	trackedFrom, trackedTo atomic.Uint64
 }
 
 // uncachedRange is the part of one journal frame that is written without the page cache.
@@ -57,16 +61,24 @@ func (b *pageCacheBypassPolicy) shouldBypass(r uncachedRange) bool {
 
 	b.recentUncachedRanges[b.uncachedRangeCount%trackedUncachedRangesMax] = r
 	b.uncachedRangeCount++
+
+	oldest := max(0, b.uncachedRangeCount-trackedUncachedRangesMax) % trackedUncachedRangesMax
+	b.trackedFrom.Store(uint64(b.recentUncachedRanges[oldest].from))
+	b.trackedTo.Store(uint64(r.to))
 	return true
 }
 
 // recordRead notes that the value at s was read. If that value was recently written without the
 // page cache, recordRead pauses the bypass, so that the next writes go through the cache.
 func (b *pageCacheBypassPolicy) recordRead(s ValueSpan) {
+	if uint64(s.End()) <= b.trackedFrom.Load() || uint64(s.Position) >= b.trackedTo.Load() {
+		return
+	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if slices.ContainsFunc(b.recentUncachedRanges[:min(b.uncachedRangeCount, trackedUncachedRangesMax)],
-		func(r uncachedRange) bool { return r.from <= s.Position && s.Position < r.to }) {
+		func(r uncachedRange) bool { return r.from < s.End() && s.Position < r.to }) {
 		b.bypassPauseBytesLeft = min(b.bypassPauseBytesLeft+bypassPauseBytesPerByteRead*int(s.Length),
 			bypassPauseBytesMax)
 	}
