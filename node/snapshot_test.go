@@ -234,7 +234,7 @@ func (a *proxiedCluster) readOffsetRangeFromStore(
 		a.t.Error(err)
 	}
 
-	source := func(i raftcore.Index) (raftcore.Position, []byte, error) { return store.ReadEntryData(v, g, gen, i) }
+	source := partition.NewRaftEntrySource(v, g, gen)
 	for next := start; next < high; {
 		chunk, err := partition.Read(v, prefix, source, next, partition.ReadOptions{MaxBytes: 1 << 20})
 		if err != nil || chunk.Next <= next {

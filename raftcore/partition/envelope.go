@@ -9,10 +9,7 @@ import "github.com/multiraftd/multiraftd/raftcore"
 // whose first bytes a client chose.
 const envelopeMarker = 'E'
 
-const (
-	envelopeHeaderBytesMax = 2 + appendOptionsBytesMax
-	usualAppendHeaderBytes = 3 // the marker, the kind and the flags
-)
+const envelopeHeaderBytesMax = 2 + appendOptionsBytesMax
 
 // AppendTo appends c to dst, encoded for a Raft entry of cluster version v.
 func (c Command) AppendTo(dst []byte, v raftcore.Version) []byte {

@@ -98,22 +98,6 @@ func TestEnvelopeDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// A fetch allocates if its pooled buffer, which BeforeRead sizes, is too small for an entry.
-func TestReadReservesRoomForEnvelopes(t *testing.T) {
-	payload := NewAppend(nonIdempotentBatch(1), AppendOptions{}).AppendTo(nil, envelopeVersion)
-	w := newFixtureWithConfig(t, Limits{}, envelopeVersion)
-	w.applyRaftEntry(1, slices.Repeat([][]byte{payload}, 100)...)
-
-	got := 0
-	w.withView(func(v store.View) error {
-		_, err := Read(v, testKeyPrefix, w.readRaftEntry, 0, ReadOptions{BeforeRead: func(n int) { got += n }})
-		return err
-	})
-	if want := 100 * len(payload); got != want {
-		t.Errorf("BeforeRead received %d bytes, want %d", got, want)
-	}
-}
-
 // FuzzEnvelope uses its input both as a stored payload and as a client's unvalidated batch.
 func FuzzEnvelope(f *testing.F) {
 	for _, s := range storedCommands {

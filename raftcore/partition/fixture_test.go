@@ -96,7 +96,7 @@ func (w *fixture) applyRaftEntry(timeMillis int64, payloads ...[]byte) []raftcor
 
 var errNoEntry = errors.New("no such entry")
 
-func (w *fixture) readRaftEntry(i raftcore.Index) (raftcore.Position, []byte, error) {
+func (w *fixture) readRaftEntry(i raftcore.Index, _ ...raftcore.Index) (raftcore.Position, []byte, error) {
 	data, ok := w.raftEntryData[i]
 	if !ok {
 		return raftcore.Position{}, nil, fmt.Errorf("%w: %d", errNoEntry, i)

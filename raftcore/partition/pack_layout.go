@@ -86,10 +86,6 @@ func (f *readResultBuilder) loadPackBatches(p *Pack, opts *ReadOptions) ([]Store
 		}
 	}
 
-	if opts.BeforeRead != nil {
-		opts.BeforeRead(int(p.Bytes))
-	}
-
 	body, batches, err := readPackBody(f.entrySource, p)
 	if isPartial && len(batches) > 1 {
 		opts.PackSections.KeepLayout(p.RaftIndex, newPackLayout(body, batches))

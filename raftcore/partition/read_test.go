@@ -128,7 +128,7 @@ func TestReadsOfAnySizeReturnAllBatches(t *testing.T) {
 		w := newFixture(t)
 		var want []int64
 		next := int64(0)
-		for range rapid.IntRange(1, 3*indexRowsPerScan).Draw(t, "entries") {
+		for range rapid.IntRange(1, 100).Draw(t, "entries") {
 			var payloads [][]byte
 			for _, count := range rapid.SliceOfN(rapid.IntRange(0, 4), 0, 4).Draw(t, "counts") {
 				if count == 0 {
@@ -145,8 +145,9 @@ func TestReadsOfAnySizeReturnAllBatches(t *testing.T) {
 		var got []int64
 		at := raftcore.Offset(0)
 		maxBytes := rapid.IntRange(0, 2000).Draw(t, "max bytes")
+		opts := ReadOptions{MaxBytes: maxBytes, IndexRowsPerScan: rapid.IntRange(0, 8).Draw(t, "rows per scan")}
 		for at < raftcore.Offset(next) {
-			c, err := w.readBatches(at, maxBytes)
+			c, err := Read(w.newStoreView(), testKeyPrefix, w.readRaftEntry, at, opts)
 			if err != nil || c.Next <= at {
 				t.Fatalf("Read(offset %d) = %+v, %v, want a higher next offset", at, c, err)
 			}
@@ -232,22 +233,20 @@ func TestReadDetectsIndexAndLogMismatch(t *testing.T) {
 
 func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 	w := newFixture(t)
+	const entries = 64
 	size := len(nonIdempotentBatch(5))
-	for range 2 * indexRowsPerScan {
+	for range entries {
 		w.applyRaftEntry(1, nonIdempotentBatch(5), nonIdempotentBatch(5))
 	}
 
-	taken, expected := 0, 0
-	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
+	taken := 0
+	source := func(i raftcore.Index, _ ...raftcore.Index) (raftcore.Position, []byte, error) {
 		taken++
 		return w.readRaftEntry(i)
 	}
 
 	for next, reads := raftcore.Offset(0), 0; ; reads++ {
-		c, err := Read(w.newStoreView(), testKeyPrefix, source, next, ReadOptions{
-			MaxBytes:   9 * size,
-			BeforeRead: func(bytes int) { expected += bytes },
-		})
+		c, err := Read(w.newStoreView(), testKeyPrefix, source, next, ReadOptions{MaxBytes: 9 * size})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -260,56 +259,96 @@ func TestReadFetchesOnlyEntriesThatFit(t *testing.T) {
 			continue
 		}
 
-		if taken != 2*indexRowsPerScan || expected != 4*indexRowsPerScan*size || reads != indexRowsPerScan/2-1 {
-			t.Fatalf("%d reads fetched %d entries and passed %d bytes to BeforeRead, want %d, %d and %d",
-				reads+1, taken, expected, indexRowsPerScan/2, 2*indexRowsPerScan, 4*indexRowsPerScan*size)
+		if taken != entries || reads != entries/4-1 {
+			t.Fatalf("%d reads fetched %d entries, want %d and %d", reads+1, taken, entries/4, entries)
 		}
 		return
 	}
 }
 
-func TestReadPrefetchesEntriesExceptAtLogEnd(t *testing.T) {
+// scanCountingView counts scans, and the keys that they visit.
+type scanCountingView struct {
+	store.View
+	scans, keys int
+}
+
+func (v *scanCountingView) Scan(lo, hi []byte, reverse bool, f func(key, value []byte) bool) error {
+	v.scans++
+	return v.View.Scan(lo, hi, reverse, func(key, value []byte) bool {
+		v.keys++
+		return f(key, value)
+	})
+}
+
+// A read finds its rows with one scan, and announces exactly the entries that it then reads.
+func TestReadScansIndexOnce(t *testing.T) {
 	w := newFixture(t)
-	for range 8 {
+	for range 300 {
 		w.applyRaftEntry(1, nonIdempotentBatch(5))
 	}
 
-	size := len(nonIdempotentBatch(5))
 	for _, c := range []struct {
-		name         string
-		from         raftcore.Offset
-		batches      int
-		wantPrefetch bool
+		name               string
+		from               raftcore.Offset
+		batches, wantScans int
 	}{
-		{"backlog", 5, 4, true},
-		{"single entry", 5, 1, false},
-		{"end of the log", 20, 4, false},
+		{"backlog", 5, 200, 1},
+		{"single entry", 5, 1, 1},
+		{"end of the log", 1480, 4, 1},
+		{"inside an entry", 7, 200, 3},
 	} {
-		var read, prefetched, want []raftcore.Index
-		source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
+		var read, announced []raftcore.Index
+		source := func(i raftcore.Index, upcoming ...raftcore.Index) (raftcore.Position, []byte, error) {
+			if len(read) == 0 {
+				announced = append([]raftcore.Index{i}, upcoming...)
+			}
 			read = append(read, i)
 			return w.readRaftEntry(i)
 		}
-		prefetch := func(first, last raftcore.Index) error {
-			if len(read) > 0 {
-				t.Errorf("%s: entries %v were read before the prefetch, want none", c.name, read)
+
+		v := &scanCountingView{View: w.newStoreView()}
+		opts := ReadOptions{MaxBytes: c.batches * len(nonIdempotentBatch(5)), EntryBytesMax: 1 << 20}
+		_, err := Read(v, testKeyPrefix, source, c.from, opts)
+		if err != nil || len(read) != c.batches || !slices.Equal(announced, read) {
+			t.Errorf("%s: announced the entries %v and read %v (error %v), want the same %d",
+				c.name, announced, read, err, c.batches)
+		}
+		if v.scans != c.wantScans || v.keys > c.batches+4 {
+			t.Errorf("%s: %d scans visited %d rows, want %d scans and at most %d rows",
+				c.name, v.scans, v.keys, c.wantScans, c.batches+4)
+		}
+	}
+}
+
+// Uneven entries make PredictRead start its search too early or too late.
+func TestPredictReadMatchesRead(t *testing.T) {
+	w := newFixture(t)
+	var starts []raftcore.Offset
+	for i := range 1000 {
+		value := make([]byte, i/130%2*300+i%7)
+		batch, err := recordbatch.Encode(nil, recordbatch.None, []recordbatch.Record{{Value: value}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		starts = append(starts, w.applyRaftEntry(1, batch)[0].Offset)
+	}
+
+	for n := 0; n < len(starts); n += 7 {
+		from, opts := starts[n], ReadOptions{MaxBytes: 1000 * (1 + n%60)}
+		batchBytes := func(maxBytes int) int {
+			c, err := w.readBatches(from, maxBytes)
+			if err != nil {
+				t.Fatal(err)
 			}
-			prefetched = append(prefetched, first, last)
-			return nil
+			return len(slices.Concat(c.Batches...))
 		}
 
-		_, err := Read(w.newStoreView(), testKeyPrefix, source, c.from, ReadOptions{
-			MaxBytes: c.batches * size,
-			Prefetch: prefetch,
-		})
-		if err != nil || len(read) != c.batches {
-			t.Fatalf("%s: read entries %v with error %v, want %d entries", c.name, read, err, c.batches)
+		want := 0
+		if batchBytes(math.MaxInt) >= 2*opts.MaxBytes {
+			want = batchBytes(opts.MaxBytes)
 		}
-		if c.wantPrefetch {
-			want = []raftcore.Index{read[0], read[len(read)-1]}
-		}
-		if !slices.Equal(prefetched, want) {
-			t.Errorf("%s: prefetched the range %v, want %v", c.name, prefetched, want)
+		if _, got, err := PredictRead(w.newStoreView(), testKeyPrefix, from, opts); got != want || err != nil {
+			t.Fatalf("PredictRead(offset %d) = %d, %v, want %d", from, got, err, want)
 		}
 	}
 }

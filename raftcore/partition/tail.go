@@ -51,6 +51,6 @@ func (t *Tail) Read(from raftcore.Offset, opts *ReadOptions) (Chunk, error) {
 }
 
 // copyEntry implements RaftEntrySource.
-func (t *Tail) copyEntry(raftcore.Index) (raftcore.Position, []byte, error) {
+func (t *Tail) copyEntry(raftcore.Index, ...raftcore.Index) (raftcore.Position, []byte, error) {
 	return t.position, slices.Clone(t.entryData), nil
 }

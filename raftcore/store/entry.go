@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math/bits"
 
@@ -92,46 +91,6 @@ func limitEntriesToBytes(ents []*raftpb.Entry, maxBytes uint64) ([]*raftpb.Entry
 		size = next
 	}
 	return ents[:len(ents):len(ents)], size
-}
-
-// ReadEntryData returns the position and data of entry i in a Raft group's log. It reads directly
-// from v, for callers that have no Log. The caller may keep the data. It returns ErrNotFound if the
-// entry is not in the log.
-func ReadEntryData(v View, g raftcore.GroupID, gen uint64, i raftcore.Index) (raftcore.Position, []byte, error) {
-	value, err := v.Get(layout.AppendEntryKey(make([]byte, 0, layout.EntryKeyBytes),
-		layout.GenerationDataKey(g, gen, layout.KeyKindEntry), i))
-	if errors.Is(err, ErrNotFound) {
-		return raftcore.Position{}, nil, fmt.Errorf("%w: log entry %d of Raft group %d is not stored",
-			ErrNotFound, i, g)
-	}
-	if err != nil {
-		return raftcore.Position{}, nil, err
-	}
-
-	_, term, data, err := parseStoredEntry(value)
-	if err != nil {
-		return raftcore.Position{}, nil, fmt.Errorf("read log entry %d of Raft group %d: %w", i, g, err)
-	}
-	return raftcore.Position{Index: i, Term: term}, data, nil
-}
-
-// Prefetcher is a View that can load values into the page cache before they are read.
-type Prefetcher interface {
-	// Prefetch starts to load the values of the keys in [lo, hi). It stops after about bytesMax.
-	Prefetch(lo, hi []byte, bytesMax int) error
-}
-
-// PrefetchEntries starts to load a Raft group's entries in [first, last] into the page cache. It
-// stops after about bytesMax bytes. The kernel's read-ahead cannot do this, because the entries of
-// all Raft groups are interleaved in the journal. Without prefetching, each read would wait for the
-// disk in turn.
-func PrefetchEntries(v View, g raftcore.GroupID, gen uint64, first, last raftcore.Index, bytesMax int) error {
-	p, ok := v.(Prefetcher)
-	if !ok {
-		return nil
-	}
-	prefix := layout.GenerationDataKey(g, gen, layout.KeyKindEntry)
-	return p.Prefetch(layout.AppendEntryKey(nil, prefix, first), layout.AppendEntryKey(nil, prefix, last+1), bytesMax)
 }
 
 func encodeHardState(term, vote, commit uint64) []byte {

@@ -17,11 +17,13 @@ type IndexedView interface {
 	// ReadPart fills dst with unverified bytes of key's value, starting bytesBeforeEnd before its end.
 	// It returns false if the value is in the index, or on any error.
 	ReadPart(dst, key []byte, bytesBeforeEnd int) bool
+	// NewEntryLoader returns a loader for the Raft log whose keys have the prefix. See NewEntryReader.
+	NewEntryLoader(prefix []byte, memory Allocator) EntryLoader
 	// Unpin takes a step toward a view that can read only the keys with the prefix, and keeps no other
 	// data on disk. It returns the view to read and close from now on, even on error. Every call must
 	// pass the same prefix.
 	Unpin(prefix []byte) (View, error)
-	// SetDiskPriority makes uncached reads wait for the node's disk budget, and forward scans read ahead.
+	// SetDiskPriority makes uncached reads wait for the node's disk budget, and read ahead after a miss.
 	SetDiskPriority(p diskbudget.Priority)
 }
 

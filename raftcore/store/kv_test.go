@@ -194,29 +194,3 @@ func TestViewIsAtomicDuringCommits(t *testing.T) {
 		must(t, kv.Close())
 	})
 }
-
-func TestAppendValueExtendsBuffer(t *testing.T) {
-	forEachKV(t, func(t *testing.T, open func(rapid.TB) *crashableKV) {
-		kv := open(t)
-		b := new(Batch)
-		b.SetParts([]byte("k"), []byte("va"), []byte("lue"))
-		must(t, kv.Commit(b, false))
-
-		v := storetest.ViewOf(t, kv)
-		for _, room := range []int{0, 100} {
-			dst := append(make([]byte, 0, room), "a "...)
-			got, err := AppendValue(v, dst, []byte("k"))
-			must(t, err)
-			if string(got) != "a value" || room > 0 && &got[0] != &dst[0] {
-				t.Errorf("AppendValue(buffer of capacity %d) = %q, want \"a value\", in place if it fits", room, got)
-			}
-		}
-
-		if got, err := AppendValue(v, nil, []byte("other")); !errors.Is(err, ErrNotFound) {
-			t.Errorf("AppendValue(missing key) = %q, %v, want ErrNotFound", got, err)
-		}
-
-		must(t, v.Close())
-		must(t, kv.Close())
-	})
-}

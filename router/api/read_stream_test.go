@@ -27,7 +27,7 @@ func TestUnreadResponseCountsItsWholeBuffer(t *testing.T) {
 		must(t, sink.Reserve(t.Context(), tc.reserved))
 
 		var memory outgoing.Memory
-		memory.Expect(int(tc.expected))
+		memory.Allocate(int(tc.expected), 0)
 		must(t, sink.Send(&multiraftv1.ReadResponse{Batches: [][]byte{make([]byte, tc.batch)}}, &memory, tc.reserved))
 		if got := limiter.Usage().ReservedBytes; got != tc.want {
 			t.Errorf("%+v: %d bytes are reserved after Send()", tc, got)

@@ -10,46 +10,16 @@ import (
 	"testing"
 
 	"google.golang.org/grpc/mem"
-
-	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
-// newFilledStore returns a key-value store with values of many sizes. Each value consists of its
-// one-byte key, repeated.
-func newFilledStore(t *testing.T) store.View {
-	t.Helper()
-	kv := store.NewMem()
-	b := new(store.Batch)
-	for i := range 64 {
-		b.Set([]byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, 1+i*i*20))
-	}
-
-	if err := kv.Commit(b, false); err != nil {
-		t.Fatal(err)
-	}
-
-	v, err := kv.View()
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(func() { _ = v.Close() })
-	return v
-}
-
-// buildResponse reads random values from the store into m, and builds a message with a header
-// before each value. It returns the message and its expected bytes.
-func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Message, []byte) {
+// buildResponse fills m with values of many sizes, and builds a message with a header before each
+// value. It returns the message and its expected bytes.
+func buildResponse(m *Memory, rnd *rand.Rand) (*Message, []byte) {
 	keys := rnd.Perm(64)[:1+rnd.IntN(8)]
-	m.Expect(rnd.IntN(400_000)) // The size hint may be too large or too small.
-	view := m.View(v)
 	var values [][]byte
-
 	for _, k := range keys {
-		value, err := view.Get([]byte{byte(k)})
-		if err != nil {
-			t.Error(err)
-		}
+		value := m.Allocate(1+k*k*20, rnd.IntN(400_000)) // The size hint may be too large or too small.
+		copy(value, bytes.Repeat([]byte{byte(k)}, len(value)))
 		values = append(values, value)
 	}
 
@@ -66,11 +36,10 @@ func buildResponse(t *testing.T, v store.View, m *Memory, rnd *rand.Rand) (*Mess
 }
 
 func TestMessageBuffersMatchInput(t *testing.T) {
-	v := newFilledStore(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var m Memory
-		packed, want := buildResponse(t, v, &m, rnd)
+		packed, want := buildResponse(&m, rnd)
 		if got := slices.Concat(packed.NetBuffers()...); !bytes.Equal(got, want) || packed.Len() != len(want) {
 			t.Fatalf("NetBuffers() has %d bytes and Len() = %d, want exactly the %d input bytes",
 				len(got), packed.Len(), len(want))
@@ -81,7 +50,6 @@ func TestMessageBuffersMatchInput(t *testing.T) {
 }
 
 func TestMemoryNotReusedWhileGRPCReads(t *testing.T) {
-	v := newFilledStore(t)
 	var all sync.WaitGroup
 	for seed := range uint64(8) {
 		all.Go(func() {
@@ -89,7 +57,7 @@ func TestMemoryNotReusedWhileGRPCReads(t *testing.T) {
 			for range 200 {
 				m := new(Memory)
 				released := make(chan struct{})
-				packed, want := buildResponse(t, v, m, rnd)
+				packed, want := buildResponse(m, rnd)
 				s := packed.GRPCBuffers(func() {
 					m.Release()
 					close(released)
@@ -123,12 +91,31 @@ func readLikeGRPC(t *testing.T, s mem.BufferSlice, want []byte, rnd *rand.Rand) 
 }
 
 func TestPreallocateCapsHugeSizeHint(t *testing.T) {
-	for _, bytes := range []int{math.MinInt, 0, math.MaxInt} {
+	for _, bytes := range []int{0, math.MaxInt} {
 		var m Memory
-		m.Expect(bytes)
+		m.Allocate(1, bytes)
 		if len(m.freeBufferSpace) > 2*preallocatedBytesMax {
-			t.Errorf("Expect(%d) preallocated %d bytes, want at most %d",
+			t.Errorf("Allocate(1, %d) preallocated %d bytes, want at most %d",
 				bytes, len(m.freeBufferSpace), 2*preallocatedBytesMax)
+		}
+		m.Release()
+	}
+}
+
+func TestMemoryBorrowsLittleMoreThanItUses(t *testing.T) {
+	for _, c := range []struct{ count, bytes, want int }{
+		{1024, 1050, 1<<20 + 32<<10},
+		{64, 16<<10 + 30, 1<<20 + 32<<10},
+		{4, 256<<10 + 30, 1<<20 + 512<<10},
+		{3, 300 << 10, 1 << 20},
+		{1, 3000, 4 << 10},
+	} {
+		var m Memory
+		for i := range c.count {
+			m.Allocate(c.bytes, (c.count-1-i)*c.bytes)
+		}
+		if got := m.BorrowedBytes(); got != c.want {
+			t.Errorf("BorrowedBytes() = %d after %d values of %d bytes, want %d", got, c.count, c.bytes, c.want)
 		}
 		m.Release()
 	}
@@ -148,8 +135,8 @@ func TestReleaseReturnsBuffersOnce(t *testing.T) {
 		t.Errorf("a nil and an empty Memory returned %d buffers, want 0", counting.putCount)
 	}
 
-	m.Expect(1 << 10)
-	m.Expect(1 << 20)
+	m.Allocate(1<<10, 0)
+	m.Allocate(1<<20, 0)
 	m.Release()
 	m.Release()
 	if counting.putCount != 2 || m.freeBufferSpace != nil {
@@ -172,8 +159,7 @@ func TestMemoryReleasedIfMostlyUnused(t *testing.T) {
 	const expectedBytes = 1 << 20
 	for _, usedBytes := range []int{100, expectedBytes} {
 		var m Memory
-		m.Expect(expectedBytes)
-		buffer := m.freeBufferSpace
+		buffer := m.Allocate(expectedBytes, 0)
 		copy(buffer, "batch")
 
 		values := [][]byte{buffer[:usedBytes]}

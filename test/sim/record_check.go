@@ -213,8 +213,9 @@ func readRecords(
 	}
 
 	var p readResult
-	source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
-		at, data, err := store.ReadEntryData(v, g, generation, i)
+	entries := partition.NewRaftEntrySource(v, g, generation)
+	source := func(i raftcore.Index, upcoming ...raftcore.Index) (raftcore.Position, []byte, error) {
+		at, data, err := entries(i, upcoming...)
 		p.lastEntryPosition = at
 		return at, data, err
 	}

@@ -427,9 +427,7 @@ func (c *partitionCommandCall) buildCommand() (command *partition.Command, err e
 
 	prefix := store.StateMachineKeyPrefix(g, generation)
 	if rnd.IntN(3) == 0 {
-		source := func(i raftcore.Index) (raftcore.Position, []byte, error) {
-			return store.ReadEntryData(v, g, generation, i)
-		}
+		source := partition.NewRaftEntrySource(v, g, generation)
 		rows := rnd.IntN(5)
 		sum, ok, err := partition.NextTimeIndexBackfill(v, prefix, source, func() bool {
 			rows--

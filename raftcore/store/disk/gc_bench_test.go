@@ -41,7 +41,7 @@ func (f readMeterFile) ReadAt(p []byte, at int64) (int, error) {
 	return n, err
 }
 
-func createStoreOnDisk(b *testing.B, fs vfs.FS, format raftcore.Version) PebbleOptions {
+func createStoreOnDisk(b testing.TB, fs vfs.FS, format raftcore.Version) PebbleOptions {
 	dir := b.TempDir()
 	o := PebbleOptions{Dir: filepath.Join(dir, "store"), JournalDir: filepath.Join(dir, "journal"), FS: fs}
 	o.setDefaults()

@@ -152,7 +152,6 @@ var (
 	_ store.ValueRestorer        = (*journalMigratingKV)(nil)
 	_ store.FirstOrLastKeyFinder = (*openCountingView)(nil)
 	_ engine.SmallValueScanner   = (*openCountingView)(nil)
-	_ store.ValueAppender        = (*openCountingView)(nil)
 )
 
 // View implements KV.

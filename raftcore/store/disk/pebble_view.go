@@ -14,7 +14,6 @@ type pebbleView struct{ snapshot *pebble.Snapshot }
 var (
 	_ store.FirstOrLastKeyFinder = (*pebbleView)(nil)
 	_ engine.SmallValueScanner   = (*pebbleView)(nil)
-	_ store.ValueAppender        = (*pebbleView)(nil)
 )
 
 func (v *pebbleView) Get(key []byte) ([]byte, error) {
@@ -99,15 +98,3 @@ func (v *pebbleView) ScanSmallValues(lo, hi []byte, bytesMax int, f func(key, va
 }
 
 func (v *pebbleView) Close() error { return v.snapshot.Close() }
-
-// AppendValue implements ValueAppender.
-func (v *pebbleView) AppendValue(dst, key []byte) ([]byte, error) {
-	value, closer, err := v.snapshot.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, store.ErrNotFound
-	}
-	if err != nil {
-		return nil, markIfCorrupt(err)
-	}
-	return append(dst, value...), markIfCorrupt(closer.Close())
-}

@@ -1,9 +1,6 @@
 package engine
 
 import (
-	"bytes"
-	"iter"
-
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/store/journal"
@@ -58,7 +55,7 @@ func (v *journaledView) ReadPart(dst, key []byte, bytesBeforeEnd int) bool {
 	}
 
 	span, ok := journal.ParsePointer(pointer)
-	return ok && v.readUnverified(dst, span, int(span.Length)-bytesBeforeEnd) == nil
+	return ok && v.readUnverified(dst, span, int(span.Length)-bytesBeforeEnd, nil) == nil
 }
 
 // Unpin implements IndexedView.
@@ -71,25 +68,8 @@ func (v *journaledView) Unpin(prefix []byte) (store.View, error) {
 
 // SetDiskPriority implements IndexedView.
 func (v *journaledView) SetDiskPriority(p diskbudget.Priority) {
-	v.budgeted = v.kv.journal.NewBudgetedReader(v.kv.budget, p)
-}
-
-// readAheadKeysMax limits the index keys that one cache miss examines for values to read ahead.
-const readAheadKeysMax = 512
-
-// spansBetween lists the journal values of the keys in (after, hi). A nil hi lists none.
-func (v *journaledView) spansBetween(after, hi []byte) iter.Seq[journal.ValueSpan] {
-	return func(yield func(journal.ValueSpan) bool) {
-		if bytes.Compare(after, hi) >= 0 {
-			return
-		}
-
-		keys := 0
-		// The list is only a hint, and reading the keys reports any error.
-		_ = v.index.Scan(append(bytes.Clone(after), 0), hi, false, func(_, value []byte) bool {
-			keys++
-			s, ok := journal.ParsePointer(value)
-			return (!ok || yield(s)) && keys < readAheadKeysMax
-		})
+	if v.budgeted != nil {
+		v.budgeted.Close()
 	}
+	v.budgeted = v.kv.journal.NewBudgetedReader(v.kv.budget, p)
 }

@@ -66,7 +66,7 @@ func (u *journalUnpinner) step(v *journaledView) (store.View, error) {
 		return v, err
 	}
 
-	v.kv.journal.Unpin(v.segmentPin)
+	v.releaseFiles()
 	return &unpinnedView{v.index, u.values}, nil
 }
 

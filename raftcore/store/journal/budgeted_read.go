@@ -15,12 +15,16 @@ type CachedReader interface {
 }
 
 // BudgetedReader reads values from the page cache if it can, and otherwise within a disk budget. It
-// is not safe for concurrent use, and its owner must have called Pin.
+// is not safe for concurrent use, and its owner must call Pin before it reads, and Close before Unpin.
 type BudgetedReader struct {
 	journal  *Journal
 	budget   *diskbudget.Budget
 	priority diskbudget.Priority
 	loaded   []extent // read ahead by the latest step
+
+	// The file of the latest read stays open, so that further cached reads from it take no lock.
+	segment *segment
+	file    CachedReader // nil if the file is not one
 }
 
 // extent is a byte range of one segment.
@@ -31,21 +35,23 @@ func (j *Journal) NewBudgetedReader(budget *diskbudget.Budget, p diskbudget.Prio
 	return &BudgetedReader{journal: j, budget: budget, priority: p}
 }
 
-// ReadValueInto is like Journal.ReadValueInto. upcoming lists the values that the caller will read
-// next. If s is not cached, some of them are loaded concurrently with it.
-func (r *BudgetedReader) ReadValueInto(dst []byte, s ValueSpan, upcoming iter.Seq[ValueSpan]) ([]byte, error) {
-	r.journal.pageCacheBypass.recordRead(s)
-	return appendVerifiedValue(dst, s, func(b []byte, at Position) error { return r.readAt(b, at, upcoming) })
-}
-
-// ReadUnverified is like Journal.ReadUnverified.
-func (r *BudgetedReader) ReadUnverified(dst []byte, s ValueSpan, offset int) error {
+// ReadUnverified is like Journal.ReadUnverified. upcoming lists the values that the caller will read
+// next, and may be nil. If s is not cached, some of them are loaded concurrently with it.
+func (r *BudgetedReader) ReadUnverified(dst []byte, s ValueSpan, offset int, upcoming iter.Seq[ValueSpan]) error {
 	if err := s.checkRange(offset, len(dst)); err != nil {
 		return err
 	}
 
 	r.journal.pageCacheBypass.recordRead(s)
-	return r.readAt(dst, s.Position+Position(offset), slices.Values([]ValueSpan(nil)))
+	return r.readAt(dst, s.Position+Position(offset), upcoming)
+}
+
+// Close releases the file of the latest read.
+func (r *BudgetedReader) Close() {
+	if r.segment != nil {
+		r.journal.releaseSegment(r.segment)
+	}
+	r.segment, r.file = nil, nil
 }
 
 func (r *BudgetedReader) readAt(b []byte, at Position, upcoming iter.Seq[ValueSpan]) error {
@@ -56,7 +62,7 @@ func (r *BudgetedReader) readAt(b []byte, at Position, upcoming iter.Seq[ValueSp
 
 	for len(b) > 0 {
 		// A cache miss makes the kernel start the read outside the budget, so ask for little.
-		n := r.journal.readCached(b[:min(len(b), diskbudget.StepBytes)], at)
+		n := r.readCached(b[:min(len(b), diskbudget.StepBytes)], at)
 		if n == 0 {
 			limit := r.budget.StepLimit(r.priority)
 			n = min(len(b), limit.Bytes)
@@ -94,8 +100,12 @@ func (r *BudgetedReader) readStep(b []byte, at Position, upcoming iter.Seq[Value
 // blocks share one request.
 func (r *BudgetedReader) planReadAhead(upcoming iter.Seq[ValueSpan], cost, limit diskbudget.Cost) diskbudget.Cost {
 	r.loaded = r.loaded[:0]
+	if upcoming == nil {
+		return cost
+	}
+
 	for s := range upcoming {
-		end := s.Position + Position(s.Length)
+		end := s.End()
 		last := len(r.loaded) - 1
 		isAdjacent := last >= 0 && r.loaded[last].to <= s.Position && s.Position < r.loaded[last].to+blockBytes
 
@@ -117,15 +127,20 @@ func (r *BudgetedReader) planReadAhead(upcoming iter.Seq[ValueSpan], cost, limit
 }
 
 // readCached returns 0 after an error, because the caller then does a normal read, which reports it.
-func (j *Journal) readCached(b []byte, at Position) int {
-	segment, err := j.acquireSegment(at.Segment())
-	if err != nil {
+func (r *BudgetedReader) readCached(b []byte, at Position) int {
+	if r.segment == nil || r.segment.id != at.Segment() {
+		r.Close()
+		segment, err := r.journal.acquireSegment(at.Segment())
+		if err != nil {
+			return 0
+		}
+
+		r.segment = segment
+		r.file, _ = segment.file.(CachedReader)
+	}
+
+	if r.file == nil {
 		return 0
 	}
-	defer j.releaseSegment(segment)
-
-	if file, ok := segment.file.(CachedReader); ok {
-		return file.ReadCached(b, at.Offset())
-	}
-	return 0
+	return r.file.ReadCached(b, at.Offset())
 }

@@ -72,8 +72,10 @@ func TestBudgetedReadWaitsOnlyIfUncached(t *testing.T) {
 			read := make(chan struct{}, c.values)
 			readAll := func() {
 				r := j.NewBudgetedReader(budget, diskbudget.Consumer)
+				defer r.Close()
 				for i, s := range spans {
-					got, err := r.ReadValueInto(nil, s, slices.Values(spans[i+1:]))
+					got := make([]byte, s.Length)
+					err := r.ReadUnverified(got, s, 0, slices.Values(spans[i+1:]))
 					if err != nil || !bytes.Equal(got, valueAt(i)) {
 						t.Errorf("%s: value %d differs from the written one (error %v)", c.name, i, err)
 					}

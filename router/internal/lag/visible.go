@@ -86,8 +86,8 @@ func (p *storedPartition) firstConsumableOffset(
 		return from, err
 	}
 
-	countedEntries := func(i raftcore.Index) (raftcore.Position, []byte, error) {
-		at, data, err := p.entries(i)
+	countedEntries := func(i raftcore.Index, upcoming ...raftcore.Index) (raftcore.Position, []byte, error) {
+		at, data, err := p.entries(i, upcoming...)
 		*bytesLeft -= len(data)
 		return at, data, err
 	}

@@ -149,6 +149,6 @@ func (u *untieredCopy) applyEntry(term uint64, e *raftcore.Entry, data []byte) e
 	return u.kv.Commit(b, true)
 }
 
-func (u *untieredCopy) readEntry(i raftcore.Index) (raftcore.Position, []byte, error) {
+func (u *untieredCopy) readEntry(i raftcore.Index, _ ...raftcore.Index) (raftcore.Position, []byte, error) {
 	return raftcore.Position{Index: i, Term: u.entries[i].term}, bytes.Clone(u.entries[i].data), nil
 }
