@@ -121,13 +121,24 @@ func (sc *scenario) runRandomAction() {
 	case n < 40:
 		sc.runInterrupted(sc.seal)
 	case n < 42:
-		sc.check(sc.kv.RemoveUnusedSpareSpace())
+		for range 1 + sc.rnd.IntN(2) {
+			sc.check(sc.kv.RemoveUnusedSpareSpace())
+		}
 	case n < 44:
 		sc.check(sc.kv.WriteSyncMarker())
 	case n < 46 && sc.isInReusedSegment():
 		sc.crash()
 	default:
-		sc.commit(sc.workload.nextBatch(), sc.rnd.IntN(3) == 0)
+		sc.commitAndMaybeCrash()
+	}
+}
+
+// commitAndMaybeCrash often loses the first write to a reused file, which leaves its old frames intact.
+func (sc *scenario) commitAndMaybeCrash() {
+	reusedBefore := sc.counts.ReusedSegments
+	sc.commit(sc.workload.nextBatch(), sc.rnd.IntN(3) == 0)
+	if sc.counts.ReusedSegments > reusedBefore && sc.rnd.IntN(4) == 0 {
+		sc.crash()
 	}
 }
 
@@ -216,7 +227,7 @@ func (sc *scenario) crash() {
 
 	sc.kv, sc.heldView, sc.indexJobs = nil, nil, nil
 	sc.index = sc.index.Crash(nil)
-	keep := func(_ uint64, bytes int) int { return min(bytes, sc.rnd.IntN(2*bytes+1)) }
+	keep := func(_ uint64, bytes int) int { return min(bytes, max(0, sc.rnd.IntN(3*bytes+1)-bytes/2)) }
 	sc.files, sc.sealedFiles = sc.files.Crash(keep), sc.sealedFiles.Crash(keep)
 }
 
