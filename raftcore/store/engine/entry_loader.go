@@ -21,7 +21,7 @@ const (
 	// readAheadRangesMax limits the separate file ranges that one cache miss loads. The kernel starts its
 	// own read-ahead only on a miss. When consumers replay many interleaved partitions, that needs far
 	// fewer requests than loading each entry, so a higher limit causes more requests.
-	readAheadRangesMax = 27
+	readAheadRangesMax = 15
 )
 
 // entryLoader reads the entries of one Raft log. It locates many with one scan of the index, and loads
