@@ -39,7 +39,8 @@ func TestSpareFilesNeedFormatAndRoom(t *testing.T) {
 		*space = tc.later
 		must(t, f.kv.DeleteDroppedSegments())
 		if got := f.kv.journal.SpareBytes(); got > 0 != tc.wantSpares || got > spareFilesMax*(66<<10) {
-			t.Errorf("%s: SpareBytes() = %d, want spare files = %t, at most %d", name, got, tc.wantSpares, spareFilesMax)
+			t.Errorf("%s: SpareBytes() = %d, want spare files = %t, at most %d",
+				name, got, tc.wantSpares, spareFilesMax)
 		}
 	}
 }
