@@ -92,8 +92,7 @@ func (c *Counters) observeSince(d *measure.Durations, startNanos int64) {
 	}
 }
 
-// updateQueueGauges updates the queue gauges when a write is queued (delta = 1) or finished (delta
-// = -1).
+// updateQueueGauges adds writes to the gauges of the LogWriter's queue. Negative numbers remove them.
 func (c *Counters) updateQueueGauges(writes, bytes int) {
 	c.QueueWrites.Add(int64(writes))
 	c.QueueBytes.Add(int64(bytes))

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"os"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -42,8 +43,8 @@ func writeParts(f vfs.File, parts [][]byte, at int64) error {
 	return nil
 }
 
-// FlushRange implements journal.RangeFlusher. It makes an fsync where sync_file_range is missing, or does
-// nothing, as on ZFS.
+// FlushRange implements journal.RangeFlusher. It makes an fsync where sync_file_range is missing, is
+// refused by a seccomp filter, or does nothing, as on ZFS.
 func (f *segmentFile) FlushRange(offset, length int64) error {
 	var fs unix.Statfs_t
 	if f.Fd() == vfs.InvalidFd || unix.Fstatfs(int(f.Fd()), &fs) != nil || uint32(fs.Type) == zfsMagic {
@@ -51,10 +52,11 @@ func (f *segmentFile) FlushRange(offset, length int64) error {
 	}
 
 	err := unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
-	if err == unix.ENOSYS || err == unix.EINTR {
+	switch err {
+	case unix.ENOSYS, unix.EPERM, unix.EINVAL, unix.EOPNOTSUPP, unix.EINTR:
 		return f.Sync()
 	}
-	return err
+	return os.NewSyscallError("sync_file_range", err)
 }
 
 // DropCache implements journal.CacheDropper.
@@ -85,10 +87,12 @@ func isCopyOnWrite(fs *unix.Statfs_t) bool {
 	return slices.Contains([]uint32{unix.BTRFS_SUPER_MAGIC, zfsMagic, bcachefsMagic}, uint32(fs.Type))
 }
 
-// isWorthOverwriting reports whether a file has no other hard link, and is overwritten in place. A file
-// that cannot be examined is not.
+// isWorthOverwriting reports whether path is a regular file with one hard link, on a file system that
+// overwrites in place. A symbolic link would send new records to another disk. If the file cannot be
+// examined, the result is false.
 func isWorthOverwriting(path string) bool {
 	var stat unix.Stat_t
 	var fs unix.Statfs_t
-	return unix.Stat(path, &stat) == nil && stat.Nlink == 1 && unix.Statfs(path, &fs) == nil && !isCopyOnWrite(&fs)
+	return unix.Lstat(path, &stat) == nil && stat.Mode&unix.S_IFMT == unix.S_IFREG && stat.Nlink == 1 &&
+		unix.Statfs(path, &fs) == nil && !isCopyOnWrite(&fs)
 }

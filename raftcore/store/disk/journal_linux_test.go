@@ -21,6 +21,11 @@ func TestLinkedSegmentIsNotReused(t *testing.T) {
 		t.Errorf("CanReuse() of a file with one link = %t, want %t", got, want)
 	}
 
+	must(t, os.Symlink(path, filepath.Join(files.dir, "moved")))
+	if files.CanReuse("moved") {
+		t.Error("CanReuse() of a symbolic link = true, want false")
+	}
+
 	must(t, os.Link(path, filepath.Join(t.TempDir(), "copy")))
 	if files.CanReuse("segment") {
 		t.Error("CanReuse() of a file with two links = true, want false")

@@ -8,7 +8,7 @@ func writeParts(f vfs.File, parts [][]byte, at int64) error { return writePartsO
 
 func (*segmentFS) hasOtherLinks(uint32) bool { return false }
 
-// isWorthOverwriting is false, because the hard links are unknown.
+// isWorthOverwriting returns false, because only the Linux build can count the hard links of a file.
 func isWorthOverwriting(string) bool { return false }
 
 // FlushRange implements journal.RangeFlusher with an fsync.

@@ -74,7 +74,7 @@ func (k *JournaledKV) WriteSyncMarker() error {
 }
 
 // DeleteDroppedSegments deletes the segment files that CollectGarbage has dropped, unless an open
-// view still needs them. If the disk has room, it keeps a few for reuse.
+// view still needs them. If the disk has free space, it keeps a few for reuse.
 func (k *JournaledKV) DeleteDroppedSegments() error {
 	if err := errors.Join(k.limitSpareFiles(), k.journal.DeleteDropped()); err != nil {
 		return k.MarkFailed("delete unused journal segments: %w", err)

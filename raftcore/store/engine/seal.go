@@ -31,7 +31,7 @@ var ErrNoRoomToSeal = errors.New("the disk has too little free space for a seale
 // sealingState is the part of a JournaledKV that connects it with its Sealer.
 type sealingState struct {
 	*sealer.Sealer
-	// Only Scrub uses these.
+	// Only the goroutine that calls Scrub uses the two scrubbers.
 	scrubber        sealer.Scrubber
 	newFileScrubber sealer.NewFileScrubber
 

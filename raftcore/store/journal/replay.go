@@ -111,7 +111,10 @@ func (j *Journal) replaySegment(start Position, isLast bool, replay func(*Frame)
 	if j.onTornTail != nil {
 		j.onTornTail(end)
 	}
-	return writeSegmentEndFrame(s.file, end)
+	if err := writeSegmentEndFrame(s.file, end); err != nil {
+		return err
+	}
+	return j.truncateRecoveredSegment(s, end.Offset()+frameHeaderBytes)
 }
 
 func newSyncedDataError(synced, validEnd Position) error {

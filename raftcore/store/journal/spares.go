@@ -156,3 +156,18 @@ func (j *Journal) truncateReusedFile(size int64) error {
 	}
 	return nil
 }
+
+// truncateRecoveredSegment removes the old data that a crash has left after the end of a reused file. Only
+// such a file can have its full size before its last frame.
+func (j *Journal) truncateRecoveredSegment(s *segment, size int64) error {
+	name, fileSize := SegmentFileName(s.id), s.sizeBytes.Load()
+	if fileSize < j.segmentBytes || fileSize <= size || j.spares.fs == nil || !j.spares.fs.CanReuse(name) {
+		return nil
+	}
+
+	j.mu.Lock()
+	j.closedBytes -= fileSize - size
+	s.sizeBytes.Store(size)
+	j.mu.Unlock()
+	return j.spares.fs.Truncate(name, size)
+}

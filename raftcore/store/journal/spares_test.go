@@ -149,3 +149,18 @@ func TestSpareFilesGiveWay(t *testing.T) {
 	must(t, err)
 	wantFiles(t, files, "4.seg 5.seg 6.seg")
 }
+
+func TestCrashRecoveryRemovesOldData(t *testing.T) {
+	files := NewMemFS()
+	j := openWithSpares(t, files, 1, 1)
+	fillUntil(t, j, 3, "y")
+	must(t, j.Sync())
+
+	files = files.Crash(func(uint64, int) int { return 0 })
+	j, replayed, err := openAndReplay(Options{FS: files, SegmentBytes: testSegmentBytes}, PositionAt(3, 0))
+	must(t, err)
+	if len(replayed) != 1 || hasOldData(files, 3) || j.SizeOf(3) > blockBytes {
+		t.Errorf("Open() replays %d frames, and keeps %d bytes of the segment, want one frame and no old data",
+			len(replayed), j.SizeOf(3))
+	}
+}
