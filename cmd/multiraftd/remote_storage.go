@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/multiraftd/multiraftd/client/backup/bucket"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/internal/s3flags"
 	"github.com/multiraftd/multiraftd/node"
@@ -28,7 +27,7 @@ var remoteStorageSettings = []settingDefinition{
 		docsDescription: "The default is `AWS_ENDPOINT_URL`, or else Amazon S3."},
 	{name: "s3-region",
 		flagUsage:       "`region` of the bucket",
-		docsDescription: "The default is `AWS_REGION`, or else `us-east-1`."},
+		docsDescription: "The default is `AWS_REGION`, or else `us-east-1`. The region in an Amazon endpoint overrides it."},
 	{name: "s3-credentials", isPath: true,
 		flagUsage: "AWS credentials `file` for the bucket",
 		docsDescription: "The node reads the file again for every request, so the credentials can be renewed. By " +
@@ -41,6 +40,18 @@ var remoteStorageSettings = []settingDefinition{
 	{name: "s3-addressing", defaultValue: "auto",
 		flagUsage:       "`style` of request URLs: path (HOST/BUCKET), virtual (BUCKET.HOST) or auto",
 		docsDescription: "`auto` is `virtual` for Amazon S3, and `path` for most other object stores."},
+	{name: "s3-ca", isPath: true,
+		flagUsage:       "PEM `file` with the object store's private CA",
+		docsDescription: "The default is `AWS_CA_BUNDLE`. The node reads the file once, and also trusts the system's CAs."},
+	{name: "s3-sse",
+		flagUsage:       "server-side encryption `mode` that uploads request: AES256 or aws:kms",
+		docsDescription: "By default, uploads have no encryption header, and the bucket's default encryption applies."},
+	{name: "s3-sse-kms-key",
+		flagUsage:       "ID or ARN of the KMS `key` for --s3-sse aws:kms",
+		docsDescription: "By default, the object store chooses the key."},
+	{name: "s3-storage-class",
+		flagUsage:       "storage `class` of objects of 128 KiB or more, such as STANDARD_IA",
+		docsDescription: "The archive classes `GLACIER` and `DEEP_ARCHIVE` are refused."},
 }
 
 // applyRemoteStorageSettings sends no request. A node with an unreachable bucket still serves clients.
@@ -57,6 +68,8 @@ func (e mergedSettings) applyRemoteStorageSettings(cfg *node.Config, bad func(st
 	flags := s3flags.Flags{
 		Endpoint: e.Text("s3-endpoint"), Region: e.Text("s3-region"),
 		CredentialsFile: e.Text("s3-credentials"), Addressing: e.Text("s3-addressing"),
+		CAFile: e.Text("s3-ca"), StorageClass: e.Text("s3-storage-class"),
+		Encryption: e.Text("s3-sse"), KMSKey: e.Text("s3-sse-kms-key"),
 	}
 	if flags.UseRole, err = strconv.ParseBool(e.Text("s3-role")); err != nil {
 		bad("%s %q: want true or false", e.flagNameWithSource("s3-role"), e.Text("s3-role"))
@@ -70,7 +83,7 @@ func (e mergedSettings) applyRemoteStorageSettings(cfg *node.Config, bad func(st
 }
 
 func openRemoteStore(location string, flags *s3flags.Flags) (node.RemoteStore, error) {
-	if !bucket.IsURL(location) {
+	if !s3flags.IsURL(location) {
 		if strings.Contains(location, "://") {
 			return nil, errors.New("want s3://BUCKET/PATH or a directory. For another provider than Amazon S3, " +
 				"such as Google Cloud Storage, also set --s3-endpoint")
@@ -88,26 +101,20 @@ func openRemoteStore(location string, flags *s3flags.Flags) (node.RemoteStore, e
 		return node.RemoteDirectory(dir)
 	}
 
-	c, err := flags.Config(location)
-	if err != nil {
-		return nil, err
-	}
-
 	// Only the syntax can keep the node from starting.
-	unsigned, err := bucket.Open(bucket.Config{
-		URL: c.URL, Endpoint: c.Endpoint, Region: c.Region, Addressing: c.Addressing, AccessKey: "-", SecretKey: "-",
-	})
+	location, err := flags.Normalize(location)
 	if err != nil {
 		return nil, err
 	}
-	return &lazyBucket{config: c, location: unsigned.String()}, nil
+	return &lazyBucket{flags: flags, location: location}, nil
 }
 
-// checkCredentialsFile checks that the bucket's credentials file, if any, is usable. It sends no request.
+// checkCredentialsFile checks that the bucket's credentials file and CA file, if any, are usable. It
+// sends no request.
 func checkCredentialsFile(store node.RemoteStore) error {
-	if l, ok := store.(*lazyBucket); ok && l.config.CredentialsFile != "" {
-		if _, err := bucket.Open(l.config); err != nil {
-			return usageErrorf("--s3-credentials: %v", err)
+	if l, ok := store.(*lazyBucket); ok {
+		if err := l.flags.CheckFiles(l.location); err != nil {
+			return usageErrorf("%v", err)
 		}
 	}
 	return nil
@@ -116,19 +123,19 @@ func checkCredentialsFile(store node.RemoteStore) error {
 // lazyBucket loads its credentials at the first request. While they are missing, each request fails
 // and tries again.
 type lazyBucket struct {
-	config   bucket.Config
+	flags    *s3flags.Flags
 	location string
 
 	mu     sync.Mutex
-	opened *bucket.Bucket
+	opened s3flags.Store
 }
 
 func (l *lazyBucket) String() string { return l.location }
 
-func (l *lazyBucket) withBucket(request func(*bucket.Bucket) error) (err error) {
+func (l *lazyBucket) withBucket(request func(s3flags.Store) error) (err error) {
 	l.mu.Lock()
 	if l.opened == nil {
-		l.opened, err = bucket.Open(l.config)
+		l.opened, err = l.flags.Open(l.location)
 	}
 	b := l.opened
 	l.mu.Unlock()
@@ -140,11 +147,11 @@ func (l *lazyBucket) withBucket(request func(*bucket.Bucket) error) (err error) 
 }
 
 func (l *lazyBucket) PutObject(ctx context.Context, name string, data []byte) error {
-	return l.withBucket(func(b *bucket.Bucket) error { return b.PutObject(ctx, name, data) })
+	return l.withBucket(func(b s3flags.Store) error { return b.PutObject(ctx, name, data) })
 }
 
 func (l *lazyBucket) ReadRange(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
-	err = l.withBucket(func(b *bucket.Bucket) (err error) {
+	err = l.withBucket(func(b s3flags.Store) (err error) {
 		data, err = b.ReadRange(ctx, name, offset, length)
 		return err
 	})
@@ -152,9 +159,9 @@ func (l *lazyBucket) ReadRange(ctx context.Context, name string, offset, length 
 }
 
 func (l *lazyBucket) ListPrefix(ctx context.Context, prefix string, each func(name string) error) error {
-	return l.withBucket(func(b *bucket.Bucket) error { return b.ListPrefix(ctx, prefix, each) })
+	return l.withBucket(func(b s3flags.Store) error { return b.ListPrefix(ctx, prefix, each) })
 }
 
 func (l *lazyBucket) Remove(ctx context.Context, name string) error {
-	return l.withBucket(func(b *bucket.Bucket) error { return b.Remove(ctx, name) })
+	return l.withBucket(func(b s3flags.Store) error { return b.Remove(ctx, name) })
 }

@@ -11,10 +11,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/multiraftd/multiraftd/client/backup"
@@ -43,7 +45,8 @@ type Config struct {
 	// Endpoint is the URL of the object store, such as https://s3.example.org:9000. The default is
 	// Amazon S3.
 	Endpoint string
-	// Region is the bucket's region. The default is us-east-1.
+	// Region is the bucket's region, unless Endpoint is one of Amazon's and names a region. The default
+	// is us-east-1.
 	Region string
 	// AccessKey and SecretKey are the credentials. Temporary credentials also need SessionToken.
 	AccessKey, SecretKey, SessionToken string
@@ -57,6 +60,14 @@ type Config struct {
 	UseRole bool
 	// Addressing selects how requests name the bucket.
 	Addressing Addressing
+	// CAFile is a PEM file with CA certificates that are trusted in addition to the system's.
+	CAFile string
+	// Encryption is the server-side encryption that each upload requests: "AES256", "aws:kms", or
+	// empty for the bucket's default. KMSKey optionally selects the key for "aws:kms".
+	Encryption, KMSKey string
+	// StorageClass is the class, such as STANDARD_IA, of objects of 128 KiB or more. Smaller objects
+	// and those written by Swap get the default class. Open rejects Amazon's archive classes.
+	StorageClass string
 }
 
 // Addressing selects whether the bucket name is part of a request's host name or of its path.
@@ -102,6 +113,8 @@ type Bucket struct {
 	// sendsMD5 is true if single-request uploads have a Content-MD5 header, and sendsMultipartMD5
 	// if multipart uploads do. S3 requires a checksum in a bucket with Object Lock retention.
 	sendsMD5, sendsMultipartMD5 bool
+	encryption                  encrypt.ServerSide // nil for the bucket's default
+	storageClass                string
 }
 
 // Open validates c, loads the credentials and returns a Bucket. Open sends no request, so an
@@ -126,7 +139,6 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 		return nil, err
 	}
 
-	region := cmp.Or(c.Region, defaultRegion)
 	endpoint, err := parseEndpoint(cmp.Or(c.Endpoint, "https://s3.amazonaws.com"))
 	if err != nil {
 		return nil, err
@@ -137,6 +149,17 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 		return nil, err
 	}
 
+	encryption, err := c.newEncryption()
+	if err := cmp.Or(err, checkStorageClass(c.StorageClass)); err != nil {
+		return nil, err
+	}
+
+	transport, err = withCAFile(transport, c.CAFile)
+	if err != nil {
+		return nil, err
+	}
+
+	c.Region = cmp.Or(regionOfEndpoint(endpoint), c.Region)
 	keys, err := c.newCredentials(transport, now)
 	if err != nil {
 		return nil, err
@@ -145,7 +168,7 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Creds:        keys,
 		Secure:       endpoint.Scheme == "https",
-		Region:       region,
+		Region:       cmp.Or(c.Region, defaultRegion),
 		BucketLookup: lookup,
 		Transport:    credentialRenewingTransport{transport, keys},
 		MaxRetries:   requestTriesMax,
@@ -154,12 +177,26 @@ func open(c Config, transport *http.Transport, now func() time.Time) (*Bucket, e
 		return nil, fmt.Errorf("%s: %w", c.URL, err)
 	}
 
+	// By default, the minio client replaces Amazon's host names with dual-stack ones, which the private
+	// DNS of a VPC endpoint does not cover.
+	client.SetS3EnableDualstack(strings.Contains(endpoint.Hostname(), "dualstack."))
+
 	// Omit Content-MD5 where it cannot work. S3 Express (directory) buckets do not support it. For
 	// Google Cloud Storage, the minio client streams a large upload in one request, so it cannot
 	// compute the checksum in advance.
 	sendsMD5 := !s3utils.IsS3ExpressBucket(name)
 	return &Bucket{s3Client: minio.Core{Client: client}, bucketName: name, keyPrefix: path, endpoint: endpoint.String(),
-		sendsMD5: sendsMD5, sendsMultipartMD5: sendsMD5 && !s3utils.IsGoogleEndpoint(*endpoint)}, nil
+		sendsMD5: sendsMD5, sendsMultipartMD5: sendsMD5 && !s3utils.IsGoogleEndpoint(*endpoint),
+		encryption: encryption, storageClass: c.StorageClass}, nil
+}
+
+// amazonRegionPattern excludes the other words that an endpoint can have in place of a region, such as
+// "accelerate".
+var amazonRegionPattern = regexp.MustCompile(`^[a-z]+(-[a-z]+)+-[0-9]+$`)
+
+// regionOfEndpoint returns the region in one of Amazon's host names, or "".
+func regionOfEndpoint(endpoint *url.URL) string {
+	return amazonRegionPattern.FindString(s3utils.GetRegionFromURL(*endpoint))
 }
 
 // parseURL splits s3://BUCKET/PATH into the bucket name and the key prefix.
@@ -222,21 +259,17 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 	// Buffers the first upload part, which is the whole content of most backup files.
 	var first bytes.Buffer
 	n, err := io.CopyN(&first, content, uploadPartBytes)
+	options := b.uploadOptions(n)
+	options.Progress = uploadProgressReporter{ctx}
+
 	switch {
 	case errors.Is(err, io.EOF): // the content fits in one part
 		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(first.Bytes()), n,
-			minio.PutObjectOptions{
-				DisableMultipart: true,
-				SendContentMd5:   b.sendsMD5,
-				Progress:         uploadProgressReporter{ctx},
-			})
+			options)
 	case err == nil:
+		options.DisableMultipart, options.PartSize, options.SendContentMd5 = false, uploadPartBytes, b.sendsMultipartMD5
 		_, err = b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, io.MultiReader(&first, content), -1,
-			minio.PutObjectOptions{
-				PartSize:       uploadPartBytes,
-				SendContentMd5: b.sendsMultipartMD5,
-				Progress:       uploadProgressReporter{ctx},
-			})
+			options)
 	}
 	return b.wrapErrorWithAdvice(err)
 }
@@ -245,11 +278,8 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.Reader) error 
 // [backup.Swapper] with a conditional write. If the object store does not implement conditional
 // writes, Swap writes unconditionally.
 func (b *Bucket) Swap(ctx context.Context, name string, old, content []byte) error {
-	options := minio.PutObjectOptions{
-		DisableMultipart: true,
-		SendContentMd5:   b.sendsMD5,
-		Progress:         uploadProgressReporter{ctx},
-	}
+	options := b.uploadOptions(0) // the file is soon replaced, so it keeps the default storage class
+	options.Progress = uploadProgressReporter{ctx}
 
 	if old == nil {
 		options.SetMatchETagExcept("*")

@@ -1,6 +1,8 @@
 package bucket
 
 import (
+	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,13 +22,22 @@ func (b *Bucket) wrapErrorWithAdvice(err error) error {
 
 	var unreachable *url.Error
 	var dial *net.OpError
+	contacted := b.endpoint
 	if errors.As(err, &unreachable) {
-		// Remove the URL, because the message below already names the endpoint.
+		// The host can differ from the endpoint's, because it can include the bucket and the region.
+		if u, parseErr := url.Parse(unreachable.URL); parseErr == nil && u.Host != "" {
+			contacted = u.Scheme + "://" + u.Host
+		}
 		err = unreachable.Err
+	}
+
+	if _, isUnknownCA := errors.AsType[x509.UnknownAuthorityError](err); isUnknownCA {
+		return fmt.Errorf("the certificate of %s is not trusted; pass its CA with --s3-ca or AWS_CA_BUNDLE: %w",
+			contacted, err)
 	}
 	if unreachable != nil || errors.As(err, &dial) {
 		return fmt.Errorf("the object store at %s is unreachable: %w; check --s3-endpoint or AWS_ENDPOINT_URL",
-			b.endpoint, err)
+			contacted, err)
 	}
 
 	var r minio.ErrorResponse
@@ -65,8 +76,16 @@ func (b *Bucket) adviceForS3Error(r *minio.ErrorResponse) string {
 		return "this machine's clock differs too much from the object store's clock; synchronize the clock"
 	case "AccessDenied":
 		return fmt.Sprintf("access to bucket %s was denied; the access key needs s3:ListBucket, s3:GetObject, "+
-			"s3:PutObject and s3:DeleteObject, and with SSE-KMS kms:GenerateDataKey and kms:Decrypt", b.bucketName)
+			"s3:PutObject and s3:DeleteObject, and with SSE-KMS kms:GenerateDataKey and kms:Decrypt. "+
+			"If the bucket's policy requires an encryption header, set --s3-sse and --s3-sse-kms-key", b.bucketName)
+	case "InvalidStorageClass":
+		return fmt.Sprintf("the object store at %s has no storage class %s; check --s3-storage-class",
+			b.endpoint, b.storageClass)
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "IllegalLocationConstraintException":
+		if u, err := url.Parse(b.endpoint); err == nil && regionOfEndpoint(u) != "" {
+			return fmt.Sprintf("bucket %s is not in the region of %s; use the endpoint of %s",
+				b.bucketName, b.endpoint, cmp.Or(r.Region, "its region"))
+		}
 		if r.Region != "" {
 			return fmt.Sprintf("bucket %s is in another region; set AWS_REGION=%s, or --s3-region if it is given",
 				b.bucketName, r.Region)

@@ -17,7 +17,7 @@ import (
 // ReadRange, ListPrefix, Remove and String, it implements node.RemoteStore.
 func (b *Bucket) PutObject(ctx context.Context, name string, data []byte) error {
 	_, err := b.s3Client.Client.PutObject(ctx, b.bucketName, b.keyPrefix+name, bytes.NewReader(data), int64(len(data)),
-		minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: b.sendsMD5})
+		b.uploadOptions(int64(len(data))))
 	return b.wrapErrorWithAdvice(err)
 }
 

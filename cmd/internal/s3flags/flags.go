@@ -15,6 +15,7 @@ import (
 // environment variables.
 type Flags struct {
 	Endpoint, Region, CredentialsFile, Addressing string
+	CAFile, Encryption, KMSKey, StorageClass      string
 	UseRole                                       bool
 }
 
@@ -28,6 +29,13 @@ func (f *Flags) Config(location string) (c bucket.Config, err error) {
 		Endpoint:        cmp.Or(f.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")),
 		Region:          cmp.Or(f.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 		Profile:         os.Getenv("AWS_PROFILE"),
+		CAFile:          cmp.Or(f.CAFile, os.Getenv("AWS_CA_BUNDLE")),
+		Encryption:      f.Encryption,
+		KMSKey:          f.KMSKey,
+		StorageClass:    f.StorageClass,
+	}
+	if err := cliutil.ExpandHomeInPaths(&c.CAFile); err != nil {
+		return c, err
 	}
 
 	c.Addressing, err = parseAddressing(f.Addressing)

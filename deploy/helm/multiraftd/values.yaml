@@ -29,6 +29,13 @@ remoteStorage:
   existingSecret: ""
   # Use the IAM role of `serviceAccount` instead of an access key.
   useRole: false
+  # Secret whose key ca.crt holds the object store's private CA.
+  caSecret: ""
+  # Server-side encryption that uploads request, AES256 or aws:kms, and the key for aws:kms.
+  sse: ""
+  kmsKey: ""
+  # S3 storage class, such as STANDARD_IA.
+  storageClass: ""
 
 kafka:
   # Serve Kafka clients inside the Kubernetes cluster on port 9092.
@@ -105,6 +112,13 @@ backup:
   # Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID.
   existingSecret: ""
   serviceAccountName: ""
+  # Secret whose key ca.crt holds the object store's private CA.
+  caSecret: ""
+  # Server-side encryption that uploads request, AES256 or aws:kms, and the key for aws:kms.
+  sse: ""
+  kmsKey: ""
+  # S3 storage class, such as STANDARD_IA.
+  storageClass: ""
   # Additional flags for `mrctl backup`, such as --s3-role.
   extraArgs: []
 

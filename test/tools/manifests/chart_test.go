@@ -212,6 +212,26 @@ func TestChartPassesRemoteStorageToNodes(t *testing.T) {
 	}
 }
 
+func TestChartPassesObjectStoreOptions(t *testing.T) {
+	for section, enable := range map[string]string{"remoteStorage": "nodes=3", "backup": "backup.enabled=true"} {
+		args := []string{"template", "log", chartDir, "--set=" + enable}
+		for _, value := range strings.Fields("location=s3://b/p caSecret=ca sse=aws:kms kmsKey=k storageClass=C") {
+			args = append(args, "--set="+section+"."+value)
+		}
+		rendered, err := runHelm(t, args...)
+		must(t, err)
+
+		for _, want := range []string{
+			"--s3-ca=/object-store-ca/ca.crt", "mountPath: /object-store-ca", `secretName: "ca"`,
+			"--s3-sse=aws:kms", "--s3-sse-kms-key=k", "--s3-storage-class=C",
+		} {
+			if !bytes.Contains(rendered, []byte(want)) {
+				t.Errorf("the chart with the values of %s lacks %s", section, want)
+			}
+		}
+	}
+}
+
 func TestChartNotesWarnAboutOpenExternalAccess(t *testing.T) {
 	const auth = "auth.enabled=true,auth.admin.existingSecret=a"
 	for values, wantWarning := range map[string]bool{

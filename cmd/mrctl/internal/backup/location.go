@@ -4,7 +4,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/client/backup"
-	"github.com/multiraftd/multiraftd/client/backup/bucket"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/internal/s3flags"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
@@ -28,21 +27,21 @@ func (f *s3Flags) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&f.Addressing, "s3-addressing", "auto",
 		"`style` of request URLs: path (HOST/BUCKET), virtual (BUCKET.HOST), or auto, which is virtual for Amazon S3 "+
 			"and path for most other object stores")
+	flags.StringVar(&f.CAFile, "s3-ca", "", "PEM `file` with the object store's private CA (environment AWS_CA_BUNDLE)")
+	flags.StringVar(&f.Encryption, "s3-sse", "", "server-side encryption `mode` that uploads request: AES256 or aws:kms")
+	flags.StringVar(&f.KMSKey, "s3-sse-kms-key", "", "ID or ARN of the KMS `key` for --s3-sse aws:kms")
+	flags.StringVar(&f.StorageClass, "s3-storage-class", "",
+		"storage `class` of uploads of 128 KiB or more, such as STANDARD_IA")
 }
 
 // openLocation returns the backup location for a command-line argument, which is a directory or an
 // s3:// URL.
 func (f *s3Flags) openLocation(location string) (backup.Place, error) {
-	if !bucket.IsURL(location) {
+	if !s3flags.IsURL(location) {
 		dir, err := cliutil.ExpandHome(location)
 		return backup.Folder(dir), cli.UsageError(err)
 	}
 
-	c, err := f.Config(location)
-	if err != nil {
-		return nil, cli.UsageError(err)
-	}
-
-	b, err := bucket.Open(c)
-	return b, cli.UsageError(err)
+	store, err := f.Open(location)
+	return store, cli.UsageError(err)
 }

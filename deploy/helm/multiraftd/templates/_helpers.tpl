@@ -36,9 +36,10 @@ app.kubernetes.io/name: {{ include "multiraftd.name" . | quote }}
 {{- $s := dict "data-dir" "/data" "client-addr" ":7070" "peer-addr" ":7080" "http-addr" ":7090" "log-format" "json" -}}
 {{- if not (include "multiraftd.tlsSecret" .) }}{{ $_ := set $s "insecure" true }}{{ end -}}
 {{- $remote := .Values.remoteStorage | default dict -}}
-{{- range $key, $name := dict "location" "remote-storage" "endpoint" "s3-endpoint" "region" "s3-region" "useRole" "s3-role" }}
+{{- range $key, $name := dict "location" "remote-storage" "endpoint" "s3-endpoint" "region" "s3-region" "useRole" "s3-role" "sse" "s3-sse" "kmsKey" "s3-sse-kms-key" "storageClass" "s3-storage-class" }}
 {{- with get $remote $key }}{{ $_ := set $s $name . }}{{ end }}
 {{- end -}}
+{{- if $remote.caSecret }}{{ $_ := set $s "s3-ca" "/object-store-ca/ca.crt" }}{{ end -}}
 {{- range $key, $value := .Values.settings }}{{ $_ := set $s $key $value }}{{ end -}}
 {{- toYaml $s -}}
 {{- end -}}

@@ -105,16 +105,31 @@ The pod template of a Job that runs mrctl on the backup location. The argument i
         {{- range prepend (index . 2) ($backup.location | default "/backup") }}
         - {{ include "multiraftd.literal" . }}
         {{- end }}
+        {{- range $key, $name := dict "sse" "s3-sse" "kmsKey" "s3-sse-kms-key" "storageClass" "s3-storage-class" }}
+        {{- with get $backup $key }}
+        - {{ include "multiraftd.literal" (printf "--%s=%s" $name .) }}
+        {{- end }}
+        {{- end }}
+        {{- if $backup.caSecret }}
+        - --s3-ca=/object-store-ca/ca.crt
+        {{- end }}
       {{- with $backup.existingSecret }}
       envFrom:
         - secretRef: {name: {{ quote . }}}
       {{- end }}
       {{- include "multiraftd.mrctl" $root | nindent 6 }}
+        {{- if $backup.caSecret }}
+        - {name: object-store-ca, mountPath: /object-store-ca, readOnly: true}
+        {{- end }}
         {{- if $backup.existingClaim }}
         - {name: backup, mountPath: /backup}
         {{- end }}
   volumes:
     {{- include "multiraftd.mrctlVolumes" (list $root false) | nindent 4 }}
+    {{- with $backup.caSecret }}
+    - name: object-store-ca
+      secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
+    {{- end }}
     {{- with $backup.existingClaim }}
     - name: backup
       persistentVolumeClaim: {claimName: {{ quote . }}}

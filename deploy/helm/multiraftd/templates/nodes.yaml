@@ -216,8 +216,11 @@ spec:
             {{- if $v.auth.enabled }}
             - {name: admin, mountPath: /admin, readOnly: true}
             {{- end }}
+            {{- if ($v.remoteStorage).caSecret }}
+            - {name: object-store-ca, mountPath: /object-store-ca, readOnly: true}
+            {{- end }}
             {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
-      {{- if or $addresses $v.zones.nodeLabel $tls $v.extraVolumes }}
+      {{- if or $addresses $v.zones.nodeLabel $tls ($v.remoteStorage).caSecret $v.extraVolumes }}
       volumes:
         {{- if $addresses }}
         - name: config
@@ -243,6 +246,10 @@ spec:
         {{- if $v.auth.enabled }}
         - name: admin
           secret: {secretName: {{ quote $v.auth.admin.existingSecret }}}
+        {{- end }}
+        {{- with ($v.remoteStorage).caSecret }}
+        - name: object-store-ca
+          secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
         {{- end }}
         {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- end }}
