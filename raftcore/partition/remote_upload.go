@@ -14,8 +14,8 @@ type LocalRetention struct {
 	Millis, Bytes int64
 	// All makes every stable record due, because the disk is filling up.
 	All bool
-	// ObjectBytes is the size of a full object. A smaller object is uploaded only if its oldest
-	// record is older than Millis plus PartialAfterMillis.
+	// An object ends at ObjectBytes, or once its append times span PartialAfterMillis, unless that is 0.
+	// It is uploaded when all of its records are due. PlanUpload describes the exception.
 	ObjectBytes, PartialAfterMillis int64
 }
 
@@ -30,6 +30,11 @@ type UploadPlan struct {
 
 // IsDue reports whether there is an object to upload.
 func (p *UploadPlan) IsDue() bool { return p.to > p.offload.Object.From }
+
+// Bytes returns the size of the object's batches.
+func (p *UploadPlan) Bytes() int64 {
+	return int64(p.offload.Object.endBytes - p.offload.Object.startBytes)
+}
 
 // Range returns the offsets of the object.
 func (p *UploadPlan) Range() (from, to raftcore.Offset) { return p.offload.Object.From, p.to }
@@ -49,7 +54,7 @@ func (r LocalRetention) PlanUpload(
 			"turn tiered storage off for the topic")
 	}
 
-	end, err := r.dueEnd(v, prefix, &b, nowMillis)
+	end, endBySize, err := r.dueEnd(v, prefix, &b, nowMillis)
 	if err != nil || end <= b.firstIndexedOffset() {
 		return p, err
 	}
@@ -67,14 +72,26 @@ func (r LocalRetention) PlanUpload(
 		return p, err
 	}
 
-	if fullEnd := int64(first.cumulativeBytesBefore) + r.ObjectBytes; int64(due.Bytes) >= fullEnd {
-		end, err = b.searchIndexRows(v, prefix,
-			func(r *offsetIndexRow, limit int64) bool { return int64(r.cumulativeBytesBefore) >= limit }, fullEnd)
-		if err == nil {
-			due, err = b.newTruncationToOffset(v, prefix, end)
-		}
-	} else if nowMillis-first.logAppendTimeMillis-r.Millis <= r.PartialAfterMillis {
+	objectEnd, isClosed, err := r.objectEnd(v, prefix, &b, &first, nowMillis)
+	if err != nil {
+		return p, err
+	}
+
+	last, err := indexRowAt(v, prefix, b.highWatermark-1, b.highWatermark)
+	if err != nil {
+		return p, err
+	}
+
+	// Without further writes, no more records exceed the size limit, so the object would never become due.
+	// Its due part is then uploaded, which happens at most once per PartialAfterMillis.
+	isIdle := nowMillis-last.logAppendTimeMillis > r.PartialAfterMillis
+	if isDue := isClosed && objectEnd <= end; !isDue && !(isIdle && endBySize > from) {
 		return p, nil
+	}
+
+	if objectEnd < end {
+		end = objectEnd
+		due, err = b.newTruncationToOffset(v, prefix, end)
 	}
 
 	p.to = end
@@ -85,12 +102,27 @@ func (r LocalRetention) PlanUpload(
 	return p, err
 }
 
-// dueEnd returns the offset before which the local records are beyond r.
+// objectEnd returns the end of the object that starts with the given row, and whether no later record can
+// join it.
+func (r LocalRetention) objectEnd(
+	v store.View, prefix []byte, b *partitionState, first *offsetIndexRow, nowMillis int64,
+) (end raftcore.Offset, isClosed bool, err error) {
+	fullBytes := int64(first.cumulativeBytesBefore) + r.ObjectBytes
+	isLate := func(millis int64) bool { return millis-first.logAppendTimeMillis > r.PartialAfterMillis }
+	end, err = b.searchIndexRows(v, prefix, func(row *offsetIndexRow, _ int64) bool {
+		isBeyond := int64(row.cumulativeBytesBefore) >= fullBytes ||
+			r.PartialAfterMillis > 0 && isLate(row.logAppendTimeMillis)
+		return isBeyond && row.firstOffset > first.firstOffset
+	}, 0)
+	return end, end < b.highWatermark || int64(b.totalBytesWritten) >= fullBytes || isLate(nowMillis), err
+}
+
+// dueEnd returns the offset before which the local records are beyond r, and that for r.Bytes alone.
 func (r LocalRetention) dueEnd(
 	v store.View, prefix []byte, b *partitionState, nowMillis int64,
-) (end raftcore.Offset, err error) {
+) (end, bySize raftcore.Offset, err error) {
 	if r.All {
-		return b.lastStableOffset(), nil
+		return b.lastStableOffset(), b.lastStableOffset(), nil
 	}
 
 	if r.Millis > 0 {
@@ -98,11 +130,10 @@ func (r LocalRetention) dueEnd(
 			func(r *offsetIndexRow, millis int64) bool { return r.logAppendTimeMillis >= millis }, nowMillis-r.Millis)
 	}
 	if err == nil && r.Bytes > 0 && b.uncompactedBytes() > r.Bytes {
-		var bySize raftcore.Offset
 		bySize, err = b.logStartForSizeRetention(v, prefix, r.Bytes)
 		end = max(end, bySize)
 	}
-	return min(end, b.lastStableOffset()), err
+	return min(end, b.lastStableOffset()), bySize, err
 }
 
 // ObjectBuilder encodes a planned object. Each section can come from another view, so that no view
@@ -115,7 +146,7 @@ type ObjectBuilder struct {
 // NewObjectBuilder returns a builder for a plan that is due.
 func NewObjectBuilder(p UploadPlan, name string) *ObjectBuilder {
 	p.offload.Object.Name = name
-	batchBytes := p.offload.Object.endBytes - p.offload.Object.startBytes
+	batchBytes := p.Bytes()
 	return &ObjectBuilder{plan: p, data: make([]byte, 0, batchBytes+batchBytes/32)}
 }
 
