@@ -11,6 +11,9 @@ import (
 
 // addRemoteBatches continues a read in the remote part of the log. If a section is unavailable, it
 // ends a read that has made progress, and fails any other.
+//
+// A read that has made progress also ends before a section that does not fit, because the rest of that
+// section would have to stay in memory until the next read.
 func (f *readResultBuilder) addRemoteBatches(v store.View, prefix []byte, b *partitionState, opts *ReadOptions) error {
 	o, err := remoteObjectAt(v, prefix, f.result.Next)
 	if err != nil {
@@ -18,6 +21,11 @@ func (f *readResultBuilder) addRemoteBatches(v store.View, prefix []byte, b *par
 	}
 
 	for i := o.sectionAt(f.result.Next); i < len(o.Sections) && !f.isFull(); i++ {
+		if f.hasAddedOrSkippedBatch && o.Sections[i].Bytes > int64(f.bytesLeft) {
+			f.noMoreBatches = true
+			break
+		}
+
 		err := b.scanSection(opts.RemoteSections, o, i, func(batch *StoredBatch) bool {
 			f.addRemoteBatch(batch, opts)
 			return !f.isFull()
@@ -33,8 +41,29 @@ func (f *readResultBuilder) addRemoteBatches(v store.View, prefix []byte, b *par
 			cause := fmt.Errorf("section %d of the object %s ends too early", i, o.Name)
 			return &RemoteError{f.result.Next, o.Sections[i].End, cause}
 		}
+
+		if f.result.Next == o.Sections[i].End {
+			f.readAheadDepth = max(f.readAheadDepth, finishSection(opts.RemoteSections, o, i))
+		}
+	}
+
+	if f.isFull() && f.readAheadDepth > 0 {
+		return readAhead(v, prefix, opts.RemoteSections.(ReadAheadSource), f.result.Next, f.readAheadDepth)
 	}
 	return nil
+}
+
+// readAhead starts to load depth sections from the given offset on, in any number of objects.
+func readAhead(v store.View, prefix []byte, source ReadAheadSource, from raftcore.Offset, depth int) error {
+	left := depth
+	return ScanRemoteObjects(v, prefix, from, func(o *RemoteObject) bool {
+		for i := o.sectionAt(from); i < len(o.Sections); i++ {
+			if left--; left < 0 || !source.ReadAhead(o, i, depth) {
+				return false
+			}
+		}
+		return left > 0
+	})
 }
 
 func (f *readResultBuilder) addRemoteBatch(b *StoredBatch, opts *ReadOptions) {
@@ -80,7 +109,7 @@ func (b *partitionState) remoteOffsetAtAppendTime(
 		return end, nil
 	}
 
-	err = b.scanSection(sections, o, i, func(batch *StoredBatch) bool {
+	err = b.searchSection(sections, o, i, func(batch *StoredBatch) bool {
 		if batch.AppendTimeMillis < millis {
 			end = batch.EndOffset()
 		}
@@ -183,7 +212,7 @@ func (s *timeSearch) maxRemoteTimestamp(floor int64) (int64, error) {
 // forEachRemoteRecord is like forEachRecordOfIndexRow, but reads section i of o.
 func (s *timeSearch) forEachRemoteRecord(o *RemoteObject, i int, millis int64, f func(Timed) bool) error {
 	var batches []StoredBatch
-	if err := s.scanSection(s.sections, o, i, func(b *StoredBatch) bool {
+	if err := s.searchSection(s.sections, o, i, func(b *StoredBatch) bool {
 		batches = append(batches, *b)
 		return true
 	}); err != nil {

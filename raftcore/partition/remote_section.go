@@ -91,6 +91,24 @@ type SectionSource interface {
 	Section(o *RemoteObject, i int) ([]byte, error)
 }
 
+// ReadAheadSource is a SectionSource that keeps sections in memory, and can load them in advance.
+type ReadAheadSource interface {
+	SectionSource
+	// Finish reports that the caller no longer needs a section. It returns how many of the following sections
+	// a sequential reader should pass to ReadAhead.
+	Finish(o *RemoteObject, i int) (depth int)
+	// ReadAhead starts to load a section, and returns false if it has no capacity for that.
+	ReadAhead(o *RemoteObject, i, depth int) bool
+}
+
+// finishSection returns 0 unless source is a ReadAheadSource.
+func finishSection(source SectionSource, o *RemoteObject, i int) (depth int) {
+	if s, ok := source.(ReadAheadSource); ok {
+		return s.Finish(o, i)
+	}
+	return 0
+}
+
 // RemoteError means that an operation needs a section of a remote object, and could not get it.
 type RemoteError struct {
 	// Offset is the first retained offset of the section. No search has its result before it.
@@ -135,4 +153,12 @@ func (b *partitionState) scanSection(
 		return failure
 	}
 	return nil
+}
+
+// searchSection is scanSection for a caller that will not continue in the section.
+func (b *partitionState) searchSection(
+	source SectionSource, o *RemoteObject, i int, each func(*StoredBatch) bool,
+) error {
+	defer finishSection(source, o, i)
+	return b.scanSection(source, o, i, each)
 }

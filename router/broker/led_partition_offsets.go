@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -103,12 +104,13 @@ func (l *Led) findByTime(ctx context.Context, find timeLookup) (t partition.Time
 	budget, cancel := context.WithTimeout(ctx, timeIndexBuildTimeout)
 	defer cancel()
 
+	remoteDeadline := cmp.Or(l.RemoteDeadline, time.Now().Add(RemoteWaitMax))
 	for {
 		err = r.withDecompressionLimit(func(v store.View, prefix []byte, src partition.RaftEntrySource) error {
 			t, ok, err = find(v, prefix, src, l.reader.remoteSections())
 			return err
 		})
-		if awaitRemoteSection(ctx, err, remoteWaitMax) {
+		if awaitRemoteSection(ctx, err, remoteDeadline) {
 			continue
 		}
 		if !errors.Is(err, partition.ErrTimeIndexIncomplete) {

@@ -74,9 +74,9 @@ const queueRemoteWaitMax = time.Second
 // readForQueue is like readLocal, but waits for remote records. It returns an error if they do not
 // arrive, which costs their jobs no attempt.
 func (l *Led) readForQueue(ctx context.Context, from raftcore.Offset, bytesMax, entryBytesMax int) (Records, error) {
-	for {
+	for deadline := time.Now().Add(queueRemoteWaitMax); ; {
 		records, err := l.readLocal(ctx, from, bytesMax, entryBytesMax)
-		if awaitRemoteSection(ctx, err, queueRemoteWaitMax) {
+		if awaitRemoteSection(ctx, err, deadline) {
 			continue
 		}
 

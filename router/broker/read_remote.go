@@ -13,9 +13,9 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/sectioncache"
 )
 
-// remoteWaitMax is how long a request waits for one section, so that it gets an error that names
+// RemoteWaitMax is how long a request waits for the bucket, so that it gets an error that names
 // the cause before its client gives up.
-const remoteWaitMax = 10 * time.Second
+const RemoteWaitMax = 10 * time.Second
 
 const remoteCacheBytesDefault = 256 << 20
 
@@ -46,23 +46,16 @@ func NotifyWhenLoaded(err error, w actors.Watcher) bool {
 }
 
 // awaitRemoteSection waits for the section that err is about, if that is still being loaded. It
-// reports whether the operation that returned err is worth repeating.
-func awaitRemoteSection(ctx context.Context, err error, waitMax time.Duration) bool {
+// reports whether the operation that returned err is worth repeating, which it is not after the deadline.
+func awaitRemoteSection(ctx context.Context, err error, deadline time.Time) bool {
 	pending, ok := errors.AsType[*sectioncache.PendingError](err)
-	if !ok {
-		return false
-	}
+	return ok && pending.Wait(ctx, deadline)
+}
 
-	timeout := time.NewTimer(waitMax)
-	defer timeout.Stop()
-
-	select {
-	case <-pending.Done():
-		return true
-	case <-timeout.C:
-	case <-ctx.Done():
-	}
-	return false
+// HasRemoteRecords reports whether a search by time may have to wait for the bucket.
+func (l *Led) HasRemoteRecords() bool {
+	s := l.replica.Board.Load()
+	return s.Tiering.End > s.LogStart
 }
 
 // RemoteEnd returns the offset before which the retained records are only in the bucket, and whether

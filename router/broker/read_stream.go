@@ -359,6 +359,7 @@ func (r *readCursor) streamChunks() error {
 // reserved. That is enough for one batch, which is returned whole even if it exceeds chunkBytesMax.
 func (r *readCursor) reserveAndReadChunk() (chunk Records, reserved int64, err error) {
 	reserved = int64(max(r.chunkBytesMax, r.reader.deps.Config.BatchBytesMax))
+	var remoteDeadline time.Time
 	for {
 		if err := r.sink.Reserve(r.ctx, reserved); err != nil {
 			return Records{}, 0, err
@@ -368,7 +369,9 @@ func (r *readCursor) reserveAndReadChunk() (chunk Records, reserved int64, err e
 		chunk, err = r.readChunk()
 		if errors.As(err, new(*sectioncache.PendingError)) {
 			r.sink.Give(reserved)
-			if flushErr := r.sink.Flush(); flushErr != nil || !awaitRemoteSection(r.ctx, err, remoteWaitMax) {
+			flushErr := r.sink.Flush()
+			remoteDeadline = cmp.Or(remoteDeadline, time.Now().Add(RemoteWaitMax))
+			if flushErr != nil || !awaitRemoteSection(r.ctx, err, remoteDeadline) {
 				return Records{}, 0, cmp.Or(flushErr, r.ctx.Err(), err)
 			}
 			continue

@@ -3,10 +3,12 @@ package kafka
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/parallel"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/kafka/internal/handler"
@@ -32,6 +34,9 @@ var specialTimestampMinVersions = map[int64]int16{
 
 // listOffsetsTimeoutMinVersion is the first version of ListOffsets that has a timeout.
 const listOffsetsTimeoutMinVersion = 10
+
+// concurrentRemoteSearchesMax is the number of sections that a node downloads at a time.
+const concurrentRemoteSearchesMax = 64
 
 var (
 	errRepeatedPartition = handler.NewError(kerr.InvalidRequest.Code,
@@ -72,26 +77,50 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 	}
 
 	h.broker.Confirm(ctx, found.Partitions...)
+	return lookUpOffsets(ctx, &found, topics, req.IsolationLevel == isolationReadCommitted)
+}
+
+// lookUpOffsets runs the searches that may wait for the bucket concurrently, with one deadline. The others
+// run one at a time, because they use the disk.
+func lookUpOffsets(
+	ctx context.Context, found *handler.PartitionLookupResults, topics []kmsg.ListOffsetsRequestTopic,
+	committedOnly bool,
+) *kmsg.ListOffsetsResponse {
 	resp := kmsg.NewPtrListOffsetsResponse()
+	var remoteSearches []func(deadline time.Time)
 	for _, t := range topics {
 		topic := kmsg.NewListOffsetsResponseTopic()
 		topic.Topic = t.Topic
-		for _, p := range t.Partitions {
-			topic.Partitions = append(topic.Partitions,
-				lookUpPartitionOffset(ctx, &found, p, req.IsolationLevel == isolationReadCommitted))
-		}
+		topic.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		resp.Topics = append(resp.Topics, topic)
+
+		for i, p := range t.Partitions {
+			led, err := found.PopResult()
+			lookUp := func() { topic.Partitions[i] = lookUpPartitionOffset(ctx, led, err, p, committedOnly) }
+			if isSearch := p.Timestamp >= 0 || p.Timestamp == timestampLargest; err != nil || !isSearch ||
+				!led.HasRemoteRecords() {
+				lookUp()
+				continue
+			}
+
+			remoteSearches = append(remoteSearches, func(deadline time.Time) {
+				led.RemoteDeadline = deadline
+				lookUp()
+			})
+		}
 	}
 
+	deadline := time.Now().Add(broker.RemoteWaitMax)
+	parallel.ForEach(concurrentRemoteSearchesMax, len(remoteSearches), func(i int) { remoteSearches[i](deadline) })
 	return resp
 }
 
 // lookUpPartitionOffset resolves the offset of one partition. For a timestamp, it finds the first
 // record whose producer timestamp is equal or later. If there is none, it returns offset -1 and no
-// error.
+// error. If lookupErr is set, the partition has no leader here.
 func lookUpPartitionOffset(
 	ctx context.Context,
-	lookups *handler.PartitionLookupResults,
+	led *broker.Led, lookupErr error,
 	requested kmsg.ListOffsetsRequestTopicPartition,
 	committedOnly bool,
 ) kmsg.ListOffsetsResponseTopicPartition {
@@ -101,12 +130,12 @@ func lookUpPartitionOffset(
 	got.Offset = -1
 	got.LeaderEpoch = -1
 
-	led, err := lookups.PopResult()
-	if err != nil {
-		got.ErrorCode, _ = handler.CodeWithMessage(err)
+	if lookupErr != nil {
+		got.ErrorCode, _ = handler.CodeWithMessage(lookupErr)
 		return got
 	}
 
+	var err error
 	led.Uncommitted = !committedOnly
 	switch requested.Timestamp {
 	case timestampLatest, timestampEarliest, timestampEarliestLocal, timestampLatestTiered,

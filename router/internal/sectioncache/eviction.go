@@ -1,0 +1,104 @@
+package sectioncache
+
+import (
+	"container/list"
+	"maps"
+	"slices"
+	"time"
+)
+
+// These are the times for which a section must be unused before it can be evicted.
+const (
+	// finishedProtection lets a search that needs two sections get the second.
+	finishedProtection = 100 * time.Millisecond
+	// unfinishedProtection applies if a reader keeps waiting for memory. Otherwise many readers would evict
+	// each other's sections before using them.
+	unfinishedProtection = 2 * time.Second
+	// abandonedAfter exceeds the time that a slow consumer takes for one response.
+	abandonedAfter = time.Minute
+)
+
+// A consumer that has received other records does not return until it has processed them. Its queued
+// sections must not evict those that it will read next. The cache therefore notifies the waiters of an entry
+// that was not requested for askAgainAfter, and drops the entry if they do not request it again.
+const (
+	queueCheckInterval = 100 * time.Millisecond
+	askAgainAfter      = 500 * time.Millisecond
+	dropQueuedAfter    = time.Second
+	// insistentAfter is how long an entry must have been requested to evict unfinished sections.
+	insistentAfter = time.Second
+)
+
+func (c *Cache) startQueuedLoads() {
+	for len(c.queued) > 0 && c.loads < concurrentLoadsMax {
+		e, protection := c.queued[0], abandonedAfter
+		if e.usedAt.Sub(e.queuedAt) >= insistentAfter {
+			protection = unfinishedProtection
+		}
+		if !c.makeRoom(e.bytes, protection) {
+			break
+		}
+
+		c.startLoad(e)
+		c.queued[0] = nil
+		c.queued = c.queued[1:]
+	}
+
+	if len(c.queued) > 0 && !c.isQueueCheckDue {
+		c.isQueueCheckDue = true
+		time.AfterFunc(queueCheckInterval, func() {
+			for _, notify := range c.checkQueue() {
+				notify()
+			}
+		})
+	}
+}
+
+// checkQueue returns the waiters that must request their section again.
+func (c *Cache) checkQueue() (waiters []func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.isQueueCheckDue = false
+	c.queued = slices.DeleteFunc(c.queued, func(e *entry) bool {
+		unwantedFor := time.Since(e.usedAt)
+		if unwantedFor >= askAgainAfter {
+			waiters = slices.AppendSeq(waiters, maps.Values(e.waiters))
+			clear(e.waiters)
+		}
+		if unwantedFor >= dropQueuedAfter {
+			e.waiters = nil
+			delete(c.entries, e.key)
+		}
+		return e.waiters == nil
+	})
+
+	c.startQueuedLoads()
+	return waiters
+}
+
+// makeRoom evicts sections until bytes more fit, and reports whether they do. It evicts an unfinished
+// section only if that has been unused for the given time.
+func (c *Cache) makeRoom(bytes int64, protection time.Duration) bool {
+	c.evictUnused(&c.finished, finishedProtection, c.bytesMax-bytes)
+	if c.bytes-c.finishedBytes+bytes > c.bytesMax { // otherwise the finished ones will soon be enough
+		c.evictUnused(&c.unfinished, protection, c.bytesMax-bytes+c.finishedBytes)
+	}
+	return c.bytes+bytes <= c.bytesMax || c.bytes == 0
+}
+
+// evictUnused evicts the sections of a list that were unused for the given time, until the cache holds at
+// most bytesMax.
+func (c *Cache) evictUnused(from *list.List, unusedFor time.Duration, bytesMax int64) {
+	for c.bytes > bytesMax && from.Len() > 0 {
+		e := from.Front().Value.(*entry)
+		if time.Since(e.usedAt) < unusedFor {
+			return
+		}
+
+		c.moveTo(nil, e)
+		c.bytes -= e.bytes
+		delete(c.entries, e.key)
+		e.data = nil // a PendingError may still refer to e
+	}
+}
