@@ -16,7 +16,6 @@ import (
 )
 
 const (
-	memoryMiB   = 512
 	recordBytes = 10_000
 	readers     = 100
 
@@ -39,42 +38,66 @@ func (b *benchmark) add(name string, value float64) { b.table.Add(name, harness.
 // Run runs the benchmark.
 func Run(ctx context.Context, args []string) (err error) {
 	var binDir string
-	b := &benchmark{store: &objectStore{objects: map[string][]byte{}}}
+	var cases []string
+	var delay time.Duration
+	var rate float64
+	b := new(benchmark)
+	names := []string{"requests", "cluster"}
+
 	f := harness.NewFlags("tiering", &binDir)
-	f.IntVar(&b.records, "records", 100_000, "remote records of 10 kB")
-	f.DurationVar(&b.store.delay, "delay", 50*time.Millisecond, "delay of each request to the object store")
+	f.List(&cases, "cases", names, "cases to run", names...)
+	f.IntVar(&b.records, "records", 100_000, "remote records of 10 kB in the case cluster")
+	f.DurationVar(&delay, "delay", 120*time.Millisecond, "delay of each request to the object store")
+	f.Float64Var(&rate, "rate", 85, "MB/s of each request to the object store")
 	f.DurationVar(&b.phase, "phase", time.Minute, "duration of the idle phase, and of the load before the pause")
 	f.DurationVar(&b.pause, "pause", 10*time.Minute, "duration of the object store's pause")
-	f.Short("-records=30000", "-phase=15s", "-pause=45s")
+	f.Short("-cases=cluster", "-records=30000", "-phase=15s", "-pause=45s")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
+	if !(rate >= 1) { // This form also rejects NaN.
+		return errors.New("-rate must be at least 1")
+	}
 
+	for i := 0; i < len(cases) && err == nil; i++ {
+		b.store = newObjectStore(delay, rate)
+		if cases[i] == "requests" {
+			err = b.runSteps(ctx, binDir, 1, "1GiB",
+				b.measureTimeLookup, b.measureReplays, b.measureSlowConsumer, b.measureUploads)
+		} else {
+			err = b.runSteps(ctx, binDir, harness.ServerCount, "512MiB",
+				b.fill, b.measureIdle, b.measureOneReader, b.measureManyReaders, b.measureMove, b.measurePause)
+		}
+	}
+
+	fmt.Print(b.table.Markdown("Tiered storage", "Measurement", "Value"))
+	return err
+}
+
+// runSteps starts nodes that use b.store, and runs the steps until one fails.
+func (b *benchmark) runSteps(
+	ctx context.Context, binDir string, nodes int, memory string, steps ...func(context.Context) error,
+) (err error) {
 	server := httptest.NewServer(b.store)
 	defer server.Close()
 
 	b.Cluster, err = harness.Start(ctx, harness.Config{
-		Name: "multiraftd", BinDir: binDir, Env: []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=key"},
+		Name: "multiraftd", BinDir: binDir, Servers: nodes,
+		Env: []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=key"},
 		Flags: []string{
-			"--memory", fmt.Sprint(memoryMiB, "MiB"), "--remote-storage", "s3://logs", "--s3-endpoint", server.URL,
+			"--memory", memory, "--remote-storage", "s3://logs", "--s3-endpoint", server.URL,
 			"--remote-verify-after", "1s",
 		},
 	})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.Close()) }()
 
-	for _, step := range []func(context.Context) error{
-		b.WaitHealthy, b.fill, b.measureIdle, b.measureOneReader, b.measureManyReaders, b.measureMove, b.measurePause,
-	} {
-		if err = step(ctx); err != nil {
-			break
-		}
+	err = b.WaitHealthy(ctx)
+	for i := 0; i < len(steps) && err == nil; i++ {
+		err = steps[i](ctx)
 	}
-
-	fmt.Print(b.table.Markdown("Tiered storage", "Measurement", "Value"))
-	return errors.Join(err, b.Nodes.UnexpectedExitError())
+	return errors.Join(err, b.Nodes.UnexpectedExitError(), b.Close())
 }
 
 func (b *benchmark) mrctl(ctx context.Context, args string) (string, error) {
@@ -95,34 +118,13 @@ func randomValue() []byte {
 
 // fill creates the topic "old", with one replica of one partition, and waits until it is all remote.
 func (b *benchmark) fill(ctx context.Context) error {
-	settings := strings.Join(tieredSettings, " --config ")
-	if _, err := b.mrctl(ctx, "topic create old --partitions 1 --replicas 1 --config "+settings); err != nil {
+	old := topic{name: "old", partitions: 1, records: b.records}
+	if err := b.produce(ctx, old); err != nil {
 		return err
 	}
 
-	client, err := b.Connect(kgo.DefaultProduceTopic("old"), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-
-	produced, value := kgo.AbortingFirstErrPromise(client), randomValue()
-	for range b.records {
-		client.Produce(ctx, kgo.SliceRecord(value), produced.Promise())
-	}
-	if err := produced.Err(); err != nil {
-		return err
-	}
-
-	for {
-		out, err := b.mrctl(ctx, "topic describe old -o json")
-		if err != nil || strings.Contains(out, fmt.Sprintf(`"remote_end":%d,`, b.records)) {
-			return err
-		}
-		if err := harness.Sleep(ctx, time.Second); err != nil {
-			return err
-		}
-	}
+	_, err := b.moveToBucket(ctx, old)
+	return err
 }
 
 func (b *benchmark) measureIdle(ctx context.Context) error {
