@@ -6,20 +6,10 @@ import (
 	"slices"
 
 	"github.com/multiraftd/multiraftd/raftcore"
-	"github.com/multiraftd/multiraftd/raftcore/diskspace"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/store/diskbudget"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
-)
-
-const (
-	// While a voter's disk is earlyUploadPercent full, a leader uploads its records regardless of local
-	// retention, in objects of at least earlyObjectBytesMin.
-	earlyUploadPercent  = 80
-	earlyObjectBytesMin = 1 << 20
-	// uncommittedObjectsMax bounds the leader's memory, and the orphans that a failover leaves.
-	uncommittedObjectsMax = 4096
 )
 
 // ErrNoRemoteStorage is the problem of a tiered partition on a node without remote storage.
@@ -33,13 +23,18 @@ func (c *ReplicaConfig) LacksRemoteStorage() bool {
 	return c.RemoteStorage == nil || c.RemoteStorage.IsUnreadable()
 }
 
-// TieringStatus describes the remote part of a partition. Only a leader sets the last two fields.
+// TieringStatus describes the remote part of a partition. Only a leader sets the fields from
+// BacklogBytes on.
 type TieringStatus struct {
 	End   raftcore.Offset // the records before this offset are deleted or only in the bucket
 	Bytes int64           // size of the retained records in the bucket
 	// BacklogBytes is the size of the local records that were beyond local retention at the last check.
 	BacklogBytes int64
-	Problem      string // why the last upload, verification or sweep failed
+	Problem      string // why the last upload or sweep failed, or a verification since the last commit
+	// IsFallingBehind means that objects have been due for minutes, and the backlog has not shrunk.
+	IsFallingBehind bool
+	// IsUploadingEarly means that local retention is ignored, because a replica's disk is filling up.
+	IsUploadingEarly bool
 }
 
 // offloader takes the steps of package tiering on a leader. It keeps its uncommitted objects only in
@@ -50,9 +45,12 @@ type offloader struct {
 	clock           SteadyClock
 
 	nowTicks, ticksUntilCheck int
-	// isStepRunning outlasts a term, so that a slow bucket cannot accumulate a partition's steps.
-	isStepRunning   bool
-	commandInFlight bool
+	// A partition has at most one running step of each kind. That outlasts a term, so that a slow bucket
+	// cannot accumulate them.
+	isUploading, isVerifying, isListing bool
+	commandInFlight                     bool
+	// lastListingTick outlasts a term, because the terms may be shorter than the time between two listings.
+	lastListingTick int
 	// uncommitted is in offset order. It outlasts a term, because records could otherwise never leave
 	// the disks while the terms are shorter than the wait for verification.
 	uncommitted []uploadedObject
@@ -61,12 +59,18 @@ type offloader struct {
 
 // offloaderTerm is the state that ends with the leader's term.
 type offloaderTerm struct {
-	backlogBytes int64
-	verified     *partition.Offload // the uncommitted object that has just been read back
-	// A failed sweep must not keep records on the disk, so it has its own problem and retry time.
-	uploadProblem, sweepProblem string
-	sweepRetryTick              int
-	claimDeadlineTick           int // when the wait for a claim of the bucket becomes a problem, or 0
+	backlogBytes     int64
+	lag              uploadLag
+	isUploadingEarly bool
+	// After a step that has failed or found no work, the next one of its kind waits for the periodic check.
+	uploadsWait, verificationsWait bool
+	verified                       *partition.Offload  // the uncommitted object that has just been read back
+	sweptMark                      partition.SweepMark // the mark whose sweep has ended, until that is proposed
+	// Each kind of step has its own problem. A successful upload does not end that of a verification,
+	// because the store may lose every object.
+	uploadProblem, verifyProblem, sweepProblem string
+	sweepRetryTick                             int
+	claimDeadlineTick                          int // when the wait for a claim of the bucket becomes a problem, or 0
 }
 
 type uploadedObject struct {
@@ -79,13 +83,15 @@ func (o *offloader) advanceTicks(ticks int) {
 	o.ticksUntilCheck -= ticks
 	if o.ticksUntilCheck <= 0 {
 		o.ticksUntilCheck = o.cfg.RetentionTicks
+		o.lag.check(o.nowTicks, lagCheckMinutes*o.cfg.MinuteTicks, o.backlogBytes, o.isVerificationOverdue())
+		o.uploadsWait, o.verificationsWait = false, false
 		o.takeNextStep()
 	}
 }
 
-// takeNextStep runs at each periodic check, and after each step that has made progress.
+// takeNextStep starts the steps that are due. It runs at each periodic check, and after each step.
 func (o *offloader) takeNextStep() {
-	if o.machine == nil || o.isStepRunning || o.commandInFlight {
+	if o.machine == nil || o.commandInFlight {
 		return
 	}
 
@@ -97,7 +103,8 @@ func (o *offloader) takeNextStep() {
 
 	policy := o.cfg.Tiering
 	if !policy.Enabled {
-		o.uncommitted, o.backlogBytes, o.uploadProblem = nil, 0, ""
+		o.uncommitted = nil
+		o.forgetUploads()
 	}
 
 	// A partition that has committed no object can still have orphans. The prefix is also empty until
@@ -112,14 +119,19 @@ func (o *offloader) takeNextStep() {
 		return
 	}
 
-	if o.advanceOldestObject() || o.advanceSweep(&state) {
-		return
-	}
-	if policy.Enabled && state.RowsStart() < state.LastStable && len(o.uncommitted) < uncommittedObjectsMax {
+	o.advanceOldestObject()
+	o.advanceSweep(&state)
+	if policy.Enabled && state.RowsStart() < state.LastStable {
 		o.startUpload()
 	} else if len(o.uncommitted) == 0 {
-		o.backlogBytes, o.uploadProblem = 0, ""
+		o.forgetUploads()
 	}
+}
+
+// forgetUploads resets the status of a partition that has nothing to upload.
+func (o *offloader) forgetUploads() {
+	o.backlogBytes, o.uploadProblem, o.verifyProblem = 0, "", ""
+	o.lag, o.isUploadingEarly = uploadLag{}, false
 }
 
 // dropStaleObjects forgets the objects that are committed, or can no longer be.
@@ -136,111 +148,41 @@ func (o *offloader) dropStaleObjects(state *partition.Summary) {
 	}
 }
 
-// advanceOldestObject verifies or commits the oldest uploaded object, and reports whether it did.
-func (o *offloader) advanceOldestObject() bool {
-	if len(o.uncommitted) == 0 {
-		return false
+// advanceOldestObject verifies or commits the oldest uploaded object, once that is due.
+func (o *offloader) advanceOldestObject() {
+	if len(o.uncommitted) == 0 || o.isVerifying || o.verificationsWait {
+		return
 	}
 
 	storage, oldest := o.cfg.RemoteStorage, o.uncommitted[0]
 	if o.clock.SteadyMillis()-oldest.uploadMillis < storage.VerifyAfterMillis ||
 		!o.settingsChecker.checkOrRequestConfirmation() {
-		return false
+		return
 	}
 
 	if o.verified == oldest.offload {
 		// If this proposal fails, the object is verified again before the next.
 		o.verified = nil
-		o.proposeCommand(oldest.offload.Command(), func() { storage.Counters.OffloadedObjects.Add(1) })
-		return true
+		o.proposeCommand(oldest.offload.Command(), func() {
+			o.verifyProblem = ""
+			storage.Counters.OffloadedObjects.Add(1)
+		})
+		return
 	}
 
-	o.startStep(&o.uploadProblem, func() error { return storage.Verify(&oldest.offload.Object) }, func(err error) bool {
-		if tiering.IsLost(err) {
-			o.uncommitted = nil // the later objects were uploaded no longer ago
-		} else if err == nil {
+	verify := func() error { return storage.Verify(&oldest.offload.Object) }
+	o.startStep(storage.RunVerification, &o.isVerifying, verify, func(err error) {
+		if err == nil {
 			o.verified = oldest.offload
+			return
 		}
-		return err == nil
+
+		o.recordStepResult(&o.verifyProblem, err)
+		o.verificationsWait = true
+		if tiering.IsLost(err) {
+			o.uncommitted, o.uploadsWait = nil, true // the later objects were uploaded no longer ago
+		}
 	})
-	return true
-}
-
-// NeedsEarlyUpload reports whether a disk is earlyUploadPercent full, or close to rejecting appends,
-// which happens earlier on a small disk.
-func (s *Space) NeedsEarlyUpload() bool {
-	free, total := s.Bytes()
-	return s.Level() != DiskSpaceEnough ||
-		free < max(total/100*(100-earlyUploadPercent), diskspace.ThresholdsFor(total).Low*3/2) && total > 0
-}
-
-func (o *offloader) startUpload() {
-	now := o.timeFromVoterClocks()
-	policy := o.cfg.Tiering
-	policy.All = o.cfg.Space.NeedsEarlyUpload() ||
-		o.cfg.IsDiskFilling != nil && slices.ContainsFunc(o.cfg.Board.Load().Voters, o.cfg.IsDiskFilling)
-
-	after := raftcore.Offset(0)
-	if n := len(o.uncommitted); n > 0 {
-		after = o.uncommitted[n-1].offload.Object.To()
-	}
-
-	storage, replica := o.cfg.RemoteStorage, o.tieringReplica(o.cfg.Space.ReclaimPriority())
-	var result tiering.Uploaded
-	o.startStep(&o.uploadProblem, func() (err error) {
-		result, err = storage.Upload(replica, policy, after, now.Millis)
-		if err == nil && result.Offload == nil && policy.All {
-			policy.ObjectBytes = earlyObjectBytesMin
-			result, err = storage.Upload(replica, policy, after, now.Millis)
-		}
-		return err
-	}, func(error) bool {
-		o.backlogBytes = result.BacklogBytes
-		if result.Offload != nil {
-			uploaded := uploadedObject{offload: result.Offload, uploadMillis: o.clock.SteadyMillis()}
-			o.uncommitted = append(o.uncommitted, uploaded)
-		}
-		return result.Offload != nil
-	})
-}
-
-// advanceSweep sets a mark if the partition has changed since its last sweep, or sweeps by a mark
-// that is old enough. It reports whether it did either.
-func (o *offloader) advanceSweep(state *partition.Summary) bool {
-	now := o.timeFromVoterClocks()
-	mark := state.Remote.Mark
-	if !now.Agreed {
-		return false
-	}
-
-	// A mark from a wrong clock would otherwise postpone every sweep until that time.
-	storage := o.cfg.RemoteStorage
-	if mark.Millis == 0 || mark.Millis-now.Millis > storage.SweepAfterMillis {
-		next := partition.SweepMark{LogStart: state.LogStart, RemoteEnd: state.Remote.End}
-		if next == mark {
-			return false
-		}
-
-		next.Millis = now.Millis
-		o.proposeCommand(next.Command(), func() {})
-		return true
-	}
-
-	if now.Millis-mark.Millis < storage.SweepAfterMillis || o.nowTicks < o.sweepRetryTick {
-		return false
-	}
-
-	replica, prefix := o.tieringReplica(diskbudget.Normal), o.cfg.Tiering.Prefix
-	o.startStep(&o.sweepProblem, func() error { return storage.Sweep(replica, prefix, mark) }, func(err error) bool {
-		if err != nil {
-			o.sweepRetryTick = o.nowTicks + o.cfg.MinuteTicks
-			return true
-		}
-
-		o.proposeCommand(partition.SweepMark{LogStart: mark.LogStart, RemoteEnd: mark.RemoteEnd}.Command(), func() {})
-		return false
-	})
-	return true
 }
 
 func (o *offloader) tieringReplica(p diskbudget.Priority) tiering.Replica {
@@ -251,19 +193,19 @@ func (o *offloader) tieringReplica(p diskbudget.Priority) tiering.Replica {
 	}
 }
 
-// startStep runs step on a worker, and then done in the actor unless the term has ended. If done
-// returns true, the next step follows immediately, and otherwise at the next check.
-func (o *offloader) startStep(problem *string, step func() error, done func(error) (continues bool)) {
-	term := o.termAsLeader()
-	o.isStepRunning = true
-	o.runOnWorker(o.cfg.RemoteStorage.Run, step, func(err error) {
-		o.isStepRunning = false
-		if o.termAsLeader() != term {
-			return
-		}
+// startStep runs step through run, which may be nil. Unless the term has ended, it then calls done in the
+// actor, and takes the next steps.
+func (o *offloader) startStep(run func(func()), isRunning *bool, step func() error, done func(error)) {
+	if run == nil {
+		run = o.cfg.RemoteStorage.Run
+	}
 
-		o.recordStepResult(problem, err)
-		if done(err) {
+	term := o.termAsLeader()
+	*isRunning = true
+	o.runOnWorker(run, step, func(err error) {
+		*isRunning = false
+		if o.termAsLeader() == term {
+			done(err)
 			o.takeNextStep()
 		}
 	})
@@ -322,7 +264,8 @@ func (o *offloader) status() TieringStatus {
 	state := o.machine.Summary()
 	s := TieringStatus{
 		End: state.Remote.End, Bytes: state.RemoteBytes,
-		BacklogBytes: o.backlogBytes, Problem: cmp.Or(o.uploadProblem, o.sweepProblem),
+		BacklogBytes: o.backlogBytes, Problem: cmp.Or(o.uploadProblem, o.verifyProblem, o.sweepProblem),
+		IsFallingBehind: o.lag.isFallingBehind, IsUploadingEarly: o.isUploadingEarly,
 	}
 
 	if s.Problem == "" && o.cfg.Tiering.Enabled && state.LastStable < state.HighWatermark &&

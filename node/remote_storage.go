@@ -21,8 +21,10 @@ const (
 	remoteVerifyAfterMax = 6 * time.Hour
 	remoteSweepAfter     = 24 * time.Hour
 
-	// Each of the remoteWorkers holds one object in memory.
-	remoteWorkers = 2
+	// The memory of uploads and verifications limits them further.
+	remoteUploadWorkers       = 16
+	remoteVerificationWorkers = 16
+	remoteSweepWorkers        = 4
 )
 
 // RemoteStore is the object store of tiered storage. [RemoteDirectory] and the Bucket of package
@@ -88,19 +90,15 @@ func (n *Node) newRemoteStorage(ctx context.Context) *tiering.Storage {
 		return nil
 	}
 
-	workers := make(chan struct{}, remoteWorkers)
+	workers := func(count int) func(func()) { return remotestore.NewWorkers(ctx, count, n.backgroundReads.Go) }
+	share := capacity.RemoteObject
+	objectBytes := min(tiering.ObjectBytesMax, share.Of(n.cfg.MemoryBytes))
 	return &tiering.Storage{
-		Bucket: remotestore.NewBucket(ctx, n.cfg.RemoteStorage, n.self.Cluster),
-		Run: func(job func()) {
-			n.backgroundReads.Go(func() {
-				select {
-				case workers <- struct{}{}:
-					defer func() { <-workers }()
-					job()
-				case <-ctx.Done():
-				}
-			})
-		},
+		Bucket:          remotestore.NewBucket(ctx, n.cfg.RemoteStorage, n.self.Cluster),
+		Run:             workers(remoteUploadWorkers),
+		RunVerification: workers(remoteVerificationWorkers),
+		RunSweep:        workers(remoteSweepWorkers),
+		Memory:          remotestore.NewMemory(ctx, share.Instances*share.Of(n.cfg.MemoryBytes)),
 		Random: func() uint64 {
 			var b [8]byte
 			rand.Read(b[:]) // never fails
@@ -113,6 +111,6 @@ func (n *Node) newRemoteStorage(ctx context.Context) *tiering.Storage {
 		Metadata:          func() *metadata.State { return n.core.Table().Meta }, // first called after a tick
 		VerifyAfterMillis: max(0, cmp.Or(n.cfg.RemoteVerifyAfter, remoteVerifyAfterDefault).Milliseconds()),
 		SweepAfterMillis:  cmp.Or(n.cfg.remoteSweepAfter, remoteSweepAfter).Milliseconds(),
-		ObjectBytesMax:    min(tiering.ObjectBytesMax, capacity.RemoteObject.Of(n.cfg.MemoryBytes)),
+		ObjectBytesMax:    objectBytes,
 	}
 }

@@ -206,9 +206,12 @@ func (c *tieredCluster) read(from int64, limit time.Duration) (next int64, err e
 }
 
 func (c *tieredCluster) newKafkaConsumer(from kgo.Offset) *kgo.Client {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.Configs[1].KafkaAddrs...),
-		kgo.Dialer(testkit.NetworkOf(c).DialContext),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"jobs": {0: from}}))
+	return c.newKafkaClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"jobs": {0: from}}))
+}
+
+func (c *tieredCluster) newKafkaClient(options ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(c.cluster.Configs[1].KafkaAddrs...),
+		kgo.Dialer(testkit.NetworkOf(c).DialContext))...)
 	must(c, err)
 	c.Cleanup(cl.Close)
 	return cl

@@ -199,6 +199,14 @@ groups:
           summary: "Tiered storage cannot use its bucket"
           description: "Run mrctl cluster health for the cause. Records stay on the nodes meanwhile, so the disks fill up."
 
+      - alert: MultiraftdRemoteUploadsLagging
+        expr: sum by (job) (multiraft_remote_lagging_partitions) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads to the bucket fall behind in {{ $value }} partitions"
+          description: "Run mrctl cluster health for the backlog. Records stay on the nodes meanwhile, so the disks fill up."
+
       - alert: MultiraftdRemoteObjectLost
         expr: max by (job) (multiraft_remote_lost_objects) > 0
         for: 1m

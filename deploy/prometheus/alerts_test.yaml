@@ -185,6 +185,7 @@ tests:
     input_series:
       - {series: 'multiraft_remote_storage_failing{job="multiraftd", instance="node1:7090"}', values: "1x5 0x15"}
       - {series: 'multiraft_remote_failing_partitions{job="multiraftd", instance="node1:7090"}', values: "0x5 3x15"}
+      - {series: 'multiraft_remote_lagging_partitions{job="multiraftd", instance="node1:7090"}', values: "4x20"}
       - {series: 'multiraft_remote_lost_objects{job="multiraftd", instance="node1:7090"}', values: "0x5 2x15"}
     alert_rule_test:
       - {eval_time: 14m, alertname: MultiraftdRemoteStorageFailing, exp_alerts: []}
@@ -195,6 +196,14 @@ tests:
             exp_annotations:
               summary: Tiered storage cannot use its bucket
               description: "Run mrctl cluster health for the cause. Records stay on the nodes meanwhile, so the disks fill up."
+      - {eval_time: 14m, alertname: MultiraftdRemoteUploadsLagging, exp_alerts: []}
+      - eval_time: 16m
+        alertname: MultiraftdRemoteUploadsLagging
+        exp_alerts:
+          - exp_labels: {job: multiraftd, severity: warning}
+            exp_annotations:
+              summary: Uploads to the bucket fall behind in 4 partitions
+              description: "Run mrctl cluster health for the backlog. Records stay on the nodes meanwhile, so the disks fill up."
       - {eval_time: 5m, alertname: MultiraftdRemoteObjectLost, exp_alerts: []}
       - eval_time: 8m
         alertname: MultiraftdRemoteObjectLost

@@ -17,14 +17,24 @@ const (
 	ObjectBytesMax = 64 << 20
 	// sectionBytesDefault is the size of a Kafka consumer's fetch from one partition.
 	sectionBytesDefault = 1 << 20
+	// A node's Memory holds two full objects. While it is in demand, objects have a fraction of that size.
+	busyObjectDivisor = 4
+	// One request of Verify reads a fraction of a full object, or one section.
+	verifyRangeDivisor = 16
 )
 
 // Storage is a node's remote storage. Its exported fields do not change once it is in use.
 type Storage struct {
 	Bucket Bucket
-	// Run runs a job on another goroutine. It never blocks, and limits how many jobs run at a time,
-	// because an upload holds its object in memory.
-	Run func(job func())
+	// Run runs an upload on another goroutine. It never blocks, and limits how many run at a time.
+	// RunVerification and RunSweep have limits of their own, so that no kind of job blocks another. If they
+	// are nil, Run is used.
+	Run, RunVerification, RunSweep func(job func())
+	// Memory, if not nil, limits the data that uploads and verifications hold.
+	Memory Memory
+	// CheckUnlisted, if not nil, is called for a retained object that a listing has omitted. A listing can be
+	// stale, so the object may still exist.
+	CheckUnlisted func(*partition.RemoteObject) error
 	// Random returns a number that no other node or clone of the cluster can repeat.
 	Random   func() uint64
 	Recovery uint64 // the cluster's number of disaster recoveries
@@ -53,6 +63,14 @@ type Storage struct {
 	hasMissedObject atomic.Bool
 
 	undeletedProbe atomic.Pointer[string]
+}
+
+// Memory is a budget of bytes. Its methods are safe for concurrent use.
+type Memory interface {
+	// TryReserve reserves bytes if that needs no wait. Reserve waits, in order of arrival, and fails only if
+	// the node stops. Both succeed for more than the whole budget once it is free.
+	TryReserve(bytes int64) (release func(), ok bool)
+	Reserve(bytes int64) (release func(), err error)
 }
 
 // Counters counts a node's work on the bucket.
@@ -96,18 +114,13 @@ type Uploaded struct {
 
 // Upload uploads the next object that is due after the given offset, if there is one.
 func (s *Storage) Upload(r Replica, policy Policy, after raftcore.Offset, nowMillis int64) (Uploaded, error) {
-	limit := cmp.Or(s.ObjectBytesMax, ObjectBytesMax)
-	policy.ObjectBytes = min(cmp.Or(policy.ObjectBytes, limit), limit)
-
-	var plan partition.UploadPlan
-	err := r.withView(func(v store.View, prefix []byte) (err error) {
-		plan, err = policy.PlanUpload(v, prefix, after, nowMillis)
-		return err
-	})
+	plan, release, err := s.planAndReserve(r, policy, after, nowMillis)
 	result := Uploaded{BacklogBytes: plan.BacklogBytes}
 	if err != nil || !plan.IsDue() {
 		return result, err
 	}
+	defer release()
+
 	if err := s.CheckUpload(); err != nil {
 		return result, err
 	}
@@ -136,8 +149,34 @@ func (s *Storage) Upload(r Replica, policy Policy, after raftcore.Offset, nowMil
 	return result, nil
 }
 
-// verifyRangeBytes is how much one request of Verify reads, unless a section is larger.
-const verifyRangeBytes = 16 << 20
+// planAndReserve reserves the memory for a plan that is due. If other uploads are using the memory, it
+// plans a smaller object, because more requests at a time then move more bytes.
+func (s *Storage) planAndReserve(
+	r Replica, policy Policy, after raftcore.Offset, nowMillis int64,
+) (plan partition.UploadPlan, release func(), err error) {
+	planUpTo := func(bytes int64) error {
+		policy.ObjectBytes = min(cmp.Or(policy.ObjectBytes, bytes), bytes)
+		return r.withView(func(v store.View, prefix []byte) (err error) {
+			plan, err = policy.PlanUpload(v, prefix, after, nowMillis)
+			return err
+		})
+	}
+
+	if err := planUpTo(s.fullObjectBytes()); err != nil || !plan.IsDue() || s.Memory == nil {
+		return plan, func() {}, err
+	}
+	if release, ok := s.Memory.TryReserve(plan.Bytes()); ok {
+		return plan, release, nil
+	}
+
+	if err := planUpTo(s.fullObjectBytes() / busyObjectDivisor); err != nil || !plan.IsDue() {
+		return plan, nil, err
+	}
+	release, err = s.Memory.Reserve(plan.Bytes())
+	return plan, release, err
+}
+
+func (s *Storage) fullObjectBytes() int64 { return cmp.Or(s.ObjectBytesMax, ObjectBytesMax) }
 
 // Verify reads a whole object, and checks every section. See IsLost for the error. It also checks that
 // a majority of the nodes find the object.
@@ -149,7 +188,15 @@ func (s *Storage) Verify(o *partition.RemoteObject) error {
 		}
 	}
 
-	rangeBytes := min(verifyRangeBytes, cmp.Or(s.ObjectBytesMax, ObjectBytesMax))
+	rangeBytes := s.fullObjectBytes() / verifyRangeDivisor
+	if s.Memory != nil {
+		release, err := s.Memory.Reserve(min(rangeBytes, o.Position(len(o.Sections))))
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+
 	for first, end := 0, 0; first < len(o.Sections); first = end {
 		for end++; end < len(o.Sections) && o.Position(end+1)-o.Position(first) <= rangeBytes; {
 			end++

@@ -1,26 +1,18 @@
 package tiering
 
 import (
-	"strings"
-
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
 
 // Sweep deletes the objects of a partition that were already garbage at a committed mark. It leaves
-// objects whose names it does not recognize.
+// objects whose names it does not recognize. Like FindMissing, it also looks for missing objects.
 func (s *Storage) Sweep(r Replica, prefix string, mark partition.SweepMark) error {
 	if err := s.CheckDelete(); err != nil {
 		return err
 	}
 
-	return s.Bucket.List(prefix, func(name string) error {
-		last, hasPrefix := strings.CutPrefix(name, prefix)
-		parsed, ok := ParseObjectName(last)
-		if !hasPrefix || !ok {
-			return nil
-		}
-
+	return s.listAndCompare(r, prefix, func(name string, parsed ObjectName) error {
 		isGarbage := false
 		err := r.withView(func(v store.View, keyPrefix []byte) (err error) {
 			isGarbage, err = s.isGarbage(v, keyPrefix, name, parsed, mark)

@@ -35,7 +35,7 @@ func (r *routerState) sendToLogCleaner(ctx actor.Context, job *actors.Compaction
 // critically full and it rejects packs, or it runs an older build. The result is 0 if that applies
 // to this node, or leaves no majority.
 //
-// The function runs in the log cleaner's goroutine, so it reads only the immutable state that the
+// The function runs in the log cleaner and in replicas, so it reads only the immutable state that the
 // Router publishes.
 func (r *routerState) compactionRoom(leader *actors.Board) int64 {
 	room, measured := r.cfg.Replica.Space.CompactionRoom()

@@ -12,8 +12,9 @@ import (
 // fillingDisks tracks the peers whose disks need early uploads. Only the Router changes it, and the
 // replicas call has.
 type fillingDisks struct {
-	ticksLeft map[raftcore.NodeID]int
-	published atomic.Pointer[[]raftcore.NodeID]
+	isLocalDiskFilling bool
+	ticksLeft          map[raftcore.NodeID]int
+	published          atomic.Pointer[[]raftcore.NodeID]
 }
 
 func (f *fillingDisks) has(n raftcore.NodeID) bool {
@@ -30,9 +31,15 @@ func (f *fillingDisks) mark(n raftcore.NodeID, ticks int) {
 
 // refreshFillingDisks reports the local disk to the peers if it is filling up, and expires their reports.
 func (r *routerState) refreshFillingDisks() {
-	if r.meta.RemoteStorage() != nil && r.cfg.Replica.Space.NeedsEarlyUpload() {
+	isFilling := r.meta.RemoteStorage() != nil && r.cfg.Replica.Space.NeedsEarlyUpload()
+	if isFilling {
 		r.sendToAllPeers(raftv1.Control_KIND_DISK_FILLING)
 	}
+	if isFilling && !r.fillingDisks.isLocalDiskFilling {
+		r.cfg.Replica.Logger.Warn("the disk is filling up, so the tiered partitions with a replica here " +
+			"upload their records regardless of local retention")
+	}
+	r.fillingDisks.isLocalDiskFilling = isFilling
 
 	if f := &r.fillingDisks; len(f.ticksLeft) > 0 {
 		maps.DeleteFunc(f.ticksLeft, func(n raftcore.NodeID, ticks int) bool {

@@ -407,6 +407,7 @@ func (b *replicaReconciler) spawnReplica(
 	cfg.Leaving = b.isStopping
 	cfg.Silent = b.isUnresponsive
 	cfg.IsDiskFilling = b.fillingDisks.has
+	cfg.DiskRoom = b.compactionRoom
 	cfg.Returned = b.isLastChoiceForLeader
 	cfg.BestSuccessors = b.bestSuccessors
 	cfg.OpenMachine = func(v store.View, prefix []byte) (actors.Machine, error) {

@@ -9,11 +9,12 @@
 package multiraftv1
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -7651,10 +7652,15 @@ type PartitionTiering struct {
 	LocalBytes int64 `protobuf:"varint,3,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
 	// Size of the local records that are beyond local retention. Only the leader knows it.
 	BacklogBytes int64 `protobuf:"varint,4,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
-	// Why the leader's last upload, verification or sweep failed. Empty if it succeeded.
-	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Why the leader's last upload or sweep failed, or a verification since the last committed object.
+	// Empty if none did.
+	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	// True if objects have been due for five minutes, and the backlog has not shrunk.
+	FallingBehind bool `protobuf:"varint,6,opt,name=falling_behind,json=fallingBehind,proto3" json:"falling_behind,omitempty"`
+	// True if local retention is ignored, because the disk of a replica is filling up.
+	UploadingEarly bool `protobuf:"varint,7,opt,name=uploading_early,json=uploadingEarly,proto3" json:"uploading_early,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PartitionTiering) Reset() {
@@ -7720,6 +7726,20 @@ func (x *PartitionTiering) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *PartitionTiering) GetFallingBehind() bool {
+	if x != nil {
+		return x.FallingBehind
+	}
+	return false
+}
+
+func (x *PartitionTiering) GetUploadingEarly() bool {
+	if x != nil {
+		return x.UploadingEarly
+	}
+	return false
 }
 
 // RemoteStorageStatus is the state of one node's remote storage.
@@ -9108,7 +9128,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"lastOffset\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"H\n" +
 	"\x17DropCorruptPackResponse\x12-\n" +
-	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack\"\xb4\x01\n" +
+	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack\"\x84\x02\n" +
 	"\x10PartitionTiering\x12\x1d\n" +
 	"\n" +
 	"remote_end\x18\x01 \x01(\x03R\tremoteEnd\x12!\n" +
@@ -9116,7 +9136,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\vlocal_bytes\x18\x03 \x01(\x03R\n" +
 	"localBytes\x12#\n" +
 	"\rbacklog_bytes\x18\x04 \x01(\x03R\fbacklogBytes\x12\x18\n" +
-	"\aproblem\x18\x05 \x01(\tR\aproblem\"\xd3\x01\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12%\n" +
+	"\x0efalling_behind\x18\x06 \x01(\bR\rfallingBehind\x12'\n" +
+	"\x0fuploading_early\x18\a \x01(\bR\x0euploadingEarly\"\xd3\x01\n" +
 	"\x13RemoteStorageStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12/\n" +

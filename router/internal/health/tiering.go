@@ -34,7 +34,7 @@ func (c *ClusterView) tieringFindings() (reasons, notes []*multiraftv1.HealthRea
 	}
 
 	return slices.Concat(cluster.findingsWithOverflowSummary(), c.bucketFindings(), c.uploadProblems(),
-		c.lostObjectProblems()), nil
+		c.backlogProblems(), c.lostObjectProblems()), c.earlyUploadNotes()
 }
 
 func (c *ClusterView) bucketFindings() []*multiraftv1.HealthReason {
@@ -53,32 +53,70 @@ func (c *ClusterView) bucketFindings() []*multiraftv1.HealthReason {
 	return found.findingsWithOverflowSummary()
 }
 
+// tieredTopic holds some partitions of one topic.
+type tieredTopic struct {
+	name         string
+	partitions   []*raftGroupState
+	backlogBytes int64
+}
+
+// topicsWhere returns the partitions whose tiering matches, by topic.
+func (c *ClusterView) topicsWhere(matches func(*multiraftv1.PartitionTiering) bool) (topics []*tieredTopic) {
+	byName := map[string]*tieredTopic{}
+	for i := range c.raftGroups {
+		g := &c.raftGroups[i]
+		if !matches(g.tiering) {
+			continue
+		}
+
+		t := byName[g.topic]
+		if t == nil {
+			t = &tieredTopic{name: g.topic}
+			byName[g.topic], topics = t, append(topics, t)
+		}
+		t.partitions, t.backlogBytes = append(t.partitions, g), t.backlogBytes+g.tiering.GetBacklogBytes()
+	}
+	return topics
+}
+
 // uploadProblems returns one finding for each topic, with the cause of its first failing partition.
 func (c *ClusterView) uploadProblems() []*multiraftv1.HealthReason {
-	var topics []string
-	failing := map[string][]*raftGroupState{}
-	for i := range c.raftGroups {
-		if g := &c.raftGroups[i]; g.tiering.GetProblem() != "" {
-			if failing[g.topic] == nil {
-				topics = append(topics, g.topic)
-			}
-			failing[g.topic] = append(failing[g.topic], g)
-		}
-	}
-
 	var found FindingList
-	for _, topic := range topics {
-		var backlogBytes int64
-		for _, g := range failing[topic] {
-			backlogBytes += g.tiering.GetBacklogBytes()
-		}
-
-		first := failing[topic][0]
-		found.Add(fmt.Sprintf("tiered storage fails in %d of the partitions of topic %s", len(failing[topic]), topic),
+	for _, t := range c.topicsWhere(func(p *multiraftv1.PartitionTiering) bool { return p.GetProblem() != "" }) {
+		first := t.partitions[0]
+		found.Add(fmt.Sprintf("tiered storage fails in %d of the partitions of topic %s", len(t.partitions), t.name),
 			fmt.Sprintf("in partition %d on node %d: %s. No record is lost: the nodes keep an upload backlog "+
 				"of %s%s", first.partition, first.leader, first.tiering.GetProblem(),
-				units.FormatRoundedSize(float64(backlogBytes)), c.diskForecast()),
+				units.FormatRoundedSize(float64(t.backlogBytes)), c.diskForecast()),
 			fixBucketAdvice)
+	}
+	return found.findingsWithOverflowSummary()
+}
+
+// backlogProblems leaves the partitions with a failure to uploadProblems.
+func (c *ClusterView) backlogProblems() []*multiraftv1.HealthReason {
+	isSlow := func(p *multiraftv1.PartitionTiering) bool { return p.GetFallingBehind() && p.GetProblem() == "" }
+
+	var found FindingList
+	for _, t := range c.topicsWhere(isSlow) {
+		first := t.partitions[0]
+		found.Add(fmt.Sprintf("uploads fall behind in %d of the partitions of topic %s", len(t.partitions), t.name),
+			fmt.Sprintf("their upload backlog of %s is not shrinking, for example in partition %d on node %d%s",
+				units.FormatRoundedSize(float64(t.backlogBytes)), first.partition, first.leader, c.diskForecast()),
+			"check the speed of the object store and of the network to it. A partition uploads one object at a time, "+
+				"so more partitions can help, and so can more --memory on nodes with less than 4 GiB")
+	}
+	return found.findingsWithOverflowSummary()
+}
+
+func (c *ClusterView) earlyUploadNotes() []*multiraftv1.HealthReason {
+	var found FindingList
+	for _, t := range c.topicsWhere((*multiraftv1.PartitionTiering).GetUploadingEarly) {
+		found.Add(fmt.Sprintf("%d of the partitions of topic %s ignore their local retention", len(t.partitions),
+			t.name),
+			"the disk of a replica is 80% full or close to rejecting writes, so their records move to the bucket "+
+				"as early as possible, and consumers read more from there",
+			"free or add disk space; mrctl node list shows each node's disk")
 	}
 	return found.findingsWithOverflowSummary()
 }

@@ -182,7 +182,11 @@ func (m *Monitor) probe(h *dispatch.Hosted, offset raftcore.Offset, section int)
 	if err != nil || object == nil || section >= len(object.Sections) {
 		return err
 	}
+	return m.probeSection(object, section)
+}
 
+// probeSection records a lost object, which is not an error.
+func (m *Monitor) probeSection(object *partition.RemoteObject, section int) error {
 	if _, err := m.Section(object, section); !tiering.IsLost(err) {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -51,11 +52,12 @@ type Monitor struct {
 	failedRead *sectionRef
 }
 
-// NewMonitor returns a Monitor for d.Config.RemoteStorage, and sets its FindAtPeers. The caller must
-// call Run.
+// NewMonitor returns a Monitor for d.Config.RemoteStorage, and sets its FindAtPeers and CheckUnlisted.
+// The caller must call Run.
 func NewMonitor(d *request.Deps, logs PartitionLogs) *Monitor {
 	m := &Monitor{deps: d, storage: d.Config.RemoteStorage, logs: logs, lostByName: map[string]lostObject{}}
 	m.storage.FindAtPeers = m.findAtPeers
+	m.storage.CheckUnlisted = func(o *partition.RemoteObject) error { return m.probeSection(o, 0) }
 	return m
 }
 
