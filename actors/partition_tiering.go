@@ -47,8 +47,8 @@ type offloader struct {
 	nowTicks, ticksUntilCheck int
 	// A partition has at most one running step of each kind. That outlasts a term, so that a slow bucket
 	// cannot accumulate them.
-	isUploading, isVerifying, isListing bool
-	commandInFlight                     bool
+	isUploading, isVerifying, isIndexing, isListing bool
+	commandInFlight                                 bool
 	// lastListingTick outlasts a term, because the terms may be shorter than the time between two listings.
 	lastListingTick int
 	// uncommitted is in offset order. It outlasts a term, because records could otherwise never leave
@@ -62,15 +62,20 @@ type offloaderTerm struct {
 	backlogBytes     int64
 	lag              uploadLag
 	isUploadingEarly bool
-	// After a step that has failed or found no work, the next one of its kind waits for the periodic check.
-	uploadsWait, verificationsWait bool
-	verified                       *partition.Offload  // the uncommitted object that has just been read back
-	sweptMark                      partition.SweepMark // the mark whose sweep has ended, until that is proposed
+	indexed          tiering.IndexProgress
+	// After a step that has failed or found no work, the next one of its kind waits for the periodic check. So
+	// does each update of the index, which then covers several objects of a busy partition.
+	uploadsWait, verificationsWait, indexWaits bool
+	// verified is the uncommitted object that has just been read back.
+	verified *partition.Offload
+	// sweptMark is the mark whose sweep has ended, until that is proposed.
+	sweptMark partition.SweepMark
 	// Each kind of step has its own problem. A successful upload does not end that of a verification,
 	// because the store may lose every object.
-	uploadProblem, verifyProblem, sweepProblem string
-	sweepRetryTick                             int
-	claimDeadlineTick                          int // when the wait for a claim of the bucket becomes a problem, or 0
+	uploadProblem, verifyProblem, indexProblem, sweepProblem string
+
+	sweepRetryTick    int
+	claimDeadlineTick int // when the wait for a claim of the bucket becomes a problem, or 0
 }
 
 type uploadedObject struct {
@@ -84,7 +89,7 @@ func (o *offloader) advanceTicks(ticks int) {
 	if o.ticksUntilCheck <= 0 {
 		o.ticksUntilCheck = o.cfg.RetentionTicks
 		o.lag.check(o.nowTicks, lagCheckMinutes*o.cfg.MinuteTicks, o.backlogBytes, o.isVerificationOverdue())
-		o.uploadsWait, o.verificationsWait = false, false
+		o.uploadsWait, o.verificationsWait, o.indexWaits = false, false, false
 		o.takeNextStep()
 	}
 }
@@ -120,6 +125,7 @@ func (o *offloader) takeNextStep() {
 	}
 
 	o.advanceOldestObject()
+	o.updateIndex(&state)
 	o.advanceSweep(&state)
 	if policy.Enabled && state.RowsStart() < state.LastStable {
 		o.startUpload()
@@ -182,6 +188,24 @@ func (o *offloader) advanceOldestObject() {
 		if tiering.IsLost(err) {
 			o.uncommitted, o.uploadsWait = nil, true // the later objects were uploaded no longer ago
 		}
+	})
+}
+
+// updateIndex records new commits and a new log start in the bucket.
+func (o *offloader) updateIndex(state *partition.Summary) {
+	if o.isIndexing || o.indexWaits || !o.indexed.IsBehind(state) {
+		return
+	}
+
+	storage, replica, prefix := o.cfg.RemoteStorage, o.tieringReplica(diskbudget.Normal), o.cfg.Tiering.Prefix
+	progress := o.indexed
+	o.indexWaits = true
+	o.startStep(storage.RunVerification, &o.isIndexing, func() (err error) {
+		progress, err = storage.UpdateIndex(replica, prefix, progress)
+		return err
+	}, func(err error) {
+		o.recordStepResult(&o.indexProblem, err)
+		o.indexed = progress
 	})
 }
 
@@ -264,7 +288,7 @@ func (o *offloader) status() TieringStatus {
 	state := o.machine.Summary()
 	s := TieringStatus{
 		End: state.Remote.End, Bytes: state.RemoteBytes,
-		BacklogBytes: o.backlogBytes, Problem: cmp.Or(o.uploadProblem, o.verifyProblem, o.sweepProblem),
+		BacklogBytes: o.backlogBytes, Problem: cmp.Or(o.uploadProblem, o.verifyProblem, o.indexProblem, o.sweepProblem),
 		IsFallingBehind: o.lag.isFallingBehind, IsUploadingEarly: o.isUploadingEarly,
 	}
 

@@ -65,6 +65,7 @@ func (o *offloader) startListing(list func() error, onSuccess func()) {
 		}
 
 		o.lastListingTick = o.nowTicks
+		o.indexed.IsKnown = false // an index file may be missing too
 		onSuccess()
 	})
 }

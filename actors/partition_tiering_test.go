@@ -61,6 +61,7 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 
 		machine := offloadedMachine{mark: partition.SweepMark{RemoteEnd: 9, Millis: c.markMillis}}
 		o := offloader{partitionHost: &partitionHost{kindDeps: &kindDeps{h, cfg}, machine: machine}}
+		o.indexed = tiering.IndexProgress{IsKnown: true, End: 9}
 		o.takeNextStep()
 		if h.jobs != c.jobs || !reflect.DeepEqual(h.proposed, c.proposed) {
 			t.Errorf("with %s, the leader starts %d sweeps and proposes %v, want %d and %v",

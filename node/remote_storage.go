@@ -104,6 +104,7 @@ func (n *Node) newRemoteStorage(ctx context.Context) *tiering.Storage {
 			rand.Read(b[:]) // never fails
 			return binary.BigEndian.Uint64(b[:])
 		},
+		Cluster:           n.self.Cluster,
 		Recovery:          n.self.Recovery,
 		Location:          n.cfg.remoteLocation(),
 		Node:              n.self.NodeID,

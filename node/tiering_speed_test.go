@@ -30,7 +30,9 @@ type slowStore struct {
 	puts, reads, removals            atomic.Int64
 }
 
-func hasRecords(name string) bool { return strings.Contains(name, "/000000000") }
+func hasRecords(name string) bool {
+	return strings.Contains(name, "/000000000") && !strings.Contains(name, "/index/")
+}
 
 func delayRequest(ctx context.Context, name string, delay, count *atomic.Int64) error {
 	if hasRecords(name) {

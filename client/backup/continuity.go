@@ -199,7 +199,7 @@ func readSavedRecord(ctx context.Context, p Place, s *Segment, offset int64) (_ 
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.file.Close()) }()
+	defer func() { err = errors.Join(err, r.Close()) }()
 
 	for { // the segment's last offset has a record
 		batch, info, err := r.nextBatch()

@@ -6,6 +6,7 @@
 //   - [Verify] checks every file of a backup against the manifest. It needs no cluster.
 //   - [Restore] verifies a backup, creates its topics and appends their records. It then restores
 //     the committed offsets, and finally the users and ACLs.
+//   - [RestoreFromRemote] restores tiered topics from the bucket of their tiered storage instead.
 //   - [Open] reads the description of a backup, one restore point at a time.
 //
 // Each partition is copied from its log start offset to its linearizable end offset at the time its

@@ -158,6 +158,27 @@ func (f directoryBackupLocation) Get(_ context.Context, name string) (content io
 	return content, size, err
 }
 
+// ListPrefix calls each for every file under a prefix that is empty or ends in a slash, as an object store
+// does. A missing subdirectory has no files.
+func (f directoryBackupLocation) ListPrefix(_ context.Context, prefix string, each func(name string) error) error {
+	return f.withOpenedRoot(func(root *os.Root) error {
+		start := path.Clean(prefix)
+		return fs.WalkDir(root.FS(), start, func(name string, e fs.DirEntry, err error) error {
+			switch {
+			case name == start && errors.Is(err, fs.ErrNotExist):
+				return nil
+			case err != nil:
+				return err
+			case e.IsDir() && slices.Contains(fileSystemSpecialEntries, name):
+				return fs.SkipDir
+			case e.IsDir():
+				return nil
+			}
+			return each(name)
+		})
+	})
+}
+
 // List implements Place. It omits fileSystemSpecialEntries.
 func (f directoryBackupLocation) List(context.Context) (all []File, err error) {
 	err = f.withOpenedRoot(func(root *os.Root) error {

@@ -99,11 +99,11 @@ func (b *backupRun) mergeNewestSegments(ctx context.Context, t *Topic, p *Partit
 	last.End = last.Segments[len(last.Segments)-1].End
 
 	src := &partitionReader{
-		backupLocation: b.destination.Place,
-		topic:          t,
-		partition:      &last,
-		progress:       &Progress{},
-		nextOffset:     last.Start,
+		openSegment: (&openedBackup{backupLocation: b.destination.Place}).openSegment,
+		topic:       t,
+		partition:   &last,
+		progress:    &Progress{},
+		nextOffset:  last.Start,
 	}
 
 	w := newPartitionWriter(b.destination, t.ID, p.Partition, b.destination.segmentFileSuffix)

@@ -74,7 +74,7 @@ func (r *Reader) Holdback(ctx context.Context) (*Holdback, error) {
 
 // Verify checks every file of the backup, as [VerifyIn] does. progress may be nil.
 func (r *Reader) Verify(ctx context.Context, progress *Progress) (problems []error, err error) {
-	a := &openedBackup{r.location, r.manifest, cmp.Or(progress, &Progress{})}
+	a := &openedBackup{backupLocation: r.location, manifest: r.manifest, progress: cmp.Or(progress, &Progress{})}
 	return a.verifyAll(ctx, func(i int) error {
 		_, err := r.manifest.readPoint(ctx, r.location, i)
 		return err

@@ -29,23 +29,37 @@ const (
 // partitionReader reads the backed-up batches of one partition, segment by segment, and checks them
 // against the manifest. It verifies a segment's checksum only on reaching the segment's end.
 type partitionReader struct {
-	backupLocation Place
-	topic          *Topic
-	partition      *Partition
-	progress       *Progress
+	openSegment func(context.Context, *Segment) (batchReader, error)
+	topic       *Topic
+	partition   *Partition
+	progress    *Progress
 
 	nextSegmentIndex int // index of the next segment to open
-	currentSegment   *segmentReader
+	currentSegment   batchReader
 	nextOffset       int64 // offset after the last batch returned
+}
+
+// batchReader reads the batches of one Segment.
+type batchReader interface {
+	// nextBatch returns io.EOF at the end, once everything is verified.
+	nextBatch() ([]byte, recordbatch.Info, error)
+	Close() error
+}
+
+func (a *openedBackup) openSegment(ctx context.Context, s *Segment) (batchReader, error) {
+	if a.remote != nil {
+		return a.remote.openObject(ctx, s)
+	}
+	return openSegment(ctx, a.backupLocation, s)
 }
 
 func (a *openedBackup) newPartitionReader(t *Topic, p *Partition) *partitionReader {
 	return &partitionReader{
-		backupLocation: a.backupLocation,
-		topic:          t,
-		partition:      p,
-		progress:       a.progress,
-		nextOffset:     p.Start,
+		openSegment: a.openSegment,
+		topic:       t,
+		partition:   p,
+		progress:    a.progress,
+		nextOffset:  p.Start,
 	}
 }
 
@@ -60,7 +74,7 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 			}
 
 			s.nextSegmentIndex++ // advance first, so that a failed segment is not reopened
-			open, err := openSegment(ctx, s.backupLocation, &s.partition.Segments[s.nextSegmentIndex-1])
+			open, err := s.openSegment(ctx, s.latestSegment())
 			if err != nil {
 				return nil, recordbatch.Info{}, err
 			}
@@ -86,13 +100,18 @@ func (s *partitionReader) nextBatch(ctx context.Context) ([]byte, recordbatch.In
 
 		b, info, err = trimBatch(b, s.partition.Start, s.partition.End)
 		if err != nil {
-			return nil, info, corruptBackupError(s.currentSegment.fileName, "invalid batch: %v", err)
+			return nil, info, corruptBackupError(s.latestSegment().File, "invalid batch: %v", err)
 		}
 		if b != nil {
 			s.nextOffset = info.EndOffset()
 			return b, info, nil
 		}
 	}
+}
+
+// latestSegment returns the segment that nextBatch has last tried to read.
+func (s *partitionReader) latestSegment() *Segment {
+	return &s.partition.Segments[s.nextSegmentIndex-1]
 }
 
 // trimBatch returns a batch that holds only the records with offsets in [start, end). It returns a
@@ -137,7 +156,7 @@ func (s *partitionReader) close() error {
 	if s.currentSegment == nil {
 		return nil
 	}
-	err := s.currentSegment.file.Close()
+	err := s.currentSegment.Close()
 	s.currentSegment = nil
 	return err
 }
@@ -145,13 +164,32 @@ func (s *partitionReader) close() error {
 // segmentReader reads one segment file and verifies its checksum.
 type segmentReader struct {
 	segmentDecoder
-	file       io.Closer
+	io.Closer
 	hasher     hash.Hash
 	wantSHA256 string
 }
 
 // openSegment opens a segment file and checks its size against the manifest.
 func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, error) {
+	f, err := openSegmentFile(ctx, p, seg)
+	if err != nil {
+		return nil, err
+	}
+
+	sum := sha256.New()
+	r := &segmentReader{Closer: f, hasher: sum, wantSHA256: seg.SHA256}
+	r.segmentDecoder = segmentDecoder{
+		segmentInput:        bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes),
+		fileName:            seg.File,
+		bytesRemaining:      seg.Bytes,
+		nextOffset:          seg.Start,
+		endOffset:           seg.End,
+		gapOffsetsRemaining: seg.Gaps,
+	}
+	return r, nil
+}
+
+func openSegmentFile(ctx context.Context, p Place, seg *Segment) (io.ReadCloser, error) {
 	f, size, err := p.Get(ctx, seg.File)
 	switch {
 	case errors.Is(err, ErrDamaged):
@@ -164,18 +202,7 @@ func openSegment(ctx context.Context, p Place, seg *Segment) (*segmentReader, er
 		return nil, errors.Join(corruptBackupError(seg.File, "the file has %d bytes, but the manifest specifies %d",
 			size, seg.Bytes), f.Close())
 	}
-
-	sum := sha256.New()
-	r := &segmentReader{file: f, hasher: sum, wantSHA256: seg.SHA256}
-	r.segmentDecoder = segmentDecoder{
-		segmentInput:        bufio.NewReaderSize(io.TeeReader(f, sum), ioBufferBytes),
-		fileName:            seg.File,
-		bytesRemaining:      seg.Bytes,
-		nextOffset:          seg.Start,
-		endOffset:           seg.End,
-		gapOffsetsRemaining: seg.Gaps,
-	}
-	return r, nil
+	return f, nil
 }
 
 // nextBatch returns the next batch, or io.EOF if the segment is complete and its checksum matches.

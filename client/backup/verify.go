@@ -19,6 +19,7 @@ type openedBackup struct {
 	backupLocation Place
 	manifest       *Manifest
 	progress       *Progress
+	remote         *remoteSource // nil unless the segments are objects of tiered storage
 }
 
 func openBackup(ctx context.Context, p Place, progress *Progress) (*openedBackup, error) {
@@ -33,7 +34,7 @@ func openBackup(ctx context.Context, p Place, progress *Progress) (*openedBackup
 	if err := m.loadIndex(ctx, p); err != nil {
 		return nil, fmt.Errorf("backup: %s: %w", p, err)
 	}
-	return &openedBackup{p, m, progress}, nil
+	return &openedBackup{backupLocation: p, manifest: m, progress: progress}, nil
 }
 
 // Verify reads the whole backup in dir and checks that every segment file exists, matches its
@@ -176,7 +177,7 @@ func (a *openedBackup) verifyPartition(
 		sizes, err := measureBatch(b)
 		if err != nil {
 			problems = append(problems,
-				corruptBackupError(src.currentSegment.fileName, "invalid batch at offset %d: %v", info.BaseOffset, err))
+				corruptBackupError(src.latestSegment().File, "invalid batch at offset %d: %v", info.BaseOffset, err))
 		}
 
 		found.recordCount = found.recordCount + int64(info.Count)

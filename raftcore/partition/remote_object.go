@@ -6,6 +6,7 @@ import (
 	"math"
 	"sort"
 
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 )
@@ -14,7 +15,7 @@ const (
 	remoteObjectFormat = 1
 	// These limits bound what a corrupt value can make a node allocate.
 	objectNameBytesMax = 256
-	sectionBytesMax    = 2 * raftcore.LargeEntryBytesMax
+	sectionBytesMax    = remoteformat.SectionBytesMax
 )
 
 // RemoteObject describes an object in the bucket. It has everything that retention and the searches

@@ -1,30 +1,18 @@
 package partition
 
 import (
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/share"
 )
 
-// An object is a sequence of sections, and a section is:
-//
-//	byte 1, uvarint batch count, and for each batch:
-//	uvarint 1 if its transaction was aborted and otherwise 0, varint append time, uvarint size, the batch
-//
-// The batches are those that a read of uncommitted records with markers returns, with their offsets
-// and leader epochs. An object can therefore be decoded without the partition's state.
-const sectionFormat = 1
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // Matches reports whether data is the content of s.
 func (s *Section) Matches(data []byte) bool {
-	return int64(len(data)) == s.Bytes && crc32.Checksum(data, castagnoli) == s.Checksum
+	return int64(len(data)) == s.Bytes && remoteformat.Checksum(data) == s.Checksum
 }
 
 // appendSection appends a section with the given batches to dst, and describes it in o.
@@ -38,7 +26,7 @@ func (o *RemoteObject) appendSection(dst []byte, batches []StoredBatch) []byte {
 	}
 
 	offset := o.sectionStart(len(o.Sections))
-	dst = binary.AppendUvarint(append(dst, sectionFormat), uint64(len(batches)))
+	dst = remoteformat.AppendSectionHeader(dst, len(batches))
 	for i := range batches {
 		b := &batches[i]
 		if n := len(o.epochs); n == 0 || o.epochs[n-1].epoch != b.Info.LeaderEpoch {
@@ -48,17 +36,13 @@ func (o *RemoteObject) appendSection(dst []byte, batches []StoredBatch) []byte {
 			s.maxTimestamp = max(s.maxTimestamp, b.Info.MaxTimestamp)
 		}
 
-		aborted := byte(0)
-		if b.IsAborted {
-			aborted = 1
-		}
-		dst = binary.AppendVarint(append(dst, aborted), b.AppendTimeMillis)
-		dst = append(binary.AppendUvarint(dst, uint64(len(b.Data))), b.Data...)
+		dst = remoteformat.Batch{IsAborted: b.IsAborted, AppendTimeMillis: b.AppendTimeMillis,
+			Data: b.Data}.AppendTo(dst)
 		offset = b.EndOffset()
 	}
 
 	s.Bytes = int64(len(dst) - start)
-	s.Checksum = crc32.Checksum(dst[start:], castagnoli)
+	s.Checksum = remoteformat.Checksum(dst[start:])
 	o.Sections = append(o.Sections, s)
 	return dst
 }
@@ -66,21 +50,13 @@ func (o *RemoteObject) appendSection(dst []byte, batches []StoredBatch) []byte {
 // decodeSection calls each for the batches of a section until it returns false. Their data aliases
 // the section. It returns false if the section is malformed.
 func decodeSection(data []byte, each func(*StoredBatch) bool) bool {
-	f := newVarintFieldDecoder(data, sectionFormat, sectionFormat)
 	var b StoredBatch
-	for count := f.uvarint(); count > 0; count-- {
-		b = StoredBatch{IsAborted: f.uvarintAtMost(1) == 1, AppendTimeMillis: f.varint()}
-		b.Data = f.bytes(sectionBytesMax)
-
-		var err error
-		if b.Info, err = recordbatch.ParseStoredHeader(b.Data); err != nil || f.malformed {
-			return false
-		}
-		if !each(&b) {
-			return true
-		}
-	}
-	return f.fullyDecoded()
+	var err error
+	return remoteformat.DecodeSection(data, func(encoded remoteformat.Batch) bool {
+		b = StoredBatch{IsAborted: encoded.IsAborted, AppendTimeMillis: encoded.AppendTimeMillis, Data: encoded.Data}
+		b.Info, err = recordbatch.ParseStoredHeader(b.Data)
+		return err == nil && each(&b)
+	}) && err == nil
 }
 
 // SectionSource provides the sections of remote objects. A function that is given a nil source

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -34,11 +35,11 @@ func IsLost(err error) bool {
 }
 
 // TopicPrefix returns the prefix of all objects of a topic.
-func TopicPrefix(topicID uint64) string { return fmt.Sprintf("%d/", topicID) }
+func TopicPrefix(topicID uint64) string { return remoteformat.TopicPrefix(topicID) }
 
 // PartitionPrefix returns the prefix of all objects of a partition.
 func PartitionPrefix(topicID uint64, partition int) string {
-	return fmt.Sprintf("%s%d/", TopicPrefix(topicID), partition)
+	return remoteformat.PartitionPrefix(topicID, partition)
 }
 
 // PartitionOfObject parses the PartitionPrefix of an object's name.
@@ -57,11 +58,12 @@ type ObjectName struct {
 
 // String pads the offsets, so that a listing is in offset order.
 func (n ObjectName) String() string {
-	return fmt.Sprintf("%020d-%020d-%d-%016x", n.From, n.To, n.Recovery, n.Random)
+	return remoteformat.ObjectName{Start: int64(n.From), End: int64(n.To), Recovery: n.Recovery, Random: n.Random}.
+		String()
 }
 
 // ParseObjectName returns false unless text is the result of ObjectName.String.
 func ParseObjectName(text string) (n ObjectName, ok bool) {
-	_, err := fmt.Sscanf(text, "%d-%d-%d-%x", &n.From, &n.To, &n.Recovery, &n.Random)
-	return n, err == nil && n.String() == text && 0 <= n.From && n.From < n.To
+	p, ok := remoteformat.ParseObjectName(text)
+	return ObjectName{raftcore.Offset(p.Start), raftcore.Offset(p.End), p.Recovery, p.Random}, ok
 }

@@ -7,7 +7,8 @@
 //  2. After Storage.VerifyAfterMillis, Storage.Verify reads the object back. The wait covers stores
 //     that acknowledge a write before it is durable. A majority of the nodes must also find it.
 //  3. The leader proposes a partition.Offload, which deletes the local copies.
-//  4. Storage.Sweep later deletes the objects that have expired or were never committed.
+//  4. Storage.UpdateIndex records the commit in the bucket, for a restore without the cluster.
+//  5. Storage.Sweep later deletes the objects that have expired or were never committed.
 //
 // The metadata leader calls Storage.Maintain, which detects clones of the cluster (owner.go) and
 // deletes the objects of purged topics.

@@ -39,6 +39,7 @@ type Storage struct {
 	Random   func() uint64
 	Recovery uint64 // the cluster's number of disaster recoveries
 
+	Cluster     string // the cluster ID
 	Location    string // the URL or directory of Bucket
 	Node        raftcore.NodeID
 	StartNumber uint64

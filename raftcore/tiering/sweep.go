@@ -12,7 +12,7 @@ func (s *Storage) Sweep(r Replica, prefix string, mark partition.SweepMark) erro
 		return err
 	}
 
-	return s.listAndCompare(r, prefix, func(name string, parsed ObjectName) error {
+	err := s.listAndCompare(r, prefix, func(name string, parsed ObjectName) error {
 		isGarbage := false
 		err := r.withView(func(v store.View, keyPrefix []byte) (err error) {
 			isGarbage, err = s.isGarbage(v, keyPrefix, name, parsed, mark)
@@ -23,6 +23,10 @@ func (s *Storage) Sweep(r Replica, prefix string, mark partition.SweepMark) erro
 		}
 		return s.deleteObject(name)
 	})
+	if err != nil {
+		return err
+	}
+	return s.deleteOldIndexes(prefix)
 }
 
 // isGarbage reports whether an object had expired at the mark, or is an orphan that can never be

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -43,10 +44,10 @@ type Monitor struct {
 
 	hasCheckedWrite bool // used only by checkUnusedBucket
 
-	mu                          sync.Mutex
-	problem, maintenanceProblem string
-	lostByName                  map[string]lostObject
-	diskFullIn                  time.Duration
+	mu                                          sync.Mutex
+	problem, maintenanceProblem, catalogProblem string
+	lostByName                                  map[string]lostObject
+	diskFullIn                                  time.Duration
 	// failedRead is the latest read that failed although its object is not known to be lost. Each check
 	// repeats it, because the bucket may fail only for some objects.
 	failedRead *sectionRef
@@ -70,7 +71,8 @@ func (m *Monitor) Status() *multiraftv1.RemoteStorageStatus {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s.Problem, s.MaintenanceProblem, s.DiskFullInMs = m.problem, m.maintenanceProblem, m.diskFullIn.Milliseconds()
+	s.Problem, s.MaintenanceProblem = m.problem, cmp.Or(m.maintenanceProblem, m.catalogProblem)
+	s.DiskFullInMs = m.diskFullIn.Milliseconds()
 	return s
 }
 
@@ -80,6 +82,7 @@ func (m *Monitor) Run(ctx context.Context) {
 	defer loops.Wait()
 
 	loops.Go(func() { m.watchDisk(ctx) })
+	loops.Go(func() { m.keepCatalogCurrent(ctx) })
 	loops.Go(func() { m.repeat(ctx, &m.maintenanceProblem, m.maintain) })
 	m.repeat(ctx, &m.problem, m.checkBucket)
 }

@@ -40,13 +40,19 @@ oldest record in the backup, the restore fails and prints the earliest usable ti
 mrctl verifies the whole backup before it changes anything. The topics to restore must
 not exist in the cluster yet. The exception is an interrupted restore of the same
 backup, which you resume by rerunning the command. mrctl then compares the restored
-records with the backup and appends the missing records.`
+records with the backup and appends the missing records.
+
+--from-remote rebuilds tiered topics from the bucket of a lost cluster instead of from a
+backup. Give the location of that cluster's --remote-storage. mrctl only reads the
+bucket, and prints where each partition ends. Later records, committed offsets, queues,
+users and ACLs are not in the bucket, and need a backup.`
 
 // NewRestoreCommand returns the "mrctl restore" command.
 func NewRestoreCommand(o *cli.Options) *cobra.Command {
 	r := backup.RestoreOptions{}
 	var s3 s3Flags
 	var until, users string
+	var fromRemote, skipDamaged bool
 	cmd := &cobra.Command{
 		Use: "restore " + locationUsagePlaceholder +
 			" [--until TIME] [--topic NAME]... [--as NEWNAME] [--replicas N]",
@@ -56,6 +62,7 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			"mrctl restore /var/backups/multiraftd",
 			"mrctl restore s3://backups/prod --until '2026-12-24 10:42'",
 			"mrctl restore s3://backups/prod --topic orders --as orders.old --replication-factor 1",
+			"mrctl restore --from-remote s3://logs/prod",
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -67,6 +74,10 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 				return cli.UsageError(errors.New("--as must not be empty"))
 			case r.RewindConsumers && !f.Changed("until"):
 				return cli.UsageError(errors.New("--rewind-consumers requires --until"))
+			case fromRemote && (f.Changed("until") || f.Changed("users")):
+				return cli.UsageError(errors.New("--until and --users need a backup, not --from-remote"))
+			case skipDamaged && !fromRemote:
+				return cli.UsageError(errors.New("--skip-damaged requires --from-remote"))
 			case f.Changed("replicas") && r.Replicas == 0:
 				return cli.UsageError(errors.New("--replicas must be at least 1"))
 			}
@@ -99,7 +110,13 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			r.Progress = &progress
 			r.Note = func(n string) { fmt.Fprintln(cmd.ErrOrStderr(), n) }
 
-			restored, err := backup.Restore(cmd.Context(), c, r)
+			var restored []backup.Restored
+			if fromRemote {
+				remote := backup.RemoteOptions{RestoreOptions: r, SkipDamaged: skipDamaged}
+				restored, err = backup.RestoreFromRemote(cmd.Context(), c, remote)
+			} else {
+				restored, err = backup.Restore(cmd.Context(), c, r)
+			}
 			done()
 			if err = errors.Join(err, c.Close()); err != nil {
 				printIncompleteRestore(cmd.ErrOrStderr(), restored)
@@ -107,12 +124,18 @@ func NewRestoreCommand(o *cli.Options) *cobra.Command {
 			}
 
 			printThroughput(cmd.ErrOrStderr(), "restored", progress.State(), began)
+			if fromRemote {
+				return printRebuiltPartitions(o, cmd, restored)
+			}
 			return printRestoredTopics(o, cmd, restored)
 		},
 	}
 
 	f := cmd.Flags()
 	s3.bind(f)
+	f.BoolVar(&fromRemote, "from-remote", false, "the location is a cluster's tiered storage, and not a backup")
+	f.BoolVar(&skipDamaged, "skip-damaged", false,
+		"with --from-remote, leave out and list the records that are missing or corrupt in the bucket")
 	f.StringVar(&until, "until", "", "restore only the data stored before this `TIME`")
 	f.BoolVar(&r.RewindConsumers, "rewind-consumers", false,
 		"with --until, take the committed offsets from the last backup before that time")

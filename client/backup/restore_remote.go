@@ -1,0 +1,83 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/multiraftd/multiraftd/client"
+)
+
+// RemoteOptions configures [RestoreFromRemote].
+type RemoteOptions struct {
+	// RestoreOptions.Dir or Place is the location of the tiered storage, optionally followed by the old
+	// cluster's ID. A Place must be a [PrefixLister]. Until must be zero.
+	RestoreOptions
+	// SkipDamaged leaves a gap for the records that are missing or corrupt in the bucket, and passes each gap
+	// to Note. Otherwise the restore fails with [ErrDamaged] before it creates anything.
+	SkipDamaged bool
+}
+
+// PrefixLister is a [Place] that can list a part of its files.
+type PrefixLister interface {
+	// ListPrefix calls each for every file under a prefix that is empty or ends in a slash. It returns the first
+	// error of each.
+	ListPrefix(ctx context.Context, prefix string, each func(name string) error) error
+}
+
+var _ PrefixLister = directoryBackupLocation("")
+
+// RestoreFromRemote rebuilds the tiered topics of another cluster from its bucket alone, with their names,
+// settings and offsets. It only reads that bucket. It leaves out aborted and deleted records, and objects that
+// are not known to be committed. Each Partition.End of the result is where the rebuilt partition ends.
+//
+// It verifies, resumes and fails like [Restore].
+func RestoreFromRemote(ctx context.Context, c *client.Client, o RemoteOptions) ([]Restored, error) {
+	if !o.Until.IsZero() {
+		return nil, errors.New("restore: tiered storage has no earlier states, so it cannot be restored up to a time")
+	}
+	if o.Note == nil {
+		o.Note = func(string) {}
+	}
+
+	a, err := openRemote(ctx, c, &o)
+	var restored []Restored
+	if err == nil {
+		restored, err = (&restoreRun{openedBackup: a, client: c, options: o.RestoreOptions}).run(ctx)
+	}
+	if errors.Is(err, ErrDamaged) && !o.SkipDamaged && !errors.Is(err, errCatalog) {
+		err = fmt.Errorf("%w\nrestore the files from an earlier version of the bucket, select other topics with "+
+			"--topic, or leave out their records with --skip-damaged", err)
+	}
+	return restored, err
+}
+
+func openRemote(ctx context.Context, c *client.Client, o *RemoteOptions) (*openedBackup, error) {
+	location := resolveBackupLocation(o.Dir, o.Place)
+	lister, ok := location.(PrefixLister)
+	if !ok {
+		return nil, fmt.Errorf("restore: %s cannot list its files by prefix", location)
+	}
+
+	callCtx, cancel := withTimeout(ctx, o.Timeout)
+	status, err := c.ClusterStatus(callCtx)
+	cancel()
+	if err != nil {
+		return nil, err
+	}
+
+	s := newRemoteSource(location, lister, o)
+	if err := s.loadCatalog(ctx, status.GetClusterId()); err != nil {
+		return nil, fmt.Errorf("restore: %w", err)
+	}
+	o.Note(fmt.Sprintf("restoring the tiered topics that cluster %s had at %s",
+		s.catalog.Cluster, s.catalog.WrittenAt.Format(time.RFC3339)))
+
+	a := &openedBackup{backupLocation: location, progress: cmp.Or(o.Progress, new(Progress)), remote: s}
+	if a.manifest, err = s.buildManifest(ctx, o.Topics, a.progress); err != nil {
+		return nil, fmt.Errorf("restore: nothing was restored: %w", err)
+	}
+	return a, nil
+}

@@ -1,0 +1,61 @@
+package remoteformat
+
+import "fmt"
+
+// TopicPrefix returns the prefix of all files of a topic.
+func TopicPrefix(topicID uint64) string { return fmt.Sprintf("%d/", topicID) }
+
+// PartitionPrefix returns the prefix of all files of a partition.
+func PartitionPrefix(topicID uint64, partition int) string {
+	return fmt.Sprintf("%s%d/", TopicPrefix(topicID), partition)
+}
+
+// ObjectName follows the PartitionPrefix in the name of an object with the offsets [Start, End).
+type ObjectName struct {
+	Start, End       int64
+	Recovery, Random uint64
+}
+
+// String pads the offsets, so that a listing is in offset order.
+func (n ObjectName) String() string {
+	return fmt.Sprintf("%020d-%020d-%d-%016x", n.Start, n.End, n.Recovery, n.Random)
+}
+
+// ParseObjectName returns false unless text is the result of ObjectName.String.
+func ParseObjectName(text string) (n ObjectName, ok bool) {
+	_, err := fmt.Sscanf(text, "%d-%d-%d-%x", &n.Start, &n.End, &n.Recovery, &n.Random)
+	return n, err == nil && n.String() == text && 0 <= n.Start && n.Start < n.End
+}
+
+// IndexDirectory follows the PartitionPrefix in the name of an Index.
+const IndexDirectory = "index/"
+
+// IndexName follows the PartitionPrefix in the name of an Index. No name is used twice, so a delayed upload
+// of an earlier leader cannot replace a newer file.
+type IndexName struct {
+	// The file lists the objects with the offsets [Start, End). It lists none if they are equal.
+	Start, End int64
+	// LogStart is the first retained offset, but at most the end of the last committed object. The highest
+	// one among a partition's files applies.
+	LogStart         int64
+	Recovery, Random uint64
+}
+
+func (n IndexName) String() string {
+	return fmt.Sprintf("%s%020d-%020d-%d-%d-%016x", IndexDirectory, n.Start, n.End, n.LogStart, n.Recovery, n.Random)
+}
+
+// ParseIndexName returns false unless text is the result of IndexName.String.
+func ParseIndexName(text string) (n IndexName, ok bool) {
+	_, err := fmt.Sscanf(text, IndexDirectory+"%d-%d-%d-%d-%x", &n.Start, &n.End, &n.LogStart, &n.Recovery, &n.Random)
+	return n, err == nil && n.String() == text && 0 <= n.Start && n.Start <= n.End &&
+		0 <= n.LogStart && n.LogStart <= n.End
+}
+
+// HighestLogStart returns the log start that applies to a partition with the given files.
+func HighestLogStart(names []IndexName) (logStart int64) {
+	for _, n := range names {
+		logStart = max(logStart, n.LogStart)
+	}
+	return logStart
+}

@@ -1,0 +1,152 @@
+package tiering
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/partition"
+	"github.com/multiraftd/multiraftd/raftcore/store"
+)
+
+// objectsPerIndexMax keeps an index file below about 1 MiB.
+const objectsPerIndexMax = 256
+
+// IndexProgress is what the index files of a partition say. The zero value means that it is unknown.
+type IndexProgress struct {
+	IsKnown bool
+	// The files list all retained objects before End.
+	LogStart, End raftcore.Offset
+}
+
+// IsBehind reports whether UpdateIndex has work for a partition with the given state.
+func (p IndexProgress) IsBehind(state *partition.Summary) bool {
+	return state.Remote.End > 0 && (!p.IsKnown || p.End < state.Remote.End || p.LogStart < indexedLogStart(state))
+}
+
+// indexedLogStart stays the same while the partition has no remote records, so that their retention costs no
+// request.
+func indexedLogStart(state *partition.Summary) raftcore.Offset {
+	return min(state.LogStart, state.Remote.End)
+}
+
+// UpdateIndex writes at most one index file, so that a restore can tell which objects are committed and
+// retained. If the progress is unknown, it lists the files first.
+func (s *Storage) UpdateIndex(r Replica, prefix string, p IndexProgress) (IndexProgress, error) {
+	// The files of two clones would describe two histories. Health reports the conflict.
+	if s.Metadata().RemoteStorage().GetHasConflict() {
+		return p, nil
+	}
+
+	err := s.CheckUpload()
+	if err == nil && !p.IsKnown {
+		p, err = s.findIndexProgress(prefix)
+	}
+	if err != nil {
+		return p, err
+	}
+
+	var name remoteformat.IndexName
+	var index *remoteformat.Index
+	if err := r.withView(func(v store.View, keyPrefix []byte) (err error) {
+		name, index, err = nextIndex(v, keyPrefix, prefix, p)
+		return err
+	}); err != nil || index == nil {
+		return p, err
+	}
+
+	name.Recovery, name.Random = s.Recovery, s.Random()
+	data, err := index.Encode()
+	if err == nil {
+		err = s.Bucket.Put(prefix+name.String(), data)
+	}
+	if err != nil {
+		return p, fmt.Errorf("write the index %s%s: %w", prefix, name, err)
+	}
+	return IndexProgress{true, raftcore.Offset(name.LogStart), raftcore.Offset(name.End)}, nil
+}
+
+// nextIndex returns a nil index if the files are up to date.
+func nextIndex(
+	v store.View, keyPrefix []byte, prefix string, p IndexProgress,
+) (name remoteformat.IndexName, index *remoteformat.Index, err error) {
+	state, err := partition.LoadSummary(v, keyPrefix)
+	if err != nil || !p.IsBehind(&state) {
+		return name, nil, err
+	}
+
+	logStart := max(p.LogStart, indexedLogStart(&state))
+	from := max(p.End, logStart)
+	name = remoteformat.IndexName{Start: int64(from), End: int64(from), LogStart: int64(logStart)}
+	index = new(remoteformat.Index)
+	err = partition.ScanRemoteObjects(v, keyPrefix, from, func(o *partition.RemoteObject) bool {
+		if len(index.Objects) == 0 {
+			name.Start = int64(o.From)
+		}
+
+		entry := remoteformat.Object{Name: strings.TrimPrefix(o.Name, prefix)}
+		for _, section := range o.Sections {
+			entry.Sections = append(entry.Sections, remoteformat.Section{Bytes: section.Bytes,
+				Checksum: section.Checksum})
+		}
+
+		index.Objects, name.End = append(index.Objects, entry), int64(o.To())
+		return len(index.Objects) < objectsPerIndexMax
+	})
+	return name, index, err
+}
+
+// listIndexes returns the names of a partition's index files, by their first offset.
+func (s *Storage) listIndexes(prefix string) (current, ofEarlierRecoveries []remoteformat.IndexName, err error) {
+	err = s.Bucket.List(prefix+remoteformat.IndexDirectory, func(name string) error {
+		switch n, ok := remoteformat.ParseIndexName(strings.TrimPrefix(name, prefix)); {
+		case ok && n.Recovery == s.Recovery:
+			current = append(current, n)
+		case ok && n.Recovery < s.Recovery:
+			ofEarlierRecoveries = append(ofEarlierRecoveries, n)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("list %s%s: %w", prefix, remoteformat.IndexDirectory, err)
+	}
+
+	slices.SortFunc(current, func(a, b remoteformat.IndexName) int { return cmp.Compare(a.Start, b.Start) })
+	return current, ofEarlierRecoveries, nil
+}
+
+// findIndexProgress ends at the first offset that no file covers, so that a missing file is written again.
+func (s *Storage) findIndexProgress(prefix string) (IndexProgress, error) {
+	names, _, err := s.listIndexes(prefix)
+	logStart := remoteformat.HighestLogStart(names)
+	end := logStart
+	for _, n := range names {
+		if n.Start <= end {
+			end = max(end, n.End)
+		}
+	}
+	return IndexProgress{err == nil, raftcore.Offset(logStart), raftcore.Offset(end)}, err
+}
+
+// deleteOldIndexes deletes the files that a restore no longer needs. It keeps one with the highest log start.
+func (s *Storage) deleteOldIndexes(prefix string) error {
+	names, ofEarlierRecoveries, err := s.listIndexes(prefix)
+	if err != nil || len(names) == 0 {
+		return err
+	}
+
+	logStart := remoteformat.HighestLogStart(names)
+	isNeeded := func(n remoteformat.IndexName) bool {
+		return n.LogStart == logStart || n.End > logStart && n.Start < n.End
+	}
+
+	for _, n := range slices.Concat(slices.DeleteFunc(names, isNeeded), ofEarlierRecoveries) {
+		if err := s.Bucket.Delete(prefix + n.String()); err != nil {
+			return fmt.Errorf("delete the index %s%s: %w", prefix, n, err)
+		}
+	}
+	return nil
+}
