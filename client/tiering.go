@@ -43,3 +43,20 @@ func (c *Client) ClaimRemoteStorage(ctx context.Context, force bool) (location s
 	})
 	return location, err
 }
+
+// MoveRemoteStorage changes the cluster's remote storage to the location with which all nodes have been
+// restarted. The cluster first checks that the location has every retained object. Repeat the call
+// while the response has IsChecking.
+func (c *Client) MoveRemoteStorage(ctx context.Context) (resp *multiraftv1.ClaimRemoteStorageResponse, err error) {
+	err = c.rpcClient.callWithRetries(ctx, unaryRequest{
+		operationName:  "move the remote storage",
+		attemptTimeout: 4 * rpcAttemptTimeout, // one call reads many objects
+		changesState:   true,
+		call: func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			resp, err = multiraftv1.NewAdminServiceClient(conn).ClaimRemoteStorage(ctx,
+				&multiraftv1.ClaimRemoteStorageRequest{Move: true})
+			return err
+		},
+	})
+	return resp, err
+}

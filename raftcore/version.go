@@ -226,6 +226,9 @@ const (
 	// FeatureSegmentReuse keeps deleted journal segments as spare files. An earlier build would refuse a
 	// directory that has one.
 	FeatureSegmentReuse = Feature(Version11)
+	// FeatureRemoteStorageMove changes the location of tiered storage. An earlier build cannot check the
+	// objects in the new location.
+	FeatureRemoteStorageMove = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

@@ -36,7 +36,8 @@ var (
 func (s *Storage) CheckLocation() error {
 	if claimed := s.Metadata().RemoteStorage(); claimed != nil && claimed.GetLocation() != s.Location {
 		return fmt.Errorf("the cluster's remote storage is %s, but this node has %s: restart it with "+
-			"--remote-storage %[1]s", claimed.GetLocation(), s.Location)
+			"--remote-storage %[1]s. To move to a copy, restart all nodes with it, and run mrctl remote claim --move",
+			claimed.GetLocation(), s.Location)
 	}
 	return nil
 }

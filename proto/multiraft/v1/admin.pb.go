@@ -9,12 +9,11 @@
 package multiraftv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -7915,7 +7914,11 @@ type VerifyRemoteObjectsRequest struct {
 	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// 0, or next_offset of the previous response.
-	FromOffset    int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
+	FromOffset int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
+	// If set, the call checks only the last section of up to 16 objects, in this location, which must be
+	// the leader's but need not be claimed. The response has an object only if that is missing or corrupt.
+	// Since cluster version 11.
+	CopyLocation  string `protobuf:"bytes,4,opt,name=copy_location,json=copyLocation,proto3" json:"copy_location,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7971,6 +7974,13 @@ func (x *VerifyRemoteObjectsRequest) GetFromOffset() int64 {
 	return 0
 }
 
+func (x *VerifyRemoteObjectsRequest) GetCopyLocation() string {
+	if x != nil {
+		return x.CopyLocation
+	}
+	return ""
+}
+
 // VerifyRemoteObjectsResponse is the result of checking up to 16 MiB of one object.
 type VerifyRemoteObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7982,9 +7992,11 @@ type VerifyRemoteObjectsResponse struct {
 	Object *RemoteObject `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
 	// Up to 1,000 objects from before a disaster recovery that the partition does not list. They can hold
 	// records that the recovery lost. Only the last response has them.
-	Unlisted      []*RemoteObject `protobuf:"bytes,4,rep,name=unlisted,proto3" json:"unlisted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unlisted []*RemoteObject `protobuf:"bytes,4,rep,name=unlisted,proto3" json:"unlisted,omitempty"`
+	// With copy_location, the number of objects that were checked.
+	CheckedObjects uint64 `protobuf:"varint,5,opt,name=checked_objects,json=checkedObjects,proto3" json:"checked_objects,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *VerifyRemoteObjectsResponse) Reset() {
@@ -8045,11 +8057,23 @@ func (x *VerifyRemoteObjectsResponse) GetUnlisted() []*RemoteObject {
 	return nil
 }
 
+func (x *VerifyRemoteObjectsResponse) GetCheckedObjects() uint64 {
+	if x != nil {
+		return x.CheckedObjects
+	}
+	return 0
+}
+
 // ClaimRemoteStorageRequest asks the cluster to take its bucket.
 type ClaimRemoteStorageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If true, claims the bucket even if it has none of the cluster's records.
-	Force         bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	// If true, claims the bucket even if it has none of the cluster's records. If no topic was ever
+	// tiered, except purged ones, it also has the effect of move.
+	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
+	// If true, changes the cluster's location to the one that all nodes have. That location must have the
+	// owner object and all retained objects, unless no topic has remote records. Repeat the call while the
+	// response has is_checking. Since cluster version 11.
+	Move          bool `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8091,13 +8115,24 @@ func (x *ClaimRemoteStorageRequest) GetForce() bool {
 	return false
 }
 
+func (x *ClaimRemoteStorageRequest) GetMove() bool {
+	if x != nil {
+		return x.Move
+	}
+	return false
+}
+
 // ClaimRemoteStorageResponse confirms that the bucket has this cluster as its owner.
 type ClaimRemoteStorageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// URL or directory of the bucket.
-	Location      string `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Location string `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	// True if a move is still checking the objects, so the bucket is not claimed yet.
+	IsChecking bool `protobuf:"varint,2,opt,name=is_checking,json=isChecking,proto3" json:"is_checking,omitempty"`
+	// Number of objects that a move has found in the new location.
+	CheckedObjects uint64 `protobuf:"varint,3,opt,name=checked_objects,json=checkedObjects,proto3" json:"checked_objects,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClaimRemoteStorageResponse) Reset() {
@@ -8135,6 +8170,20 @@ func (x *ClaimRemoteStorageResponse) GetLocation() string {
 		return x.Location
 	}
 	return ""
+}
+
+func (x *ClaimRemoteStorageResponse) GetIsChecking() bool {
+	if x != nil {
+		return x.IsChecking
+	}
+	return false
+}
+
+func (x *ClaimRemoteStorageResponse) GetCheckedObjects() uint64 {
+	if x != nil {
+		return x.CheckedObjects
+	}
+	return 0
 }
 
 // FindRemoteObjectRequest names an object.
@@ -9151,22 +9200,28 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\ffirst_offset\x18\x03 \x01(\x03R\vfirstOffset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x04 \x01(\x03R\tendOffset\x12\x18\n" +
-	"\aproblem\x18\x05 \x01(\tR\aproblem\"q\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\"\x96\x01\n" +
 	"\x1aVerifyRemoteObjectsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1f\n" +
 	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
-	"fromOffset\"\xcd\x01\n" +
+	"fromOffset\x12#\n" +
+	"\rcopy_location\x18\x04 \x01(\tR\fcopyLocation\"\xf6\x01\n" +
 	"\x1bVerifyRemoteObjectsResponse\x12\x1f\n" +
 	"\vnext_offset\x18\x01 \x01(\x03R\n" +
 	"nextOffset\x12!\n" +
 	"\fintact_bytes\x18\x02 \x01(\x03R\vintactBytes\x122\n" +
 	"\x06object\x18\x03 \x01(\v2\x1a.multiraft.v1.RemoteObjectR\x06object\x126\n" +
-	"\bunlisted\x18\x04 \x03(\v2\x1a.multiraft.v1.RemoteObjectR\bunlisted\"1\n" +
+	"\bunlisted\x18\x04 \x03(\v2\x1a.multiraft.v1.RemoteObjectR\bunlisted\x12'\n" +
+	"\x0fchecked_objects\x18\x05 \x01(\x04R\x0echeckedObjects\"E\n" +
 	"\x19ClaimRemoteStorageRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"8\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\x12\x12\n" +
+	"\x04move\x18\x02 \x01(\bR\x04move\"\x82\x01\n" +
 	"\x1aClaimRemoteStorageResponse\x12\x1a\n" +
-	"\blocation\x18\x01 \x01(\tR\blocation\"-\n" +
+	"\blocation\x18\x01 \x01(\tR\blocation\x12\x1f\n" +
+	"\vis_checking\x18\x02 \x01(\bR\n" +
+	"isChecking\x12'\n" +
+	"\x0fchecked_objects\x18\x03 \x01(\x04R\x0echeckedObjects\"-\n" +
 	"\x17FindRemoteObjectRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"}\n" +
 	"\x18FindRemoteObjectResponse\x12\x17\n" +

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/parallel"
+	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -32,11 +33,17 @@ type Admin struct {
 	// verifySlot limits the memory of all verifications to that of one.
 	verifySlot chan struct{}
 	findSlots  chan struct{}
+	// moveSlot admits one step of a move at a time, and guards copyCheck.
+	moveSlot  chan struct{}
+	copyCheck *copyCheck
 }
 
 // NewAdmin returns the Admin of a node. monitor is nil if the node has no remote storage.
 func NewAdmin(d *request.Deps, logs PartitionLogs, monitor *Monitor) *Admin {
-	return &Admin{d, logs, monitor, make(chan struct{}, 1), make(chan struct{}, concurrentFindsMax)}
+	return &Admin{
+		deps: d, logs: logs, monitor: monitor, verifySlot: make(chan struct{}, 1),
+		findSlots: make(chan struct{}, concurrentFindsMax), moveSlot: make(chan struct{}, 1),
+	}
 }
 
 // checkSupported runs before a call is forwarded, because a node of an earlier release lacks it.
@@ -77,10 +84,27 @@ func (a *Admin) ClaimRemoteStorage(
 	if err := a.checkSupported(); err != nil {
 		return nil, err
 	}
+	if err := a.checkMoveSupported(); err != nil && req.GetMove() {
+		return nil, err
+	}
+
 	return request.RunAtLeader(ctx, a.deps.Routes, raftcore.MetadataGroup, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.ClaimRemoteStorageResponse, error) {
+			if err := a.deps.Proposer.AwaitCurrentMetadata(ctx); err != nil {
+				return nil, err
+			}
+			if a.isMove(req) {
+				return a.move(ctx, h)
+			}
+
 			if err := a.checkLeaderHasStorage(ctx, h); err != nil {
 				return nil, err
+			}
+
+			// Success could lead an operator who has not restarted the nodes to delete the only copy.
+			if storage := a.monitor.storage; req.GetMove() && !storage.Metadata().RemoteStorage().GetIsClaiming() {
+				return nil, reason.InvalidField("move", "the cluster already uses %s, the location of node %d. "+
+					"To move to another one, first restart all nodes with it", storage.Location, storage.Node)
 			}
 
 			resp := &multiraftv1.ClaimRemoteStorageResponse{Location: a.monitor.storage.Location}
@@ -117,6 +141,12 @@ func (a *Admin) claim(ctx context.Context, h *dispatch.Hosted, force bool) error
 		return reason.Errorf(reason.ReplicaFailed, "node %d: %v", storage.Node, err)
 	}
 
+	return a.proposeClaim(ctx, h, claimed)
+}
+
+// proposeClaim claims this node's location, and waits until the bucket shows that.
+func (a *Admin) proposeClaim(ctx context.Context, h *dispatch.Hosted, claimed *metav1.RemoteStorage) error {
+	storage := a.monitor.storage
 	result, err := a.deps.Proposer.ProposeCommand(ctx, h, storage.ClaimCommand(claimed, a.deps.Backend.Time().Millis))
 	if outcome.IsUnknown(err) || err == nil && result.Verdict != raftcore.Accepted {
 		return reason.Errorf(reason.ReplicaFailed, "the claim may not have been recorded")
@@ -155,6 +185,10 @@ func (a *Admin) VerifyRemoteObjects(
 		return nil, err
 	}
 
+	if err := a.checkMoveSupported(); err != nil && req.GetCopyLocation() != "" {
+		return nil, err
+	}
+
 	table := a.deps.Backend.Table()
 	topic, ok := table.Meta.TopicByName(req.GetTopic())
 	if !ok {
@@ -167,6 +201,10 @@ func (a *Admin) VerifyRemoteObjects(
 
 	return request.RunAtLeader(ctx, a.deps.Routes, g, request.ConnLostSafeToRetry, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.VerifyRemoteObjectsResponse, error) {
+			if req.GetCopyLocation() != "" {
+				return a.checkCopyOfObjects(ctx, h, from, req.GetCopyLocation())
+			}
+
 			if err := a.checkLeaderHasStorage(ctx, h); err != nil {
 				return nil, err
 			}

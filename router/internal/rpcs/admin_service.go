@@ -351,7 +351,7 @@ var adminService = newService("AdminService", []*RPC{
 	},
 	{
 		Name:      "ClaimRemoteStorage",
-		Purpose:   "Makes the cluster the owner of its bucket, after a conflict with a clone. It is safe to retry.",
+		Purpose:   "Makes the cluster the owner of its bucket, or moves to a copy of it. It is safe to retry.",
 		HandledBy: "RemoteAdmin",
 		Requires:  []Permission{onCluster(acl.Alter)},
 		Reasons: nodeReasons(reason.NotLeader, reason.NoLeader, reason.ReplicaFailed, reason.Overloaded,
