@@ -229,6 +229,9 @@ const (
 	// FeatureRemoteStorageMove changes the location of tiered storage. An earlier build cannot check the
 	// objects in the new location.
 	FeatureRemoteStorageMove = Feature(Version11)
+	// FeatureTieringDefaults adds the cluster-wide defaults that tier new topics. An earlier build would
+	// create the topics without them.
+	FeatureTieringDefaults = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

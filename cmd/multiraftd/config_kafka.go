@@ -42,7 +42,7 @@ var settingsByKafkaKey = map[string]string{
 // adviceByKafkaKeyPrefix covers Kafka's broker settings that no setting replaces.
 var adviceByKafkaKeyPrefix = []struct{ prefixes, advice string }{
 	{"num.partitions default.replication.factor log.retention. message.max.bytes offsets.retention.minutes " +
-		"transactional.id.expiration.ms",
+		"transactional.id.expiration.ms log.local.retention.",
 		"set it with mrctl cluster defaults"},
 	{"log.cleanup. log.cleaner. log.message. log.segment. log.roll. compression.type",
 		"set it for each topic with mrctl topic alter --config"},

@@ -20,6 +20,8 @@ import (
 // Names of the cluster-wide defaults, which are those of Kafka's broker settings.
 const (
 	DefaultReplicationFactor    = "default.replication.factor"
+	LogLocalRetentionBytes      = "log.local.retention.bytes"
+	LogLocalRetentionMs         = "log.local.retention.ms"
 	LogRetentionBytes           = "log.retention.bytes"
 	LogRetentionMs              = "log.retention.ms"
 	MessageMaxBytes             = "message.max.bytes"
@@ -31,8 +33,9 @@ const (
 
 // ClusterDefaultNames lists the names of all cluster-wide defaults in ascending order.
 var ClusterDefaultNames = []string{
-	DefaultReplicationFactor, topicsetting.LeadersPreference, LogRetentionBytes, LogRetentionMs, MessageMaxBytes,
-	NumPartitions, OffsetsRetentionMinutes, ProducerIDExpirationMs, TransactionalIDExpirationMs,
+	DefaultReplicationFactor, topicsetting.LeadersPreference, LogLocalRetentionBytes, LogLocalRetentionMs,
+	LogRetentionBytes, LogRetentionMs, MessageMaxBytes, NumPartitions, OffsetsRetentionMinutes,
+	ProducerIDExpirationMs, topicsetting.RemoteStorageEnable, TransactionalIDExpirationMs,
 }
 
 // clusterDefaultRules holds the type and the range of each cluster-wide default.
@@ -41,15 +44,18 @@ var clusterDefaultRules = map[string]struct {
 	checkValue   valueCheck
 	topicSetting string // the setting that overrides the default, or empty
 }{
-	DefaultReplicationFactor:       {Int, checkRange(1, metadata.ReplicasMax), ""},
-	topicsetting.LeadersPreference: {String, checkLeadersPreference, ""},
-	LogRetentionBytes:              {Long, checkAtLeast(-1), topicsetting.RetentionBytes},
-	LogRetentionMs:                 {Long, checkAtLeast(-1), topicsetting.RetentionMs},
-	MessageMaxBytes:                {Int, checkAtLeast(0), topicsetting.MaxMessageBytes},
-	NumPartitions:                  {Int, checkRange(1, metadata.PartitionsMax), ""},
-	OffsetsRetentionMinutes:        {Int, checkAtLeast(1), ""},
-	ProducerIDExpirationMs:         {Int, checkAtLeast(idExpirationMillisMin), ""},
-	TransactionalIDExpirationMs:    {Int, checkAtLeast(idExpirationMillisMin), ""},
+	DefaultReplicationFactor:         {Int, checkRange(1, metadata.ReplicasMax), ""},
+	topicsetting.LeadersPreference:   {String, checkLeadersPreference, ""},
+	LogLocalRetentionBytes:           {Long, checkAtLeast(-2), topicsetting.LocalRetentionBytes},
+	LogLocalRetentionMs:              {Long, checkAtLeast(-2), topicsetting.LocalRetentionMs},
+	LogRetentionBytes:                {Long, checkAtLeast(-1), topicsetting.RetentionBytes},
+	LogRetentionMs:                   {Long, checkAtLeast(-1), topicsetting.RetentionMs},
+	MessageMaxBytes:                  {Int, checkAtLeast(0), topicsetting.MaxMessageBytes},
+	NumPartitions:                    {Int, checkRange(1, metadata.PartitionsMax), ""},
+	OffsetsRetentionMinutes:          {Int, checkAtLeast(1), ""},
+	ProducerIDExpirationMs:           {Int, checkAtLeast(idExpirationMillisMin), ""},
+	topicsetting.RemoteStorageEnable: {Boolean, checkBoolean, ""},
+	TransactionalIDExpirationMs:      {Int, checkAtLeast(idExpirationMillisMin), ""},
 }
 
 // idExpirationMillisMin rejects most values that were meant as days, hours or minutes.
@@ -62,6 +68,8 @@ func FeatureOfDefault(name string) raftcore.Feature {
 		return raftcore.FeatureIdleExpiry
 	case name == topicsetting.LeadersPreference:
 		return raftcore.FeatureLeaderPreference
+	case name == topicsetting.RemoteStorageEnable, name == LogLocalRetentionMs, name == LogLocalRetentionBytes:
+		return raftcore.FeatureTieringDefaults
 	}
 	return raftcore.FeatureClusterDefaults
 }
@@ -130,6 +138,33 @@ func (d ClusterDefaults) RetentionDefaults() (byTopicSetting map[string]string) 
 		byTopicSetting[clusterDefaultRules[name].topicSetting] = value
 	}
 	return byTopicSetting
+}
+
+// TiersNewTopics reports whether remote.storage.enable is true.
+func (d ClusterDefaults) TiersNewTopics() bool { return d[topicsetting.RemoteStorageEnable] == "true" }
+
+// TieringSettings returns the settings that the defaults add to a new topic with the given config,
+// which may be nil. They never contradict the topic's own settings.
+func (d ClusterDefaults) TieringSettings(topicName string, c *metav1.TopicConfig) (added []*metav1.TopicSetting) {
+	isExempt := strings.HasPrefix(topicName, "__") || c.GetCompacting() || metadata.CleanupPolicyOf(c).Compact
+	if _, isSet := metadata.LookupSetting(c, topicsetting.RemoteStorageEnable); !isSet && !isExempt &&
+		d.TiersNewTopics() {
+		added = append(added, &metav1.TopicSetting{Name: topicsetting.RemoteStorageEnable, Value: new("true")})
+	} else if !metadata.IsTiered(c) {
+		return nil
+	}
+
+	for _, names := range [][2]string{
+		{LogLocalRetentionMs, topicsetting.RetentionMs}, {LogLocalRetentionBytes, topicsetting.RetentionBytes},
+	} {
+		setting := clusterDefaultRules[names[0]].topicSetting
+		_, isSet := metadata.LookupSetting(c, setting)
+		local, total := d.integerOr(names[0], -1), limitInEffect(c, names[1])
+		if !isSet && local >= 0 && (total <= 0 || local <= total) {
+			added = append(added, &metav1.TopicSetting{Name: setting, Value: new(d[names[0]])})
+		}
+	}
+	return added
 }
 
 // KafkaTopicConfig returns the config of a topic that a Kafka client creates without settings.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -116,7 +117,30 @@ func (s *TopicAdmin) validateDefaultChanges(changes []*metav1.TopicSetting) ([]*
 		return nil, reason.Errorf(reason.NotEnoughNodes, "%s cannot be set to %d: the cluster's node count is %d",
 			settings.DefaultReplicationFactor, replicas, nodeCount)
 	}
+	if err := s.deps.Backend.Table().Meta.CheckRemoteStorageOfNodes(); err != nil && changed.TiersNewTopics() {
+		return nil, reason.InvalidField("changes", "%s cannot be true: %v", topicsetting.RemoteStorageEnable, err)
+	}
 	return changes, nil
+}
+
+// withTieringDefaults returns the config of a new topic with the cluster's defaults for tiered storage.
+// They become the topic's own settings, so a later change of a default does not affect it.
+func (s *TopicAdmin) withTieringDefaults(
+	req *multiraftv1.CreateTopicRequest, config *metav1.TopicConfig,
+) (*metav1.TopicConfig, error) {
+	meta := s.deps.Backend.Table().Meta
+	added := settings.DefaultsOf(meta).TieringSettings(req.GetName(), config)
+	if _, exists := meta.TopicByName(req.GetName()); exists || len(added) == 0 {
+		return config, nil
+	}
+
+	if err := meta.CheckRemoteStorageOfNodes(); err != nil {
+		return nil, reason.InvalidField("settings", "the cluster's default %s tiers every new topic: %v. "+
+			"Or create the topic with %[1]s=false", topicsetting.RemoteStorageEnable, err)
+	}
+
+	config, _, err := applyTopicSettingChanges(topicValidationProperties(s.deps, config, req.GetReplicas()), added)
+	return config, err
 }
 
 // AlterClusterDefaults sets or resets cluster-wide defaults. With validateOnly, it only checks the

@@ -81,6 +81,9 @@ func (s *TopicAdmin) createTopicAsLeader(
 	}
 
 	config, err := s.newTopicConfig(req)
+	if err == nil && mirror == nil { // the source of a mirror can turn on compaction at any time
+		config, err = s.withTieringDefaults(req, config)
+	}
 	if err != nil {
 		return nil, err
 	}

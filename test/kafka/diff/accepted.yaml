@@ -355,6 +355,10 @@
   cases:
     - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[leaders.preference]", kafka: absent, multiraftd: present}
 
+- reason: A node also reports the default of [`remote.storage.enable`](defaults.md#tiering-new-topics), which Kafka has only for a topic.
+  cases:
+    - {request: DescribeConfigs, versions: 1+, field: "Resources[BROKER *].Configs[remote.storage.enable]", kafka: absent, multiraftd: present}
+
 - reason: >-
     `advertised.listeners` labels each address `PLAINTEXT` or `SSL`, even if clients use SASL there.
     `log.dirs` is the data directory. `transaction.max.timeout.ms` is 1 hour instead of 15 minutes, and

@@ -24,6 +24,10 @@ and change without a restart. A value can have a unit, as in 30d or 16MiB.
   num.partitions              partition count of a new topic
   leaders.preference          racks for the leaders of coordinators, and of topics without
                               their own value
+  remote.storage.enable       true tiers every new topic, except compacted, internal and
+                              mirrored ones
+  log.local.retention.ms      local retention time of a new tiered topic
+  log.local.retention.bytes   local retention size per partition of a new tiered topic
   log.retention.ms            retention time of a new topic
   log.retention.bytes         retention size per partition of a new topic
   message.max.bytes           largest record batch of a topic without max.message.bytes
@@ -137,6 +141,8 @@ func describeBuiltInDefault(name string) string {
 	case settings.LogRetentionMs:
 		return settings.FormatDefault(name, fmt.Sprint(settings.RetentionDefault.Milliseconds())) +
 			" for Kafka clients, otherwise unlimited"
+	case topicsetting.RemoteStorageEnable:
+		return "false"
 	case settings.MessageMaxBytes:
 		return "the nodes' own limit"
 	case settings.NumPartitions:

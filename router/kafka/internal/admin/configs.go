@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/transaction"
@@ -260,6 +261,8 @@ func (h *ConfigHandler) brokerConfigs() (all []kmsg.DescribeConfigsResponseResou
 		kmsg.ConfigSourceDefaultConfig, "How long an unused transactional ID is kept.")
 	add(settings.ProducerIDExpirationMs, fmt.Sprint(min(h.serverConfig.ProducerExpiryMillis, math.MaxInt32)),
 		kmsg.ConfigTypeInt, kmsg.ConfigSourceDefaultConfig, "How long a partition keeps the state of an idle producer.")
+	add(topicsetting.RemoteStorageEnable, "false", kmsg.ConfigTypeBoolean, kmsg.ConfigSourceDefaultConfig,
+		"Whether new topics are tiered, except compacted, internal and mirrored ones.")
 
 	self, _ := h.broker.Table().Meta.Node(raftcore.NodeID(h.broker.Node())) // nil if this node was removed
 	add("log.dirs", logDirName(h.serverConfig.DataDir), kmsg.ConfigTypeList,
