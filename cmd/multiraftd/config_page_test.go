@@ -95,7 +95,8 @@ var configDocSections = []struct{ title, settings string }{
 	{"Resource limits", "memory record-bytes-max client-connections-max compaction-rate seal-after producer-expiry"},
 	{"Tiered storage",
 		"remote-storage remote-verify-after s3-endpoint s3-region s3-credentials s3-role s3-addressing " +
-			"s3-ca s3-sse s3-sse-kms-key s3-storage-class"},
+			"s3-ca s3-sse s3-sse-kms-key s3-storage-class " +
+			"azure-endpoint azure-credentials azure-workload-identity azure-access-tier"},
 	{"Logging and tracing", "log-level log-format otlp-endpoint trace-ratio"},
 	{"TLS",
 		"client-tls-cert client-tls-key client-tls-ca peer-tls-cert peer-tls-key peer-tls-ca tls-optional insecure"},

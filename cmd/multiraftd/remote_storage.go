@@ -15,7 +15,8 @@ import (
 // remoteStorageSettings are the settings of tiered storage.
 var remoteStorageSettings = []settingDefinition{
 	{name: "remote-storage",
-		flagUsage: "s3://BUCKET/PATH, or a directory that all nodes share, for the old records of tiered topics",
+		flagUsage: "s3://BUCKET/PATH, azure://ACCOUNT/CONTAINER/PATH or a directory that all nodes share, " +
+			"for the old records of tiered topics",
 		docsDescription: "Use the same value on all nodes. The bucket or directory must exist. " +
 			"See [Tiered storage](tiered-storage.md)."},
 	{name: "remote-verify-after", defaultValue: "10m0s",
@@ -26,8 +27,9 @@ var remoteStorageSettings = []settingDefinition{
 		flagUsage:       "`URL` of the object store, such as http://127.0.0.1:8333",
 		docsDescription: "The default is `AWS_ENDPOINT_URL`, or else Amazon S3."},
 	{name: "s3-region",
-		flagUsage:       "`region` of the bucket",
-		docsDescription: "The default is `AWS_REGION`, or else `us-east-1`. The region in an Amazon endpoint overrides it."},
+		flagUsage: "`region` of the bucket",
+		docsDescription: "The default is `AWS_REGION`, or else `us-east-1`. " +
+			"The region in an Amazon endpoint overrides it."},
 	{name: "s3-credentials", isPath: true,
 		flagUsage: "AWS credentials `file` for the bucket",
 		docsDescription: "The node reads the file again for every request, so the credentials can be renewed. By " +
@@ -41,8 +43,9 @@ var remoteStorageSettings = []settingDefinition{
 		flagUsage:       "`style` of request URLs: path (HOST/BUCKET), virtual (BUCKET.HOST) or auto",
 		docsDescription: "`auto` is `virtual` for Amazon S3, and `path` for most other object stores."},
 	{name: "s3-ca", isPath: true,
-		flagUsage:       "PEM `file` with the object store's private CA",
-		docsDescription: "The default is `AWS_CA_BUNDLE`. The node reads the file once, and also trusts the system's CAs."},
+		flagUsage: "PEM `file` with the object store's private CA",
+		docsDescription: "The default is `AWS_CA_BUNDLE`. " +
+			"The node reads the file once, and also trusts the system's CAs."},
 	{name: "s3-sse",
 		flagUsage:       "server-side encryption `mode` that uploads request: AES256 or aws:kms",
 		docsDescription: "By default, uploads have no encryption header, and the bucket's default encryption applies."},
@@ -52,6 +55,20 @@ var remoteStorageSettings = []settingDefinition{
 	{name: "s3-storage-class",
 		flagUsage:       "storage `class` of objects of 128 KiB or more, such as STANDARD_IA",
 		docsDescription: "The archive classes `GLACIER` and `DEEP_ARCHIVE` are refused."},
+	{name: "azure-endpoint",
+		flagUsage: "`URL` of the storage account's Blob service",
+		docsDescription: "The default is `AZURE_STORAGE_SERVICE_ENDPOINT`, or else " +
+			"`https://ACCOUNT.blob.core.windows.net`."},
+	{name: "azure-credentials", isPath: true,
+		flagUsage: "`file` with an Azure account key or SAS token",
+		docsDescription: "The node reads the file again for every request. By default, it uses " +
+			"`AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`."},
+	{name: "azure-workload-identity", defaultValue: "false", isBool: true,
+		flagUsage:       "use a Microsoft Entra workload identity instead of a key or SAS token",
+		docsDescription: "See [Azure Blob Storage](backup.md#azure-blob-storage)."},
+	{name: "azure-access-tier",
+		flagUsage:       "access `tier` of blobs of 128 KiB or more: Hot, Cool or Cold",
+		docsDescription: "The default is the storage account's tier."},
 }
 
 // applyRemoteStorageSettings sends no request. A node with an unreachable bucket still serves clients.
@@ -70,10 +87,19 @@ func (e mergedSettings) applyRemoteStorageSettings(cfg *node.Config, bad func(st
 		CredentialsFile: e.Text("s3-credentials"), Addressing: e.Text("s3-addressing"),
 		CAFile: e.Text("s3-ca"), StorageClass: e.Text("s3-storage-class"),
 		Encryption: e.Text("s3-sse"), KMSKey: e.Text("s3-sse-kms-key"),
+		Azure: s3flags.AzureFlags{
+			Endpoint: e.Text("azure-endpoint"), CredentialsFile: e.Text("azure-credentials"),
+			AccessTier: e.Text("azure-access-tier"),
+		},
 	}
-	if flags.UseRole, err = strconv.ParseBool(e.Text("s3-role")); err != nil {
-		bad("%s %q: want true or false", e.flagNameWithSource("s3-role"), e.Text("s3-role"))
+	parseBool := func(name string) bool {
+		value, err := strconv.ParseBool(e.Text(name))
+		if err != nil {
+			bad("%s %q: want true or false", e.flagNameWithSource(name), e.Text(name))
+		}
+		return value
 	}
+	flags.UseRole, flags.Azure.UseWorkloadIdentity = parseBool("s3-role"), parseBool("azure-workload-identity")
 
 	if location := strings.TrimSpace(e.Text("remote-storage")); location != "" {
 		if cfg.RemoteStorage, err = openRemoteStore(location, &flags); err != nil {
@@ -86,7 +112,12 @@ func openRemoteStore(location string, flags *s3flags.Flags) (node.RemoteStore, e
 	if !s3flags.IsURL(location) {
 		if strings.Contains(location, "://") {
 			return nil, errors.New("want s3://BUCKET/PATH or a directory. For another provider than Amazon S3, " +
-				"such as Google Cloud Storage, also set --s3-endpoint")
+				"such as Google Cloud Storage, also set --s3-endpoint. For Azure, use azure://ACCOUNT/CONTAINER/PATH")
+		}
+
+		if flags.Azure != (s3flags.AzureFlags{}) {
+			return nil, errors.New("the value is a directory, but an --azure-* flag is set; " +
+				"for a container, write azure://ACCOUNT/CONTAINER/PATH")
 		}
 
 		if flags.Endpoint != "" {

@@ -21,9 +21,17 @@ bin/jaeger: test/tools/jaeger/go.mod test/tools/jaeger/go.sum
 test-jaeger: build deps bin/jaeger ## check the traces of three processes in a real Jaeger
 	JAEGER_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 5m -v ./test/e2e/jaeger $(ARGS)
 
-test-s3: build deps bin/seaweedfs bin/kafka/server ## back up and tier a cluster under load to a real object store while both are killed (TEST_LONG=1: 100 kills, and 6 GB on disks of 600 MB; needs root)
+test-s3: build deps bin/seaweedfs bin/azurite bin/kafka/server ## back up and tier a cluster under load to a real object store while both are killed (TEST_LONG=1: 100 kills, and 6 GB on disks of 600 MB; needs root)
 	@test/tools/need kcat=kcat java=default-jre-headless
 	S3_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 40m -v ./test/e2e/objectstore $(ARGS)
+
+# Azurite emulates Azure Blob Storage. The go.mod keeps its packages out of this module's ./... pattern.
+AZURITE_VERSION := 3.35.0
+bin/azurite:
+	@test/tools/need node=nodejs npm=npm
+	mkdir -p $@.new && echo 'module azurite' >$@.new/go.mod
+	npm install --prefix $@.new --ignore-scripts --no-audit --no-fund azurite@$(AZURITE_VERSION)
+	mv $@.new $@
 
 # SeaweedFS is an S3-compatible object store in a single binary. micromamba fetches it, using only
 # the conda-forge channel.

@@ -58,6 +58,8 @@ var dependencyRules = []dependencyRule{
 	},
 	{restrictedImports: "github.com/minio/minio-go/v7/...", allowedImporters: "client/backup/bucket",
 		reason: "programs that back up to directories must not link the S3 client"},
+	{restrictedImports: "github.com/Azure/azure-sdk-for-go/...", allowedImporters: "client/backup/azure",
+		reason: "programs that back up to directories or to S3 must not link the Azure client"},
 	{
 		restrictedImports: "google.golang.org/grpc/...",
 		allowedImporters: "proto/... transport/... router router/api router/outgoing node/... client/... cmd/... " +

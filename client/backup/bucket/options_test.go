@@ -64,8 +64,9 @@ func TestAmazonEndpointSelectsHostAndRegion(t *testing.T) {
 			host, signature = r.URL.Host, r.Header.Get("Authorization")
 			return nil, context.Canceled // is not retried
 		}}
-		b, err := open(Config{URL: "s3://logs", Endpoint: tt.endpoint, Region: tt.region, AccessKey: "a", SecretKey: "s"},
-			transport, time.Now)
+		b, err := open(Config{
+			URL: "s3://logs", Endpoint: tt.endpoint, Region: tt.region, AccessKey: "a", SecretKey: "s",
+		}, transport, time.Now)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,3 +1,3 @@
-// Package s3flags converts the --s3-* flags of mrctl and multiraftd, and the standard AWS environment
-// variables, to the configuration of a bucket.
+// Package s3flags opens a location in an object store, according to the --s3-* and --azure-* flags of
+// mrctl and multiraftd and the providers' standard environment variables.
 package s3flags

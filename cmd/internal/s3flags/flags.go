@@ -2,6 +2,7 @@ package s3flags
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,11 +18,16 @@ type Flags struct {
 	Endpoint, Region, CredentialsFile, Addressing string
 	CAFile, Encryption, KMSKey, StorageClass      string
 	UseRole                                       bool
+	Azure                                         AzureFlags
 }
 
 // Config builds the S3 configuration from the flags and the AWS environment variables. If a
 // flag selects credentials, all credentials in the environment are ignored.
 func (f *Flags) Config(location string) (c bucket.Config, err error) {
+	if f.Azure != (AzureFlags{}) {
+		return c, errors.New("the --azure-* flags do not apply to an s3:// location; remove them")
+	}
+
 	c = bucket.Config{
 		URL:             location,
 		UseRole:         f.UseRole,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/client/backup/azure"
 	"github.com/multiraftd/multiraftd/client/backup/bucket"
 )
 
@@ -18,10 +19,14 @@ type Store interface {
 }
 
 // IsURL reports whether location is in an object store, and not a directory.
-func IsURL(location string) bool { return bucket.IsURL(location) }
+func IsURL(location string) bool { return bucket.IsURL(location) || azure.IsURL(location) }
 
 // Open loads the credentials for a URL, and returns its store. It sends no request.
 func (f *Flags) Open(location string) (Store, error) {
+	if azure.IsURL(location) {
+		return f.openAzure(location, true)
+	}
+
 	c, err := f.Config(location)
 	if err != nil {
 		return nil, err
@@ -32,6 +37,10 @@ func (f *Flags) Open(location string) (Store, error) {
 // Normalize checks the syntax of a URL and of the flags, and returns the String of the URL's store. It
 // needs no credentials and reads no file.
 func (f *Flags) Normalize(location string) (string, error) {
+	if azure.IsURL(location) {
+		return nameOf(f.openAzure(location, false))
+	}
+
 	c, err := f.Config(location)
 	if err != nil {
 		return "", err
@@ -43,6 +52,11 @@ func (f *Flags) Normalize(location string) (string, error) {
 
 // CheckFiles returns an error if a credentials file or CA file for a URL is unusable.
 func (f *Flags) CheckFiles(location string) error {
+	if azure.IsURL(location) {
+		_, err := f.openAzure(location, f.Azure.CredentialsFile != "")
+		return err
+	}
+
 	c, err := f.Config(location)
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ settings: {}
 
 # The bucket for tiered topics; see docs/tiered-storage.md.
 remoteStorage:
-  # s3://BUCKET/PATH. If it is empty, no topic can be tiered.
+  # s3://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH. If it is empty, no topic can be tiered.
   location: ""
   # URL of the object store. The default is Amazon S3.
   endpoint: ""
@@ -36,6 +36,14 @@ remoteStorage:
   kmsKey: ""
   # S3 storage class, such as STANDARD_IA.
   storageClass: ""
+  # Options for an azure:// location. A key or SAS token goes into existingSecret, as
+  # AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN.
+  azure:
+    endpoint: ""
+    # Hot, Cool or Cold.
+    accessTier: ""
+    # Use the identity in the service account's annotation azure.workload.identity/client-id.
+    workloadIdentity: false
 
 kafka:
   # Serve Kafka clients inside the Kubernetes cluster on port 9092.
@@ -119,6 +127,14 @@ backup:
   kmsKey: ""
   # S3 storage class, such as STANDARD_IA.
   storageClass: ""
+  # Options for an azure:// location. A key or SAS token goes into existingSecret, as
+  # AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN.
+  azure:
+    endpoint: ""
+    # Hot, Cool or Cold.
+    accessTier: ""
+    # Use the identity in the service account's annotation azure.workload.identity/client-id.
+    workloadIdentity: false
   # Additional flags for `mrctl backup`, such as --s3-role.
   extraArgs: []
 

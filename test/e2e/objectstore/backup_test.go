@@ -39,9 +39,9 @@ func newFixture(t *testing.T) *fixture {
 	return r
 }
 
-func (r *fixture) newCluster() *localcluster.Cluster {
+func (r *fixture) newCluster(flags ...string) *localcluster.Cluster {
 	r.Helper()
-	c, err := localcluster.New(localcluster.Config{Bin: r.binDir, Dir: r.TempDir()})
+	c, err := localcluster.New(localcluster.Config{Bin: r.binDir, Dir: r.TempDir(), Flags: flags})
 	if err != nil {
 		r.Fatal(err)
 	}

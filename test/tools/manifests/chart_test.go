@@ -232,6 +232,24 @@ func TestChartPassesObjectStoreOptions(t *testing.T) {
 	}
 }
 
+func TestChartPassesAzureOptions(t *testing.T) {
+	for section, enable := range map[string]string{"remoteStorage": "nodes=3", "backup": "backup.enabled=true"} {
+		rendered, err := runHelm(t, "template", "log", chartDir, "--set="+enable,
+			"--set="+section+".location=azure://account/logs", "--set="+section+".azure.accessTier=Cool",
+			"--set="+section+".azure.workloadIdentity=true")
+		must(t, err)
+
+		for _, want := range []string{
+			"azure://account/logs", "--azure-access-tier=Cool", "--azure-workload-identity=true",
+			`azure.workload.identity/use: "true"`,
+		} {
+			if !bytes.Contains(rendered, []byte(want)) {
+				t.Errorf("the chart with the values of %s lacks %s", section, want)
+			}
+		}
+	}
+}
+
 func TestChartNotesWarnAboutOpenExternalAccess(t *testing.T) {
 	const auth = "auth.enabled=true,auth.admin.existingSecret=a"
 	for values, wantWarning := range map[string]bool{

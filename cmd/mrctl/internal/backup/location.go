@@ -1,6 +1,9 @@
 package backup
 
 import (
+	"errors"
+	"strings"
+
 	"github.com/spf13/pflag"
 
 	"github.com/multiraftd/multiraftd/client/backup"
@@ -28,15 +31,31 @@ func (f *s3Flags) bind(flags *pflag.FlagSet) {
 		"`style` of request URLs: path (HOST/BUCKET), virtual (BUCKET.HOST), or auto, which is virtual for Amazon S3 "+
 			"and path for most other object stores")
 	flags.StringVar(&f.CAFile, "s3-ca", "", "PEM `file` with the object store's private CA (environment AWS_CA_BUNDLE)")
-	flags.StringVar(&f.Encryption, "s3-sse", "", "server-side encryption `mode` that uploads request: AES256 or aws:kms")
+	flags.StringVar(&f.Encryption, "s3-sse", "",
+		"server-side encryption `mode` that uploads request: AES256 or aws:kms")
 	flags.StringVar(&f.KMSKey, "s3-sse-kms-key", "", "ID or ARN of the KMS `key` for --s3-sse aws:kms")
 	flags.StringVar(&f.StorageClass, "s3-storage-class", "",
 		"storage `class` of uploads of 128 KiB or more, such as STANDARD_IA")
+
+	flags.StringVar(&f.Azure.Endpoint, "azure-endpoint", "", "`URL` of the Blob service for a location "+
+		"azure://ACCOUNT/CONTAINER/PATH (environment AZURE_STORAGE_SERVICE_ENDPOINT; default: Azure's public cloud)")
+	flags.StringVar(&f.Azure.CredentialsFile, "azure-credentials", "", "`file` with an account key or a SAS token. "+
+		"By default, mrctl uses AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN")
+	flags.BoolVar(&f.Azure.UseWorkloadIdentity, "azure-workload-identity", false,
+		"use the workload identity in AZURE_CLIENT_ID, AZURE_TENANT_ID and AZURE_FEDERATED_TOKEN_FILE")
+	flags.StringVar(&f.Azure.AccessTier, "azure-access-tier", "",
+		"access `tier` of uploads of 128 KiB or more: Hot, Cool or Cold")
 }
 
 // openLocation returns the backup location for a command-line argument, which is a directory or an
-// s3:// URL.
+// s3:// or azure:// URL.
 func (f *s3Flags) openLocation(location string) (backup.Place, error) {
+	// Such a URL can contain a SAS token, so it must become neither a directory's name nor a message.
+	if lower := strings.ToLower(location); strings.HasPrefix(lower, "http://") || strings.HasPrefix(lower, "https://") {
+		return nil, cli.UsageError(errors.New(
+			"the location must be a directory, s3://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH, not an HTTP URL"))
+	}
+
 	if !s3flags.IsURL(location) {
 		dir, err := cliutil.ExpandHome(location)
 		return backup.Folder(dir), cli.UsageError(err)

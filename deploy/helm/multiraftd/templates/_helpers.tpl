@@ -39,6 +39,9 @@ app.kubernetes.io/name: {{ include "multiraftd.name" . | quote }}
 {{- range $key, $name := dict "location" "remote-storage" "endpoint" "s3-endpoint" "region" "s3-region" "useRole" "s3-role" "sse" "s3-sse" "kmsKey" "s3-sse-kms-key" "storageClass" "s3-storage-class" }}
 {{- with get $remote $key }}{{ $_ := set $s $name . }}{{ end }}
 {{- end -}}
+{{- range $key, $name := dict "endpoint" "azure-endpoint" "accessTier" "azure-access-tier" "workloadIdentity" "azure-workload-identity" }}
+{{- with get ($remote.azure | default dict) $key }}{{ $_ := set $s $name . }}{{ end }}
+{{- end -}}
 {{- if $remote.caSecret }}{{ $_ := set $s "s3-ca" "/object-store-ca/ca.crt" }}{{ end -}}
 {{- range $key, $value := .Values.settings }}{{ $_ := set $s $key $value }}{{ end -}}
 {{- toYaml $s -}}

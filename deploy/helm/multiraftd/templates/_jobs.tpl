@@ -2,7 +2,8 @@
 {{- define "multiraftd.jobPod" -}}
 {{- $root := index . 0 -}}
 metadata:
-  labels: {app.kubernetes.io/name: {{ include "multiraftd.name" $root }}-{{ index . 1 }}}
+  labels: {app.kubernetes.io/name: {{ include "multiraftd.name" $root }}-{{ index . 1 }}
+    {{- if and (has (index . 1) (list "backup" "restore")) ($root.Values.backup.azure).workloadIdentity }}, azure.workload.identity/use: "true"{{ end }}}
   {{- with ($root.Values.jobs).podAnnotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -108,6 +109,11 @@ The pod template of a Job that runs mrctl on the backup location. The argument i
         {{- range $key, $name := dict "sse" "s3-sse" "kmsKey" "s3-sse-kms-key" "storageClass" "s3-storage-class" }}
         {{- with get $backup $key }}
         - {{ include "multiraftd.literal" (printf "--%s=%s" $name .) }}
+        {{- end }}
+        {{- end }}
+        {{- range $key, $name := dict "endpoint" "azure-endpoint" "accessTier" "azure-access-tier" "workloadIdentity" "azure-workload-identity" }}
+        {{- with get ($backup.azure | default dict) $key }}
+        - {{ include "multiraftd.literal" (printf "--%s=%v" $name .) }}
         {{- end }}
         {{- end }}
         {{- if $backup.caSecret }}

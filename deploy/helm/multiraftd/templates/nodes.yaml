@@ -55,7 +55,9 @@ spec:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge dict $selector ($v.podLabels | default dict) | toYaml | nindent 8 }}
+      {{- $identity := dict }}
+      {{- if (($v.remoteStorage).azure).workloadIdentity }}{{ $_ := set $identity "azure.workload.identity/use" "true" }}{{ end }}
+      labels: {{- merge dict $selector $identity ($v.podLabels | default dict) | toYaml | nindent 8 }}
       annotations: {{- merge dict ($v.podAnnotations | default dict) $annotations | toYaml | nindent 8 }}
     spec:
       # --shutdown-wait, plus time to transfer leadership and close the storage.
