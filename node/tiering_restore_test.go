@@ -187,7 +187,7 @@ func TestRestoreFromRemoteNamesDamage(t *testing.T) {
 		indexes, err := filepath.Glob(filepath.Join(filepath.Dir(object), "index", "*"))
 		must(t, err)
 		index := indexes[slices.IndexFunc(indexes, func(path string) bool {
-			return strings.HasPrefix(filepath.Base(path), "00000000000000000040-")
+			return strings.HasPrefix(filepath.Base(path), "of-00000000000000000040-")
 		})]
 
 		q := c.loseAllDisks()

@@ -31,7 +31,7 @@ type slowStore struct {
 }
 
 func hasRecords(name string) bool {
-	return strings.Contains(name, "/000000000") && !strings.Contains(name, "/index/")
+	return strings.Contains(name, "/000000000")
 }
 
 func delayRequest(ctx context.Context, name string, delay, count *atomic.Int64) error {

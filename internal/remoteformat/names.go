@@ -30,6 +30,9 @@ func ParseObjectName(text string) (n ObjectName, ok bool) {
 // IndexDirectory follows the PartitionPrefix in the name of an Index.
 const IndexDirectory = "index/"
 
+// indexNamePrefix keeps a pattern for the names of objects with records from also matching an Index.
+const indexNamePrefix = IndexDirectory + "of-"
+
 // IndexName follows the PartitionPrefix in the name of an Index. No name is used twice, so a delayed upload
 // of an earlier leader cannot replace a newer file.
 type IndexName struct {
@@ -42,12 +45,12 @@ type IndexName struct {
 }
 
 func (n IndexName) String() string {
-	return fmt.Sprintf("%s%020d-%020d-%d-%d-%016x", IndexDirectory, n.Start, n.End, n.LogStart, n.Recovery, n.Random)
+	return fmt.Sprintf("%s%020d-%020d-%d-%d-%016x", indexNamePrefix, n.Start, n.End, n.LogStart, n.Recovery, n.Random)
 }
 
 // ParseIndexName returns false unless text is the result of IndexName.String.
 func ParseIndexName(text string) (n IndexName, ok bool) {
-	_, err := fmt.Sscanf(text, IndexDirectory+"%d-%d-%d-%d-%x", &n.Start, &n.End, &n.LogStart, &n.Recovery, &n.Random)
+	_, err := fmt.Sscanf(text, indexNamePrefix+"%d-%d-%d-%d-%x", &n.Start, &n.End, &n.LogStart, &n.Recovery, &n.Random)
 	return n, err == nil && n.String() == text && 0 <= n.Start && n.Start <= n.End &&
 		0 <= n.LogStart && n.LogStart <= n.End
 }
