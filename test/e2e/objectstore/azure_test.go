@@ -184,6 +184,21 @@ func TestAzureHoldsTieredTopicAndBackup(t *testing.T) {
 			t.Errorf("read %d bytes of topic %s, want the %d bytes that were produced", len(got), topic, want.Len())
 		}
 	}
+
+	other := r.newCluster()
+	r.waitUntil("another cluster has rebuilt the topic from the container", func() error {
+		topic := fmt.Sprint("rebuilt-", time.Now().UnixNano()) // an early attempt can find only some objects
+		_, stderr, err := r.runMrctl(other, append([]string{"restore", "--from-remote", azureURL + "/tiered",
+			"--topic", "events", "--as", topic}, location[1:]...)...)
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, stderr)
+		}
+		if got := r.mustRunMrctl(other, "read", topic, "--print", "value"); got != want.String() {
+			return fmt.Errorf("read %d bytes, want %d", len(got), want.Len())
+		}
+		return nil
+	})
+
 	if log := r.cluster.LogTail(1); strings.Contains(log, azureKey) {
 		t.Errorf("the log has the account key:\n%s", log)
 	}
