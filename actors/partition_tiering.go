@@ -31,8 +31,8 @@ type TieringStatus struct {
 	// BacklogBytes is the size of the local records that were beyond local retention at the last check.
 	BacklogBytes int64
 	Problem      string // why the last upload or sweep failed, or a verification since the last commit
-	// IsFallingBehind means that objects have been due for minutes, and the backlog has not shrunk.
-	IsFallingBehind bool
+	// IsLagging means that objects have been due for minutes, and the backlog has not shrunk.
+	IsLagging bool
 	// IsUploadingEarly means that local retention is ignored, because a replica's disk is filling up.
 	IsUploadingEarly bool
 }
@@ -109,7 +109,7 @@ func (o *offloader) takeNextStep() {
 	policy := o.cfg.Tiering
 	if !policy.Enabled {
 		o.uncommitted = nil
-		o.forgetUploads()
+		o.resetUploadStatus()
 	}
 
 	// A partition that has committed no object can still have orphans. The prefix is also empty until
@@ -130,12 +130,12 @@ func (o *offloader) takeNextStep() {
 	if policy.Enabled && state.RowsStart() < state.LastStable {
 		o.startUpload()
 	} else if len(o.uncommitted) == 0 {
-		o.forgetUploads()
+		o.resetUploadStatus()
 	}
 }
 
-// forgetUploads resets the status of a partition that has nothing to upload.
-func (o *offloader) forgetUploads() {
+// resetUploadStatus resets the status of a partition that has nothing to upload.
+func (o *offloader) resetUploadStatus() {
 	o.backlogBytes, o.uploadProblem, o.verifyProblem = 0, "", ""
 	o.lag, o.isUploadingEarly = uploadLag{}, false
 }
@@ -206,6 +206,9 @@ func (o *offloader) updateIndex(state *partition.Summary) {
 	}, func(err error) {
 		o.recordStepResult(&o.indexProblem, err)
 		o.indexed = progress
+		if len(progress.Foreign) > 0 {
+			o.indexWaits, o.ticksUntilCheck = true, o.cfg.RetentionTicks // a deposed leader steps down in that time
+		}
 	})
 }
 
@@ -289,7 +292,7 @@ func (o *offloader) status() TieringStatus {
 	s := TieringStatus{
 		End: state.Remote.End, Bytes: state.RemoteBytes,
 		BacklogBytes: o.backlogBytes, Problem: cmp.Or(o.uploadProblem, o.verifyProblem, o.indexProblem, o.sweepProblem),
-		IsFallingBehind: o.lag.isFallingBehind, IsUploadingEarly: o.isUploadingEarly,
+		IsLagging: o.lag.isLagging, IsUploadingEarly: o.isUploadingEarly,
 	}
 
 	if s.Problem == "" && o.cfg.Tiering.Enabled && state.LastStable < state.HighWatermark &&

@@ -32,9 +32,7 @@ func (s *Space) NeedsEarlyUpload() bool {
 
 // startUpload uploads the next object, if one is due.
 func (o *offloader) startUpload() {
-	// A store that loses objects gets one at a time, instead of the whole backlog again and again.
-	isSuspended := len(o.uncommitted) >= uncommittedObjectsMax || len(o.uncommitted) > 0 && o.verifyProblem != ""
-	if o.isUploading || o.uploadsWait || isSuspended {
+	if o.isUploading || o.uploadsWait {
 		return
 	}
 
@@ -47,11 +45,30 @@ func (o *offloader) startUpload() {
 	}
 
 	storage, replica := o.cfg.RemoteStorage, o.tieringReplica(o.cfg.Space.ReclaimPriority())
+
+	// A store that loses objects gets one at a time, instead of the whole backlog again and again.
+	if len(o.uncommitted) >= uncommittedObjectsMax || len(o.uncommitted) > 0 && o.verifyProblem != "" {
+		o.measureBacklog(replica, policy, now.Millis)
+		return
+	}
+
 	var result tiering.Uploaded
 	o.startStep(storage.Run, &o.isUploading, func() (err error) {
 		result, err = storage.Upload(replica, policy, after, now.Millis)
 		return err
 	}, func(err error) { o.finishUpload(result, err) })
+}
+
+func (o *offloader) measureBacklog(replica tiering.Replica, policy tiering.Policy, nowMillis int64) {
+	var bytes int64
+	o.uploadsWait = true
+	o.startStep(o.cfg.RemoteStorage.Run, &o.isUploading, func() (err error) {
+		bytes, err = tiering.BacklogBytes(replica, policy, nowMillis)
+		return err
+	}, func(err error) {
+		o.recordStepResult(&o.uploadProblem, err)
+		o.backlogBytes = bytes
+	})
 }
 
 func (o *offloader) uploadPolicy() tiering.Policy {
@@ -101,19 +118,19 @@ type uploadLag struct {
 	startBacklogBytes int64
 	hasCaughtUp       bool
 
-	isFallingBehind bool // in the previous period
+	isLagging bool // in the previous period
 }
 
 // check ends the current period if it has lasted for periodTicks.
 func (l *uploadLag) check(nowTicks, periodTicks int, backlogBytes int64, isVerificationOverdue bool) {
 	isBehind := (!l.hasCaughtUp || isVerificationOverdue) && backlogBytes > 0
-	l.isFallingBehind = l.isFallingBehind && isBehind
+	l.isLagging = l.isLagging && isBehind
 	if l.startTick != 0 && nowTicks-l.startTick < periodTicks {
 		return
 	}
 
 	*l = uploadLag{
 		startTick: nowTicks, startBacklogBytes: backlogBytes,
-		isFallingBehind: isBehind && l.startBacklogBytes > 0 && backlogBytes >= l.startBacklogBytes,
+		isLagging: isBehind && l.startBacklogBytes > 0 && backlogBytes >= l.startBacklogBytes,
 	}
 }

@@ -16,7 +16,7 @@ var tieringGauges = []gaugeDefinition{
 		nil, ledTieringGauge(func(t actors.TieringStatus) float64 { return boolToFloat(t.Problem != "") })},
 	{"remote_lagging_partitions",
 		"Partitions that this node leads whose upload backlog has not shrunk for five minutes.",
-		nil, ledTieringGauge(func(t actors.TieringStatus) float64 { return boolToFloat(t.IsFallingBehind) })},
+		nil, ledTieringGauge(func(t actors.TieringStatus) float64 { return boolToFloat(t.IsLagging) })},
 	{"remote_storage_failing",
 		"1 if this node cannot use its bucket, or deletes nothing because of a conflict with a clone, otherwise 0.",
 		nil, nodeGauge(func(s *scrapeSnapshot) float64 {

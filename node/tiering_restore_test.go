@@ -18,6 +18,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/client/backup"
+	"github.com/multiraftd/multiraftd/internal/remoteformat"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
@@ -312,6 +313,65 @@ func TestSweepDeletesOldIndexFiles(t *testing.T) {
 		must(t, err)
 		if start := restored[0].Topic.Partitions[0].Start; start < 60 || !maps.Equal(committedRecords(q), want) {
 			t.Errorf("the rebuilt partition starts at %d, want only the %d retained records", start, len(want))
+		}
+	})
+}
+
+// A clone that has run while the original was stopped leaves objects and index files for the same offsets.
+func TestRestoreFromRemoteIgnoresClone(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
+		for range 3 {
+			c.produce(2)
+			c.awaitIndexed()
+		}
+		want := committedRecords(c.jobQueue)
+
+		c.cluster.Stop(1)
+		dir := filepath.Dir(c.objects()[0])
+		must(t, errors.Join(os.RemoveAll(filepath.Join(dir, "index")), os.Mkdir(filepath.Join(dir, "index"), 0o700)))
+		for _, n := range []remoteformat.IndexName{
+			{Start: 0, End: 60, LastObject: 1},  // other objects with the same offsets
+			{Start: 60, End: 80, LastObject: 2}, // later records
+			{Start: 30, End: 30, LogStart: 30},  // deleted records
+		} {
+			must(t, os.WriteFile(filepath.Join(dir, n.String()), []byte("{}"), 0o600))
+		}
+		c.cluster.Start(1)
+		testkit.AdvanceClock(t, 2*indexDelay)
+
+		q := c.loseAllDisks()
+		_, _, err := c.restoreInto(q.ctx, q, false)
+		must(t, err)
+		if got := committedRecords(q); !maps.Equal(got, want) || len(want) != 60 {
+			t.Errorf("restored %d records, want the original %d", len(got), len(want))
+		}
+	})
+}
+
+// hangingPlace never returns an object with records.
+type hangingPlace struct{ interruptingPlace }
+
+func (p *hangingPlace) Get(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+	if hasRecords(name) {
+		<-ctx.Done()
+		return nil, 0, ctx.Err()
+	}
+	return p.Place.Get(ctx, name)
+}
+
+func TestRestoreFromHangingBucketEnds(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c := startTieredCluster(t, 1)
+		c.produce(2)
+		c.awaitIndexed()
+
+		q := c.loseAllDisks()
+		_, err := backup.RestoreFromRemote(q.ctx, q.Client, backup.RemoteOptions{RestoreOptions: backup.RestoreOptions{
+			Place: &hangingPlace{interruptingPlace{Place: backup.Folder(c.store.String())}}, Timeout: time.Second,
+		}})
+		if !errors.Is(err, backup.ErrStalled) {
+			t.Errorf("RestoreFromRemote() = %v, want ErrStalled", err)
 		}
 	})
 }

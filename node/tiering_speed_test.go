@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -26,7 +27,7 @@ import (
 type slowStore struct {
 	RemoteStore
 	putDelay, readDelay, removeDelay atomic.Int64 // of type time.Duration
-	losesUploads                     atomic.Bool
+	losesUploads, failsReads         atomic.Bool
 	puts, reads, removals            atomic.Int64
 }
 
@@ -52,6 +53,9 @@ func (s *slowStore) PutObject(ctx context.Context, name string, data []byte) err
 func (s *slowStore) ReadRange(ctx context.Context, name string, offset, length int64) ([]byte, error) {
 	if err := delayRequest(ctx, name, &s.readDelay, &s.reads); err != nil {
 		return nil, err
+	}
+	if hasRecords(name) && s.failsReads.Load() {
+		return nil, errors.New("access denied")
 	}
 	return s.RemoteStore.ReadRange(ctx, name, offset, length)
 }
@@ -301,5 +305,21 @@ func TestEarlyUploadKeepsObjectsLarge(t *testing.T) {
 
 		freeGiB.Store(1)
 		c.await("small objects are uploaded", func() bool { return len(c.objects()) == 2 })
+	})
+}
+
+func TestBacklogGrowsWhileVerificationsFail(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		c, store := startSlowlyTiered(t)
+		store.failsReads.Store(true)
+		c.produce(2)
+		c.awaitHealthReport("access denied")
+
+		before := c.partition().GetTiering().GetBacklogBytes()
+		c.produce(20)
+		testkit.AdvanceClock(t, 10*time.Second)
+		if got := c.partition().GetTiering().GetBacklogBytes(); before == 0 || got < 10*before {
+			t.Errorf("the backlog has grown from %d to %d bytes, want 11 times as many", before, got)
+		}
 	})
 }

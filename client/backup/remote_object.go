@@ -11,6 +11,12 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
+// remoteObject is a committed object.
+type remoteObject struct {
+	sections  []remoteformat.Section
+	partition *remotePartition
+}
+
 // remoteObjectReader returns the batches of an object as a backup stores them: without markers, aborted
 // batches and the transactional flag. It verifies each section before it returns any of its batches.
 type remoteObjectReader struct {
@@ -28,11 +34,20 @@ func (s *remoteSource) openObject(ctx context.Context, segment *Segment) (batchR
 	r := &remoteObjectReader{source: s, segment: segment, nextOffset: segment.Start}
 	file, err := openSegmentFile(ctx, s.location, segment)
 	if err != nil {
-		return r, s.skipIfAllowed(err)
+		return r, r.skipIfAllowed(err)
 	}
 
-	r.file, r.sections = file, s.objectByFile[segment.File].Sections
+	r.file, r.sections = file, s.objectByFile[segment.File].sections
 	return r, nil
+}
+
+// skipIfAllowed also adds the affected partition and offsets to the error.
+func (r *remoteObjectReader) skipIfAllowed(err error) error {
+	if !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	return r.source.skipIfAllowed(fmt.Errorf("%w (the object has offsets %d to %d of %s)",
+		err, r.segment.Start, r.segment.End-1, r.source.objectByFile[r.segment.File].partition))
 }
 
 func (r *remoteObjectReader) nextBatch() ([]byte, recordbatch.Info, error) {
@@ -40,7 +55,7 @@ func (r *remoteObjectReader) nextBatch() ([]byte, recordbatch.Info, error) {
 		if r.next == len(r.sections) {
 			return nil, recordbatch.Info{}, io.EOF
 		}
-		if err := r.source.skipIfAllowed(r.readSection()); err != nil {
+		if err := r.skipIfAllowed(r.readSection()); err != nil {
 			return nil, recordbatch.Info{}, err
 		}
 	}
@@ -60,6 +75,8 @@ func (r *remoteObjectReader) readSection() error {
 		// The error must not match io.EOF, which would end the object.
 		return fmt.Errorf("backup: read %s: %v", r.segment.File, err)
 	}
+
+	r.source.markProgress()
 	if remoteformat.Checksum(data) != section.Checksum {
 		return corruptBackupError(r.segment.File, "checksum mismatch in section %d, after offset %d",
 			r.next-1, r.nextOffset-1)

@@ -18,9 +18,9 @@ type remotePartition struct {
 	*Partition
 	topic *Topic
 
-	// These count the objects beyond the end, which no valid index lists.
-	unconfirmedObjects, objectsBeforeRecovery int
-	unconfirmedEnd                            int64
+	// These describe the objects beyond the end, which no valid index lists.
+	unconfirmedEnd           int64
+	hasObjectsBeforeRecovery bool
 }
 
 func (p *remotePartition) filePrefix() string {
@@ -30,14 +30,13 @@ func (p *remotePartition) filePrefix() string {
 func (p *remotePartition) load(ctx context.Context) error {
 	var indexes []remoteformat.IndexName
 	var stored []remoteformat.ObjectName
-	err := p.lister.ListPrefix(ctx, p.filePrefix(), func(name string) error {
+	err := p.list(ctx, p.filePrefix(), func(name string) {
 		name = strings.TrimPrefix(name, p.filePrefix())
 		if n, ok := remoteformat.ParseIndexName(name); ok && n.Recovery == p.catalog.Recovery {
 			indexes = append(indexes, n)
 		} else if n, ok := remoteformat.ParseObjectName(name); ok {
 			stored = append(stored, n)
 		}
-		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("list %s: %w", p.filePrefix(), err)
@@ -55,7 +54,7 @@ func (p *remotePartition) load(ctx context.Context) error {
 		}
 	}
 
-	p.countUnlisted(stored)
+	p.findUnlisted(stored)
 	return nil
 }
 
@@ -94,7 +93,7 @@ func (p *remotePartition) addObjects(ctx context.Context, name remoteformat.Inde
 		p.Segments, p.End = append(p.Segments, segment), n.End
 
 		p.mu.Lock()
-		p.objectByFile[segment.File] = o
+		p.objectByFile[segment.File] = remoteObject{o.Sections, p}
 		p.mu.Unlock()
 	}
 	return nil
@@ -104,27 +103,25 @@ func (p *remotePartition) String() string {
 	return fmt.Sprintf("%s/%d", p.topic.Name, p.Partition.Partition)
 }
 
-func (p *remotePartition) countUnlisted(stored []remoteformat.ObjectName) {
+func (p *remotePartition) findUnlisted(stored []remoteformat.ObjectName) {
 	for _, n := range stored {
 		switch {
 		case n.End <= p.End:
 		case n.Recovery == p.catalog.Recovery:
-			p.unconfirmedObjects++
 			p.unconfirmedEnd = max(p.unconfirmedEnd, n.End)
 		default:
-			p.objectsBeforeRecovery++
+			p.hasObjectsBeforeRecovery = true
 		}
 	}
 }
 
 func (p *remotePartition) noteOmissions() {
-	if p.unconfirmedObjects > 0 {
+	if p.unconfirmedEnd > p.End {
 		p.note(fmt.Sprintf("%s: offsets %d to %d are left out: they were uploaded, but the bucket does not show "+
-			"whether the cluster had verified and committed their %d objects",
-			p, p.End, p.unconfirmedEnd-1, p.unconfirmedObjects))
+			"whether the cluster had verified and committed them", p, p.End, p.unconfirmedEnd-1))
 	}
-	if p.objectsBeforeRecovery > 0 {
-		p.note(fmt.Sprintf("%s: %d objects from before a disaster recovery are left out, because the recovery "+
-			"may have discarded their records", p, p.objectsBeforeRecovery))
+	if p.hasObjectsBeforeRecovery {
+		p.note(fmt.Sprintf("%s: objects from before a disaster recovery are left out, because the recovery "+
+			"may have discarded their records", p))
 	}
 }

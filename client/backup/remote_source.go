@@ -31,14 +31,14 @@ type remoteSource struct {
 	catalog  *remoteformat.Catalog
 
 	mu           sync.Mutex
-	objectByFile map[string]*remoteformat.Object
+	objectByFile map[string]remoteObject
 	isNoted      map[string]bool
 }
 
 func newRemoteSource(location Place, lister PrefixLister, o *RemoteOptions) *remoteSource {
 	return &remoteSource{
 		location: location, lister: lister, options: o,
-		objectByFile: map[string]*remoteformat.Object{}, isNoted: map[string]bool{},
+		objectByFile: map[string]remoteObject{}, isNoted: map[string]bool{},
 	}
 }
 
@@ -63,7 +63,19 @@ func (s *remoteSource) skipIfAllowed(err error) error {
 	return nil
 }
 
+func (s *remoteSource) markProgress() { s.options.Progress.progressEventCount.Add(1) }
+
+func (s *remoteSource) list(ctx context.Context, prefix string, each func(name string)) error {
+	return s.lister.ListPrefix(ctx, prefix, func(name string) error {
+		s.markProgress()
+		each(name)
+		return nil
+	})
+}
+
 func (s *remoteSource) readFile(ctx context.Context, name string) ([]byte, error) {
+	defer s.markProgress()
+
 	f, size, err := s.location.Get(ctx, name)
 	if err != nil {
 		return nil, err
@@ -110,13 +122,12 @@ func (s *remoteSource) loadCatalog(ctx context.Context, targetCluster string) er
 func (s *remoteSource) findCluster(ctx context.Context, targetCluster string) (prefix string, err error) {
 	var clusters []string
 	hasOtherFiles := false
-	err = s.lister.ListPrefix(ctx, "", func(name string) error {
+	err = s.list(ctx, "", func(name string) {
 		cluster, rest, _ := strings.Cut(name, "/")
 		hasOtherFiles = hasOtherFiles || cluster != targetCluster
 		if rest == remoteformat.CatalogName && cluster != targetCluster {
 			clusters = append(clusters, cluster)
 		}
-		return nil
 	})
 
 	switch {

@@ -42,9 +42,14 @@ func (r *restoreRun) restoreTopicRecords(ctx context.Context, topic *Restored, l
 	open, cancel := withTimeout(ctx, r.options.Timeout)
 	defer cancel()
 
+	// The topic can also be tiered by a cluster-wide default.
+	described, err := r.client.Describe(open, topic.As, false)
+	if err != nil {
+		return err
+	}
+
 	deliveryTimeout := r.options.Timeout
-	if deliveryTimeout > 0 &&
-		r.topicConfigs(topic.Topic, topic.Topic.Replicas)[topicsetting.RemoteStorageEnable] == "true" {
+	if deliveryTimeout > 0 && described.GetWasTiered() {
 		deliveryTimeout = 0 // the watchdog ends the restore instead
 		defer r.countUploadsAsProgress(ctx, topic.As)()
 	}

@@ -42,6 +42,11 @@ func RestoreFromRemote(ctx context.Context, c *client.Client, o RemoteOptions) (
 		o.Note = func(string) {}
 	}
 
+	// Unlike a backup, the source is watched while it is listed and checked too.
+	o.Progress = cmp.Or(o.Progress, new(Progress))
+	ctx, stop := o.Progress.startWatchdog(ctx, o.Timeout)
+	defer stop()
+
 	a, err := openRemote(ctx, c, &o)
 	var restored []Restored
 	if err == nil {
@@ -51,7 +56,7 @@ func RestoreFromRemote(ctx context.Context, c *client.Client, o RemoteOptions) (
 		err = fmt.Errorf("%w\nrestore the files from an earlier version of the bucket, select other topics with "+
 			"--topic, or leave out their records with --skip-damaged", err)
 	}
-	return restored, err
+	return restored, cancellationCause(ctx, err)
 }
 
 func openRemote(ctx context.Context, c *client.Client, o *RemoteOptions) (*openedBackup, error) {
@@ -75,7 +80,7 @@ func openRemote(ctx context.Context, c *client.Client, o *RemoteOptions) (*opene
 	o.Note(fmt.Sprintf("restoring the tiered topics that cluster %s had at %s",
 		s.catalog.Cluster, s.catalog.WrittenAt.Format(time.RFC3339)))
 
-	a := &openedBackup{backupLocation: location, progress: cmp.Or(o.Progress, new(Progress)), remote: s}
+	a := &openedBackup{backupLocation: location, progress: o.Progress, remote: s}
 	if a.manifest, err = s.buildManifest(ctx, o.Topics, a.progress); err != nil {
 		return nil, fmt.Errorf("restore: nothing was restored: %w", err)
 	}

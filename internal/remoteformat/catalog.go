@@ -8,7 +8,7 @@ const CatalogName = "topics.json"
 // Catalog lists the topics that are or were tiered, without deleted ones.
 type Catalog struct {
 	Cluster string `json:"cluster_id"`
-	// Recovery is the cluster's number of disaster recoveries. Only an Index with the same number is valid.
+	// Recovery is the cluster's recovery number. Only an Index with the same number is valid.
 	Recovery  uint64    `json:"recovery"`
 	WrittenAt time.Time `json:"written_at"`
 	Topics    []Topic   `json:"topics"`

@@ -3,7 +3,7 @@
 //
 //	topics.json                                                   the Catalog
 //	TOPIC/PARTITION/START-END-RECOVERY-RANDOM                     an object with records (section.go)
-//	TOPIC/PARTITION/index/of-START-END-LOGSTART-RECOVERY-RANDOM   an Index of the committed objects
+//	TOPIC/PARTITION/index/of-START-END-LOGSTART-RECOVERY-LAST     an Index of the committed objects
 //
 // The cluster itself never reads the catalog or an index. Its own list of objects is Raft state.
 package remoteformat

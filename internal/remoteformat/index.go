@@ -44,7 +44,7 @@ func DecodeIndex(name IndexName, data []byte) (*Index, error) {
 		return nil, err
 	}
 
-	next := name.Start
+	next, last := name.Start, uint64(0)
 	for _, o := range x.Objects {
 		parsed, ok := ParseObjectName(o.Name)
 		ok = ok && parsed.Start == next && len(o.Sections) > 0
@@ -54,10 +54,10 @@ func DecodeIndex(name IndexName, data []byte) (*Index, error) {
 		if !ok {
 			return nil, fmt.Errorf("invalid entry for offset %d", next)
 		}
-		next = parsed.End
+		next, last = parsed.End, parsed.Random
 	}
 
-	if next != name.End {
+	if next != name.End || last != name.LastObject {
 		return nil, errors.New("the content does not match the name")
 	}
 	return x, nil

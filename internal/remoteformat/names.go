@@ -33,24 +33,28 @@ const IndexDirectory = "index/"
 // indexNamePrefix keeps a pattern for the names of objects with records from also matching an Index.
 const indexNamePrefix = IndexDirectory + "of-"
 
-// IndexName follows the PartitionPrefix in the name of an Index. No name is used twice, so a delayed upload
-// of an earlier leader cannot replace a newer file.
+// IndexName follows the PartitionPrefix in the name of an Index. The name determines the content, so a delayed
+// upload of an earlier leader does no harm.
 type IndexName struct {
 	// The file lists the objects with the offsets [Start, End). It lists none if they are equal.
 	Start, End int64
 	// LogStart is the first retained offset, but at most the end of the last committed object. The highest
 	// one among a partition's files applies.
-	LogStart         int64
-	Recovery, Random uint64
+	LogStart int64
+	Recovery uint64
+	// LastObject is ObjectName.Random of the last listed object, or 0. It tells the files of two clones apart.
+	LastObject uint64
 }
 
 func (n IndexName) String() string {
-	return fmt.Sprintf("%s%020d-%020d-%d-%d-%016x", indexNamePrefix, n.Start, n.End, n.LogStart, n.Recovery, n.Random)
+	return fmt.Sprintf("%s%020d-%020d-%d-%d-%016x", indexNamePrefix, n.Start, n.End, n.LogStart, n.Recovery,
+		n.LastObject)
 }
 
 // ParseIndexName returns false unless text is the result of IndexName.String.
 func ParseIndexName(text string) (n IndexName, ok bool) {
-	_, err := fmt.Sscanf(text, indexNamePrefix+"%d-%d-%d-%d-%x", &n.Start, &n.End, &n.LogStart, &n.Recovery, &n.Random)
+	_, err := fmt.Sscanf(text, indexNamePrefix+"%d-%d-%d-%d-%x", &n.Start, &n.End, &n.LogStart, &n.Recovery,
+		&n.LastObject)
 	return n, err == nil && n.String() == text && 0 <= n.Start && n.Start <= n.End &&
 		0 <= n.LogStart && n.LogStart <= n.End
 }

@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	testIndexName = IndexName{Start: 5, End: 9, LogStart: 6, Recovery: 1, Random: 7}
+	testIndexName = IndexName{Start: 5, End: 9, LogStart: 6, Recovery: 1, LastObject: 3}
 	testIndex     = &Index{Objects: []Object{{ObjectName{5, 9, 1, 3}.String(), []Section{{100, 42}}}}}
 )
 

@@ -15,16 +15,20 @@ import (
 // objectsPerIndexMax keeps an index file below about 1 MiB.
 const objectsPerIndexMax = 256
 
-// IndexProgress is what the index files of a partition say. The zero value means that it is unknown.
+// IndexProgress is what the index files of a partition cover. The zero value means that it is unknown.
 type IndexProgress struct {
 	IsKnown bool
 	// The files list all retained objects before End.
 	LogStart, End raftcore.Offset
+	// Foreign has the files that contradict the replica's state, such as those of a clone of the cluster. The next
+	// update deletes them. A deposed leader takes its successor's files for foreign, so the caller must first
+	// remain the leader for longer than an election timeout.
+	Foreign []remoteformat.IndexName
 }
 
 // IsBehind reports whether UpdateIndex has work for a partition with the given state.
 func (p IndexProgress) IsBehind(state *partition.Summary) bool {
-	return state.Remote.End > 0 && (!p.IsKnown || p.End < state.Remote.End || p.LogStart < indexedLogStart(state))
+	return !p.IsKnown || p.End < state.Remote.End || p.LogStart < indexedLogStart(state)
 }
 
 // indexedLogStart stays the same while the partition has no remote records, so that their retention costs no
@@ -38,14 +42,17 @@ func indexedLogStart(state *partition.Summary) raftcore.Offset {
 func (s *Storage) UpdateIndex(r Replica, prefix string, p IndexProgress) (IndexProgress, error) {
 	// The files of two clones would describe two histories. Health reports the conflict.
 	if s.Metadata().RemoteStorage().GetHasConflict() {
-		return p, nil
+		return IndexProgress{}, nil
 	}
 
 	err := s.CheckUpload()
 	if err == nil && !p.IsKnown {
-		p, err = s.findIndexProgress(prefix)
+		err = s.deleteForeignIndexes(r, prefix, p.Foreign)
 	}
-	if err != nil {
+	if err == nil && !p.IsKnown {
+		p, err = s.findIndexProgress(r, prefix)
+	}
+	if err != nil || !p.IsKnown {
 		return p, err
 	}
 
@@ -58,7 +65,7 @@ func (s *Storage) UpdateIndex(r Replica, prefix string, p IndexProgress) (IndexP
 		return p, err
 	}
 
-	name.Recovery, name.Random = s.Recovery, s.Random()
+	name.Recovery = s.Recovery
 	data, err := index.Encode()
 	if err == nil {
 		err = s.Bucket.Put(prefix+name.String(), data)
@@ -66,7 +73,7 @@ func (s *Storage) UpdateIndex(r Replica, prefix string, p IndexProgress) (IndexP
 	if err != nil {
 		return p, fmt.Errorf("write the index %s%s: %w", prefix, name, err)
 	}
-	return IndexProgress{true, raftcore.Offset(name.LogStart), raftcore.Offset(name.End)}, nil
+	return IndexProgress{IsKnown: true, LogStart: raftcore.Offset(name.LogStart), End: raftcore.Offset(name.End)}, nil
 }
 
 // nextIndex returns a nil index if the files are up to date.
@@ -93,7 +100,8 @@ func nextIndex(
 				Checksum: section.Checksum})
 		}
 
-		index.Objects, name.End = append(index.Objects, entry), int64(o.To())
+		index.Objects = append(index.Objects, entry)
+		name.End, name.LastObject = int64(o.To()), randomPartOfName(o, prefix)
 		return len(index.Objects) < objectsPerIndexMax
 	})
 	return name, index, err
@@ -119,8 +127,16 @@ func (s *Storage) listIndexes(prefix string) (current, ofEarlierRecoveries []rem
 }
 
 // findIndexProgress ends at the first offset that no file covers, so that a missing file is written again.
-func (s *Storage) findIndexProgress(prefix string) (IndexProgress, error) {
+func (s *Storage) findIndexProgress(r Replica, prefix string) (IndexProgress, error) {
 	names, _, err := s.listIndexes(prefix)
+	if err != nil {
+		return IndexProgress{}, err
+	}
+
+	if foreign, err := findForeignIndexes(r, prefix, names); err != nil || len(foreign) > 0 {
+		return IndexProgress{Foreign: foreign}, err
+	}
+
 	logStart := remoteformat.HighestLogStart(names)
 	end := logStart
 	for _, n := range names {
@@ -128,7 +144,7 @@ func (s *Storage) findIndexProgress(prefix string) (IndexProgress, error) {
 			end = max(end, n.End)
 		}
 	}
-	return IndexProgress{err == nil, raftcore.Offset(logStart), raftcore.Offset(end)}, err
+	return IndexProgress{IsKnown: true, LogStart: raftcore.Offset(logStart), End: raftcore.Offset(end)}, nil
 }
 
 // deleteOldIndexes deletes the files that a restore no longer needs. It keeps one with the highest log start.
@@ -143,7 +159,11 @@ func (s *Storage) deleteOldIndexes(prefix string) error {
 		return n.LogStart == logStart || n.End > logStart && n.Start < n.End
 	}
 
-	for _, n := range slices.Concat(slices.DeleteFunc(names, isNeeded), ofEarlierRecoveries) {
+	return s.deleteIndexes(prefix, slices.Concat(slices.DeleteFunc(names, isNeeded), ofEarlierRecoveries))
+}
+
+func (s *Storage) deleteIndexes(prefix string, names []remoteformat.IndexName) error {
+	for _, n := range names {
 		if err := s.Bucket.Delete(prefix + n.String()); err != nil {
 			return fmt.Errorf("delete the index %s%s: %w", prefix, n, err)
 		}

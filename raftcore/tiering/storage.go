@@ -241,3 +241,13 @@ func (s *Storage) readSections(o *partition.RemoteObject, first, end int) ([]byt
 	}
 	return data, nil
 }
+
+// BacklogBytes returns the size of a replica's local records that are beyond local retention.
+func BacklogBytes(r Replica, policy Policy, nowMillis int64) (bytes int64, err error) {
+	err = r.withView(func(v store.View, prefix []byte) error {
+		plan, err := policy.PlanUpload(v, prefix, 0, nowMillis)
+		bytes = plan.BacklogBytes
+		return err
+	})
+	return bytes, err
+}

@@ -7655,7 +7655,7 @@ type PartitionTiering struct {
 	// Empty if none did.
 	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
 	// True if objects have been due for five minutes, and the backlog has not shrunk.
-	FallingBehind bool `protobuf:"varint,6,opt,name=falling_behind,json=fallingBehind,proto3" json:"falling_behind,omitempty"`
+	Lagging bool `protobuf:"varint,6,opt,name=lagging,proto3" json:"lagging,omitempty"`
 	// True if local retention is ignored, because the disk of a replica is filling up.
 	UploadingEarly bool `protobuf:"varint,7,opt,name=uploading_early,json=uploadingEarly,proto3" json:"uploading_early,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -7727,9 +7727,9 @@ func (x *PartitionTiering) GetProblem() string {
 	return ""
 }
 
-func (x *PartitionTiering) GetFallingBehind() bool {
+func (x *PartitionTiering) GetLagging() bool {
 	if x != nil {
-		return x.FallingBehind
+		return x.Lagging
 	}
 	return false
 }
@@ -9177,7 +9177,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"lastOffset\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"H\n" +
 	"\x17DropCorruptPackResponse\x12-\n" +
-	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack\"\x84\x02\n" +
+	"\x04pack\x18\x01 \x01(\v2\x19.multiraft.v1.CorruptPackR\x04pack\"\xf7\x01\n" +
 	"\x10PartitionTiering\x12\x1d\n" +
 	"\n" +
 	"remote_end\x18\x01 \x01(\x03R\tremoteEnd\x12!\n" +
@@ -9185,8 +9185,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\vlocal_bytes\x18\x03 \x01(\x03R\n" +
 	"localBytes\x12#\n" +
 	"\rbacklog_bytes\x18\x04 \x01(\x03R\fbacklogBytes\x12\x18\n" +
-	"\aproblem\x18\x05 \x01(\tR\aproblem\x12%\n" +
-	"\x0efalling_behind\x18\x06 \x01(\bR\rfallingBehind\x12'\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x18\n" +
+	"\alagging\x18\x06 \x01(\bR\alagging\x12'\n" +
 	"\x0fuploading_early\x18\a \x01(\bR\x0euploadingEarly\"\xd3\x01\n" +
 	"\x13RemoteStorageStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +

@@ -11,7 +11,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
-const fixBucketAdvice = "check the object store, and the nodes' --remote-storage and --s3-* settings; " +
+const fixBucketAdvice = "check the object store, and the nodes' --remote-storage, --s3-* and --azure-* settings; " +
 	"the cluster then continues by itself"
 
 // tieringFindings reports why records do not reach the bucket, or cannot be read from it. A bucket that
@@ -24,7 +24,8 @@ func (c *ClusterView) tieringFindings() (reasons, notes []*multiraftv1.HealthRea
 	var cluster FindingList
 	if err := c.meta.CheckRemoteStorageOfNodes(); err != nil {
 		cluster.Add("some nodes cannot read the remote records of tiered topics", err.Error(),
-			"restart those nodes one at a time")
+			"restart those nodes one at a time. If you are moving to a new location, give it to all nodes instead, "+
+				"and run mrctl remote claim --move")
 	}
 	if claimed := c.meta.RemoteStorage(); claimed.GetHasConflict() {
 		cluster.Add(fmt.Sprintf("another cluster with the same ID has used %s", claimed.GetLocation()),
@@ -95,7 +96,7 @@ func (c *ClusterView) uploadProblems() []*multiraftv1.HealthReason {
 
 // backlogProblems leaves the partitions with a failure to uploadProblems.
 func (c *ClusterView) backlogProblems() []*multiraftv1.HealthReason {
-	isSlow := func(p *multiraftv1.PartitionTiering) bool { return p.GetFallingBehind() && p.GetProblem() == "" }
+	isSlow := func(p *multiraftv1.PartitionTiering) bool { return p.GetLagging() && p.GetProblem() == "" }
 
 	var found FindingList
 	for _, t := range c.topicsWhere(isSlow) {

@@ -15,6 +15,6 @@ func tieringToAPI(t *dispatch.Table, g raftcore.GroupID, st *actors.Status) *mul
 	return &multiraftv1.PartitionTiering{
 		RemoteEnd: int64(st.Tiering.End), RemoteBytes: st.Tiering.Bytes, LocalBytes: st.Bytes,
 		BacklogBytes: st.Tiering.BacklogBytes, Problem: st.Tiering.Problem,
-		FallingBehind: st.Tiering.IsFallingBehind, UploadingEarly: st.Tiering.IsUploadingEarly,
+		Lagging: st.Tiering.IsLagging, UploadingEarly: st.Tiering.IsUploadingEarly,
 	}
 }

@@ -12,7 +12,8 @@ import (
 
 const rebuiltTopicsNote = `Each partition ends where its records in the bucket end. Later records, committed
 offsets, queues, users, ACLs and topics without tiered storage are not in the bucket, and need a backup.
-Records and topics that were deleted in the old cluster's last seconds may have returned.`
+Records and topics that were deleted in the old cluster's last seconds may have returned.
+The records count as newly stored, so their retention starts again.`
 
 // printRebuiltPartitions prints the result of restore --from-remote.
 func printRebuiltPartitions(o *cli.Options, cmd *cobra.Command, restored []backup.Restored) error {
