@@ -147,7 +147,7 @@ type retentionSearch struct {
 
 func (s *retentionSearch) run(v store.View) (err error) {
 	prefix := store.StateMachineKeyPrefix(s.group, s.generation)
-	entries := partition.NewRaftEntrySource(v, s.group, s.generation)
+	entries := partition.NewEntrySource(v, s.group, s.generation)
 	s.oldest, err = partition.LoadOldestRecord(v, prefix, entries)
 
 	// If the offsets differ, the store and the replica are a truncation apart.
@@ -155,7 +155,7 @@ func (s *retentionSearch) run(v store.View) (err error) {
 		return err
 	}
 
-	s.truncation, s.isDue, err = s.keep.Truncation(v, prefix, entries, s.nowMillis)
+	s.truncation, s.isDue, err = s.keep.PlanTruncation(v, prefix, entries, s.nowMillis)
 	return err
 }
 

@@ -183,7 +183,7 @@ func (h shareHost) FindOffsetAtTime(millis int64, done func(raftcore.Offset, err
 	group, generation := h.cfg.Group, h.keyGeneration()
 	var offset raftcore.Offset
 	h.searchInBackground(diskbudget.Consumer, func(v store.View) (err error) {
-		entries := partition.NewRaftEntrySource(v, group, generation)
+		entries := partition.NewEntrySource(v, group, generation)
 		offset, err = partition.RoundDownRemoteSearch(
 			partition.OffsetAtAppendTime(v, store.StateMachineKeyPrefix(group, generation), entries, nil, millis))
 		return err
@@ -195,7 +195,7 @@ func (h shareHost) FindOffsetAtTimestamp(millis int64, done func(raftcore.Offset
 	offset := h.cfg.Board.StoredBounds().HighWatermark
 	group, generation := h.cfg.Group, h.keyGeneration()
 	h.searchInBackground(diskbudget.Consumer, func(v store.View) error {
-		entries := partition.NewRaftEntrySource(v, group, generation)
+		entries := partition.NewEntrySource(v, group, generation)
 		prefix := store.StateMachineKeyPrefix(group, generation)
 		found, ok, err := partition.FindByTimestamp(v, prefix, entries, nil, millis)
 		if ok {

@@ -146,7 +146,7 @@ func (l *compactedTestTopic) loadReplica(id raftcore.NodeID) (s storedReplica, e
 
 	prefix := store.StateMachineKeyPrefix(l.group, s.storageKeyVersion)
 	pack, _, packErr := partition.FindPack(v, prefix, 0, nil)
-	chunk, err := partition.Read(v, prefix, partition.NewRaftEntrySource(v, l.group, s.storageKeyVersion), 0,
+	chunk, err := partition.Read(v, prefix, partition.NewEntrySource(v, l.group, s.storageKeyVersion), 0,
 		partition.ReadOptions{MaxBytes: math.MaxInt})
 	var all []client.Record
 

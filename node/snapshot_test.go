@@ -234,7 +234,7 @@ func (a *proxiedCluster) readOffsetRangeFromStore(
 		a.t.Error(err)
 	}
 
-	source := partition.NewRaftEntrySource(v, g, gen)
+	source := partition.NewEntrySource(v, g, gen)
 	for next := start; next < high; {
 		chunk, err := partition.Read(v, prefix, source, next, partition.ReadOptions{MaxBytes: 1 << 20})
 		if err != nil || chunk.Next <= next {

@@ -115,7 +115,7 @@ func (m *model) truncate() {
 			t, ok, err = partition.NewTruncationToOffset(s.view, testPrefix,
 				raftcore.Offset(m.appendedRecords[m.rng.IntN(len(m.appendedRecords))].Offset+1))
 		} else {
-			t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis)
+			t, ok, err = retention.PlanTruncation(s.view, testPrefix, s.entries, m.nowMillis)
 		}
 	})
 

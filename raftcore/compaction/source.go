@@ -12,7 +12,7 @@ type Source struct {
 	partition.Summary
 	view         store.View
 	keyPrefix    []byte
-	entries      partition.RaftEntrySource
+	entries      partition.EntrySource
 	appliedIndex raftcore.Index
 }
 
@@ -32,7 +32,7 @@ func OpenPartitionReader(v store.View, g raftcore.GroupID) (*Source, error) {
 	s := &Source{
 		view:         v,
 		keyPrefix:    store.StateMachineKeyPrefix(g, generation),
-		entries:      partition.NewRaftEntrySource(v, g, generation),
+		entries:      partition.NewEntrySource(v, g, generation),
 		appliedIndex: applied.AppliedIndex,
 	}
 

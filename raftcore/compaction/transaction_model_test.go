@@ -177,7 +177,7 @@ func (m *transactionModel) truncate() {
 		}
 
 		retention := partition.Retention{Millis: m.rng.Int64N(2) * 2000, Bytes: m.rng.Int64N(2) * 700}
-		t, ok, err = retention.Truncation(s.view, testPrefix, s.entries, m.nowMillis)
+		t, ok, err = retention.PlanTruncation(s.view, testPrefix, s.entries, m.nowMillis)
 		if t.To > s.LastStable {
 			m.t.Fatalf("retention truncates to %d, beyond the last stable offset %d", t.To, s.LastStable)
 		}

@@ -11,7 +11,7 @@ import (
 // timestampMillis, by the Raft leader's clock. It returns the high watermark if there is none. If
 // that record follows a gap in the offsets, as after compaction, the result may lie in the gap.
 func OffsetAtAppendTime(
-	v store.View, prefix []byte, src RaftEntrySource, sections SectionSource, timestampMillis int64,
+	v store.View, prefix []byte, src EntrySource, sections SectionSource, timestampMillis int64,
 ) (raftcore.Offset, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
@@ -28,7 +28,7 @@ func OffsetAtAppendTime(
 // endOfBatchesBefore returns the offset after the last batch that was appended before millis, or
 // the log start if there is none. In the remote part of the log, it rounds down to a whole object.
 func (b *partitionState) endOfBatchesBefore(
-	v store.View, prefix []byte, src RaftEntrySource, millis int64,
+	v store.View, prefix []byte, src EntrySource, millis int64,
 ) (raftcore.Offset, error) {
 	end, err := b.searchIndexRows(v, prefix,
 		func(r *offsetIndexRow, millis int64) bool { return r.logAppendTimeMillis >= millis }, millis)
@@ -78,7 +78,7 @@ func HasTransactions(v store.View, prefix []byte) (found bool, err error) {
 // the Raft leader's clock. It returns false if there is no such record. For a remote record, the
 // result is the append time of the first record in its section.
 func AppendTimeAtOffset(
-	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset,
+	v store.View, prefix []byte, src EntrySource, from raftcore.Offset,
 ) (millis int64, ok bool, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil {
@@ -88,7 +88,7 @@ func AppendTimeAtOffset(
 }
 
 func (b *partitionState) appendTimeAtOffset(
-	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset,
+	v store.View, prefix []byte, src EntrySource, from raftcore.Offset,
 ) (millis int64, ok bool, err error) {
 	if from < b.compaction.PackedEnd {
 		millis, ok, err = appendTimeInCompactedRange(v, prefix, src, from)
@@ -114,7 +114,7 @@ func (b *partitionState) appendTimeAtOffset(
 }
 
 func appendTimeInCompactedRange(
-	v store.View, prefix []byte, src RaftEntrySource, from raftcore.Offset,
+	v store.View, prefix []byte, src EntrySource, from raftcore.Offset,
 ) (millis int64, ok bool, err error) {
 	p, found, err := FindPack(v, prefix, from, nil)
 	if err != nil || !found || from <= p.BaseOffset || p.FirstAppendMillis == p.LastAppendMillis {

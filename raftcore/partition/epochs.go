@@ -19,7 +19,7 @@ import (
 // The function does a binary search. It probes the newest Raft entry first, because most callers
 // ask about a recent term.
 func LeaderEpochEndOffset(
-	v store.View, prefix []byte, src RaftEntrySource, term uint64,
+	v store.View, prefix []byte, src EntrySource, term uint64,
 ) (last uint64, end raftcore.Offset, err error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
@@ -71,7 +71,7 @@ func LeaderEpochEndOffset(
 // leader epoch. It returns the base offset of the first batch of a later epoch, or the end of the
 // compacted range if there is none.
 func (b *partitionState) epochEndInCompactedRange(
-	v store.View, prefix []byte, src RaftEntrySource, epoch int32,
+	v store.View, prefix []byte, src EntrySource, epoch int32,
 ) (raftcore.Offset, error) {
 	p, found, err := FindPack(v, prefix, b.logStart, func(p *Pack) bool { return p.LastEpoch > epoch })
 	if err != nil || !found {

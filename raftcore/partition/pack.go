@@ -176,14 +176,14 @@ func FindPack(
 }
 
 // ReadPack returns the record batches of pack p (a Raft entry of compacted records).
-func ReadPack(src RaftEntrySource, p *Pack) ([]StoredBatch, error) {
+func ReadPack(src EntrySource, p *Pack) ([]StoredBatch, error) {
 	_, batches, err := readPackBody(src, p)
 	return batches, err
 }
 
 // readPackBody is like ReadPack, but also returns the encoded batches, with which the Raft entry
 // ends. The batches share memory with body.
-func readPackBody(src RaftEntrySource, p *Pack) (body []byte, batches []StoredBatch, err error) {
+func readPackBody(src EntrySource, p *Pack) (body []byte, batches []StoredBatch, err error) {
 	_, data, err := src(p.RaftIndex)
 	if err != nil {
 		return nil, nil, fmt.Errorf("partition: read Raft entry %d: %w", p.RaftIndex, err)

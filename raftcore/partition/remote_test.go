@@ -165,9 +165,9 @@ func (m *tieringModel) truncate(t *rapid.T) {
 	if rapid.Bool().Draw(t, "byRetention") {
 		policy := Retention{Millis: rapid.Int64Range(0, 200).Draw(t, "millis")}
 		policy.Bytes = rapid.Int64Range(0, 3000).Draw(t, "bytes")
-		truncation, ok, err = policy.Truncation(w.newStoreView(), testKeyPrefix, w.readRaftEntry, m.now)
+		truncation, ok, err = policy.PlanTruncation(w.newStoreView(), testKeyPrefix, w.readRaftEntry, m.now)
 
-		exact, _, plainErr := policy.Truncation(m.plain.newStoreView(), testKeyPrefix, m.plain.readRaftEntry, m.now)
+		exact, _, plainErr := policy.PlanTruncation(m.plain.newStoreView(), testKeyPrefix, m.plain.readRaftEntry, m.now)
 		w.must(plainErr)
 		if ok && truncation.To > exact.To {
 			t.Fatalf("%+v deletes up to offset %d, want at most %d as without tiering", policy, truncation.To, exact.To)

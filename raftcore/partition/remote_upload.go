@@ -153,7 +153,7 @@ func NewObjectBuilder(p UploadPlan, name string) *ObjectBuilder {
 // AddSection adds about sectionBytes of batches, and reports whether the object is complete. It
 // returns ErrStaleOffload if those batches are no longer local.
 func (w *ObjectBuilder) AddSection(
-	v store.View, prefix []byte, src RaftEntrySource, sectionBytes int,
+	v store.View, prefix []byte, src EntrySource, sectionBytes int,
 ) (isComplete bool, err error) {
 	o := &w.plan.offload.Object
 	from := o.sectionStart(len(o.Sections))

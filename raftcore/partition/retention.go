@@ -70,7 +70,7 @@ type Oldest struct {
 }
 
 // LoadOldestRecord returns the offset, Raft index and append time of the first retained record.
-func LoadOldestRecord(v store.View, prefix []byte, src RaftEntrySource) (Oldest, error) {
+func LoadOldestRecord(v store.View, prefix []byte, src EntrySource) (Oldest, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {
 		return Oldest{Offset: b.logStart, TimeMillis: math.MaxInt64}, err
@@ -111,15 +111,15 @@ func (r Retention) Due(o Oldest, bytes, nowMillis int64) bool {
 	return old || r.DeletesRemote || r.Bytes > 0 && bytes-r.Bytes > r.Bytes/limitOvershootDivisor
 }
 
-// Truncation returns the command that the leader should propose to enforce retention policy r at
+// PlanTruncation returns the command that the leader should propose to enforce retention policy r at
 // time nowMillis. It returns false if no command is needed. The command never deletes records at or
 // after the last stable offset.
 //
 // The result depends only on the view and the time. It normally costs a few seeks. In a compacted
-// partition, Truncation also reads one key for each compacted Raft entry that it deletes, and the
+// partition, it also reads one key for each compacted Raft entry that it deletes, and the
 // data of at most one such entry.
-func (r Retention) Truncation(
-	v store.View, prefix []byte, src RaftEntrySource, nowMillis int64,
+func (r Retention) PlanTruncation(
+	v store.View, prefix []byte, src EntrySource, nowMillis int64,
 ) (Truncation, bool, error) {
 	b, err := loadPartitionState(v, prefix)
 	if err != nil || b.logStart == b.highWatermark {

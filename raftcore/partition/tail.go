@@ -50,7 +50,7 @@ func (t *Tail) Read(from raftcore.Offset, opts *ReadOptions) (Chunk, error) {
 	return f.finishChunk(from), nil
 }
 
-// copyEntry implements RaftEntrySource.
+// copyEntry implements EntrySource.
 func (t *Tail) copyEntry(raftcore.Index, ...raftcore.Index) (raftcore.Position, []byte, error) {
 	return t.position, slices.Clone(t.entryData), nil
 }

@@ -82,7 +82,7 @@ func (m *StateMachine) applyTimeIndexBackfill(
 // in the time index yet. It returns false if the time index is complete. It reads at least one Raft
 // entry, and stops when it has a full block or shouldStop returns true.
 func NextTimeIndexBackfill(
-	v store.View, prefix []byte, src RaftEntrySource, shouldStop func() bool,
+	v store.View, prefix []byte, src EntrySource, shouldStop func() bool,
 ) (TimeIndexBackfill, bool, error) {
 	s, err := newTimeSearch(v, prefix, src, nil)
 	if err != nil {

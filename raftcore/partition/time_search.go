@@ -24,7 +24,7 @@ type Timed struct {
 // FindByTimestamp returns the first record whose timestamp is at least millis, or false if there is
 // none. Record timestamps need not be ordered.
 func FindByTimestamp(
-	v store.View, prefix []byte, src RaftEntrySource, sections SectionSource, millis int64,
+	v store.View, prefix []byte, src EntrySource, sections SectionSource, millis int64,
 ) (Timed, bool, error) {
 	s, err := newTimeSearch(v, prefix, src, sections)
 	if err != nil {
@@ -35,7 +35,7 @@ func FindByTimestamp(
 
 // FindMaxTimestamp returns the first record with the maximum timestamp, or false if the partition
 // is empty.
-func FindMaxTimestamp(v store.View, prefix []byte, src RaftEntrySource, sections SectionSource) (Timed, bool, error) {
+func FindMaxTimestamp(v store.View, prefix []byte, src EntrySource, sections SectionSource) (Timed, bool, error) {
 	s, err := newTimeSearch(v, prefix, src, sections)
 	if err != nil || s.logStart == s.highWatermark {
 		return Timed{}, false, err
@@ -78,7 +78,7 @@ type timeSearch struct {
 	partitionState
 	view             store.View
 	keyPrefix        []byte
-	entrySource      RaftEntrySource
+	entrySource      EntrySource
 	sections         SectionSource
 	offsetIndexStart raftcore.Offset // offset at which the offset index's first row begins
 	// firstTimeIndexedOffset is the offset from which rows of the offset index include a record
@@ -86,7 +86,7 @@ type timeSearch struct {
 	firstTimeIndexedOffset raftcore.Offset
 }
 
-func newTimeSearch(v store.View, prefix []byte, src RaftEntrySource, sections SectionSource) (*timeSearch, error) {
+func newTimeSearch(v store.View, prefix []byte, src EntrySource, sections SectionSource) (*timeSearch, error) {
 	b, err := loadPartitionState(v, prefix)
 	s := &timeSearch{
 		partitionState:         b,

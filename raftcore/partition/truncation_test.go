@@ -19,7 +19,7 @@ import (
 func (w *fixture) retentionTruncation(r Retention, nowMillis int64) (Truncation, bool) {
 	w.t.Helper()
 	v := w.newStoreView()
-	trunc, ok, err := r.Truncation(v, testKeyPrefix, w.readRaftEntry, nowMillis)
+	trunc, ok, err := r.PlanTruncation(v, testKeyPrefix, w.readRaftEntry, nowMillis)
 	if err != nil {
 		w.t.Fatalf("Truncation: %v", err)
 	}

@@ -131,7 +131,7 @@ func (s *Storage) Upload(r Replica, policy Policy, after raftcore.Offset, nowMil
 	builder := partition.NewObjectBuilder(plan, name)
 	for isComplete := false; !isComplete; {
 		if err := r.withView(func(v store.View, prefix []byte) (err error) {
-			entries := partition.NewRaftEntrySource(v, r.Group, r.Generation)
+			entries := partition.NewEntrySource(v, r.Group, r.Generation)
 			isComplete, err = builder.AddSection(v, prefix, entries, int(cmp.Or(s.SectionBytes, sectionBytesDefault)))
 			return err
 		}); err != nil {

@@ -261,7 +261,7 @@ func (l *Led) appendTimeAt(ctx context.Context, o raftcore.Offset) (millis int64
 	}
 
 	if err == nil {
-		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
 			millis, ok, err = partition.AppendTimeAtOffset(v, prefix, src, o)
 			return err
 		})

@@ -77,7 +77,7 @@ func (l *Led) CurrentBounds(ctx context.Context) (start, high raftcore.Offset, e
 // records is still being built.
 func (l *Led) FirstSince(ctx context.Context, millis int64) (partition.Timed, bool, error) {
 	return l.findByTime(ctx, func(
-		v store.View, prefix []byte, src partition.RaftEntrySource, sections partition.SectionSource,
+		v store.View, prefix []byte, src partition.EntrySource, sections partition.SectionSource,
 	) (partition.Timed, bool, error) {
 		return partition.FindByTimestamp(v, prefix, src, sections, millis)
 	})
@@ -92,7 +92,7 @@ func (l *Led) Latest(ctx context.Context) (partition.Timed, bool, error) {
 
 // timeLookup is a search of package partition for one record.
 type timeLookup func(
-	store.View, []byte, partition.RaftEntrySource, partition.SectionSource,
+	store.View, []byte, partition.EntrySource, partition.SectionSource,
 ) (partition.Timed, bool, error)
 
 func (l *Led) findByTime(ctx context.Context, find timeLookup) (t partition.Timed, ok bool, err error) {
@@ -106,7 +106,7 @@ func (l *Led) findByTime(ctx context.Context, find timeLookup) (t partition.Time
 
 	remoteDeadline := cmp.Or(l.RemoteDeadline, time.Now().Add(RemoteWaitMax))
 	for {
-		err = r.withDecompressionLimit(func(v store.View, prefix []byte, src partition.RaftEntrySource) error {
+		err = r.withDecompressionLimit(func(v store.View, prefix []byte, src partition.EntrySource) error {
 			t, ok, err = find(v, prefix, src, l.reader.remoteSections())
 			return err
 		})
@@ -138,7 +138,7 @@ func (l *Led) buildNextTimeIndexBlock(ctx, indexCtx context.Context, r *readCurs
 
 	var sum partition.TimeIndexBackfill
 	var needed bool
-	err := r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+	err := r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
 		sum, needed, err = partition.NextTimeIndexBackfill(v, prefix, src, func() bool { return indexCtx.Err() != nil })
 		return err
 	})
@@ -227,7 +227,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 
 	var t partition.Truncation
 	var found bool
-	err = r.withRaftEntrySource(func(v store.View, prefix []byte, _ partition.RaftEntrySource) (err error) {
+	err = r.withRaftEntrySource(func(v store.View, prefix []byte, _ partition.EntrySource) (err error) {
 		t, found, err = partition.NewTruncationToOffset(v, prefix, before)
 		return err
 	})
@@ -246,7 +246,7 @@ func (l *Led) deleteRecords(ctx context.Context, before raftcore.Offset) (raftco
 func (l *Led) EpochEnd(ctx context.Context, term uint64) (last uint64, end raftcore.Offset, err error) {
 	r, err := l.newLinearizableCursor(ctx)
 	if err == nil {
-		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+		err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
 			last, end, err = partition.LeaderEpochEndOffset(v, prefix, src, term)
 			return err
 		})

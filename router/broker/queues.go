@@ -96,7 +96,7 @@ func (l queueLogs) Inflate(ctx context.Context, batch []byte) ([]byte, error) {
 
 func (l queueLogs) AppendTime(h *dispatch.Hosted, from raftcore.Offset) (millis int64, err error) {
 	r := &readCursor{reader: l.reader, replica: h}
-	err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.RaftEntrySource) (err error) {
+	err = r.withRaftEntrySource(func(v store.View, prefix []byte, src partition.EntrySource) (err error) {
 		millis, _, err = partition.AppendTimeAtOffset(v, prefix, src, from)
 		return err
 	})

@@ -23,7 +23,7 @@ func TestTimeLookupDoesNotBlockAppends(t *testing.T) {
 		codecs := f.broker.Reader.codecs
 		codecs.ordinary = flow.NewFairQueue(1)
 		r := &readCursor{reader: f.broker.Reader, replica: &dispatch.Hosted{Group: group}}
-		must(t, r.withDecompressionLimit(func(store.View, []byte, partition.RaftEntrySource) error {
+		must(t, r.withDecompressionLimit(func(store.View, []byte, partition.EntrySource) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 

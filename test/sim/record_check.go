@@ -213,7 +213,7 @@ func readRecords(
 	}
 
 	var p readResult
-	entries := partition.NewRaftEntrySource(v, g, generation)
+	entries := partition.NewEntrySource(v, g, generation)
 	source := func(i raftcore.Index, upcoming ...raftcore.Index) (raftcore.Position, []byte, error) {
 		at, data, err := entries(i, upcoming...)
 		p.lastEntryPosition = at

@@ -427,7 +427,7 @@ func (c *partitionCommandCall) buildCommand() (command *partition.Command, err e
 
 	prefix := store.StateMachineKeyPrefix(g, generation)
 	if rnd.IntN(3) == 0 {
-		source := partition.NewRaftEntrySource(v, g, generation)
+		source := partition.NewEntrySource(v, g, generation)
 		rows := rnd.IntN(5)
 		sum, ok, err := partition.NextTimeIndexBackfill(v, prefix, source, func() bool {
 			rows--

@@ -288,7 +288,7 @@ func readChunk(
 		return partition.Chunk{}, err
 	}
 
-	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation),
+	return partition.Read(v, store.StateMachineKeyPrefix(g, generation), partition.NewEntrySource(v, g, generation),
 		from, opts)
 }
 

@@ -178,7 +178,7 @@ func (m *lagQueryEvaluator) openPartition(g raftcore.GroupID) (p *storedPartitio
 	p = &storedPartition{
 		view:      m.storeView,
 		keyPrefix: store.StateMachineKeyPrefix(g, generation),
-		entries:   partition.NewRaftEntrySource(m.storeView, g, generation),
+		entries:   partition.NewEntrySource(m.storeView, g, generation),
 	}
 	m.partitions[g] = p
 	return p, nil

@@ -64,7 +64,7 @@ func (r *skippableOffsetRange) add(from, to raftcore.Offset) {
 type storedPartition struct {
 	view      store.View
 	keyPrefix []byte
-	entries   partition.RaftEntrySource
+	entries   partition.EntrySource
 	// hasNoTransactions is set once a lookup has shown that.
 	hasNoTransactions bool
 }

@@ -195,7 +195,7 @@ func (p *Partition) appendBatch(c partition.Command, a *AppliedEntry, base raftc
 }
 
 // readEntry returns the position and data of Raft entry i from the model's copy of the log. It
-// serves as a partition.RaftEntrySource, so that the production read code can read that copy.
+// serves as a partition.EntrySource, so that the production read code can read that copy.
 func (p *Partition) readEntry(i raftcore.Index, _ ...raftcore.Index) (raftcore.Position, []byte, error) {
 	e, ok := p.entries[i]
 	if !ok {

@@ -15,14 +15,14 @@ import (
 type ReplicaView struct {
 	store.View
 	keyPrefix []byte
-	entries   partition.RaftEntrySource
+	entries   partition.EntrySource
 }
 
 // NewReplicaView returns a ReplicaView that reads the replica of Raft group g from v, a view of a
 // node's key-value store. generation is a number that is part of the replica's key prefix;
 // store.CurrentKeyGeneration returns it.
 func NewReplicaView(v store.View, g raftcore.GroupID, generation uint64) ReplicaView {
-	return ReplicaView{v, store.StateMachineKeyPrefix(g, generation), partition.NewRaftEntrySource(v, g, generation)}
+	return ReplicaView{v, store.StateMachineKeyPrefix(g, generation), partition.NewEntrySource(v, g, generation)}
 }
 
 // fullScanReadBytes is the byte limit of each read when a check reads a whole partition.

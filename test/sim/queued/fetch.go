@@ -110,7 +110,7 @@ func (r replica) read(from raftcore.Offset, bytesMax int) ([][]byte, raftcore.Of
 type storedPartition struct {
 	view    store.View
 	prefix  []byte
-	entries partition.RaftEntrySource
+	entries partition.EntrySource
 }
 
 // withStore calls f, unless node n has deleted its replica of g.
@@ -129,6 +129,6 @@ func withStore(n Node, g raftcore.GroupID, f func(storedPartition) error) (err e
 		return err
 	}
 
-	entries := partition.NewRaftEntrySource(v, g, generation)
+	entries := partition.NewEntrySource(v, g, generation)
 	return f(storedPartition{v, store.StateMachineKeyPrefix(g, generation), entries})
 }

@@ -21,7 +21,7 @@ const readsPerComparison = 4
 type log struct {
 	view     store.View
 	prefix   []byte
-	entries  partition.RaftEntrySource
+	entries  partition.EntrySource
 	sections partition.SectionSource // nil for the untiered copy
 }
 
@@ -47,7 +47,7 @@ func (p *Partition) Compare(v store.View, g raftcore.GroupID, generation uint64)
 		return err
 	}
 
-	entries := partition.NewRaftEntrySource(v, g, generation)
+	entries := partition.NewEntrySource(v, g, generation)
 	replica := log{v, prefix, entries, c.ClientSections()}
 	err = withView(p.untiered.kv, func(v store.View) error {
 		untiered := log{v, nil, p.untiered.readEntry, nil}
