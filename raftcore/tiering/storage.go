@@ -18,7 +18,7 @@ const (
 	// sectionBytesDefault is the size of a Kafka consumer's fetch from one partition.
 	sectionBytesDefault = 1 << 20
 	// A node's Memory holds two full objects. While it is in demand, objects have a fraction of that size.
-	busyObjectDivisor = 4
+	busyObjectDivisor = 8
 	// One request of Verify reads a fraction of a full object, or one section.
 	verifyRangeDivisor = 16
 )
