@@ -59,10 +59,11 @@ type offloader struct {
 
 // offloaderTerm is the state that ends with the leader's term.
 type offloaderTerm struct {
-	backlogBytes     int64
-	lag              uploadLag
-	isUploadingEarly bool
-	indexed          tiering.IndexProgress
+	backlogBytes      int64
+	lag               uploadLag
+	isUploadingEarly  bool
+	indexed           tiering.IndexProgress
+	indexedOwnerToken uint64 // when the index files were last listed
 	// After a step that has failed or found no work, the next one of its kind waits for the periodic check. So
 	// does each update of the index, which then covers several objects of a busy partition.
 	uploadsWait, verificationsWait, indexWaits bool
@@ -193,7 +194,15 @@ func (o *offloader) advanceOldestObject() {
 
 // updateIndex records new commits and a new log start in the bucket.
 func (o *offloader) updateIndex(state *partition.Summary) {
-	if o.isIndexing || o.indexWaits || !o.indexed.IsBehind(state) {
+	if o.isIndexing || o.indexWaits {
+		return
+	}
+
+	// Files can be lost, or come from a clone. The token changes regularly, and with each claim of the bucket.
+	if token := o.cfg.RemoteStorage.Metadata().RemoteStorage().GetOwnerToken(); token != o.indexedOwnerToken {
+		o.indexedOwnerToken, o.indexed.IsKnown = token, false
+	}
+	if !o.indexed.IsBehind(state) {
 		return
 	}
 

@@ -65,7 +65,6 @@ func (o *offloader) startListing(list func() error, onSuccess func()) {
 		}
 
 		o.lastListingTick = o.nowTicks
-		o.indexed.IsKnown = false // an index file may be missing too
 		onSuccess()
 	})
 }

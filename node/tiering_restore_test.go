@@ -317,8 +317,23 @@ func TestSweepDeletesOldIndexFiles(t *testing.T) {
 	})
 }
 
-// A clone that has run while the original was stopped leaves objects and index files for the same offsets.
+// A clone leaves index files for the same offsets as the original.
 func TestRestoreFromRemoteIgnoresClone(t *testing.T) {
+	t.Run("after a restart", func(t *testing.T) {
+		testRestoreIgnoresClone(t, func(c *tieredCluster) {
+			c.cluster.Stop(1)
+			c.cluster.Start(1)
+		})
+	})
+	t.Run("after a claim", func(t *testing.T) {
+		testRestoreIgnoresClone(t, func(c *tieredCluster) {
+			_, err := c.ClaimRemoteStorage(c.ctx, false)
+			must(c, err)
+		})
+	})
+}
+
+func testRestoreIgnoresClone(t *testing.T, takeOver func(*tieredCluster)) {
 	runQueueIntegration(t, func(t *testing.T) {
 		c := startTieredCluster(t, 1, func(cfg *Config) { cfg.remoteSweepAfter = 0 })
 		for range 3 {
@@ -327,7 +342,6 @@ func TestRestoreFromRemoteIgnoresClone(t *testing.T) {
 		}
 		want := committedRecords(c.jobQueue)
 
-		c.cluster.Stop(1)
 		dir := filepath.Dir(c.objects()[0])
 		must(t, errors.Join(os.RemoveAll(filepath.Join(dir, "index")), os.Mkdir(filepath.Join(dir, "index"), 0o700)))
 		for _, n := range []remoteformat.IndexName{
@@ -337,7 +351,7 @@ func TestRestoreFromRemoteIgnoresClone(t *testing.T) {
 		} {
 			must(t, os.WriteFile(filepath.Join(dir, n.String()), []byte("{}"), 0o600))
 		}
-		c.cluster.Start(1)
+		takeOver(c)
 		testkit.AdvanceClock(t, 2*indexDelay)
 
 		q := c.loseAllDisks()

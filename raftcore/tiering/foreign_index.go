@@ -42,7 +42,7 @@ func findForeignIndexes(
 	return foreign, err
 }
 
-// deleteForeignIndexes deletes those of the files that still contradict the replica's state.
+// deleteForeignIndexes deletes the named files that still contradict the replica's state.
 func (s *Storage) deleteForeignIndexes(r Replica, prefix string, names []remoteformat.IndexName) error {
 	foreign, err := findForeignIndexes(r, prefix, names)
 	if err != nil || len(foreign) == 0 {

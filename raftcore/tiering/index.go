@@ -20,7 +20,7 @@ type IndexProgress struct {
 	IsKnown bool
 	// The files list all retained objects before End.
 	LogStart, End raftcore.Offset
-	// Foreign has the files that contradict the replica's state, such as those of a clone of the cluster. The next
+	// Foreign lists the files that contradict the replica's state, such as a clone's files. The next
 	// update deletes them. A deposed leader takes its successor's files for foreign, so the caller must first
 	// remain the leader for longer than an election timeout.
 	Foreign []remoteformat.IndexName
