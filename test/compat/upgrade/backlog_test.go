@@ -140,13 +140,14 @@ func (b *backlog) compactFully() {
 	}, backlogWait)
 }
 
-// journalBytes returns the size of the files in a node's journal.
+// journalBytes returns the size of the files in a node's journal. It omits the spare files, which are already
+// freed: a node keeps a few of them for some minutes, to reuse them.
 func (b *backlog) journalBytes(id int) (total int64) {
 	b.must(filepath.Walk(filepath.Join(b.DataDir(id), "journal"), func(_ string, info fs.FileInfo, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // the node has just deleted the file
 		}
-		if err == nil {
+		if err == nil && filepath.Ext(info.Name()) != ".spare" {
 			total += info.Size()
 		}
 		return err
