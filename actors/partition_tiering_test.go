@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/raftcore/partition"
 	"github.com/multiraftd/multiraftd/raftcore/store"
 	"github.com/multiraftd/multiraftd/raftcore/tiering"
@@ -55,7 +56,9 @@ func TestOffloaderSweepsOnlyByOldMark(t *testing.T) {
 		h := &offloaderHost{nowMillis: now}
 		cfg := &ReplicaConfig{
 			Gate: new(Gate), Tiering: tiering.Policy{Prefix: c.prefix},
-			RemoteStorage: &tiering.Storage{SweepAfterMillis: sweepAfter},
+			RemoteStorage: &tiering.Storage{
+				SweepAfterMillis: sweepAfter, Metadata: func() *metadata.State { return new(metadata.State) },
+			},
 		}
 		cfg.Gate.version.Store(uint32(raftcore.Version10))
 
