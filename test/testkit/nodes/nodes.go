@@ -23,7 +23,13 @@ type Option = func(*node.Config)
 
 // WithDiskStore replaces the in-memory store with a data directory.
 func WithDiskStore(t testing.TB) Option {
-	return func(cfg *node.Config) { cfg.KV, cfg.DataDir = nil, t.TempDir() }
+	return func(cfg *node.Config) {
+		cfg.KV, cfg.DataDir = nil, t.TempDir()
+		// Background work such as sealing waits on a nearly full disk, which the host may have.
+		if cfg.FreeSpace == nil {
+			cfg.FreeSpace = func(string) (free, total uint64, err error) { return 1 << 40, 1 << 40, nil }
+		}
+	}
 }
 
 // Start bootstraps a cluster of size nodes and waits until all are ready.
