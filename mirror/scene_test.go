@@ -263,7 +263,9 @@ func (c *testCluster) keepWriting(topic string) (stop func()) {
 	go func() {
 		defer close(done)
 		for sleep.For(ctx, time.Second) {
-			if _, err := c.AppendOnce(ctx, topic, 0, client.Record{}); err != nil && ctx.Err() == nil {
+			// A canceled append could still be stored after stop has returned.
+			_, err := c.AppendOnce(c.t.Context(), topic, 0, client.Record{})
+			if err != nil && c.t.Context().Err() == nil {
 				c.t.Errorf("AppendOnce(%s) = %v, want nil", topic, err)
 			}
 		}
