@@ -85,6 +85,13 @@ func ParseAssignment(assignment []byte) (all []Partitions, err error) {
 	return all, nil
 }
 
+// HasUserData reports whether a valid assignment has data of the client's own assignor, besides the
+// partitions.
+func HasUserData(assignment []byte) bool {
+	a := kmsg.NewConsumerMemberAssignment()
+	return a.ReadFrom(assignment) == nil && len(a.UserData) > 0
+}
+
 // AppendAssignment appends the encoding of an assignment to dst. It is the inverse of
 // ParseAssignment.
 func AppendAssignment(dst []byte, all []Partitions) []byte {

@@ -53,8 +53,8 @@ var (
 	ErrInvalidPattern error = Rejection("the subscription pattern is too long or is not a valid RE2 regular expression")
 	// ErrCannotConvertGroup means that the consumer group uses the classic protocol and cannot be
 	// converted to the KIP-848 protocol.
-	ErrCannotConvertGroup error = Rejection("the consumer group uses the classic group protocol, " +
-		"and its current members cannot be converted to the new (KIP-848) protocol")
+	ErrCannotConvertGroup error = Rejection("the members of the consumer group assign partitions with their own " +
+		"assignor, as Kafka Streams and Kafka Connect do, so a member with the KIP-848 protocol cannot join")
 	// ErrLimitReached means that the coordinator has reached a limit on members, consumer groups or
 	// offsets.
 	ErrLimitReached error = Rejection(

@@ -30,7 +30,7 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 	for _, m := range g.members {
 		subscription, err := parseSubscription(m.GetProtocols())
 		reads, readable := c.parseAssignment(m.Member)
-		if err != nil || !readable || g.protocolType != consumerProtocolType {
+		if err != nil || !readable || g.protocolType != consumerProtocolType || g.needsOwnAssignor(m.Member) {
 			return nil, ErrCannotConvertGroup
 		}
 
@@ -77,6 +77,18 @@ func (c *Coordinator) convertToServerAssigned(g *classicGroup) (*serverAssignedG
 		b.dirtyMemberIDs[m.GetId()] = true
 	}
 	return b, nil
+}
+
+// needsOwnAssignor reports whether a member depends on user data in its assignment, which the
+// coordinator cannot compute. The sticky assignors only echo the member's own data there.
+func (g *classicGroup) needsOwnAssignor(m *coordinatorv1.Member) bool {
+	isSticky := g.protocol == "sticky" || g.protocol == "cooperative-sticky"
+	return isKafkaStreams(m.GetProtocols()) || !isSticky && consumerprotocol.HasUserData(m.GetAssignment())
+}
+
+// isKafkaStreams recognizes a Kafka Streams member even before it has an assignment.
+func isKafkaStreams(protocols []*coordinatorv1.Protocol) bool {
+	return len(protocols) == 1 && protocols[0].GetName() == "stream"
 }
 
 // classicMetadataBytesMax limits the size of a classic member's subscription or assignment that the
@@ -204,7 +216,7 @@ func (g *serverAssignedGroup) reloadAsClassicGroup() {
 
 func (r *JoinRequest) updateMembers(g *serverAssignedGroup) (*serverAssignedMember, error) {
 	subscription, err := parseSubscription(r.Protocols)
-	if err != nil || r.ProtocolType != consumerProtocolType || !g.hasCommonProtocol(r) {
+	if err != nil || r.ProtocolType != consumerProtocolType || !g.hasCommonProtocol(r) || isKafkaStreams(r.Protocols) {
 		return nil, ErrInconsistentProtocol
 	}
 

@@ -21,7 +21,7 @@ import (
 //	            [says=TEXT] [session=MS] [rebalance=MS] [anew]
 //	    "wants" sends a consumer subscription, and "keeps" lists the current partitions as owned;
 //	    "keeps-in=PROTOCOL" lists them in that protocol's metadata only
-//	sync CLIENT [assigns=(CLIENT:WHAT+...)] | beat CLIENT | leave CLIENT [instance=NAME]
+//	sync CLIENT [assigns=(CLIENT:WHAT[/USERDATA]+...)] | beat CLIENT | leave CLIENT [instance=NAME]
 //	commit CLIENT TOPIC/PARTITION=OFFSET ...
 //	fetch | describe | list | delete | expire days=N [deleted=TOPIC]
 //	topics NAME=PARTITIONS ...

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 )
@@ -150,14 +151,19 @@ func (c *scriptRunner) encodeAssignment(x *scriptClient, partitionList string) [
 		return []byte(partitionList)
 	}
 
-	p := consumerprotocol.Partitions{Topic: x.subscribedTopic}
+	partitionList, userData, _ := strings.Cut(partitionList, "/")
+	p := kmsg.ConsumerMemberAssignmentTopic{Topic: x.subscribedTopic}
 	for _, n := range strings.Split(partitionList, ".") {
 		number, err := strconv.ParseUint(n, 10, 32)
 		if err != nil {
 			panic(err)
 		}
-		p.Partitions = append(p.Partitions, uint32(number))
+		p.Partitions = append(p.Partitions, int32(number))
 	}
 
-	return consumerprotocol.AppendAssignment(nil, []consumerprotocol.Partitions{p})
+	a := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{p}}
+	if userData != "" {
+		a.UserData = []byte(userData)
+	}
+	return a.AppendTo(nil)
 }
