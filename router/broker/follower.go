@@ -102,6 +102,23 @@ func (s ReplicaSelector) Follower(w *PartitionWatch, partitionNumber int32, unco
 	}}
 }
 
+// LocalFollower returns a handle for this node's replica of a partition, even if it lags. It returns
+// nil if the node has no running replica.
+func (d *Direct) LocalFollower(topic string, partitionNumber int32) *Follower {
+	table := d.Table()
+	t, _ := table.Meta.TopicByName(topic)
+	g, err := request.RaftGroupOf(table, t.GetTopicId(), uint32(partitionNumber))
+	h, isHosted := table.Hosted(g)
+	if t == nil || err != nil || !isHosted {
+		return nil
+	}
+
+	if st := h.Board.Load(); st == nil || st.Failure != "" {
+		return nil
+	}
+	return &Follower{Led{reader: d.broker.Reader, replica: h, partition: uint32(partitionNumber)}}
+}
+
 // Follower is a read-only handle for a partition that this node follows. It never reports an offset
 // as out of range, because only the leader knows the partition's current bounds. It returns
 // partition.ErrFetchFromLeader instead.

@@ -13,13 +13,24 @@ import (
 // records in an open transaction, and at most othersMax other producers.
 func (l *Led) Producers(ctx context.Context, othersMax int) (producers []partition.ProducerState, err error) {
 	r, err := l.newLinearizableCursor(ctx)
-	if err == nil {
-		err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
-			producers, err = partition.LoadProducers(v, prefix, othersMax)
-			return err
-		})
+	if err != nil {
+		return nil, request.ClientError(l.reader.deps.Backend, err)
 	}
-	return producers, request.ClientError(l.reader.deps.Backend, err)
+	return r.loadProducers(othersMax)
+}
+
+// Producers is like Led.Producers, but reports what the follower has applied so far.
+func (f *Follower) Producers(ctx context.Context, othersMax int) ([]partition.ProducerState, error) {
+	r := readCursor{reader: f.localReader.reader, ctx: ctx, replica: f.localReader.replica}
+	return r.loadProducers(othersMax)
+}
+
+func (r *readCursor) loadProducers(othersMax int) (producers []partition.ProducerState, err error) {
+	err = r.withStoreView(func(v store.View, prefix []byte, _ uint64) (err error) {
+		producers, err = partition.LoadProducers(v, prefix, othersMax)
+		return err
+	})
+	return producers, request.ClientError(r.reader.deps.Backend, err)
 }
 
 // OpenTransactions returns the transactions that are open in the partition.

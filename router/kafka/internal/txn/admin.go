@@ -29,7 +29,7 @@ const coordinatorTimeout = 30 * time.Second
 const describedProducersMax = 100_000
 
 // DescribeProducers serves DescribeProducers. The limit describedProducersMax is divided equally
-// among the requested partitions.
+// among the requested partitions. As in Kafka, a follower responds from its own replica.
 func (h *Handler) DescribeProducers(ctx context.Context, req *kmsg.DescribeProducersRequest) kmsg.Response {
 	topics, _ := handler.MergeRepeatedPartitions(req.Topics,
 		func(t *kmsg.DescribeProducersRequestTopic) (string, *[]int32) { return t.Topic, &t.Partitions },
@@ -57,8 +57,13 @@ func (h *Handler) DescribeProducers(ctx context.Context, req *kmsg.DescribeProdu
 		for _, p := range t.Partitions {
 			var producers []partition.ProducerState
 			led, err := found.PopResult()
-			if err == nil {
+			switch r := reason.FromError(err); {
+			case err == nil:
 				producers, err = led.Producers(ctx, share)
+			case r == reason.NotLeader || r == reason.NoLeader:
+				if follower := h.broker.LocalFollower(t.Topic, p); follower != nil {
+					producers, err = follower.Producers(ctx, share)
+				}
 			}
 
 			got := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
@@ -70,7 +75,7 @@ func (h *Handler) DescribeProducers(ctx context.Context, req *kmsg.DescribeProdu
 						ProducerEpoch:         int32(s.Epoch),
 						LastSequence:          s.LastSequence,
 						LastTimestamp:         s.LastAppendMillis,
-						CoordinatorEpoch:      -1,
+						CoordinatorEpoch:      coordinatorEpoch(s),
 						CurrentTxnStartOffset: int64(s.TransactionStart),
 					})
 			}
@@ -81,6 +86,15 @@ func (h *Handler) DescribeProducers(ctx context.Context, req *kmsg.DescribeProdu
 	}
 
 	return resp
+}
+
+// coordinatorEpoch returns the value that an admin client needs to abort the producer's open
+// transaction, or -1 if there is none. WriteTxnMarkers ignores it.
+func coordinatorEpoch(p partition.ProducerState) int32 {
+	if p.TransactionStart < 0 {
+		return -1
+	}
+	return 0
 }
 
 // kafkaTransactionStates lists the states that a ListTransactions filter may name. This server
