@@ -223,6 +223,9 @@ const (
 	// FeatureTransferReasons sends the reason for a leadership transfer to the other voters. An earlier
 	// build does not know that message.
 	FeatureTransferReasons = Feature(Version11)
+	// FeatureCappedMinInsync allows a min.insync.replicas above the replication factor. An earlier build
+	// would reject every change of such a topic.
+	FeatureCappedMinInsync = Feature(Version11)
 	// FeatureSegmentReuse keeps deleted journal segments as spare files. An earlier build would refuse a
 	// directory that has one.
 	FeatureSegmentReuse = Feature(Version11)

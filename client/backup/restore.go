@@ -425,8 +425,8 @@ func (r *restoreRun) createTopic(ctx context.Context, t *Topic) (uint64, error) 
 
 // topicConfigs returns the topic configs with which to restore t.
 //
-// If the restore lowers the replication factor, min.insync.replicas may exceed a majority of the
-// new replicas. The cluster would reject such a value, so topicConfigs omits it. Appends still wait
+// If the restore changes the replication factor, min.insync.replicas may exceed a majority of the
+// new replicas. The cluster could reject such a value, so topicConfigs omits it. Appends still wait
 // for a majority of the replicas.
 func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 	if r.options.NoSettings {
@@ -435,7 +435,7 @@ func (r *restoreRun) topicConfigs(t *Topic, replicas uint32) map[string]string {
 
 	set := maps.Clone(t.Settings)
 	n, err := strconv.ParseUint(set[topicsetting.MinInsyncReplicas], 10, 32)
-	if err == nil && replicas < t.Replicas && n > uint64(replicas/2+1) {
+	if err == nil && replicas != t.Replicas && n > uint64(replicas/2+1) {
 		delete(set, topicsetting.MinInsyncReplicas)
 	}
 	return set

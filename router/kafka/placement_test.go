@@ -12,7 +12,6 @@ import (
 
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
-
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 	"github.com/multiraftd/multiraftd/test/testkit/nodes"
@@ -197,9 +196,8 @@ func TestReassignmentMovesPartition(t *testing.T) {
 		}
 
 		allowFactorChange = true
-		if code := move("t", 0, []int32{1}); code != kerr.InvalidReplicaAssignment.Code {
-			t.Errorf("reassignment to 1 replica with min.insync.replicas=2 = code %d, want INVALID_REPLICA_ASSIGNMENT",
-				code)
+		if code := move("t", 0, []int32{1}); code != 0 {
+			t.Errorf("reassignment to 1 replica with min.insync.replicas=2 = code %d, want success", code)
 		}
 	})
 }

@@ -57,7 +57,7 @@ func TestCreateAndDeleteTopics(t *testing.T) {
 			{"compact-for-a-day", 1, 1, []string{"cleanup.policy", "compact", "retention.ms", "86400000"}, nil},
 			{"both", 1, 1, []string{"cleanup.policy", "compact,delete"}, nil},
 			{"strict", 1, 3, []string{"min.insync.replicas", "3"}, kerr.InvalidConfig},
-			{"weak", 1, 1, []string{"min.insync.replicas", "2"}, kerr.InvalidConfig},
+			{"development", 1, 1, []string{"min.insync.replicas", "2"}, nil},
 			{"strange", 1, 1, []string{"no.such.setting", "1"}, kerr.InvalidConfig},
 			{"badly-kept", 1, 1, []string{"retention.ms", "a week"}, kerr.InvalidConfig},
 		} {

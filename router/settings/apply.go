@@ -244,6 +244,9 @@ func (s *Setting) featureFor(t TopicProperties, value string) (f raftcore.Featur
 	if s.Name == topicsetting.RemoteStorageEnable {
 		return raftcore.FeatureTieredStorage, value == "true"
 	}
+	if s.Name == topicsetting.MinInsyncReplicas && parseIntOrMinInt64(value) > int64(t.quorumSize()) {
+		return raftcore.FeatureCappedMinInsync, true
+	}
 	return raftcore.FeatureExtendedTopicSettings, !s.isValidInClusterVersion7(t, value)
 }
 

@@ -382,3 +382,22 @@ func parseSettings(text string) (list []*metav1.TopicSetting) {
 	}
 	return list
 }
+
+func TestMinInsyncIsCappedAtReplicationFactor(t *testing.T) {
+	for _, test := range []struct {
+		replicas int
+		version  raftcore.Version
+		wantErr  string
+	}{
+		{1, raftcore.Version11, ""},
+		{2, raftcore.Version11, ""},
+		{3, raftcore.Version11, "must be from 1 to 2"},
+		{1, raftcore.Version10, "mrctl cluster finalize"},
+	} {
+		topic := TopicProperties{ReplicationFactor: test.replicas, ClusterVersion: test.version}
+		_, _, err := ApplyChanges(topic, parseSettings("min.insync.replicas=3"))
+		if (err == nil) != (test.wantErr == "") || err != nil && !strings.Contains(err.Error(), test.wantErr) {
+			t.Errorf("ApplyChanges(%+v) = %v, want %q", test, err, test.wantErr)
+		}
+	}
+}

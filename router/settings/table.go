@@ -233,9 +233,10 @@ var KafkaTopicSettings = []Setting{
 	},
 	{topicsetting.MinInsyncReplicas, topicsetting.MinInsyncReplicas, Int, AlreadyGuaranteed,
 		"A record is acknowledged once a majority of replicas has it on disk, regardless of the producer's acks " +
-			"setting. min.insync.replicas cannot be set higher than that majority.",
+			"setting. As in Kafka, a value above the replication factor counts as the replication factor. " +
+			"The result cannot be higher than that majority.",
 		func(t TopicProperties) string { return strconv.Itoa(t.quorumSize()) },
-		func(t TopicProperties, v string) error { return checkRange(1, int64(t.quorumSize()))(t, v) }},
+		checkMinInsyncReplicas},
 	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, segmentSettingDescription,
 		fixedDefault("false"), checkBoolean},
 	{topicsetting.RedpandaLeadersPreference, "", String, TakesEffectPerCluster,
@@ -348,6 +349,13 @@ func (s *Setting) isValidInClusterVersion7(t TopicProperties, value string) bool
 }
 
 func (t TopicProperties) quorumSize() int { return raftcore.QuorumSize(t.ReplicationFactor) }
+
+func checkMinInsyncReplicas(t TopicProperties, value string) error {
+	if t.quorumSize() == t.ReplicationFactor { // every write waits for all replicas
+		return checkAtLeast(1)(t, value)
+	}
+	return checkRange(1, int64(t.quorumSize()))(t, value)
+}
 
 func fixedDefault(value string) func(TopicProperties) string {
 	return func(TopicProperties) string { return value }

@@ -10,10 +10,13 @@ import (
 
 func TestMoveKeepsMinInSyncReplicas(t *testing.T) {
 	brokertest.Run(t, brokertest.Options{Nodes: 3}, func(t *testing.T, f *brokertest.Fixture) {
-		f.CreateTopic("strict", "min.insync.replicas", "2")
+		f.Must(f.TopicAdmin.CreateTopic(t.Context(), &multiraftv1.CreateTopicRequest{
+			RequestId: make([]byte, 16), Name: "strict", Partitions: 1, Replicas: 1,
+			Settings: []*multiraftv1.TopicSetting{{Name: "min.insync.replicas", Value: new("3")}},
+		}))
 		f.CreateTopic("plain")
 
-		move := &multiraftv1.MovePartitionRequest{Topic: "strict", Nodes: []uint64{1}}
+		move := &multiraftv1.MovePartitionRequest{Topic: "strict", Nodes: []uint64{1, 2, 3}}
 		f.Want(reason.InvalidArgument)(f.PlacementAdmin.MovePartition(t.Context(), move))
 		move.Topic = "plain"
 		f.Must(f.PlacementAdmin.MovePartition(t.Context(), move))

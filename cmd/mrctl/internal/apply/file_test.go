@@ -129,7 +129,7 @@ func TestCheckNamesEveryInvalidItem(t *testing.T) {
 - {name: t4, config: {retention: 5}}
 - {name: t5, config: {compression.type: rar}}
 - {name: t6, partitions: 1001}
-- {name: t7, replicas: 1, config: {min.insync.replicas: 2}}
+- {name: t7, replicas: 3, config: {min.insync.replicas: 3}}
 users:
 - {name: "a:b", passwordFile: p}
 - {name: u1}

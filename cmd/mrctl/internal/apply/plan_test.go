@@ -118,7 +118,7 @@ func TestPlanTopic(t *testing.T) {
 		"counts removed":        {"partitions: 9, replicas: 1", "", "", ""},
 		"fewer replicas":        {"", "", "replicas: 1, config: {flush.ms: 5}", "flush.ms from 0 to 5|replicas from 3"},
 		"more replicas":         {"", "", "replicas: 5, config: {flush.ms: 5}", "replicas from 3|flush.ms from 0 to 5"},
-		"replicas below quorum": {"", "config: {min.insync.replicas: 2}", "replicas: 1", "refused: min.insync"},
+		"replicas below quorum": {"", "config: {min.insync.replicas: 2}", "replicas: 1", "replicas from 3"},
 		"setting removed":       {"config: {flush.ms: 5}", "config: {flush.ms: 6}", "", "reset flush.ms from 6"},
 		"retention removed":     {"retention: 30d", "retention: 30d", "", "retention from 720h to unlimited"},
 		"shorter than live":     {"retention: 1d", "retention: 9d", "retention: 2d", "refused: lowering retention"},
