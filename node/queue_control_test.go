@@ -204,8 +204,7 @@ func TestQueueDeliversDueJobBehindDelayedOnes(t *testing.T) {
 			_, err := q.AppendOnce(q.ctx, "jobs", 0, slices.Repeat([]client.Record{delayed}, batchRecords)...)
 			must(t, err)
 		}
-		malformed := client.Record{Headers: []client.Header{{Key: header.Key, Value: []byte("soon")}}}
-		_, err = q.AppendOnce(q.ctx, "jobs", 0, delayed, malformed)
+		_, err = q.AppendOnce(q.ctx, "jobs", 0, delayed, client.Record{})
 		must(t, err)
 
 		due := q.receive(1)[0]
@@ -222,6 +221,41 @@ func TestQueueDeliversDueJobBehindDelayedOnes(t *testing.T) {
 		testkit.AdvanceClock(t, 20*time.Second)
 		if job := q.receive(1)[0]; job.GetOffset() != 0 || job.GetAttempt() != 1 {
 			t.Errorf("first delayed job = %v, want attempt 1 of offset 0", job)
+		}
+	})
+}
+
+func TestQueueJobWithInvalidDelayIsDead(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		const invalidJobs = 3000
+
+		cluster, q := startJobCluster(t, 1)
+		q.create(1, 1)
+		invalid := client.Record{Headers: []client.Header{{Key: "multiraft.delay", Value: []byte("600000")}}}
+		_, err := q.AppendOnce(q.ctx, "jobs", 0, append(slices.Repeat([]client.Record{invalid}, invalidJobs),
+			client.Record{})...)
+		must(t, err)
+
+		plain := q.receive(1)[0]
+		must(t, q.acknowledge(plain, acceptJob))
+		if state := q.state(); plain.GetOffset() != invalidJobs || state.GetDead() != invalidJobs {
+			t.Fatalf("received offset %d and left %v, want the last record, and all others dead", plain.GetOffset(),
+				state)
+		}
+
+		resp, err := q.Queues().DescribePartition(q.ctx, "q", q.state().GetTopicId(), 0)
+		if err != nil || !strings.Contains(resp.String(), "the header multiraft.delay is neither") {
+			t.Errorf("Describe() = %v, %v, want a reason that names the header", resp, err)
+		}
+
+		_, err = q.Queues().RetryDead(q.ctx, &multiraftv1.RetryDeadRecordsRequest{Group: "q",
+			TopicId: q.state().GetTopicId()})
+		must(t, err)
+		cluster.Stop(1)
+		cluster.Start(1)
+		if job := q.receive(1)[0]; job.GetOffset() != 0 || job.GetAttempt() != 1 || q.state().GetDead() != 0 {
+			t.Errorf("after the retry: received %v and left %v, want attempt 1 of offset 0, and none dead", job,
+				q.state())
 		}
 	})
 }

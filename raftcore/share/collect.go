@@ -26,6 +26,8 @@ type Source struct {
 	AlwaysInflate bool
 	// NowMillis is the time for DelayHeader. If it is 0, the header has no effect.
 	NowMillis int64
+	// Retried has the offsets that are delivered despite an invalid DelayHeader.
+	Retried []Span
 }
 
 // UnreadableError is an error of Source.Read that affects only a range of offsets, such as a part of an
@@ -124,9 +126,9 @@ func (c *collector) lookAhead(from raftcore.Offset) error {
 	return err
 }
 
-// findDelayed adds the delayed records of a batch to c.Delayed. It returns their due times, and the
+// findDelayed adds the delayed records of a batch to c.Delayed. It returns them by offset, and the
 // uncompressed batch.
-func (c *collector) findDelayed(batch []byte, isCompressed bool) (_ []byte, due map[raftcore.Offset]int64, err error) {
+func (c *collector) findDelayed(batch []byte, isCompressed bool) (_ []byte, due map[raftcore.Offset]Delay, err error) {
 	if isCompressed {
 		batch, err = c.src.Inflate(batch)
 	}
@@ -136,7 +138,7 @@ func (c *collector) findDelayed(batch []byte, isCompressed bool) (_ []byte, due 
 
 	for _, o := range slices.Sorted(maps.Keys(due)) {
 		if n := len(c.Delayed); n == 0 || c.Delayed[n-1].End <= o {
-			c.Delayed = appendDelay(c.Delayed, o, due[o])
+			c.Delayed = appendDelay(c.Delayed, due[o])
 		}
 	}
 	return batch, due, err
@@ -242,7 +244,7 @@ func (c *collector) addUndecodable(wanted []Delivery, batch Span) {
 // cut returns the batch with only its wanted records.
 func (c *collector) cut(batch []byte, info *recordbatch.Info, span Span) (_ []byte, sent []Delivery, err error) {
 	var inflated []byte
-	var due map[raftcore.Offset]int64
+	var due map[raftcore.Offset]Delay
 	if c.src.NowMillis != 0 {
 		inflated, due, err = c.findDelayed(batch, info.Compression != 0)
 		if err != nil {
@@ -265,11 +267,17 @@ func (c *collector) cut(batch []byte, info *recordbatch.Info, span Span) (_ []by
 	batch, err = recordbatch.Filter(batch, func(r recordbatch.KeyedRecord) bool {
 		o := raftcore.Offset(r.Offset)
 		c.skipTo(o)
-		if due[o] != 0 && len(c.wanted) > 0 && c.wanted[0].Attempt == 1 {
+		if d, ok := due[o]; ok && len(c.wanted) > 0 && c.wanted[0].Attempt == 1 && !c.isRetried(d) {
 			c.advanceTo(o + 1)
 			return false
 		}
 		return c.take(SpanOf(o), &sent)
 	})
 	return batch, sent, err
+}
+
+// isRetried reports whether an operator has retried a record that was dead for its DelayHeader.
+func (c *collector) isRetried(d Delay) bool {
+	overlaps := func(s Span) bool { return s.intersect(d.Span).Len() > 0 }
+	return d.InvalidReason != "" && slices.ContainsFunc(c.src.Retried, overlaps)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+	"github.com/multiraftd/multiraftd/internal/units"
 )
 
 // These group configs decide which data reaches the dead-letter topic.
@@ -201,11 +202,6 @@ func parseDeadLetterTopic(c *Config, value string) error {
 	return nil
 }
 
-// byDurationPattern matches an ISO 8601 duration. With nine digits per number, the sum of the
-// milliseconds cannot overflow.
-var byDurationPattern = regexp.MustCompile(
-	`^by_duration:p(?:(\d{1,9})d)?(?:t(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})(?:[.,](\d{0,9}))?s)?)?$`)
-
 func parseOffsetReset(c *Config, value string) error {
 	value = strings.ToLower(strings.TrimSpace(value))
 	switch value {
@@ -217,19 +213,10 @@ func parseOffsetReset(c *Config, value string) error {
 		return nil
 	}
 
-	match := byDurationPattern.FindStringSubmatch(value)
-	if match == nil || strings.HasSuffix(value, "p") || strings.HasSuffix(value, "t") {
+	duration, hasPrefix := strings.CutPrefix(value, "by_duration:")
+	total, ok := units.ParseISOMillis(duration)
+	if !hasPrefix || !ok {
 		return errors.New("expected earliest, latest or an ISO 8601 duration such as by_duration:PT1H")
-	}
-	match[5] = (match[5] + "000")[:3] // the fraction of a second, in milliseconds
-
-	var total int64
-	for i, unitMillis := range []int64{configDayMillis, configHourMillis, 60_000, 1000, 1} {
-		n, err := strconv.ParseInt("0"+match[i+1], 10, 64)
-		if err != nil {
-			return err
-		}
-		total += n * unitMillis
 	}
 
 	c.lookbackMillis = total

@@ -2,9 +2,10 @@ package share
 
 import (
 	"bytes"
+	"math"
 	"strings"
-	"time"
 
+	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/units"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -17,64 +18,92 @@ const DelayHeader = queuecontrol.DelayHeader
 const (
 	// Due times are rounded up to a multiple of delayStepMillis, so that neighbors share a range.
 	delayStepMillis    = 100
-	delayValueBytesMax = 64
+	delayValueBytesMax = 128
 	// lookaheadBytes is how much a fetch reads past its offsets, while it finds only delayed records.
 	lookaheadBytes = 256 << 10
 )
 
-// Delay is a span of records that are not due yet.
+// These are the reasons of records that are dead for their DelayHeader. They omit the value, so that
+// neighbors share a range.
+const (
+	reasonMalformedDelay = "the header " + DelayHeader + " is neither a duration with a unit, such as 10m or PT10M, " +
+		"nor a time with a UTC offset"
+	reasonDistantDelay = "the header " + DelayHeader + " is more than 365 days ahead"
+	reasonUntimedDelay = "the header " + DelayHeader + " is a duration, but the record has no timestamp"
+)
+
+// Delay is a span of records that their DelayHeader holds back.
 type Delay struct {
 	Span
 	DueMillis int64
+	// InvalidReason is set instead of DueMillis if the header cannot be honored.
+	InvalidReason string
 }
 
-// findDelays returns the due times of the records in an uncompressed batch that are not due yet.
-func findDelays(batch []byte, nowMillis int64) (map[raftcore.Offset]int64, error) {
+// findDelays returns the records of an uncompressed batch that are not due yet, or have an invalid
+// DelayHeader.
+func findDelays(batch []byte, nowMillis int64) (map[raftcore.Offset]Delay, error) {
 	if !bytes.Contains(batch, []byte(DelayHeader)) {
 		return nil, nil
 	}
 
 	records, err := recordbatch.Decode(batch)
-	delays := map[raftcore.Offset]int64{}
+	delays := map[raftcore.Offset]Delay{}
 	for i := range records {
-		if due := dueMillis(&records[i], nowMillis); due > nowMillis {
-			delays[raftcore.Offset(records[i].Offset)] = (due + delayStepMillis - 1) / delayStepMillis * delayStepMillis
+		o := raftcore.Offset(records[i].Offset)
+		switch due, invalidReason := dueMillis(&records[i], nowMillis); {
+		case invalidReason != "":
+			delays[o] = Delay{Span: SpanOf(o), InvalidReason: invalidReason}
+		case due > nowMillis:
+			delays[o] = Delay{Span: SpanOf(o), DueMillis: (due +
+				delayStepMillis - 1) / delayStepMillis * delayStepMillis}
 		}
 	}
 	return delays, err
 }
 
-// dueMillis returns 0 if the record's last DelayHeader is missing, malformed or beyond the limit.
-func dueMillis(r *recordbatch.Record, nowMillis int64) (due int64) {
+// dueMillis returns the time in the record's last DelayHeader, or 0 if it asks for no delay.
+func dueMillis(r *recordbatch.Record, nowMillis int64) (due int64, invalidReason string) {
 	var value []byte
 	for _, h := range r.Headers {
 		if h.Key == DelayHeader {
 			value = h.Value
 		}
 	}
-	if len(value) == 0 || len(value) > delayValueBytesMax {
-		return 0
+	if len(value) > delayValueBytesMax {
+		return 0, reasonMalformedDelay
 	}
 
 	// A librdkafka producer in C often sends the terminating zero.
 	text := strings.Trim(string(value), "\ufeff\x00\" \t\r\n")
-	if d, err := units.ParseDuration(text); err == nil && d > 0 && r.TimestampMillis > 0 {
-		due = r.TimestampMillis + d.Milliseconds()
-	} else if t, err := time.Parse(time.RFC3339, strings.Replace(strings.ToUpper(text), " ", "T", 1)); err == nil {
+	switch millis, isDuration := units.ParsePrintedMillis(text); {
+	case text == "" || isDuration && millis <= 0:
+		return 0, ""
+	case isDuration && r.TimestampMillis <= 0:
+		return 0, reasonUntimedDelay
+	case isDuration:
+		due = min(r.TimestampMillis, math.MaxInt64-millis) + millis
+	default:
+		t, err := position.ParsePrintedTime(text)
+		if err != nil {
+			return 0, reasonMalformedDelay
+		}
 		due = t.UnixMilli()
 	}
 
 	// The margin is for a producer whose clock is ahead.
-	if due < 0 || due > nowMillis+DelayMillisMax+configDayMillis {
-		return 0
+	if due > nowMillis+DelayMillisMax+configDayMillis {
+		return 0, reasonDistantDelay
 	}
-	return due
+	return due, ""
 }
 
-func appendDelay(all []Delay, o raftcore.Offset, dueMillis int64) []Delay {
-	if n := len(all); n > 0 && all[n-1].End == o && all[n-1].DueMillis == dueMillis {
-		all[n-1].End++
+// appendDelay appends d, and merges it with the last delay if possible.
+func appendDelay(all []Delay, d Delay) []Delay {
+	if n := len(all); n > 0 && all[n-1].End == d.First && all[n-1].DueMillis == d.DueMillis &&
+		all[n-1].InvalidReason == d.InvalidReason {
+		all[n-1].End = d.End
 		return all
 	}
-	return append(all, Delay{SpanOf(o), dueMillis})
+	return append(all, d)
 }

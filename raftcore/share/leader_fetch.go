@@ -160,6 +160,9 @@ func (p *picker) add(r Range) {
 		free = free.prefix(p.wanted)
 		p.wanted -= free.Len()
 		p.Deliveries = append(p.Deliveries, Delivery{free, r.Attempts + 1})
+		if r.Attempts == 0 && r.fence > 0 {
+			p.Retried = append(p.Retried, free)
+		}
 	}
 }
 
@@ -241,22 +244,35 @@ func (g *groupLeader) rejectUndecodable(spans []Span, isOwn func(*hold) bool) (c
 	return changes
 }
 
-// schedule stores the due times of records that were never tried.
+// schedule stores the due times of records that were never tried. A record with an invalid delay
+// becomes dead instead, unless it has been retried since.
 func (g *groupLeader) schedule(delays []Delay) {
 	var changes []change
 	for _, d := range delays {
 		for _, r := range g.state.unfinishedIn(d.Span) {
-			if r.Attempts > 0 || r.RetryMillis >= d.DueMillis {
+			next, isChanged := g.afterDelay(r, d)
+			if !isChanged {
 				continue
 			}
 
-			for free := range g.holds.free(r.Span) {
-				scheduled := Range{Span: free, RetryMillis: d.DueMillis, IsScheduled: true}
-				changes = appendChange(changes, change{op: opExpire, Range: scheduled})
+			for next.Span = range g.holds.free(r.Span) {
+				changes = appendChange(changes, change{op: opExpire, Range: next})
 			}
 		}
 	}
 	g.commitInBackground(changes)
+}
+
+func (g *groupLeader) afterDelay(r Range, d Delay) (next Range, isChanged bool) {
+	if d.InvalidReason == "" {
+		return Range{RetryMillis: d.DueMillis, IsScheduled: true}, r.Attempts == 0 && r.RetryMillis < d.DueMillis
+	}
+
+	next.Cause = Rejected
+	if g.state.dead.len() < rangesWithReasonMax {
+		next.Reason = d.InvalidReason
+	}
+	return next, r.Attempts == 0 && r.fence == 0
 }
 
 // lock turns reservations into locks: either all of them or none.

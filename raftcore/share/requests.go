@@ -51,8 +51,9 @@ type Reservation struct {
 	IdleMillis   int64
 	// IsStarting means that the first command of the subscription's epoch is not committed yet.
 	IsStarting bool
-	// NowMillis is for Source.NowMillis.
+	// NowMillis and Retried are for the same fields of Source.
 	NowMillis int64
+	Retried   []Span
 }
 
 // Span returns the smallest span that contains the reserved offsets.

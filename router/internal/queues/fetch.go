@@ -314,6 +314,6 @@ func (f *fetcher) read(
 	if f.records == 0 {
 		f.readingSince = time.Now()
 	}
-	src := share.Source{AlwaysInflate: f.isForReceive, NowMillis: res.NowMillis}
+	src := share.Source{AlwaysInflate: f.isForReceive, NowMillis: res.NowMillis, Retried: res.Retried}
 	return f.service.collect(ctx, h, t, src, res.Deliveries, f.BytesMax-f.bytes)
 }
