@@ -52,9 +52,9 @@ func TestConsumerListAndDescribe(t *testing.T) {
 
 	c.cluster.SetConsumerGroup(sampleConsumerGroup())
 	for args, want := range map[string]string{
-		"consumer list": "GROUP STATE MEMBERS COORDINATOR LAG-SECONDS CAUSE " +
-			"billing stable 1 1 61 -",
-		"consumer list -o json":     `[{"group":"billing","state":"stable","members":1,"coordinator":1,"lag_seconds":61,"total_lag_seconds":null,"cause":""}]`,
+		"consumer list": "GROUP STATE MEMBERS COORDINATOR TOTAL-LAG LAG-SECONDS CAUSE " +
+			"billing stable 1 1 - 61 -",
+		"consumer list -o json":     `[{"group":"billing","state":"stable","members":1,"coordinator":1,"lag_seconds":61,"total_lag_seconds":null,"cause":"","lag_sum":null}]`,
 		"consumer describe billing": "biller-1 - biller 10.0.0.7 1",
 		"consumer describe billing ": "TOPIC PARTITION CURRENT-OFFSET LOG-END-OFFSET LAG LAG-SECONDS CAUSE " +
 			"MEMBER-ID orders 0 7 9 2 61 no_member - orders 1 - - - - - biller-1 What: nobody reads it Why: " +

@@ -41,7 +41,7 @@ type homePage struct {
 type laggingConsumerGroup struct {
 	*multiraftv1.ConsumerGroupSummary
 	MostLaggingTopic *multiraftv1.TopicLag
-	RecordLag        int64 // highest lag of any partition that the visitor may see, in records
+	RecordLag        int64 // sum over the topics that the visitor may see, in records
 }
 
 func (c *Console) serveHome(_ http.ResponseWriter, r *http.Request, v *visitor) (*pageToRender, error) {
@@ -107,7 +107,7 @@ func summarizeLag(g *multiraftv1.ConsumerGroupSummary, v *visitor) laggingConsum
 	for _, t := range g.GetBehind() {
 		if v.canSeeTopic(t.GetTopic()) {
 			sum.MostLaggingTopic = cmp.Or(sum.MostLaggingTopic, t)
-			sum.RecordLag = max(sum.RecordLag, t.GetLag())
+			sum.RecordLag += max(t.GetLag(), t.GetLagSum()) // an older coordinator has only the maximum
 		}
 	}
 	return sum

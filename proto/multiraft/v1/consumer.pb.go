@@ -231,7 +231,9 @@ type TopicLag struct {
 	// See ConsumerPosition.total_lag.
 	TotalLag int64 `protobuf:"varint,5,opt,name=total_lag,json=totalLag,proto3" json:"total_lag,omitempty"`
 	// See ConsumerPosition.total_lag_ms.
-	TotalLagMs    int64 `protobuf:"varint,6,opt,name=total_lag_ms,json=totalLagMs,proto3" json:"total_lag_ms,omitempty"`
+	TotalLagMs int64 `protobuf:"varint,6,opt,name=total_lag_ms,json=totalLagMs,proto3" json:"total_lag_ms,omitempty"`
+	// Sum of ConsumerPosition.total_lag over the topic's partitions. An older coordinator omits it.
+	LagSum        int64 `protobuf:"varint,7,opt,name=lag_sum,json=lagSum,proto3" json:"lag_sum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +310,13 @@ func (x *TopicLag) GetTotalLagMs() int64 {
 	return 0
 }
 
+func (x *TopicLag) GetLagSum() int64 {
+	if x != nil {
+		return x.LagSum
+	}
+	return 0
+}
+
 // ConsumerGroupSummary describes one consumer group in a list.
 type ConsumerGroupSummary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -328,7 +337,9 @@ type ConsumerGroupSummary struct {
 	// Highest ConsumerPosition.total_lag_ms of any partition. Absent if unknown.
 	TotalLagMs *int64 `protobuf:"varint,22,opt,name=total_lag_ms,json=totalLagMs,proto3,oneof" json:"total_lag_ms,omitempty"`
 	// Cause of the lag in the partition with the highest total_lag_ms.
-	Cause         LagCause `protobuf:"varint,23,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
+	Cause LagCause `protobuf:"varint,23,opt,name=cause,proto3,enum=multiraft.v1.LagCause" json:"cause,omitempty"`
+	// Sum of ConsumerPosition.total_lag over all partitions. Absent if unknown.
+	LagSum        *int64 `protobuf:"varint,24,opt,name=lag_sum,json=lagSum,proto3,oneof" json:"lag_sum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -417,6 +428,13 @@ func (x *ConsumerGroupSummary) GetCause() LagCause {
 		return x.Cause
 	}
 	return LagCause_LAG_CAUSE_UNSPECIFIED
+}
+
+func (x *ConsumerGroupSummary) GetLagSum() int64 {
+	if x != nil && x.LagSum != nil {
+		return *x.LagSum
+	}
+	return 0
 }
 
 // ListConsumerGroupsResponse lists consumer groups.
@@ -693,7 +711,8 @@ type ConsumerPosition struct {
 	End *int64 `protobuf:"varint,20,opt,name=end,proto3,oneof" json:"end,omitempty"`
 	// Number of stored records that the consumer group has not committed. Without a committed offset,
 	// the count starts at the member's first fetch, or at the log start offset if the member has not
-	// fetched.
+	// fetched. It is 0 in a topic that the member has paused and the group has never committed, while
+	// the member works on another topic.
 	Lag *int64 `protobuf:"varint,21,opt,name=lag,proto3,oneof" json:"lag,omitempty"`
 	// Age in milliseconds of the oldest record that the consumer group has not committed, measured
 	// from when the record was appended. 0 if there is no such record.
@@ -1804,7 +1823,7 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x19ListConsumerGroupsRequest\x12%\n" +
 	"\vcoordinator\x18\x01 \x01(\rH\x00R\vcoordinator\x88\x01\x01\x12\x19\n" +
 	"\bby_topic\x18\x02 \x01(\bR\abyTopicB\x0e\n" +
-	"\f_coordinator\"\xb6\x01\n" +
+	"\f_coordinator\"\xcf\x01\n" +
 	"\bTopicLag\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03lag\x18\x02 \x01(\x03R\x03lag\x12\x15\n" +
@@ -1812,7 +1831,8 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05cause\x12\x1b\n" +
 	"\ttotal_lag\x18\x05 \x01(\x03R\btotalLag\x12 \n" +
 	"\ftotal_lag_ms\x18\x06 \x01(\x03R\n" +
-	"totalLagMs\"\xdd\x02\n" +
+	"totalLagMs\x12\x17\n" +
+	"\alag_sum\x18\a \x01(\x03R\x06lagSum\"\x87\x03\n" +
 	"\x14ConsumerGroupSummary\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\x05state\x18\x02 \x01(\x0e2 .multiraft.v1.ConsumerGroupStateR\x05state\x12\x18\n" +
@@ -1822,9 +1842,12 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x06behind\x18\x15 \x03(\v2\x16.multiraft.v1.TopicLagR\x06behind\x12%\n" +
 	"\ftotal_lag_ms\x18\x16 \x01(\x03H\x01R\n" +
 	"totalLagMs\x88\x01\x01\x12,\n" +
-	"\x05cause\x18\x17 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05causeB\t\n" +
+	"\x05cause\x18\x17 \x01(\x0e2\x16.multiraft.v1.LagCauseR\x05cause\x12\x1c\n" +
+	"\alag_sum\x18\x18 \x01(\x03H\x02R\x06lagSum\x88\x01\x01B\t\n" +
 	"\a_lag_msB\x0f\n" +
-	"\r_total_lag_ms\"X\n" +
+	"\r_total_lag_msB\n" +
+	"\n" +
+	"\b_lag_sum\"X\n" +
 	"\x1aListConsumerGroupsResponse\x12:\n" +
 	"\x06groups\x18\x01 \x03(\v2\".multiraft.v1.ConsumerGroupSummaryR\x06groups\"O\n" +
 	"\x1cDescribeConsumerGroupRequest\x12\x14\n" +

@@ -104,6 +104,10 @@ func (mon *Monitor) MeasureConsumerGroups(
 	for _, st := range all {
 		st.computeLag()
 		st.computeTotalLag()
+	}
+
+	clearLagOfPausedTopics(all, mon.tracker.stallTime())
+	for _, st := range all {
 		mon.tracker.diagnoseLagCause(st)
 	}
 
@@ -118,13 +122,21 @@ func (mon *Monitor) MeasureConsumerGroups(
 
 // queriesForFollowers returns the lag queries to repeat on follower replicas, by node. A query is
 // repeated if its partition is lagging and the leader has seen no recent fetch from the assigned
-// member. That member may have been redirected to a follower.
+// member. That member may have been redirected to a follower. For a member with an unread partition,
+// the fetches matter even where it has no lag; see clearLagOfPausedTopics.
 func (mon *Monitor) queriesForFollowers(all []*Measurement) map[raftcore.NodeID][]*Measurement {
 	table := mon.localNode.Table()
 	others := map[raftcore.NodeID][]*Measurement{}
+	hasUnread := map[memberKey]bool{}
+	for _, st := range findUnreadPartitions(all, mon.tracker.stallTime()) {
+		if st.LeaderResponse.GetNext() < st.LeaderResponse.GetEnd() {
+			hasUnread[st.member()] = true
+		}
+	}
+
 	for _, st := range all {
-		if st.LeaderResponse == nil || st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd() ||
-			st.query.GetMemberId() == "" ||
+		isCaughtUp := st.LeaderResponse.GetNext() == st.LeaderResponse.GetEnd()
+		if st.LeaderResponse == nil || isCaughtUp && !hasUnread[st.member()] || st.query.GetMemberId() == "" ||
 			st.SinceLastFetch >= 0 && st.SinceLastFetch < mon.tracker.measurementInterval {
 			continue
 		}

@@ -219,10 +219,13 @@ func TestTopicLagIsWorstPartitionLag(t *testing.T) {
 	other.Topic = "another"
 	old.TotalLag = new(int64(150))
 
-	got := lagByTopic(newTestConsumerGroup(other, old, laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)))
-	want := TopicLag{"billing", "orders", 100, 2 * time.Hour, 150, 2 * time.Hour, false, causeSlow}
+	slow := laggingPosition(1, causeSlow, 2*time.Hour, 0, 0)
+	slow.TotalLag = new(int64(30))
+
+	got := lagByTopic(newTestConsumerGroup(other, old, slow))
+	want := TopicLag{"billing", "orders", 100, 2 * time.Hour, 150, 2 * time.Hour, 180, false, causeSlow}
 	if len(got) != 1 || got[0] != want {
-		t.Errorf("lagByTopic() = %+v, want only group billing on topic orders: 100 of 150 records, 2h, slow", got)
+		t.Errorf("lagByTopic() = %+v, want %+v", got, want)
 	}
 
 	alone := newTestConsumerGroup(other)

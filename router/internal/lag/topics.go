@@ -7,8 +7,8 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-// TopicLag is a consumer group's lag on a topic. Each number is the maximum over the
-// topic's partitions.
+// TopicLag is a consumer group's lag on a topic. Each number except RecordSum is the maximum over
+// the topic's partitions.
 type TopicLag struct {
 	Group, Topic string
 	Records      int64
@@ -16,6 +16,8 @@ type TopicLag struct {
 	// TotalRecords and TotalAge include the records that an open transaction holds back.
 	TotalRecords int64
 	TotalAge     time.Duration
+	// RecordSum is like TotalRecords, but adds up the partitions.
+	RecordSum int64
 	// IsRunning means that the consumer group has members, or has recently committed or lost them.
 	IsRunning bool
 	cause     multiraftv1.LagCause // cause of the lag on the partition with the largest TotalAge
@@ -52,6 +54,7 @@ func (w *Tracker) AddLag(groups []*multiraftv1.ConsumerGroupSummary, byTopic boo
 	for _, g := range groups {
 		for _, t := range lagByTopic(byName[g.GetGroup()]) {
 			g.LagMs = new(max(g.GetLagMs(), t.Age.Milliseconds()))
+			g.LagSum = new(g.GetLagSum() + t.RecordSum)
 			if total := t.TotalAge.Milliseconds(); total >= g.GetTotalLagMs() {
 				g.TotalLagMs = &total
 				g.Cause = t.cause
@@ -65,6 +68,7 @@ func (w *Tracker) AddLag(groups []*multiraftv1.ConsumerGroupSummary, byTopic boo
 					TotalLag:   t.TotalRecords,
 					TotalLagMs: t.TotalAge.Milliseconds(),
 					Cause:      t.cause,
+					LagSum:     t.RecordSum,
 				})
 			}
 		}
@@ -103,6 +107,7 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 		}
 
 		t.TotalRecords = max(t.TotalRecords, p.GetTotalLag())
+		t.RecordSum += p.GetTotalLag()
 		t.Age = max(t.Age, time.Duration(p.GetLagMs())*time.Millisecond)
 		t.Records = max(t.Records, p.GetLag())
 	}

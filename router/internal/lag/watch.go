@@ -39,6 +39,8 @@ func NewTracker(interval time.Duration) *Tracker {
 	return &Tracker{measurementInterval: cmp.Or(interval, defaultMeasurementInterval), createdAt: time.Now()}
 }
 
+func (w *Tracker) stallTime() time.Duration { return stallThresholdIntervals * w.measurementInterval }
+
 // useCachedAppendTime copies an append time from the previous measurement into st. It is the append
 // time of the first record that the consumer group has not committed. If that record is still the
 // same, the partition leader need not read it from disk again.
@@ -123,16 +125,15 @@ func (w *Tracker) storeMeasurements(
 // them has that cause. Otherwise a partition could look stalled only because its member is busy
 // with other partitions.
 func (w *Tracker) propagateSlowConsumerCause(all []*Measurement) {
-	type member struct{ group, id string }
-	slow := map[member]*multiraftv1.ConsumerPosition{}
+	slow := map[memberKey]*multiraftv1.ConsumerPosition{}
 	for _, st := range all {
 		if st.Position.GetCause() == multiraftv1.LagCause_LAG_CAUSE_SLOW {
-			slow[member{st.key.group, st.Position.GetMemberId()}] = st.Position
+			slow[st.member()] = st.Position
 		}
 	}
 
 	for _, st := range all {
-		busy := slow[member{st.key.group, st.Position.GetMemberId()}]
+		busy := slow[st.member()]
 		if busy == nil || st.Position.GetLagMs() < (acceptableLagIntervalsMax*w.measurementInterval).Milliseconds() {
 			continue
 		}

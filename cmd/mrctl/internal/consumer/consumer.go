@@ -46,6 +46,8 @@ type consumerGroupSummary struct {
 	// TotalLagSeconds also counts the records that an open transaction holds back.
 	TotalLagSeconds *int64 `json:"total_lag_seconds"`
 	LagCause        string `json:"cause"`
+	// LagSum adds up the records that wait in all partitions. It is null if unknown.
+	LagSum *int64 `json:"lag_sum"`
 }
 
 func newListCommand(o *cli.Options) *cobra.Command {
@@ -74,14 +76,16 @@ func newListCommand(o *cli.Options) *cobra.Command {
 						LagSeconds:        millisToSeconds(g.LagMs),
 						TotalLagSeconds:   millisToSeconds(g.TotalLagMs),
 						LagCause:          lagCauseName(g.GetCause()),
+						LagSum:            g.LagSum,
 					})
 				}
 
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
-					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tLAG-SECONDS\tCAUSE")
+					fmt.Fprintln(w, "GROUP\tSTATE\tMEMBERS\tCOORDINATOR\tTOTAL-LAG\tLAG-SECONDS\tCAUSE")
 					for _, l := range sortRunningFirst(lines) {
-						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n",
+						fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\n",
 							quote.Printable(l.Group), l.State, l.MemberCount, l.CoordinatorNodeID,
+							formatOrDash(l.LagSum),
 							formatOrDash(cmp.Or(l.TotalLagSeconds, l.LagSeconds)), output.DashIfEmpty(l.LagCause))
 					}
 				})
