@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	clustermeta "github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -22,6 +23,10 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 	for _, a := range c.Admins {
 		if user, ok := clustermeta.UserOf(a); !ok || clustermeta.ValidatePrincipalName(user) != nil {
 			reportProblem("--admins %q: want a principal of the form User:NAME", a)
+		}
+		if a == acl.AnonymousPrincipal {
+			reportProblem("--admins %s has no effect, because a super user must authenticate: remove it. "+
+				"Nodes need no such entry; give other unauthenticated clients ACLs", a)
 		}
 	}
 

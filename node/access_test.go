@@ -220,3 +220,15 @@ func TestJoinUsesPasswordUntilNodeHasCert(t *testing.T) {
 		must(t, err)
 	})
 }
+
+func TestAnonymousCannotBeSuperUser(t *testing.T) {
+	var problems []string
+	c := Config{Admins: []string{"User:root", "User:ANONYMOUS"}}
+	c.validateAuthSettings(func(format string, args ...any) {
+		problems = append(problems, fmt.Sprintf(format,
+			args...))
+	})
+	if len(problems) != 1 || !strings.Contains(problems[0], "User:ANONYMOUS has no effect") {
+		t.Errorf("problems = %q, want one about User:ANONYMOUS", problems)
+	}
+}

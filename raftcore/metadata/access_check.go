@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -112,8 +114,8 @@ func ValidateRule(r *metav1.Rule) error {
 		return invalidFieldErrorf("kind",
 			"ACL resource type %d is not topic, group, transactional-id, subject or cluster", r.GetKind())
 	case !slices.Contains(operations, rule.Operation):
-		return invalidFieldErrorf("operation", "the ACL operation with code %d does not apply to resource type %s",
-			r.GetOperation(), rule.Kind)
+		return invalidFieldErrorf("operation", "the ACL operation %s does not apply to resource type %s; use one of %v",
+			cmp.Or(rule.Operation.String(), fmt.Sprint(r.GetOperation())), rule.Kind, operations)
 	case rule.Name == "" || len(rule.Name) > acl.NameBytesMax:
 		return invalidFieldErrorf("name", "the ACL resource name is %d bytes long, but must be 1 to %d bytes",
 			len(rule.Name), acl.NameBytesMax)
