@@ -17,10 +17,12 @@ func (r *fixture) runJavaTool(ctx context.Context, input, class string, args ...
 
 func kafkaToolArgs(r *fixture, class string, args ...string) []string {
 	jars := filepath.Join(r.binDir, "kafka", "java", "*")
-	return append([]string{
-		"-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, "org.apache.kafka.tools." + class,
-		"--bootstrap-server", seedBrokers(),
-	}, args...)
+	java := []string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, "org.apache.kafka.tools." + class}
+	bootstrap := []string{"--bootstrap-server", seedBrokers()}
+	if class == "ClusterTool" { // its options follow the subcommand
+		return slices.Concat(java, args, bootstrap)
+	}
+	return slices.Concat(java, bootstrap, args)
 }
 
 func javaChecks() clientCheckSuite {
@@ -40,7 +42,6 @@ func javaChecks() clientCheckSuite {
 			run:  newMultiConsumerGroupCheck("consumer", "consumer"),
 		},
 		{name: "ConsoleConsumersOfBothProtocolsShareATopic", run: newMultiConsumerGroupCheck("classic", "consumer")},
-		{name: "ShareGroupToolsWork", skipWhenShort: true, run: checkShareTools},
 		{name: "AdminToolsWorkWithOneNodeDown", run: checkAdminToolsWithNodeDown}, // last, because the node stays down
 	}
 }
@@ -215,19 +216,21 @@ func checkAdminToolsWithNodeDown(ctx context.Context, r *fixture) error {
 // toolStep is a command line of one of Kafka's tools, and a pattern that its output must match.
 type toolStep struct{ command, wantPattern string }
 
+// runToolSteps runs all steps, and returns the errors of those that failed.
 func (r *fixture) runToolSteps(ctx context.Context, steps []toolStep) error {
+	var errs []error
 	for _, tool := range steps {
 		args := strings.Fields(tool.command)
 		out, err := r.runJavaTool(ctx, "", args[0], args[1:]...)
-		if err != nil {
-			return err
+		if err == nil && !regexp.MustCompile(tool.wantPattern).MatchString(out) {
+			err = fmt.Errorf("the output does not match %s: %s", tool.wantPattern, out)
 		}
-		if !regexp.MustCompile(tool.wantPattern).MatchString(out) {
-			return fmt.Errorf("the output of %s does not match %s: %s", tool.command, tool.wantPattern, out)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", tool.command, err))
 		}
 	}
 
-	return nil
+	return errors.Join(errs...)
 }
 
 // killAndAwaitMetadataUpdate kills a node, and waits until no other node lists it as a broker.

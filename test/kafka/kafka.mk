@@ -4,7 +4,7 @@
 
 .PHONY: test-kafka test-kafka-diff test-survival survival-drivers kafka-clients test-apps test-mirror test-queues test-mirrormaker
 
-test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (14 minutes; SHORT=1 for half; ARGS='-h')
+test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (18 minutes; SHORT=1 for 7; ARGS='-h')
 	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat javac=default-jdk-headless $(PYTHON)/kafka=python3-kafka \
 		$(PYTHON)/snappy=python3-snappy $(PYTHON)/lz4=python3-lz4 $(PYTHON)/zstandard=python3-zstandard
 	go build -o bin/kafka/suites ./test/kafka
@@ -82,7 +82,7 @@ kafka-clients: deps bin/kafka/franz-go.test bin/kafka/kafka-go.test bin/kafka/co
 APPS := $(patsubst test/kafka/%/pom.xml,bin/%,$(wildcard test/kafka/apps/*/pom.xml))
 MIRRORMAKER := bin/kafka/mirror3.9 bin/kafka/mirror4.3 bin/kafka/server
 
-test-apps: build $(APPS) $(MIRRORMAKER) ## run Kafka Streams, Flink, Kafka Connect and MirrorMaker 2 against three processes (5 minutes; ARGS='-run Streams -artifacts')
+test-apps: build $(APPS) $(MIRRORMAKER) ## run Kafka Streams, Flink, Kafka Connect, its Iceberg sink and MirrorMaker 2 against three processes (6 minutes; ARGS='-run Streams -artifacts')
 	@test/tools/need java=default-jre-headless
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -p 1 -timeout 15m -v ./test/kafka/apps ./test/kafka/mirrormaker $(ARGS)
 

@@ -119,5 +119,12 @@ var suites = []suite{
 		skipWhenShort: true,
 		testRunner:    followerFetchSuite{},
 	},
+	{
+		name:          "java-tools",
+		description:   "each mode of the Kafka tools that the manual lists, 4.4.0",
+		timeout:       12 * time.Minute,
+		skipWhenShort: true,
+		testRunner:    toolChecks(),
+	},
 	{name: "java", description: "Apache Kafka's own tools, 4.4.0", timeout: 6 * time.Minute, testRunner: javaChecks()},
 }

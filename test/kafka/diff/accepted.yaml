@@ -326,8 +326,8 @@
     - {request: DescribeConfigs, versions: 1+, field: "Resources[TOPIC *].Configs[flush.ms | retention.ms | segment.jitter.ms | segment.ms].ConfigSynonyms[0 | 1]", kafka: present, multiraftd: absent}
 
 - reason: >-
-    Unclean leader election is rejected, and so is a `min.insync.replicas` above the majority of the
-    replicas. Raft elects leaders and commits records with a majority.
+    Unclean leader election is rejected, and so is a `min.insync.replicas` above the majority of three
+    or more replicas. Raft elects leaders and commits records with a majority.
   cases:
     - {request: CreateTopics, versions: 0+, field: "Topics[*].ErrorCode", kafka: NONE, multiraftd: INVALID_CONFIG,
        when: &majority 'Name:unclean.leader.election.enable (Op:SET )?Value:true|Name:min.insync.replicas (Op:SET )?Value:3'}
@@ -494,6 +494,10 @@
     - {request: OffsetCommit, versions: 2-8, field: "Topics[*].Partitions[*].ErrorCode", kafka: UNSUPPORTED_VERSION, multiraftd: NONE | STALE_MEMBER_EPOCH, when: "Group:consumer "}
     - {request: OffsetFetch, versions: 9+, field: "Groups[consumer].ErrorCode", kafka: STALE_MEMBER_EPOCH, multiraftd: NONE, when: 'generation (-1|0)'}
     - {request: OffsetFetch, versions: 9+, field: "Groups[consumer].ErrorCode", kafka: UNKNOWN_MEMBER_ID, multiraftd: NONE, when: 'MemberID:"" '}
+
+- reason: A producer's coordinator epoch is 0 while it has an open transaction, and -1 otherwise.
+  cases:
+    - {request: DescribeProducers, versions: "0", field: "Topics[*].Partitions[*].ActiveProducers[*].CoordinatorEpoch", kafka: "-1", multiraftd: "0"}
 
 - reason: A producer's last timestamp is the time at which its last batch was appended, not a timestamp of its records.
   cases:

@@ -13,6 +13,7 @@ var groupScenarios = []scriptSpec{
 	{name: "scenario/consumer-group", run: consumerGroupScenario},
 	{name: "scenario/pattern-subscription", run: patternSubscriptionScenario},
 	{name: "scenario/protocol-upgrade", run: protocolUpgradeScenario},
+	{name: "scenario/own-assignor", run: ownAssignorScenario},
 	{name: "scenario/concurrent-commits", run: concurrentCommitsScenario},
 }
 
@@ -245,4 +246,26 @@ func concurrentCommitsScenario(s *script) {
 	s.sendConcurrently([]route{s.routeToCoordinator()},
 		slices.Repeat([]kmsg.Request{&kmsg.DeleteGroupsRequest{Groups: []string{id.group}}}, 4)...)
 	inspectGroup(s, id.group)
+}
+
+// ownAssignorScenario sends a KIP-848 consumer to a classic group whose assignment has user data.
+func ownAssignorScenario(s *script) {
+	t := s.topics.create("a", 2)
+	classic := &s.groups.classic
+	consumer := &s.groups.consumer
+	m := classic.ensureMember()
+
+	assigned := kmsg.ConsumerMemberAssignment{
+		Topics:   []kmsg.ConsumerMemberAssignmentTopic{{Topic: t.name, Partitions: []int32{0, 1}}},
+		UserData: []byte("tasks"),
+	}
+	req := classic.syncRequest(latestVersion(s, kmsg.SyncGroup), classic.identityOf(m))
+	req.GroupAssignment = classic.assignments()
+	req.GroupAssignment[0].MemberAssignment = assigned.AppendTo(nil)
+	s.send(s.routeToCoordinator(), req)
+
+	s.groups.nameByLabel[kip848GroupLabel] = classic.name()
+	stray := consumer.joinRequest(latestVersion(s, kmsg.ConsumerGroupHeartbeat), consumer.newMember())
+	s.send(s.routeToCoordinator(), stray)
+	s.send(s.routeToCoordinator(), heartbeatRequest(latestVersion(s, kmsg.Heartbeat), classic.identityOf(m)))
 }

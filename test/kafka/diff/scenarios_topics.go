@@ -19,6 +19,7 @@ var topicScenarios = []scriptSpec{
 	{name: "scenario/concurrent-auto-creation", run: concurrentAutoCreationScenario},
 	{name: "scenario/auto-creation-after-refusal", run: autoCreationAfterRefusalScenario},
 	{name: "scenario/replication-factor", run: replicationFactorScenario},
+	{name: "scenario/min-insync-one-replica", run: minInsyncScenario},
 	{name: "scenario/replica-assignment", run: replicaAssignmentScenario},
 	{name: "scenario/unknown-log-dir", run: unknownLogDirScenario},
 	{name: "scenario/delegation-tokens", run: delegationTokensScenario, hasIndependentRequests: true},
@@ -243,6 +244,17 @@ func replicationFactorScenario(s *script) {
 
 	s.send(route{broker: nextBroker(s.secondaryBroker), role: "former replica"},
 		fetchRequest(latestVersion(s, kmsg.Fetch), shrunk, 0, 0))
+}
+
+// minInsyncScenario writes to a topic whose min.insync.replicas exceeds its one replica.
+func minInsyncScenario(s *script) {
+	req := createTopicRequest(s, s.name("single"), 1)
+	req.Topics[0].ReplicationFactor = 1
+	req.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new("2")}}
+	s.send(s.routeToAnyBroker(), req)
+
+	t := s.topics.awaitAndRecordLeaders(s.name("single"), "has its preferred leader", hasPreferredLeader)
+	s.send(routeToLeaderOf(t, 0), produceRequest(latestVersion(s, kmsg.Produce), t, 0, newBatch(1, 2).encode()))
 }
 
 // zeroTimeoutScenario sends admin requests, such as CreateTopics, with a timeout of 0. It compares

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -50,12 +52,23 @@ func transactionAdminScenario(s *script) {
 	write.TransactionID = &id
 	s.send(routeToLeaderOf(t, 0), write)
 	s.send(coordinator, describe)
-	s.send(routeToLeaderOf(t, 0), &kmsg.DescribeProducersRequest{
+	producers := &kmsg.DescribeProducersRequest{
 		Topics: []kmsg.DescribeProducersRequestTopic{
 			{Topic: t.name, Partitions: []int32{0, 9}},
 			{Topic: s.name("missing"), Partitions: []int32{0}},
 		},
+	}
+	s.send(routeToLeaderOf(t, 0), producers)
+
+	follower := route{broker: nextBroker(t.partitions[0].Leader), role: "follower"}
+	s.await("the follower has the batch", func() error {
+		resp, err := call[*kmsg.DescribeProducersResponse](s.client, follower.broker, producers)
+		if err == nil && len(resp.Topics[0].Partitions[0].ActiveProducers) == 0 {
+			err = errors.New("no producer is listed")
+		}
+		return err
 	})
+	s.send(follower, producers)
 
 	own := new(s.name(".*"))
 	for _, req := range []kmsg.ListTransactionsRequest{
