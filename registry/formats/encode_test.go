@@ -16,6 +16,7 @@ import (
 
 const (
 	moneyProto = proto3 + `import "confluent/type/decimal.proto"; message M { confluent.type.Decimal d = 1; }`
+	timeProto  = proto3 + `import "google/protobuf/timestamp.proto"; message M { google.protobuf.Timestamp t = 1; }`
 	twinUnion  = `[{"type":"record","name":"Deposit","fields":[{"name":"cents","type":"int"}]},
 		{"type":"record","name":"Withdrawal","fields":[{"name":"cents","type":"int"}]}]`
 )
@@ -48,6 +49,10 @@ var encodeCases = map[schema.Type][]encodeCase{
 		{`{"type":"fixed","name":"F","size":3,"logicalType":"decimal","precision":4}`, `-2`, "\xff\xff\xfe"},
 		{logical("int", "time-millis"), `"00:00:00.002"`, "\x04"}, {logical("int", "time-millis"), `2`, "\x04"},
 		{logical("long", "timestamp-millis"), `"1970-01-01T01:00:00.001+01:00"`, "\x02"},
+		{logical("long", "timestamp-millis"), `"1970-01-01 00:00:00.001Z"`, "\x02"},
+		{logical("long", "timestamp-millis"), `"1970-01-01T01:00:00.001+0100"`, "\x02"},
+		{logical("long", "local-timestamp-millis"), `"1970-01-01 00:00:00.001"`, "\x02"},
+		{`["string",` + logical("long", "timestamp-millis") + `]`, `"1970-01-01 00:00Z"`, "\x00\x221970-01-01 00:00Z"},
 		{logical("int", "date"), `"1969-12-31"`, "\x01"},
 		{withDefault(`"bytes"`, `"\u00ff"`), `{}`, "\x02\xff"},
 		{withDefault(`["null",{"type":"array","items":"float"}]`, `[2.0]`), `{}`, "\x02\x02\x00\x00\x00\x40\x00"},
@@ -66,6 +71,7 @@ var encodeCases = map[schema.Type][]encodeCase{
 			"\x00\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"},
 		{orderProto, `{"counts":[1,2],"notes":{"0":{"rank":-2}}}`,
 			"\x00\x1a\x06\x08\x00\x12\x02\x08\x03\x32\x02\x01\x02"},
+		{timeProto, `{"t":"1970-01-01 01:00:05+0100"}`, "\x00\x0a\x02\x08\x05"},
 		{moneyProto, `{"d":-1.50}`, "\x00\x0a\x08\x0a\x02\xff\x6a\x10\x03\x18\x02"},
 		{moneyProto, `{"d":{"value":"AQ==","scale":2}}`, "\x00\x0a\x05\x0a\x01\x01\x18\x02"},
 		{`message M { optional group G = 1 { required int32 a = 2; } }`, `{"g":{"a":0}}`, "\x00\x0b\x10\x00\x0c"},
@@ -107,6 +113,8 @@ var misfitCases = map[schema.Type][]encodeCase{
 		{`{"type":"fixed","name":"F","size":1,"logicalType":"decimal"}`, `128`, "fits in 1 bytes"},
 		{logical("long", "timestamp-millis"), `"2026-01-31T12:00:00.0001Z"`, "timestamp-millis such as"},
 		{logical("long", "timestamp-millis"), `"2026-01-31T12:00:00"`, "timestamp-millis such as"},
+		{logical("long", "local-timestamp-millis"), `"2026-01-31 12:00:00Z"`, "local-timestamp-millis such as"},
+		{logical("long", "timestamp-nanos"), `"2026-01-31 12:00:00.0000000001Z"`, "timestamp-nanos such as"},
 		{logical("long", "timestamp-nanos"), `"2026-01-31T12:00:00.0000000001Z"`, "timestamp-nanos such as"},
 		{logical("long", "timestamp-nanos"), `"2300-01-01T00:00:00Z"`, "timestamp-nanos such as"},
 		{logical("int", "time-millis"), `86400000`, "from 0 to 86399999"},

@@ -229,9 +229,12 @@ func (e *encoder) encodeScalar(n *node, v *bounded.Value) error {
 func (e *encoder) encodeInteger(n *node, v *bounded.Value) error {
 	t := n.timeType()
 	if t != nil && !v.IsNumber() {
-		value, ok := t.parse(v.Text())
+		value, isLoose, ok := t.parse(v.Text())
 		if !ok {
 			return v.Want(fmt.Sprintf("a %s such as %q", n.logicalType, t.example))
+		}
+		if isLoose {
+			e.looseValues++
 		}
 
 		e.writeLong(value)

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 )
 
@@ -14,11 +15,7 @@ const (
 	uuidBytes       = 16
 )
 
-var (
-	uuidPattern = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
-	// time.Parse would drop the digits after the ninth.
-	subNanosecondPattern = regexp.MustCompile(`[.,]\d{9}0*[1-9]`)
-)
+var uuidPattern = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
 // timeType is a logical type that counts units since the Unix epoch or since midnight.
 type timeType struct {
@@ -78,11 +75,20 @@ func (t *timeType) toTime(value int64) time.Time {
 	return time.Unix(value/perSecond, value%perSecond*int64(t.unit)).UTC()
 }
 
-// parse fails for a time that the unit cannot represent exactly.
-func (t *timeType) parse(text string) (value int64, ok bool) {
+// parse fails for a time that the unit cannot represent exactly. isLoose is true if the text does not
+// have the decoder's layout.
+func (t *timeType) parse(text string) (value int64, isLoose, ok bool) {
 	moment, err := time.Parse(t.layout, text)
-	if err != nil || subNanosecondPattern.MatchString(text) {
-		return 0, false
+	isLoose = err != nil
+	switch {
+	case isLoose && t.layout == time.RFC3339Nano:
+		moment, err = position.ParseTime(text, nil)
+	case isLoose && t.layout == localLayout:
+		moment, err = position.ParseZonelessTime(text)
+	}
+
+	if err != nil || position.HasSubNanoseconds(text) {
+		return 0, false, false
 	}
 	if t.isTimeOfDay() {
 		moment = moment.AddDate(1970, 0, 0) // time.Parse assumes the year 0
@@ -94,5 +100,5 @@ func (t *timeType) parse(text string) (value int64, ok bool) {
 		value = moment.Unix()*int64(time.Second/t.unit) + int64(moment.Nanosecond())/int64(t.unit)
 	}
 
-	return value, t.toTime(value).Equal(moment)
+	return value, isLoose, t.toTime(value).Equal(moment)
 }

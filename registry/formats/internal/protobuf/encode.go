@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -15,6 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/multiraftd/multiraftd/internal/position"
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -211,6 +214,12 @@ func encodeWellKnown(message protoreflect.MessageDescriptor, v *bounded.Value) (
 
 	value := known.New().Interface()
 	err = protojson.Unmarshal([]byte(v.Raw), value)
+	if err != nil && message.FullName() == "google.protobuf.Timestamp" && !position.HasSubNanoseconds(v.Raw) {
+		// Protobuf's JSON form is strict RFC 3339. If no other spelling fits either, its error stays.
+		if t, timeErr := position.ParseTime(v.Text(), nil); timeErr == nil {
+			err = protojson.Unmarshal([]byte(strconv.Quote(t.UTC().Format(time.RFC3339Nano))), value)
+		}
+	}
 	if err != nil {
 		reason := bounded.Printable(protojsonPrefix.ReplaceAllString(err.Error(), ""))
 		return nil, bounded.Misfitf("cannot read a %s: %s", message.FullName(), reason)
