@@ -130,7 +130,7 @@ func newAppendItem(
 	for i := range stamped {
 		if limit := int(desc.GetRecordBytesMax()); limit > 0 && stamped[i].Bytes() > limit {
 			return nil, newClientSideAppendError(RecordTooLarge, codes.InvalidArgument,
-				"a record of %d bytes exceeds the limit of %d bytes", stamped[i].Bytes(), limit)
+				recordTooLargeFormat, stamped[i].Bytes(), limit)
 		}
 		if stamped[i].TimestampMillis == 0 {
 			stamped[i].TimestampMillis = now

@@ -329,6 +329,8 @@ func errorFromStatus(op string, err error) *Error {
 	return e
 }
 
+const recordTooLargeFormat = "a record of %d bytes exceeds the limit of %d bytes; raise the topic's max.message.bytes"
+
 const batchMemoryHint = "a batch can have at most 64 MiB, and at most 1/32 of the --memory of each node"
 
 // troubleshootingHints maps parts of error messages from Go, gRPC or a node to a suggested fix. It

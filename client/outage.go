@@ -63,7 +63,8 @@ func (d *addressBook) withOutageDetails(e *Error) *Error {
 	}
 	explained := *e
 	explained.Message = "no node is reachable: " + summary +
-		"; check that the nodes are running and that each address is a node's client address"
+		"; check that the nodes are running and that each address is a node's client address " +
+		"(--client-addr, with port 7071 by default), not its Kafka address"
 	return &explained
 }
 

@@ -247,7 +247,7 @@ func (p *Producer) Append(ctx context.Context, partition int, r Record) (Ticket,
 
 	if n := r.Bytes(); n > p.recordBytesMax {
 		return Ticket{}, newClientSideAppendError(RecordTooLarge, codes.InvalidArgument,
-			"a record of %d bytes exceeds the limit of %d bytes", n, p.recordBytesMax)
+			recordTooLargeFormat, n, p.recordBytesMax)
 	}
 
 	bytes := r.EncodedBytesMax()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 func TestUnreachableErrorMentionsAddrFlag(t *testing.T) {
@@ -20,4 +21,16 @@ func TestUnreachableErrorMentionsAddrFlag(t *testing.T) {
 				"'connection refused' and an --addr hint", r)
 		}
 	})
+}
+
+func TestKafkaPortErrorNamesClientAddr(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	f := &authFixture{T: t, addr: nodes.Start(t, 1).Nodes[1].KafkaAddrs()[0]}
+	for _, line := range []string{"topic list", "topic list --tls-server-name localhost"} {
+		r := f.runAs("", "", "", strings.Fields(line)...)
+		if r.exitCode != cli.ExitUnreachable || !strings.Contains(r.stderr, "not its Kafka address") {
+			t.Errorf("mrctl %s on the Kafka port = %+v, want ExitUnreachable with a hint", line, r)
+		}
+	}
 }
