@@ -129,6 +129,7 @@ func (h *sharedNodeState) httpAPIHandler() http.Handler {
 	h.httpAPIOnce.Do(func() {
 		_, openFilesMax := memoryAndOpenFileLimits()
 		h.httpAPI = httpapi.NewWithReceiveLimit(h.grpcServices.Inside(), httpReceiveLimit(openFilesMax))
+		h.httpAPI.Registry = h.schemaRegistry
 	})
 	return h.httpAPI
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -220,6 +221,13 @@ func boundAddr(addr string, lis net.Listener) string {
 	host, _, _ := net.SplitHostPort(addr) // Config.Validate has checked addr
 	_, port, _ := net.SplitHostPort(lis.Addr().String())
 	return net.JoinHostPort(host, port)
+}
+
+// listenerPort returns 0 if lis is nil, or if it comes from Config.Listen and has no port.
+func listenerPort(lis net.Listener) uint16 {
+	_, text, _ := net.SplitHostPort(listenerAddr(lis))
+	port, _ := strconv.ParseUint(text, 10, 16)
+	return uint16(port)
 }
 
 // listenTimeout is how long Start waits for a port that is in use to become free. Such a conflict

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
@@ -21,6 +22,11 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 		Logger:      h.cfg.Logger,
 		MemoryBytes: h.cfg.MemoryBytes,
 	}
+}
+
+// registryHasSubject lets the broker, which is constructed before the registry, call it later.
+func (h *sharedNodeState) registryHasSubject(ctx context.Context, subject string) bool {
+	return h.schemaRegistry.HasSubject(ctx, subject)
 }
 
 func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {

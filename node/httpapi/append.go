@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -12,6 +13,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 )
 
 // appendResponse is the JSON response to an append.
@@ -19,6 +21,7 @@ type appendResponse struct {
 	Partition uint32 `json:"partition"`
 	Offset    int64  `json:"offset"` // offset of the first record
 	Count     uint32 `json:"count"`
+	Warning   string `json:"warning,omitempty"`
 }
 
 // serveAppend stores the request body as one record or, with split=lines, as one record per line.
@@ -76,7 +79,24 @@ func (h *Handler) serveAppend(w http.ResponseWriter, r *http.Request, q url.Valu
 	}
 
 	got := resp.GetReceipt()
-	writeJSON(w, appendResponse{got.GetPartition(), got.GetFirstOffset(), got.GetCount()})
+	warning := h.plainTextWarning(r.Context(), t.GetName(), key, body, headers)
+	writeJSON(w, appendResponse{got.GetPartition(), got.GetFirstOffset(), got.GetCount(), warning})
+}
+
+// plainTextWarning returns "" unless the value or the key lacks a schema ID although it has a subject.
+func (h *Handler) plainTextWarning(
+	ctx context.Context, topic string, key, value []byte, headers []recordbatch.Header,
+) string {
+	if h.Registry == nil {
+		return ""
+	}
+
+	for _, part := range decoding.PlainParts(topic, key, value, headers) {
+		if h.Registry.HasSubject(ctx, topic+"-"+part) {
+			return decoding.PlainTextWarning(topic, part) + "; encode it first, or use mrctl produce --encode"
+		}
+	}
+	return ""
 }
 
 // checkSplittable rejects a file whose lines do not end at its newline bytes.

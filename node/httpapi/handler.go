@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	_ "embed"
 	"encoding/json"
 	"fmt"
@@ -29,8 +30,18 @@ const (
 	batchBytesMax = 8 << 20 // the same limit that the node applies to any record batch
 )
 
+// Registry is the part of a schema registry that a Handler uses.
+type Registry interface {
+	// HasSubject reports whether a subject exists that the caller in ctx may know about.
+	HasSubject(ctx context.Context, subject string) bool
+}
+
 // Handler serves the HTTP API.
 type Handler struct {
+	// Registry may be set before the first request. An append of plain text to a topic with a schema then
+	// returns a warning.
+	Registry Registry
+
 	mux         *http.ServeMux
 	logClient   multiraftv1.LogServiceClient
 	adminClient multiraftv1.AdminServiceClient

@@ -96,7 +96,7 @@ func TestOpenAPIMatchesResponseFields(t *testing.T) {
 	// Map order does not matter.
 	for name, value := range map[string]any{
 		"Topic":        topicSummary{},
-		"Receipt":      appendResponse{},
+		"Receipt":      appendResponse{Warning: "w"},
 		"Job":          jobjson.Fields{Receipt: "r", LockMillis: 1},
 		"Renewal":      renewResponse{},
 		"Record":       record,

@@ -45,6 +45,23 @@ func ValueOf(topic string, value []byte, headers []recordbatch.Header) *Framed {
 	return frame(value, headers, "__value_schema_id", topic+"-value")
 }
 
+// PlainParts returns those of "value" and "key" that are not null and name no schema.
+func PlainParts(topic string, key, value []byte, headers []recordbatch.Header) (parts []string) {
+	if value != nil && ValueOf(topic, value, headers) == nil {
+		parts = append(parts, "value")
+	}
+	if key != nil && KeyOf(topic, key, headers) == nil {
+		parts = append(parts, "key")
+	}
+	return parts
+}
+
+// PlainTextWarning describes the harm of a part from PlainParts whose subject exists.
+func PlainTextWarning(topic, part string) string {
+	return fmt.Sprintf("the %s has no schema ID, although subject %s-%[1]s exists, so consumers that use the "+
+		"schema cannot read it", part, topic)
+}
+
 // frame prefers the last header of the name to the prefix of data, as Confluent's Java client does.
 func frame(data []byte, headers []recordbatch.Header, headerName, subject string) *Framed {
 	if data == nil {

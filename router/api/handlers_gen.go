@@ -176,6 +176,13 @@ func (s *Services) ListTopics(
 	return callBroker(ctx, req, s.broker.TopicAdmin.ListTopics)
 }
 
+// DescribeRegistry implements AdminService.DescribeRegistry.
+func (s *Services) DescribeRegistry(
+	ctx context.Context, req *multiraftv1.DescribeRegistryRequest,
+) (*multiraftv1.DescribeRegistryResponse, error) {
+	return callBroker(ctx, req, s.broker.StatusReporter.DescribeRegistry)
+}
+
 // ClusterStatus implements AdminService.ClusterStatus.
 func (s *Services) ClusterStatus(
 	ctx context.Context, req *multiraftv1.ClusterStatusRequest,

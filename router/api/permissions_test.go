@@ -194,6 +194,8 @@ func (g *authFixture) permissionCases() []permissionCase {
 			bindUnaryCall(g.adminClient.DescribeClusterDefaults, &multiraftv1.DescribeClusterDefaultsRequest{})},
 		{"AdminService.AlterClusterDefaults", []string{"alter-configs cluster"},
 			bindUnaryCall(g.adminClient.AlterClusterDefaults, &multiraftv1.AlterClusterDefaultsRequest{})},
+		{"AdminService.DescribeRegistry", nil,
+			bindUnaryCall(g.adminClient.DescribeRegistry, &multiraftv1.DescribeRegistryRequest{})},
 		{"AdminService.ListAutoCreateBlocks", nil,
 			bindUnaryCall(g.adminClient.ListAutoCreateBlocks, &multiraftv1.ListAutoCreateBlocksRequest{})},
 		{"AdminService.BlockAutoCreate", []string{"cluster-action cluster"},

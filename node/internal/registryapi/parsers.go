@@ -66,7 +66,8 @@ func (p *parserPool) open(ctx context.Context) (parse schema.Parser, release fun
 		hash, size := hashSource(source)
 		if !source.IsStored && size > p.sourceBytesMax && size <= schema.TotalBytesMax {
 			return nil, registry.Errorf(registry.SchemaTooLarge, "the schema and its references have %d bytes, and "+
-				"need a node with --memory %dMiB or more", size, size*memoryPerSourceByte>>20+1)
+				"need a node with --memory %dMiB or more; multiraftd dev divides --memory among its nodes",
+				size, size*memoryPerSourceByte>>20+1)
 		}
 
 		parsed := p.get(hash)

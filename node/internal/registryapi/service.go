@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -25,6 +26,8 @@ const (
 	// attemptTimeout limits one call to the cluster, so that a lost leader does not use up the
 	// request's time.
 	attemptTimeout = 2 * time.Second
+	// firstReadTimeout limits the wait of HasSubject, which delays an append.
+	firstReadTimeout = time.Second
 )
 
 // Config holds the dependencies of a Service.
@@ -50,6 +53,8 @@ type Service struct {
 	writer    *writer
 	parsers   *parserPool
 	ambiguity ambiguityCache
+	// awaitedTopicID is the ID of the topic for whose first read HasSubject has waited.
+	awaitedTopicID atomic.Uint64
 
 	lifetime     context.Context
 	stop         context.CancelFunc
@@ -102,6 +107,27 @@ func (s *Service) Subjects(ctx context.Context) ([]string, error) {
 		versions, err := s.filterReadable(ctx, state.All(false))
 		return subjectsOf(versions), err
 	})
+}
+
+// HasSubject reports whether a subject exists that the caller in ctx may read. It uses the state in
+// memory, which can lag, so it suits only warnings. Only the first call waits for the topic to be read.
+func (s *Service) HasSubject(ctx context.Context, subject string) bool {
+	topic := s.topic.local()
+	if topic == nil {
+		return false
+	}
+
+	if s.awaitedTopicID.Swap(topic.GetTopicId()) != topic.GetTopicId() {
+		readCtx, cancel := s.beginRequest(ctx, firstReadTimeout)
+		defer cancel()
+
+		if _, err := s.reader.readToEnd(readCtx); err != nil {
+			s.topic.Logger.Debug("the schema registry's first read continues in the background", "err", err)
+		}
+	}
+
+	_, err := s.reader.cached().Version(subject, registry.Latest, false)
+	return err == nil && s.gate.Sees(ctx, resourceOf(subject))
 }
 
 // Versions returns the version numbers of a subject in ascending order.

@@ -272,6 +272,128 @@ func (AutomaticMoveReason) EnumDescriptor() ([]byte, []int) {
 	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
+// DescribeRegistryRequest can name a topic.
+type DescribeRegistryRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic whose subjects to look up, or empty.
+	Topic         string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeRegistryRequest) Reset() {
+	*x = DescribeRegistryRequest{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRegistryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRegistryRequest) ProtoMessage() {}
+
+func (x *DescribeRegistryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRegistryRequest.ProtoReflect.Descriptor instead.
+func (*DescribeRegistryRequest) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *DescribeRegistryRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+// DescribeRegistryResponse describes the schema registry of the responding node.
+type DescribeRegistryResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Port on which the node listens for HTTP, or 0 if HTTP is disabled. The registry has the path
+	// /registry.
+	HttpPort uint32 `protobuf:"varint,1,opt,name=http_port,json=httpPort,proto3" json:"http_port,omitempty"`
+	// Port on which the node listens for gRPC clients. If the caller has connected to another port, the
+	// ports are mapped, as by Docker, and http_port is probably not reachable either.
+	ClientPort uint32 `protobuf:"varint,2,opt,name=client_port,json=clientPort,proto3" json:"client_port,omitempty"`
+	// True if the subject TOPIC-key exists, and the caller may describe it. The node's copy of the
+	// registry can lag, so the value suits only warnings.
+	HasKeySchema bool `protobuf:"varint,3,opt,name=has_key_schema,json=hasKeySchema,proto3" json:"has_key_schema,omitempty"`
+	// The same for the subject TOPIC-value.
+	HasValueSchema bool `protobuf:"varint,4,opt,name=has_value_schema,json=hasValueSchema,proto3" json:"has_value_schema,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DescribeRegistryResponse) Reset() {
+	*x = DescribeRegistryResponse{}
+	mi := &file_multiraft_v1_admin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRegistryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRegistryResponse) ProtoMessage() {}
+
+func (x *DescribeRegistryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_admin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRegistryResponse.ProtoReflect.Descriptor instead.
+func (*DescribeRegistryResponse) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DescribeRegistryResponse) GetHttpPort() uint32 {
+	if x != nil {
+		return x.HttpPort
+	}
+	return 0
+}
+
+func (x *DescribeRegistryResponse) GetClientPort() uint32 {
+	if x != nil {
+		return x.ClientPort
+	}
+	return 0
+}
+
+func (x *DescribeRegistryResponse) GetHasKeySchema() bool {
+	if x != nil {
+		return x.HasKeySchema
+	}
+	return false
+}
+
+func (x *DescribeRegistryResponse) GetHasValueSchema() bool {
+	if x != nil {
+		return x.HasValueSchema
+	}
+	return false
+}
+
 // DeleteRecordsRequest selects the oldest records of a partition.
 type DeleteRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -287,7 +409,7 @@ type DeleteRecordsRequest struct {
 
 func (x *DeleteRecordsRequest) Reset() {
 	*x = DeleteRecordsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[0]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +421,7 @@ func (x *DeleteRecordsRequest) String() string {
 func (*DeleteRecordsRequest) ProtoMessage() {}
 
 func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[0]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -312,7 +434,7 @@ func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{0}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DeleteRecordsRequest) GetTopicId() uint64 {
@@ -345,7 +467,7 @@ type DeleteRecordsResponse struct {
 
 func (x *DeleteRecordsResponse) Reset() {
 	*x = DeleteRecordsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[1]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +479,7 @@ func (x *DeleteRecordsResponse) String() string {
 func (*DeleteRecordsResponse) ProtoMessage() {}
 
 func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[1]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +492,7 @@ func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{1}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 // GetTraceRequest selects a trace.
@@ -384,7 +506,7 @@ type GetTraceRequest struct {
 
 func (x *GetTraceRequest) Reset() {
 	*x = GetTraceRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[2]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -396,7 +518,7 @@ func (x *GetTraceRequest) String() string {
 func (*GetTraceRequest) ProtoMessage() {}
 
 func (x *GetTraceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[2]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -409,7 +531,7 @@ func (x *GetTraceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTraceRequest.ProtoReflect.Descriptor instead.
 func (*GetTraceRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetTraceRequest) GetTraceId() string {
@@ -444,7 +566,7 @@ type TraceSpan struct {
 
 func (x *TraceSpan) Reset() {
 	*x = TraceSpan{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[3]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -456,7 +578,7 @@ func (x *TraceSpan) String() string {
 func (*TraceSpan) ProtoMessage() {}
 
 func (x *TraceSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[3]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -469,7 +591,7 @@ func (x *TraceSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceSpan.ProtoReflect.Descriptor instead.
 func (*TraceSpan) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TraceSpan) GetSpanId() []byte {
@@ -546,7 +668,7 @@ type TraceAttribute struct {
 
 func (x *TraceAttribute) Reset() {
 	*x = TraceAttribute{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[4]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -558,7 +680,7 @@ func (x *TraceAttribute) String() string {
 func (*TraceAttribute) ProtoMessage() {}
 
 func (x *TraceAttribute) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[4]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -571,7 +693,7 @@ func (x *TraceAttribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceAttribute.ProtoReflect.Descriptor instead.
 func (*TraceAttribute) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TraceAttribute) GetKey() string {
@@ -637,7 +759,7 @@ type GetTraceResponse struct {
 
 func (x *GetTraceResponse) Reset() {
 	*x = GetTraceResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +771,7 @@ func (x *GetTraceResponse) String() string {
 func (*GetTraceResponse) ProtoMessage() {}
 
 func (x *GetTraceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[5]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +784,7 @@ func (x *GetTraceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTraceResponse.ProtoReflect.Descriptor instead.
 func (*GetTraceResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetTraceResponse) GetNodeId() uint64 {
@@ -722,7 +844,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +856,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[6]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +869,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateTopicRequest) GetName() string {
@@ -843,7 +965,7 @@ type MirrorSource struct {
 
 func (x *MirrorSource) Reset() {
 	*x = MirrorSource{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -855,7 +977,7 @@ func (x *MirrorSource) String() string {
 func (*MirrorSource) ProtoMessage() {}
 
 func (x *MirrorSource) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[7]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -868,7 +990,7 @@ func (x *MirrorSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorSource.ProtoReflect.Descriptor instead.
 func (*MirrorSource) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MirrorSource) GetClusterId() string {
@@ -906,7 +1028,7 @@ type MirrorSelection struct {
 
 func (x *MirrorSelection) Reset() {
 	*x = MirrorSelection{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1040,7 @@ func (x *MirrorSelection) String() string {
 func (*MirrorSelection) ProtoMessage() {}
 
 func (x *MirrorSelection) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[8]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1053,7 @@ func (x *MirrorSelection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorSelection.ProtoReflect.Descriptor instead.
 func (*MirrorSelection) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MirrorSelection) GetTopics() *NameFilter {
@@ -961,7 +1083,7 @@ type NameFilter struct {
 
 func (x *NameFilter) Reset() {
 	*x = NameFilter{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1095,7 @@ func (x *NameFilter) String() string {
 func (*NameFilter) ProtoMessage() {}
 
 func (x *NameFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[9]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1108,7 @@ func (x *NameFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameFilter.ProtoReflect.Descriptor instead.
 func (*NameFilter) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NameFilter) GetInclude() []string {
@@ -1014,7 +1136,7 @@ type ReplicaAssignment struct {
 
 func (x *ReplicaAssignment) Reset() {
 	*x = ReplicaAssignment{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1148,7 @@ func (x *ReplicaAssignment) String() string {
 func (*ReplicaAssignment) ProtoMessage() {}
 
 func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[10]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1161,7 @@ func (x *ReplicaAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignment.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignment) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicaAssignment) GetNodes() []uint64 {
@@ -1063,7 +1185,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1197,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[11]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1210,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -1122,7 +1244,7 @@ type Retention struct {
 
 func (x *Retention) Reset() {
 	*x = Retention{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1134,7 +1256,7 @@ func (x *Retention) String() string {
 func (*Retention) ProtoMessage() {}
 
 func (x *Retention) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[12]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1147,7 +1269,7 @@ func (x *Retention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retention.ProtoReflect.Descriptor instead.
 func (*Retention) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Retention) GetRetentionMs() int64 {
@@ -1196,7 +1318,7 @@ type AlterTopicRequest struct {
 
 func (x *AlterTopicRequest) Reset() {
 	*x = AlterTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1330,7 @@ func (x *AlterTopicRequest) String() string {
 func (*AlterTopicRequest) ProtoMessage() {}
 
 func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[13]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1343,7 @@ func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicRequest.ProtoReflect.Descriptor instead.
 func (*AlterTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AlterTopicRequest) GetTopic() isAlterTopicRequest_Topic {
@@ -1328,7 +1450,7 @@ type AlterTopicResponse struct {
 
 func (x *AlterTopicResponse) Reset() {
 	*x = AlterTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1340,7 +1462,7 @@ func (x *AlterTopicResponse) String() string {
 func (*AlterTopicResponse) ProtoMessage() {}
 
 func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[14]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1353,7 +1475,7 @@ func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicResponse.ProtoReflect.Descriptor instead.
 func (*AlterTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AlterTopicResponse) GetTopicId() uint64 {
@@ -1413,7 +1535,7 @@ type AddPartitionsRequest struct {
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1547,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[15]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1560,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddPartitionsRequest) GetTopic() isAddPartitionsRequest_Topic {
@@ -1522,7 +1644,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1656,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[16]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1669,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddPartitionsResponse) GetTopicId() uint64 {
@@ -1597,7 +1719,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1731,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[17]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1744,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteTopicRequest) GetTopic() isDeleteTopicRequest_Topic {
@@ -1691,7 +1813,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1825,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[18]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1838,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteTopicResponse) GetTopicId() uint64 {
@@ -1758,7 +1880,7 @@ type UndeleteTopicRequest struct {
 
 func (x *UndeleteTopicRequest) Reset() {
 	*x = UndeleteTopicRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1892,7 @@ func (x *UndeleteTopicRequest) String() string {
 func (*UndeleteTopicRequest) ProtoMessage() {}
 
 func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[19]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1905,7 @@ func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UndeleteTopicRequest) GetTopic() isUndeleteTopicRequest_Topic {
@@ -1854,7 +1976,7 @@ type UndeleteTopicResponse struct {
 
 func (x *UndeleteTopicResponse) Reset() {
 	*x = UndeleteTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +1988,7 @@ func (x *UndeleteTopicResponse) String() string {
 func (*UndeleteTopicResponse) ProtoMessage() {}
 
 func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[20]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +2001,7 @@ func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*UndeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UndeleteTopicResponse) GetTopicId() uint64 {
@@ -1919,7 +2041,7 @@ type ListDeletedTopicsRequest struct {
 
 func (x *ListDeletedTopicsRequest) Reset() {
 	*x = ListDeletedTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2053,7 @@ func (x *ListDeletedTopicsRequest) String() string {
 func (*ListDeletedTopicsRequest) ProtoMessage() {}
 
 func (x *ListDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[21]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2066,7 @@ func (x *ListDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeletedTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeletedTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 // DeletedTopicSummary describes one deleted topic that can be restored.
@@ -1971,7 +2093,7 @@ type DeletedTopicSummary struct {
 
 func (x *DeletedTopicSummary) Reset() {
 	*x = DeletedTopicSummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2105,7 @@ func (x *DeletedTopicSummary) String() string {
 func (*DeletedTopicSummary) ProtoMessage() {}
 
 func (x *DeletedTopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[22]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2118,7 @@ func (x *DeletedTopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedTopicSummary.ProtoReflect.Descriptor instead.
 func (*DeletedTopicSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeletedTopicSummary) GetName() string {
@@ -2061,7 +2183,7 @@ type ListDeletedTopicsResponse struct {
 
 func (x *ListDeletedTopicsResponse) Reset() {
 	*x = ListDeletedTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2073,7 +2195,7 @@ func (x *ListDeletedTopicsResponse) String() string {
 func (*ListDeletedTopicsResponse) ProtoMessage() {}
 
 func (x *ListDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[23]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2086,7 +2208,7 @@ func (x *ListDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeletedTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeletedTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListDeletedTopicsResponse) GetTopics() []*DeletedTopicSummary {
@@ -2114,7 +2236,7 @@ type KeepDeletedTopicsRequest struct {
 
 func (x *KeepDeletedTopicsRequest) Reset() {
 	*x = KeepDeletedTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2248,7 @@ func (x *KeepDeletedTopicsRequest) String() string {
 func (*KeepDeletedTopicsRequest) ProtoMessage() {}
 
 func (x *KeepDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[24]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2261,7 @@ func (x *KeepDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepDeletedTopicsRequest.ProtoReflect.Descriptor instead.
 func (*KeepDeletedTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *KeepDeletedTopicsRequest) GetKeepMs() int64 {
@@ -2158,7 +2280,7 @@ type KeepDeletedTopicsResponse struct {
 
 func (x *KeepDeletedTopicsResponse) Reset() {
 	*x = KeepDeletedTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2170,7 +2292,7 @@ func (x *KeepDeletedTopicsResponse) String() string {
 func (*KeepDeletedTopicsResponse) ProtoMessage() {}
 
 func (x *KeepDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[25]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2183,7 +2305,7 @@ func (x *KeepDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepDeletedTopicsResponse.ProtoReflect.Descriptor instead.
 func (*KeepDeletedTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 // DescribeClusterDefaultsRequest has no fields.
@@ -2195,7 +2317,7 @@ type DescribeClusterDefaultsRequest struct {
 
 func (x *DescribeClusterDefaultsRequest) Reset() {
 	*x = DescribeClusterDefaultsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2329,7 @@ func (x *DescribeClusterDefaultsRequest) String() string {
 func (*DescribeClusterDefaultsRequest) ProtoMessage() {}
 
 func (x *DescribeClusterDefaultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[26]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2342,7 @@ func (x *DescribeClusterDefaultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterDefaultsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterDefaultsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 // DescribeClusterDefaultsResponse holds the cluster-wide defaults.
@@ -2235,7 +2357,7 @@ type DescribeClusterDefaultsResponse struct {
 
 func (x *DescribeClusterDefaultsResponse) Reset() {
 	*x = DescribeClusterDefaultsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2369,7 @@ func (x *DescribeClusterDefaultsResponse) String() string {
 func (*DescribeClusterDefaultsResponse) ProtoMessage() {}
 
 func (x *DescribeClusterDefaultsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[27]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2382,7 @@ func (x *DescribeClusterDefaultsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterDefaultsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterDefaultsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DescribeClusterDefaultsResponse) GetDefaults() map[string]string {
@@ -2281,7 +2403,7 @@ type AlterClusterDefaultsRequest struct {
 
 func (x *AlterClusterDefaultsRequest) Reset() {
 	*x = AlterClusterDefaultsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2415,7 @@ func (x *AlterClusterDefaultsRequest) String() string {
 func (*AlterClusterDefaultsRequest) ProtoMessage() {}
 
 func (x *AlterClusterDefaultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[28]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2428,7 @@ func (x *AlterClusterDefaultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterClusterDefaultsRequest.ProtoReflect.Descriptor instead.
 func (*AlterClusterDefaultsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AlterClusterDefaultsRequest) GetChanges() []*TopicSetting {
@@ -2327,7 +2449,7 @@ type AlterClusterDefaultsResponse struct {
 
 func (x *AlterClusterDefaultsResponse) Reset() {
 	*x = AlterClusterDefaultsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2461,7 @@ func (x *AlterClusterDefaultsResponse) String() string {
 func (*AlterClusterDefaultsResponse) ProtoMessage() {}
 
 func (x *AlterClusterDefaultsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[29]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2474,7 @@ func (x *AlterClusterDefaultsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterClusterDefaultsResponse.ProtoReflect.Descriptor instead.
 func (*AlterClusterDefaultsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AlterClusterDefaultsResponse) GetDefaults() map[string]string {
@@ -2375,7 +2497,7 @@ type AutoCreateBlock struct {
 
 func (x *AutoCreateBlock) Reset() {
 	*x = AutoCreateBlock{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2509,7 @@ func (x *AutoCreateBlock) String() string {
 func (*AutoCreateBlock) ProtoMessage() {}
 
 func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[30]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2522,7 @@ func (x *AutoCreateBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCreateBlock.ProtoReflect.Descriptor instead.
 func (*AutoCreateBlock) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AutoCreateBlock) GetName() string {
@@ -2426,7 +2548,7 @@ type ListAutoCreateBlocksRequest struct {
 
 func (x *ListAutoCreateBlocksRequest) Reset() {
 	*x = ListAutoCreateBlocksRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2560,7 @@ func (x *ListAutoCreateBlocksRequest) String() string {
 func (*ListAutoCreateBlocksRequest) ProtoMessage() {}
 
 func (x *ListAutoCreateBlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[31]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2573,7 @@ func (x *ListAutoCreateBlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAutoCreateBlocksRequest.ProtoReflect.Descriptor instead.
 func (*ListAutoCreateBlocksRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 // ListAutoCreateBlocksResponse lists the blocked topic names.
@@ -2468,7 +2590,7 @@ type ListAutoCreateBlocksResponse struct {
 
 func (x *ListAutoCreateBlocksResponse) Reset() {
 	*x = ListAutoCreateBlocksResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2480,7 +2602,7 @@ func (x *ListAutoCreateBlocksResponse) String() string {
 func (*ListAutoCreateBlocksResponse) ProtoMessage() {}
 
 func (x *ListAutoCreateBlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[32]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2493,7 +2615,7 @@ func (x *ListAutoCreateBlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAutoCreateBlocksResponse.ProtoReflect.Descriptor instead.
 func (*ListAutoCreateBlocksResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListAutoCreateBlocksResponse) GetBlocks() []*AutoCreateBlock {
@@ -2523,7 +2645,7 @@ type UnblockAutoCreateRequest struct {
 
 func (x *UnblockAutoCreateRequest) Reset() {
 	*x = UnblockAutoCreateRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2657,7 @@ func (x *UnblockAutoCreateRequest) String() string {
 func (*UnblockAutoCreateRequest) ProtoMessage() {}
 
 func (x *UnblockAutoCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[33]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2670,7 @@ func (x *UnblockAutoCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreateRequest.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreateRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UnblockAutoCreateRequest) GetName() string {
@@ -2579,7 +2701,7 @@ type UnblockAutoCreateResponse struct {
 
 func (x *UnblockAutoCreateResponse) Reset() {
 	*x = UnblockAutoCreateResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2713,7 @@ func (x *UnblockAutoCreateResponse) String() string {
 func (*UnblockAutoCreateResponse) ProtoMessage() {}
 
 func (x *UnblockAutoCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[34]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2726,7 @@ func (x *UnblockAutoCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockAutoCreateResponse.ProtoReflect.Descriptor instead.
 func (*UnblockAutoCreateResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UnblockAutoCreateResponse) GetRemoved() uint32 {
@@ -2632,7 +2754,7 @@ type BlockAutoCreateRequest struct {
 
 func (x *BlockAutoCreateRequest) Reset() {
 	*x = BlockAutoCreateRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2644,7 +2766,7 @@ func (x *BlockAutoCreateRequest) String() string {
 func (*BlockAutoCreateRequest) ProtoMessage() {}
 
 func (x *BlockAutoCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[35]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2657,7 +2779,7 @@ func (x *BlockAutoCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreateRequest.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreateRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlockAutoCreateRequest) GetBlocks() []*AutoCreateBlock {
@@ -2678,7 +2800,7 @@ type BlockAutoCreateResponse struct {
 
 func (x *BlockAutoCreateResponse) Reset() {
 	*x = BlockAutoCreateResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2690,7 +2812,7 @@ func (x *BlockAutoCreateResponse) String() string {
 func (*BlockAutoCreateResponse) ProtoMessage() {}
 
 func (x *BlockAutoCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[36]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2703,7 +2825,7 @@ func (x *BlockAutoCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockAutoCreateResponse.ProtoReflect.Descriptor instead.
 func (*BlockAutoCreateResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlockAutoCreateResponse) GetOverflowed() bool {
@@ -2728,7 +2850,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2740,7 +2862,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[37]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2753,7 +2875,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CreateTopicResponse) GetTopicId() uint64 {
@@ -2790,7 +2912,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +2924,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[38]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +2937,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListTopicsRequest) GetRequireLeader() bool {
@@ -2852,7 +2974,7 @@ type TopicSummary struct {
 
 func (x *TopicSummary) Reset() {
 	*x = TopicSummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +2986,7 @@ func (x *TopicSummary) String() string {
 func (*TopicSummary) ProtoMessage() {}
 
 func (x *TopicSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[39]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +2999,7 @@ func (x *TopicSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSummary.ProtoReflect.Descriptor instead.
 func (*TopicSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TopicSummary) GetName() string {
@@ -2954,7 +3076,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2966,7 +3088,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[40]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2979,7 +3101,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*TopicSummary {
@@ -2998,7 +3120,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3132,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[41]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3145,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 // NodeInfo describes one node, from the cluster metadata and the node's own status.
@@ -3056,7 +3178,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3190,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[42]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3203,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -3186,7 +3308,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3198,7 +3320,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[43]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3211,7 +3333,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClusterStatusResponse) GetClusterId() string {
@@ -3300,7 +3422,7 @@ type ClusterHealthRequest struct {
 
 func (x *ClusterHealthRequest) Reset() {
 	*x = ClusterHealthRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3434,7 @@ func (x *ClusterHealthRequest) String() string {
 func (*ClusterHealthRequest) ProtoMessage() {}
 
 func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[44]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3447,7 @@ func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthRequest.ProtoReflect.Descriptor instead.
 func (*ClusterHealthRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 // HealthReason describes one problem.
@@ -3347,7 +3469,7 @@ type HealthReason struct {
 
 func (x *HealthReason) Reset() {
 	*x = HealthReason{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3481,7 @@ func (x *HealthReason) String() string {
 func (*HealthReason) ProtoMessage() {}
 
 func (x *HealthReason) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[45]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3494,7 @@ func (x *HealthReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReason.ProtoReflect.Descriptor instead.
 func (*HealthReason) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HealthReason) GetWhat() string {
@@ -3427,7 +3549,7 @@ type ClusterHealthResponse struct {
 
 func (x *ClusterHealthResponse) Reset() {
 	*x = ClusterHealthResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3561,7 @@ func (x *ClusterHealthResponse) String() string {
 func (*ClusterHealthResponse) ProtoMessage() {}
 
 func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[46]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3574,7 @@ func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthResponse.ProtoReflect.Descriptor instead.
 func (*ClusterHealthResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ClusterHealthResponse) GetHealthy() bool {
@@ -3494,7 +3616,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3628,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[47]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3641,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DescribeGroupRequest) GetGroupId() uint64 {
@@ -3617,7 +3739,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3751,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[48]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3764,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReplicaStatus) GetGroupId() uint64 {
@@ -3907,7 +4029,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4041,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[49]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4054,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CopyProgress) GetSnapshotBytes() uint64 {
@@ -3973,7 +4095,7 @@ type OldestTransaction struct {
 
 func (x *OldestTransaction) Reset() {
 	*x = OldestTransaction{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3985,7 +4107,7 @@ func (x *OldestTransaction) String() string {
 func (*OldestTransaction) ProtoMessage() {}
 
 func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[50]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3998,7 +4120,7 @@ func (x *OldestTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldestTransaction.ProtoReflect.Descriptor instead.
 func (*OldestTransaction) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OldestTransaction) GetTransactionalId() string {
@@ -4061,7 +4183,7 @@ type ReplicaDetail struct {
 
 func (x *ReplicaDetail) Reset() {
 	*x = ReplicaDetail{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4073,7 +4195,7 @@ func (x *ReplicaDetail) String() string {
 func (*ReplicaDetail) ProtoMessage() {}
 
 func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[51]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4086,7 +4208,7 @@ func (x *ReplicaDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDetail.ProtoReflect.Descriptor instead.
 func (*ReplicaDetail) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReplicaDetail) GetVote() uint64 {
@@ -4188,7 +4310,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4200,7 +4322,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[52]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4213,7 +4335,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MemberProgress) GetReplicaId() uint64 {
@@ -4308,7 +4430,7 @@ type EntrySummary struct {
 
 func (x *EntrySummary) Reset() {
 	*x = EntrySummary{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4320,7 +4442,7 @@ func (x *EntrySummary) String() string {
 func (*EntrySummary) ProtoMessage() {}
 
 func (x *EntrySummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[53]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4333,7 +4455,7 @@ func (x *EntrySummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntrySummary.ProtoReflect.Descriptor instead.
 func (*EntrySummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *EntrySummary) GetIndex() uint64 {
@@ -4397,7 +4519,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4409,7 +4531,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[54]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4422,7 +4544,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DescribeGroupResponse) GetGroupId() uint64 {
@@ -4479,7 +4601,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4491,7 +4613,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[55]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4504,7 +4626,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LostRange) GetRecovery() uint64 {
@@ -4554,7 +4676,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4566,7 +4688,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[56]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4579,7 +4701,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *NodeStatusRequest) GetGroupIds() []uint64 {
@@ -4684,7 +4806,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4696,7 +4818,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[57]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4709,7 +4831,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *NodeStatusResponse) GetNodeId() uint64 {
@@ -4911,7 +5033,7 @@ type FailedLogins struct {
 
 func (x *FailedLogins) Reset() {
 	*x = FailedLogins{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4923,7 +5045,7 @@ func (x *FailedLogins) String() string {
 func (*FailedLogins) ProtoMessage() {}
 
 func (x *FailedLogins) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[58]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4936,7 +5058,7 @@ func (x *FailedLogins) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedLogins.ProtoReflect.Descriptor instead.
 func (*FailedLogins) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *FailedLogins) GetUser() string {
@@ -4984,7 +5106,7 @@ type LimitUsage struct {
 
 func (x *LimitUsage) Reset() {
 	*x = LimitUsage{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +5118,7 @@ func (x *LimitUsage) String() string {
 func (*LimitUsage) ProtoMessage() {}
 
 func (x *LimitUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[59]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +5131,7 @@ func (x *LimitUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUsage.ProtoReflect.Descriptor instead.
 func (*LimitUsage) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LimitUsage) GetName() string {
@@ -5057,7 +5179,7 @@ type ImpairedLink struct {
 
 func (x *ImpairedLink) Reset() {
 	*x = ImpairedLink{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5191,7 @@ func (x *ImpairedLink) String() string {
 func (*ImpairedLink) ProtoMessage() {}
 
 func (x *ImpairedLink) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[60]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5204,7 @@ func (x *ImpairedLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImpairedLink.ProtoReflect.Descriptor instead.
 func (*ImpairedLink) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ImpairedLink) GetNodeId() uint64 {
@@ -5134,7 +5256,7 @@ type NodeActivity struct {
 
 func (x *NodeActivity) Reset() {
 	*x = NodeActivity{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5268,7 @@ func (x *NodeActivity) String() string {
 func (*NodeActivity) ProtoMessage() {}
 
 func (x *NodeActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[61]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5281,7 @@ func (x *NodeActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeActivity.ProtoReflect.Descriptor instead.
 func (*NodeActivity) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodeActivity) GetGroupIds() []uint64 {
@@ -5212,7 +5334,7 @@ type Backlog struct {
 
 func (x *Backlog) Reset() {
 	*x = Backlog{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5224,7 +5346,7 @@ func (x *Backlog) String() string {
 func (*Backlog) ProtoMessage() {}
 
 func (x *Backlog) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[62]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5237,7 +5359,7 @@ func (x *Backlog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backlog.ProtoReflect.Descriptor instead.
 func (*Backlog) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Backlog) GetName() string {
@@ -5284,7 +5406,7 @@ type SealingStatus struct {
 
 func (x *SealingStatus) Reset() {
 	*x = SealingStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5296,7 +5418,7 @@ func (x *SealingStatus) String() string {
 func (*SealingStatus) ProtoMessage() {}
 
 func (x *SealingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[63]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5309,7 +5431,7 @@ func (x *SealingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingStatus.ProtoReflect.Descriptor instead.
 func (*SealingStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SealingStatus) GetPaused() bool {
@@ -5372,7 +5494,7 @@ type SetSealingRequest struct {
 
 func (x *SetSealingRequest) Reset() {
 	*x = SetSealingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5506,7 @@ func (x *SetSealingRequest) String() string {
 func (*SetSealingRequest) ProtoMessage() {}
 
 func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[64]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5519,7 @@ func (x *SetSealingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingRequest.ProtoReflect.Descriptor instead.
 func (*SetSealingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetSealingRequest) GetPaused() bool {
@@ -5416,7 +5538,7 @@ type SetSealingResponse struct {
 
 func (x *SetSealingResponse) Reset() {
 	*x = SetSealingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +5550,7 @@ func (x *SetSealingResponse) String() string {
 func (*SetSealingResponse) ProtoMessage() {}
 
 func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[65]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +5563,7 @@ func (x *SetSealingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSealingResponse.ProtoReflect.Descriptor instead.
 func (*SetSealingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 // RegisterNodeRequest describes a node that has started.
@@ -5494,7 +5616,7 @@ type RegisterNodeRequest struct {
 
 func (x *RegisterNodeRequest) Reset() {
 	*x = RegisterNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5506,7 +5628,7 @@ func (x *RegisterNodeRequest) String() string {
 func (*RegisterNodeRequest) ProtoMessage() {}
 
 func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[66]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5519,7 +5641,7 @@ func (x *RegisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*RegisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RegisterNodeRequest) GetNodeId() uint64 {
@@ -5643,7 +5765,7 @@ type RegisterNodeResponse struct {
 
 func (x *RegisterNodeResponse) Reset() {
 	*x = RegisterNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5655,7 +5777,7 @@ func (x *RegisterNodeResponse) String() string {
 func (*RegisterNodeResponse) ProtoMessage() {}
 
 func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[67]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5668,7 +5790,7 @@ func (x *RegisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 // JoinNodeRequest describes a node that is joining the cluster.
@@ -5692,7 +5814,7 @@ type JoinNodeRequest struct {
 
 func (x *JoinNodeRequest) Reset() {
 	*x = JoinNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5704,7 +5826,7 @@ func (x *JoinNodeRequest) String() string {
 func (*JoinNodeRequest) ProtoMessage() {}
 
 func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[68]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5717,7 +5839,7 @@ func (x *JoinNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeRequest.ProtoReflect.Descriptor instead.
 func (*JoinNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *JoinNodeRequest) GetStoreId() string {
@@ -5779,7 +5901,7 @@ type JoinNodeResponse struct {
 
 func (x *JoinNodeResponse) Reset() {
 	*x = JoinNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5791,7 +5913,7 @@ func (x *JoinNodeResponse) String() string {
 func (*JoinNodeResponse) ProtoMessage() {}
 
 func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[69]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5804,7 +5926,7 @@ func (x *JoinNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNodeResponse.ProtoReflect.Descriptor instead.
 func (*JoinNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *JoinNodeResponse) GetClusterId() string {
@@ -5848,7 +5970,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +5982,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[70]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +5995,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -5903,7 +6025,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5915,7 +6037,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[71]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5928,7 +6050,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DemoteNodeRequest) GetNodeId() uint64 {
@@ -5954,7 +6076,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5966,7 +6088,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[72]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5979,7 +6101,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 // DrainNodeResponse reports the progress of a drain.
@@ -6005,7 +6127,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6017,7 +6139,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[73]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6030,7 +6152,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DrainNodeResponse) GetReplicasLeft() uint32 {
@@ -6096,7 +6218,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6108,7 +6230,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[74]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6121,7 +6243,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -6147,7 +6269,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6159,7 +6281,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[75]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6172,7 +6294,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 // FinalizeUpgradeRequest has no fields.
@@ -6184,7 +6306,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6196,7 +6318,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[76]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6209,7 +6331,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 // FinalizeUpgradeResponse contains the active cluster version.
@@ -6223,7 +6345,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6357,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[77]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6370,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
@@ -6272,7 +6394,7 @@ type CanStopRequest struct {
 
 func (x *CanStopRequest) Reset() {
 	*x = CanStopRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6284,7 +6406,7 @@ func (x *CanStopRequest) String() string {
 func (*CanStopRequest) ProtoMessage() {}
 
 func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[78]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6297,7 +6419,7 @@ func (x *CanStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopRequest.ProtoReflect.Descriptor instead.
 func (*CanStopRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CanStopRequest) GetNodeId() uint64 {
@@ -6331,7 +6453,7 @@ type CanStopResponse struct {
 
 func (x *CanStopResponse) Reset() {
 	*x = CanStopResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6343,7 +6465,7 @@ func (x *CanStopResponse) String() string {
 func (*CanStopResponse) ProtoMessage() {}
 
 func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[79]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6356,7 +6478,7 @@ func (x *CanStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CanStopResponse.ProtoReflect.Descriptor instead.
 func (*CanStopResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CanStopResponse) GetCanStop() bool {
@@ -6412,7 +6534,7 @@ type MovePartitionRequest struct {
 
 func (x *MovePartitionRequest) Reset() {
 	*x = MovePartitionRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6424,7 +6546,7 @@ func (x *MovePartitionRequest) String() string {
 func (*MovePartitionRequest) ProtoMessage() {}
 
 func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[80]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6437,7 +6559,7 @@ func (x *MovePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionRequest.ProtoReflect.Descriptor instead.
 func (*MovePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MovePartitionRequest) GetTopic() string {
@@ -6509,7 +6631,7 @@ type MovePartitionResponse struct {
 
 func (x *MovePartitionResponse) Reset() {
 	*x = MovePartitionResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6521,7 +6643,7 @@ func (x *MovePartitionResponse) String() string {
 func (*MovePartitionResponse) ProtoMessage() {}
 
 func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[81]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6534,7 +6656,7 @@ func (x *MovePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovePartitionResponse.ProtoReflect.Descriptor instead.
 func (*MovePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MovePartitionResponse) GetTargetId() uint64 {
@@ -6608,7 +6730,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +6742,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[82]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +6755,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *TransferLeaderRequest) GetTopic() string {
@@ -6668,7 +6790,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6680,7 +6802,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[83]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6693,7 +6815,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TransferLeaderResponse) GetLeader() uint64 {
@@ -6712,7 +6834,7 @@ type DescribeRebalancingRequest struct {
 
 func (x *DescribeRebalancingRequest) Reset() {
 	*x = DescribeRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6724,7 +6846,7 @@ func (x *DescribeRebalancingRequest) String() string {
 func (*DescribeRebalancingRequest) ProtoMessage() {}
 
 func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[84]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6737,7 +6859,7 @@ func (x *DescribeRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 // AutomaticMove moves one replica of a partition or consumer group coordinator to another node.
@@ -6761,7 +6883,7 @@ type AutomaticMove struct {
 
 func (x *AutomaticMove) Reset() {
 	*x = AutomaticMove{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6773,7 +6895,7 @@ func (x *AutomaticMove) String() string {
 func (*AutomaticMove) ProtoMessage() {}
 
 func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[85]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6786,7 +6908,7 @@ func (x *AutomaticMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMove.ProtoReflect.Descriptor instead.
 func (*AutomaticMove) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AutomaticMove) GetTopic() string {
@@ -6846,7 +6968,7 @@ type AutomaticMoves struct {
 
 func (x *AutomaticMoves) Reset() {
 	*x = AutomaticMoves{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6858,7 +6980,7 @@ func (x *AutomaticMoves) String() string {
 func (*AutomaticMoves) ProtoMessage() {}
 
 func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[86]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6871,7 +6993,7 @@ func (x *AutomaticMoves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutomaticMoves.ProtoReflect.Descriptor instead.
 func (*AutomaticMoves) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *AutomaticMoves) GetMoves() []*AutomaticMove {
@@ -6908,7 +7030,7 @@ type PinnedPartition struct {
 
 func (x *PinnedPartition) Reset() {
 	*x = PinnedPartition{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6920,7 +7042,7 @@ func (x *PinnedPartition) String() string {
 func (*PinnedPartition) ProtoMessage() {}
 
 func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[87]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6933,7 +7055,7 @@ func (x *PinnedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinnedPartition.ProtoReflect.Descriptor instead.
 func (*PinnedPartition) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PinnedPartition) GetTopic() string {
@@ -6983,7 +7105,7 @@ type DescribeRebalancingResponse struct {
 
 func (x *DescribeRebalancingResponse) Reset() {
 	*x = DescribeRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6995,7 +7117,7 @@ func (x *DescribeRebalancingResponse) String() string {
 func (*DescribeRebalancingResponse) ProtoMessage() {}
 
 func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[88]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7008,7 +7130,7 @@ func (x *DescribeRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DescribeRebalancingResponse) GetEnabled() bool {
@@ -7095,7 +7217,7 @@ type SetRebalancingRequest struct {
 
 func (x *SetRebalancingRequest) Reset() {
 	*x = SetRebalancingRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7107,7 +7229,7 @@ func (x *SetRebalancingRequest) String() string {
 func (*SetRebalancingRequest) ProtoMessage() {}
 
 func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[89]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7120,7 +7242,7 @@ func (x *SetRebalancingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancingRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetRebalancingRequest) GetEnabled() bool {
@@ -7146,7 +7268,7 @@ type SetRebalancingResponse struct {
 
 func (x *SetRebalancingResponse) Reset() {
 	*x = SetRebalancingResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7158,7 +7280,7 @@ func (x *SetRebalancingResponse) String() string {
 func (*SetRebalancingResponse) ProtoMessage() {}
 
 func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[90]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7171,7 +7293,7 @@ func (x *SetRebalancingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancingResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancingResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 // UnpinPartitionsRequest selects the partitions to unpin.
@@ -7187,7 +7309,7 @@ type UnpinPartitionsRequest struct {
 
 func (x *UnpinPartitionsRequest) Reset() {
 	*x = UnpinPartitionsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7199,7 +7321,7 @@ func (x *UnpinPartitionsRequest) String() string {
 func (*UnpinPartitionsRequest) ProtoMessage() {}
 
 func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[91]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7212,7 +7334,7 @@ func (x *UnpinPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *UnpinPartitionsRequest) GetTopic() string {
@@ -7240,7 +7362,7 @@ type UnpinPartitionsResponse struct {
 
 func (x *UnpinPartitionsResponse) Reset() {
 	*x = UnpinPartitionsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7252,7 +7374,7 @@ func (x *UnpinPartitionsResponse) String() string {
 func (*UnpinPartitionsResponse) ProtoMessage() {}
 
 func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[92]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7265,7 +7387,7 @@ func (x *UnpinPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *UnpinPartitionsResponse) GetUnpinned() uint32 {
@@ -7292,7 +7414,7 @@ type FindCorruptPackRequest struct {
 
 func (x *FindCorruptPackRequest) Reset() {
 	*x = FindCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7304,7 +7426,7 @@ func (x *FindCorruptPackRequest) String() string {
 func (*FindCorruptPackRequest) ProtoMessage() {}
 
 func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[93]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7317,7 +7439,7 @@ func (x *FindCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *FindCorruptPackRequest) GetTopic() string {
@@ -7363,7 +7485,7 @@ type FindCorruptPackResponse struct {
 
 func (x *FindCorruptPackResponse) Reset() {
 	*x = FindCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7375,7 +7497,7 @@ func (x *FindCorruptPackResponse) String() string {
 func (*FindCorruptPackResponse) ProtoMessage() {}
 
 func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[94]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7388,7 +7510,7 @@ func (x *FindCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*FindCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FindCorruptPackResponse) GetPack() *CorruptPack {
@@ -7435,7 +7557,7 @@ type CorruptPack struct {
 
 func (x *CorruptPack) Reset() {
 	*x = CorruptPack{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7447,7 +7569,7 @@ func (x *CorruptPack) String() string {
 func (*CorruptPack) ProtoMessage() {}
 
 func (x *CorruptPack) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[95]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7460,7 +7582,7 @@ func (x *CorruptPack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorruptPack.ProtoReflect.Descriptor instead.
 func (*CorruptPack) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CorruptPack) GetFirstOffset() int64 {
@@ -7531,7 +7653,7 @@ type DropCorruptPackRequest struct {
 
 func (x *DropCorruptPackRequest) Reset() {
 	*x = DropCorruptPackRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7543,7 +7665,7 @@ func (x *DropCorruptPackRequest) String() string {
 func (*DropCorruptPackRequest) ProtoMessage() {}
 
 func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[96]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7556,7 +7678,7 @@ func (x *DropCorruptPackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackRequest.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DropCorruptPackRequest) GetTopic() string {
@@ -7605,7 +7727,7 @@ type DropCorruptPackResponse struct {
 
 func (x *DropCorruptPackResponse) Reset() {
 	*x = DropCorruptPackResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7617,7 +7739,7 @@ func (x *DropCorruptPackResponse) String() string {
 func (*DropCorruptPackResponse) ProtoMessage() {}
 
 func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[97]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7630,7 +7752,7 @@ func (x *DropCorruptPackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropCorruptPackResponse.ProtoReflect.Descriptor instead.
 func (*DropCorruptPackResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DropCorruptPackResponse) GetPack() *CorruptPack {
@@ -7664,7 +7786,7 @@ type PartitionTiering struct {
 
 func (x *PartitionTiering) Reset() {
 	*x = PartitionTiering{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7676,7 +7798,7 @@ func (x *PartitionTiering) String() string {
 func (*PartitionTiering) ProtoMessage() {}
 
 func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[98]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7689,7 +7811,7 @@ func (x *PartitionTiering) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionTiering.ProtoReflect.Descriptor instead.
 func (*PartitionTiering) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PartitionTiering) GetRemoteEnd() int64 {
@@ -7761,7 +7883,7 @@ type RemoteStorageStatus struct {
 
 func (x *RemoteStorageStatus) Reset() {
 	*x = RemoteStorageStatus{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7773,7 +7895,7 @@ func (x *RemoteStorageStatus) String() string {
 func (*RemoteStorageStatus) ProtoMessage() {}
 
 func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[99]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7786,7 +7908,7 @@ func (x *RemoteStorageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteStorageStatus.ProtoReflect.Descriptor instead.
 func (*RemoteStorageStatus) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RemoteStorageStatus) GetLocation() string {
@@ -7843,7 +7965,7 @@ type RemoteObject struct {
 
 func (x *RemoteObject) Reset() {
 	*x = RemoteObject{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7855,7 +7977,7 @@ func (x *RemoteObject) String() string {
 func (*RemoteObject) ProtoMessage() {}
 
 func (x *RemoteObject) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[100]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7868,7 +7990,7 @@ func (x *RemoteObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteObject.ProtoReflect.Descriptor instead.
 func (*RemoteObject) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RemoteObject) GetName() string {
@@ -7925,7 +8047,7 @@ type VerifyRemoteObjectsRequest struct {
 
 func (x *VerifyRemoteObjectsRequest) Reset() {
 	*x = VerifyRemoteObjectsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7937,7 +8059,7 @@ func (x *VerifyRemoteObjectsRequest) String() string {
 func (*VerifyRemoteObjectsRequest) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[101]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7950,7 +8072,7 @@ func (x *VerifyRemoteObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *VerifyRemoteObjectsRequest) GetTopic() string {
@@ -8001,7 +8123,7 @@ type VerifyRemoteObjectsResponse struct {
 
 func (x *VerifyRemoteObjectsResponse) Reset() {
 	*x = VerifyRemoteObjectsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8013,7 +8135,7 @@ func (x *VerifyRemoteObjectsResponse) String() string {
 func (*VerifyRemoteObjectsResponse) ProtoMessage() {}
 
 func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[102]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8026,7 +8148,7 @@ func (x *VerifyRemoteObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRemoteObjectsResponse.ProtoReflect.Descriptor instead.
 func (*VerifyRemoteObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *VerifyRemoteObjectsResponse) GetNextOffset() int64 {
@@ -8080,7 +8202,7 @@ type ClaimRemoteStorageRequest struct {
 
 func (x *ClaimRemoteStorageRequest) Reset() {
 	*x = ClaimRemoteStorageRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8092,7 +8214,7 @@ func (x *ClaimRemoteStorageRequest) String() string {
 func (*ClaimRemoteStorageRequest) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[103]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8105,7 +8227,7 @@ func (x *ClaimRemoteStorageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ClaimRemoteStorageRequest) GetForce() bool {
@@ -8137,7 +8259,7 @@ type ClaimRemoteStorageResponse struct {
 
 func (x *ClaimRemoteStorageResponse) Reset() {
 	*x = ClaimRemoteStorageResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8149,7 +8271,7 @@ func (x *ClaimRemoteStorageResponse) String() string {
 func (*ClaimRemoteStorageResponse) ProtoMessage() {}
 
 func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[104]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8162,7 +8284,7 @@ func (x *ClaimRemoteStorageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRemoteStorageResponse.ProtoReflect.Descriptor instead.
 func (*ClaimRemoteStorageResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ClaimRemoteStorageResponse) GetLocation() string {
@@ -8197,7 +8319,7 @@ type FindRemoteObjectRequest struct {
 
 func (x *FindRemoteObjectRequest) Reset() {
 	*x = FindRemoteObjectRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8331,7 @@ func (x *FindRemoteObjectRequest) String() string {
 func (*FindRemoteObjectRequest) ProtoMessage() {}
 
 func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[105]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8344,7 @@ func (x *FindRemoteObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectRequest.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *FindRemoteObjectRequest) GetName() string {
@@ -8249,7 +8371,7 @@ type FindRemoteObjectResponse struct {
 
 func (x *FindRemoteObjectResponse) Reset() {
 	*x = FindRemoteObjectResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8261,7 +8383,7 @@ func (x *FindRemoteObjectResponse) String() string {
 func (*FindRemoteObjectResponse) ProtoMessage() {}
 
 func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[106]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8274,7 +8396,7 @@ func (x *FindRemoteObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRemoteObjectResponse.ProtoReflect.Descriptor instead.
 func (*FindRemoteObjectResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *FindRemoteObjectResponse) GetNodeId() uint64 {
@@ -8319,7 +8441,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8331,7 +8453,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[107]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8344,7 +8466,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListClientsRequest) GetSort() string {
@@ -8376,7 +8498,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8388,7 +8510,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[108]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8401,7 +8523,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListClientsResponse) GetUsers() []*ClientUsage {
@@ -8462,7 +8584,7 @@ type ClientUsage struct {
 
 func (x *ClientUsage) Reset() {
 	*x = ClientUsage{}
-	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8474,7 +8596,7 @@ func (x *ClientUsage) String() string {
 func (*ClientUsage) ProtoMessage() {}
 
 func (x *ClientUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_admin_proto_msgTypes[109]
+	mi := &file_multiraft_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8487,7 +8609,7 @@ func (x *ClientUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientUsage.ProtoReflect.Descriptor instead.
 func (*ClientUsage) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{109}
+	return file_multiraft_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ClientUsage) GetUser() string {
@@ -8592,7 +8714,15 @@ var File_multiraft_v1_admin_proto protoreflect.FileDescriptor
 
 const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x18multiraft/v1/admin.proto\x12\fmultiraft.v1\"t\n" +
+	"\x18multiraft/v1/admin.proto\x12\fmultiraft.v1\"/\n" +
+	"\x17DescribeRegistryRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\"\xa8\x01\n" +
+	"\x18DescribeRegistryResponse\x12\x1b\n" +
+	"\thttp_port\x18\x01 \x01(\rR\bhttpPort\x12\x1f\n" +
+	"\vclient_port\x18\x02 \x01(\rR\n" +
+	"clientPort\x12$\n" +
+	"\x0ehas_key_schema\x18\x03 \x01(\bR\fhasKeySchema\x12(\n" +
+	"\x10has_value_schema\x18\x04 \x01(\bR\x0ehasValueSchema\"t\n" +
 	"\x14DeleteRecordsRequest\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12#\n" +
@@ -9282,7 +9412,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x1aAUTOMATIC_MOVE_REASON_DISK\x10\x02\x12'\n" +
 	"#AUTOMATIC_MOVE_REASON_REPLICA_COUNT\x10\x03\x12\x1f\n" +
 	"\x1bAUTOMATIC_MOVE_REASON_TOPIC\x10\x04\x12+\n" +
-	"'AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE\x10\x052\xaf\x1b\n" +
+	"'AUTOMATIC_MOVE_REASON_LEADER_PREFERENCE\x10\x052\x92\x1c\n" +
 	"\fAdminService\x12R\n" +
 	"\vCreateTopic\x12 .multiraft.v1.CreateTopicRequest\x1a!.multiraft.v1.CreateTopicResponse\x12O\n" +
 	"\n" +
@@ -9327,7 +9457,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0fDropCorruptPack\x12$.multiraft.v1.DropCorruptPackRequest\x1a%.multiraft.v1.DropCorruptPackResponse\x12X\n" +
 	"\rDeleteRecords\x12\".multiraft.v1.DeleteRecordsRequest\x1a#.multiraft.v1.DeleteRecordsResponse\x12I\n" +
 	"\bGetTrace\x12\x1d.multiraft.v1.GetTraceRequest\x1a\x1e.multiraft.v1.GetTraceResponse\x12R\n" +
-	"\vListClients\x12 .multiraft.v1.ListClientsRequest\x1a!.multiraft.v1.ListClientsResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
+	"\vListClients\x12 .multiraft.v1.ListClientsRequest\x1a!.multiraft.v1.ListClientsResponse\x12a\n" +
+	"\x10DescribeRegistry\x12%.multiraft.v1.DescribeRegistryRequest\x1a&.multiraft.v1.DescribeRegistryResponseBAZ?github.com/multiraftd/multiraftd/proto/multiraft/v1;multiraftv1b\x06proto3"
 
 var (
 	file_multiraft_v1_admin_proto_rawDescOnce sync.Once
@@ -9342,279 +9473,283 @@ func file_multiraft_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_multiraft_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_multiraft_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 116)
 var file_multiraft_v1_admin_proto_goTypes = []any{
 	(ReplicaRole)(0),                        // 0: multiraft.v1.ReplicaRole
 	(MemberState)(0),                        // 1: multiraft.v1.MemberState
 	(DiskSpace)(0),                          // 2: multiraft.v1.DiskSpace
 	(AutomaticMoveReason)(0),                // 3: multiraft.v1.AutomaticMoveReason
-	(*DeleteRecordsRequest)(nil),            // 4: multiraft.v1.DeleteRecordsRequest
-	(*DeleteRecordsResponse)(nil),           // 5: multiraft.v1.DeleteRecordsResponse
-	(*GetTraceRequest)(nil),                 // 6: multiraft.v1.GetTraceRequest
-	(*TraceSpan)(nil),                       // 7: multiraft.v1.TraceSpan
-	(*TraceAttribute)(nil),                  // 8: multiraft.v1.TraceAttribute
-	(*GetTraceResponse)(nil),                // 9: multiraft.v1.GetTraceResponse
-	(*CreateTopicRequest)(nil),              // 10: multiraft.v1.CreateTopicRequest
-	(*MirrorSource)(nil),                    // 11: multiraft.v1.MirrorSource
-	(*MirrorSelection)(nil),                 // 12: multiraft.v1.MirrorSelection
-	(*NameFilter)(nil),                      // 13: multiraft.v1.NameFilter
-	(*ReplicaAssignment)(nil),               // 14: multiraft.v1.ReplicaAssignment
-	(*TopicSetting)(nil),                    // 15: multiraft.v1.TopicSetting
-	(*Retention)(nil),                       // 16: multiraft.v1.Retention
-	(*AlterTopicRequest)(nil),               // 17: multiraft.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),              // 18: multiraft.v1.AlterTopicResponse
-	(*AddPartitionsRequest)(nil),            // 19: multiraft.v1.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil),           // 20: multiraft.v1.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),              // 21: multiraft.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),             // 22: multiraft.v1.DeleteTopicResponse
-	(*UndeleteTopicRequest)(nil),            // 23: multiraft.v1.UndeleteTopicRequest
-	(*UndeleteTopicResponse)(nil),           // 24: multiraft.v1.UndeleteTopicResponse
-	(*ListDeletedTopicsRequest)(nil),        // 25: multiraft.v1.ListDeletedTopicsRequest
-	(*DeletedTopicSummary)(nil),             // 26: multiraft.v1.DeletedTopicSummary
-	(*ListDeletedTopicsResponse)(nil),       // 27: multiraft.v1.ListDeletedTopicsResponse
-	(*KeepDeletedTopicsRequest)(nil),        // 28: multiraft.v1.KeepDeletedTopicsRequest
-	(*KeepDeletedTopicsResponse)(nil),       // 29: multiraft.v1.KeepDeletedTopicsResponse
-	(*DescribeClusterDefaultsRequest)(nil),  // 30: multiraft.v1.DescribeClusterDefaultsRequest
-	(*DescribeClusterDefaultsResponse)(nil), // 31: multiraft.v1.DescribeClusterDefaultsResponse
-	(*AlterClusterDefaultsRequest)(nil),     // 32: multiraft.v1.AlterClusterDefaultsRequest
-	(*AlterClusterDefaultsResponse)(nil),    // 33: multiraft.v1.AlterClusterDefaultsResponse
-	(*AutoCreateBlock)(nil),                 // 34: multiraft.v1.AutoCreateBlock
-	(*ListAutoCreateBlocksRequest)(nil),     // 35: multiraft.v1.ListAutoCreateBlocksRequest
-	(*ListAutoCreateBlocksResponse)(nil),    // 36: multiraft.v1.ListAutoCreateBlocksResponse
-	(*UnblockAutoCreateRequest)(nil),        // 37: multiraft.v1.UnblockAutoCreateRequest
-	(*UnblockAutoCreateResponse)(nil),       // 38: multiraft.v1.UnblockAutoCreateResponse
-	(*BlockAutoCreateRequest)(nil),          // 39: multiraft.v1.BlockAutoCreateRequest
-	(*BlockAutoCreateResponse)(nil),         // 40: multiraft.v1.BlockAutoCreateResponse
-	(*CreateTopicResponse)(nil),             // 41: multiraft.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),               // 42: multiraft.v1.ListTopicsRequest
-	(*TopicSummary)(nil),                    // 43: multiraft.v1.TopicSummary
-	(*ListTopicsResponse)(nil),              // 44: multiraft.v1.ListTopicsResponse
-	(*ClusterStatusRequest)(nil),            // 45: multiraft.v1.ClusterStatusRequest
-	(*NodeInfo)(nil),                        // 46: multiraft.v1.NodeInfo
-	(*ClusterStatusResponse)(nil),           // 47: multiraft.v1.ClusterStatusResponse
-	(*ClusterHealthRequest)(nil),            // 48: multiraft.v1.ClusterHealthRequest
-	(*HealthReason)(nil),                    // 49: multiraft.v1.HealthReason
-	(*ClusterHealthResponse)(nil),           // 50: multiraft.v1.ClusterHealthResponse
-	(*DescribeGroupRequest)(nil),            // 51: multiraft.v1.DescribeGroupRequest
-	(*ReplicaStatus)(nil),                   // 52: multiraft.v1.ReplicaStatus
-	(*CopyProgress)(nil),                    // 53: multiraft.v1.CopyProgress
-	(*OldestTransaction)(nil),               // 54: multiraft.v1.OldestTransaction
-	(*ReplicaDetail)(nil),                   // 55: multiraft.v1.ReplicaDetail
-	(*MemberProgress)(nil),                  // 56: multiraft.v1.MemberProgress
-	(*EntrySummary)(nil),                    // 57: multiraft.v1.EntrySummary
-	(*DescribeGroupResponse)(nil),           // 58: multiraft.v1.DescribeGroupResponse
-	(*LostRange)(nil),                       // 59: multiraft.v1.LostRange
-	(*NodeStatusRequest)(nil),               // 60: multiraft.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),              // 61: multiraft.v1.NodeStatusResponse
-	(*FailedLogins)(nil),                    // 62: multiraft.v1.FailedLogins
-	(*LimitUsage)(nil),                      // 63: multiraft.v1.LimitUsage
-	(*ImpairedLink)(nil),                    // 64: multiraft.v1.ImpairedLink
-	(*NodeActivity)(nil),                    // 65: multiraft.v1.NodeActivity
-	(*Backlog)(nil),                         // 66: multiraft.v1.Backlog
-	(*SealingStatus)(nil),                   // 67: multiraft.v1.SealingStatus
-	(*SetSealingRequest)(nil),               // 68: multiraft.v1.SetSealingRequest
-	(*SetSealingResponse)(nil),              // 69: multiraft.v1.SetSealingResponse
-	(*RegisterNodeRequest)(nil),             // 70: multiraft.v1.RegisterNodeRequest
-	(*RegisterNodeResponse)(nil),            // 71: multiraft.v1.RegisterNodeResponse
-	(*JoinNodeRequest)(nil),                 // 72: multiraft.v1.JoinNodeRequest
-	(*JoinNodeResponse)(nil),                // 73: multiraft.v1.JoinNodeResponse
-	(*DrainNodeRequest)(nil),                // 74: multiraft.v1.DrainNodeRequest
-	(*DemoteNodeRequest)(nil),               // 75: multiraft.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),              // 76: multiraft.v1.DemoteNodeResponse
-	(*DrainNodeResponse)(nil),               // 77: multiraft.v1.DrainNodeResponse
-	(*RemoveNodeRequest)(nil),               // 78: multiraft.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),              // 79: multiraft.v1.RemoveNodeResponse
-	(*FinalizeUpgradeRequest)(nil),          // 80: multiraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),         // 81: multiraft.v1.FinalizeUpgradeResponse
-	(*CanStopRequest)(nil),                  // 82: multiraft.v1.CanStopRequest
-	(*CanStopResponse)(nil),                 // 83: multiraft.v1.CanStopResponse
-	(*MovePartitionRequest)(nil),            // 84: multiraft.v1.MovePartitionRequest
-	(*MovePartitionResponse)(nil),           // 85: multiraft.v1.MovePartitionResponse
-	(*TransferLeaderRequest)(nil),           // 86: multiraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),          // 87: multiraft.v1.TransferLeaderResponse
-	(*DescribeRebalancingRequest)(nil),      // 88: multiraft.v1.DescribeRebalancingRequest
-	(*AutomaticMove)(nil),                   // 89: multiraft.v1.AutomaticMove
-	(*AutomaticMoves)(nil),                  // 90: multiraft.v1.AutomaticMoves
-	(*PinnedPartition)(nil),                 // 91: multiraft.v1.PinnedPartition
-	(*DescribeRebalancingResponse)(nil),     // 92: multiraft.v1.DescribeRebalancingResponse
-	(*SetRebalancingRequest)(nil),           // 93: multiraft.v1.SetRebalancingRequest
-	(*SetRebalancingResponse)(nil),          // 94: multiraft.v1.SetRebalancingResponse
-	(*UnpinPartitionsRequest)(nil),          // 95: multiraft.v1.UnpinPartitionsRequest
-	(*UnpinPartitionsResponse)(nil),         // 96: multiraft.v1.UnpinPartitionsResponse
-	(*FindCorruptPackRequest)(nil),          // 97: multiraft.v1.FindCorruptPackRequest
-	(*FindCorruptPackResponse)(nil),         // 98: multiraft.v1.FindCorruptPackResponse
-	(*CorruptPack)(nil),                     // 99: multiraft.v1.CorruptPack
-	(*DropCorruptPackRequest)(nil),          // 100: multiraft.v1.DropCorruptPackRequest
-	(*DropCorruptPackResponse)(nil),         // 101: multiraft.v1.DropCorruptPackResponse
-	(*PartitionTiering)(nil),                // 102: multiraft.v1.PartitionTiering
-	(*RemoteStorageStatus)(nil),             // 103: multiraft.v1.RemoteStorageStatus
-	(*RemoteObject)(nil),                    // 104: multiraft.v1.RemoteObject
-	(*VerifyRemoteObjectsRequest)(nil),      // 105: multiraft.v1.VerifyRemoteObjectsRequest
-	(*VerifyRemoteObjectsResponse)(nil),     // 106: multiraft.v1.VerifyRemoteObjectsResponse
-	(*ClaimRemoteStorageRequest)(nil),       // 107: multiraft.v1.ClaimRemoteStorageRequest
-	(*ClaimRemoteStorageResponse)(nil),      // 108: multiraft.v1.ClaimRemoteStorageResponse
-	(*FindRemoteObjectRequest)(nil),         // 109: multiraft.v1.FindRemoteObjectRequest
-	(*FindRemoteObjectResponse)(nil),        // 110: multiraft.v1.FindRemoteObjectResponse
-	(*ListClientsRequest)(nil),              // 111: multiraft.v1.ListClientsRequest
-	(*ListClientsResponse)(nil),             // 112: multiraft.v1.ListClientsResponse
-	(*ClientUsage)(nil),                     // 113: multiraft.v1.ClientUsage
-	nil,                                     // 114: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 115: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	nil,                                     // 116: multiraft.v1.TopicSummary.RetentionDefaultsEntry
-	nil,                                     // 117: multiraft.v1.ClientUsage.RequestRatesEntry
+	(*DescribeRegistryRequest)(nil),         // 4: multiraft.v1.DescribeRegistryRequest
+	(*DescribeRegistryResponse)(nil),        // 5: multiraft.v1.DescribeRegistryResponse
+	(*DeleteRecordsRequest)(nil),            // 6: multiraft.v1.DeleteRecordsRequest
+	(*DeleteRecordsResponse)(nil),           // 7: multiraft.v1.DeleteRecordsResponse
+	(*GetTraceRequest)(nil),                 // 8: multiraft.v1.GetTraceRequest
+	(*TraceSpan)(nil),                       // 9: multiraft.v1.TraceSpan
+	(*TraceAttribute)(nil),                  // 10: multiraft.v1.TraceAttribute
+	(*GetTraceResponse)(nil),                // 11: multiraft.v1.GetTraceResponse
+	(*CreateTopicRequest)(nil),              // 12: multiraft.v1.CreateTopicRequest
+	(*MirrorSource)(nil),                    // 13: multiraft.v1.MirrorSource
+	(*MirrorSelection)(nil),                 // 14: multiraft.v1.MirrorSelection
+	(*NameFilter)(nil),                      // 15: multiraft.v1.NameFilter
+	(*ReplicaAssignment)(nil),               // 16: multiraft.v1.ReplicaAssignment
+	(*TopicSetting)(nil),                    // 17: multiraft.v1.TopicSetting
+	(*Retention)(nil),                       // 18: multiraft.v1.Retention
+	(*AlterTopicRequest)(nil),               // 19: multiraft.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),              // 20: multiraft.v1.AlterTopicResponse
+	(*AddPartitionsRequest)(nil),            // 21: multiraft.v1.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),           // 22: multiraft.v1.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),              // 23: multiraft.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),             // 24: multiraft.v1.DeleteTopicResponse
+	(*UndeleteTopicRequest)(nil),            // 25: multiraft.v1.UndeleteTopicRequest
+	(*UndeleteTopicResponse)(nil),           // 26: multiraft.v1.UndeleteTopicResponse
+	(*ListDeletedTopicsRequest)(nil),        // 27: multiraft.v1.ListDeletedTopicsRequest
+	(*DeletedTopicSummary)(nil),             // 28: multiraft.v1.DeletedTopicSummary
+	(*ListDeletedTopicsResponse)(nil),       // 29: multiraft.v1.ListDeletedTopicsResponse
+	(*KeepDeletedTopicsRequest)(nil),        // 30: multiraft.v1.KeepDeletedTopicsRequest
+	(*KeepDeletedTopicsResponse)(nil),       // 31: multiraft.v1.KeepDeletedTopicsResponse
+	(*DescribeClusterDefaultsRequest)(nil),  // 32: multiraft.v1.DescribeClusterDefaultsRequest
+	(*DescribeClusterDefaultsResponse)(nil), // 33: multiraft.v1.DescribeClusterDefaultsResponse
+	(*AlterClusterDefaultsRequest)(nil),     // 34: multiraft.v1.AlterClusterDefaultsRequest
+	(*AlterClusterDefaultsResponse)(nil),    // 35: multiraft.v1.AlterClusterDefaultsResponse
+	(*AutoCreateBlock)(nil),                 // 36: multiraft.v1.AutoCreateBlock
+	(*ListAutoCreateBlocksRequest)(nil),     // 37: multiraft.v1.ListAutoCreateBlocksRequest
+	(*ListAutoCreateBlocksResponse)(nil),    // 38: multiraft.v1.ListAutoCreateBlocksResponse
+	(*UnblockAutoCreateRequest)(nil),        // 39: multiraft.v1.UnblockAutoCreateRequest
+	(*UnblockAutoCreateResponse)(nil),       // 40: multiraft.v1.UnblockAutoCreateResponse
+	(*BlockAutoCreateRequest)(nil),          // 41: multiraft.v1.BlockAutoCreateRequest
+	(*BlockAutoCreateResponse)(nil),         // 42: multiraft.v1.BlockAutoCreateResponse
+	(*CreateTopicResponse)(nil),             // 43: multiraft.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),               // 44: multiraft.v1.ListTopicsRequest
+	(*TopicSummary)(nil),                    // 45: multiraft.v1.TopicSummary
+	(*ListTopicsResponse)(nil),              // 46: multiraft.v1.ListTopicsResponse
+	(*ClusterStatusRequest)(nil),            // 47: multiraft.v1.ClusterStatusRequest
+	(*NodeInfo)(nil),                        // 48: multiraft.v1.NodeInfo
+	(*ClusterStatusResponse)(nil),           // 49: multiraft.v1.ClusterStatusResponse
+	(*ClusterHealthRequest)(nil),            // 50: multiraft.v1.ClusterHealthRequest
+	(*HealthReason)(nil),                    // 51: multiraft.v1.HealthReason
+	(*ClusterHealthResponse)(nil),           // 52: multiraft.v1.ClusterHealthResponse
+	(*DescribeGroupRequest)(nil),            // 53: multiraft.v1.DescribeGroupRequest
+	(*ReplicaStatus)(nil),                   // 54: multiraft.v1.ReplicaStatus
+	(*CopyProgress)(nil),                    // 55: multiraft.v1.CopyProgress
+	(*OldestTransaction)(nil),               // 56: multiraft.v1.OldestTransaction
+	(*ReplicaDetail)(nil),                   // 57: multiraft.v1.ReplicaDetail
+	(*MemberProgress)(nil),                  // 58: multiraft.v1.MemberProgress
+	(*EntrySummary)(nil),                    // 59: multiraft.v1.EntrySummary
+	(*DescribeGroupResponse)(nil),           // 60: multiraft.v1.DescribeGroupResponse
+	(*LostRange)(nil),                       // 61: multiraft.v1.LostRange
+	(*NodeStatusRequest)(nil),               // 62: multiraft.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),              // 63: multiraft.v1.NodeStatusResponse
+	(*FailedLogins)(nil),                    // 64: multiraft.v1.FailedLogins
+	(*LimitUsage)(nil),                      // 65: multiraft.v1.LimitUsage
+	(*ImpairedLink)(nil),                    // 66: multiraft.v1.ImpairedLink
+	(*NodeActivity)(nil),                    // 67: multiraft.v1.NodeActivity
+	(*Backlog)(nil),                         // 68: multiraft.v1.Backlog
+	(*SealingStatus)(nil),                   // 69: multiraft.v1.SealingStatus
+	(*SetSealingRequest)(nil),               // 70: multiraft.v1.SetSealingRequest
+	(*SetSealingResponse)(nil),              // 71: multiraft.v1.SetSealingResponse
+	(*RegisterNodeRequest)(nil),             // 72: multiraft.v1.RegisterNodeRequest
+	(*RegisterNodeResponse)(nil),            // 73: multiraft.v1.RegisterNodeResponse
+	(*JoinNodeRequest)(nil),                 // 74: multiraft.v1.JoinNodeRequest
+	(*JoinNodeResponse)(nil),                // 75: multiraft.v1.JoinNodeResponse
+	(*DrainNodeRequest)(nil),                // 76: multiraft.v1.DrainNodeRequest
+	(*DemoteNodeRequest)(nil),               // 77: multiraft.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),              // 78: multiraft.v1.DemoteNodeResponse
+	(*DrainNodeResponse)(nil),               // 79: multiraft.v1.DrainNodeResponse
+	(*RemoveNodeRequest)(nil),               // 80: multiraft.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),              // 81: multiraft.v1.RemoveNodeResponse
+	(*FinalizeUpgradeRequest)(nil),          // 82: multiraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),         // 83: multiraft.v1.FinalizeUpgradeResponse
+	(*CanStopRequest)(nil),                  // 84: multiraft.v1.CanStopRequest
+	(*CanStopResponse)(nil),                 // 85: multiraft.v1.CanStopResponse
+	(*MovePartitionRequest)(nil),            // 86: multiraft.v1.MovePartitionRequest
+	(*MovePartitionResponse)(nil),           // 87: multiraft.v1.MovePartitionResponse
+	(*TransferLeaderRequest)(nil),           // 88: multiraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),          // 89: multiraft.v1.TransferLeaderResponse
+	(*DescribeRebalancingRequest)(nil),      // 90: multiraft.v1.DescribeRebalancingRequest
+	(*AutomaticMove)(nil),                   // 91: multiraft.v1.AutomaticMove
+	(*AutomaticMoves)(nil),                  // 92: multiraft.v1.AutomaticMoves
+	(*PinnedPartition)(nil),                 // 93: multiraft.v1.PinnedPartition
+	(*DescribeRebalancingResponse)(nil),     // 94: multiraft.v1.DescribeRebalancingResponse
+	(*SetRebalancingRequest)(nil),           // 95: multiraft.v1.SetRebalancingRequest
+	(*SetRebalancingResponse)(nil),          // 96: multiraft.v1.SetRebalancingResponse
+	(*UnpinPartitionsRequest)(nil),          // 97: multiraft.v1.UnpinPartitionsRequest
+	(*UnpinPartitionsResponse)(nil),         // 98: multiraft.v1.UnpinPartitionsResponse
+	(*FindCorruptPackRequest)(nil),          // 99: multiraft.v1.FindCorruptPackRequest
+	(*FindCorruptPackResponse)(nil),         // 100: multiraft.v1.FindCorruptPackResponse
+	(*CorruptPack)(nil),                     // 101: multiraft.v1.CorruptPack
+	(*DropCorruptPackRequest)(nil),          // 102: multiraft.v1.DropCorruptPackRequest
+	(*DropCorruptPackResponse)(nil),         // 103: multiraft.v1.DropCorruptPackResponse
+	(*PartitionTiering)(nil),                // 104: multiraft.v1.PartitionTiering
+	(*RemoteStorageStatus)(nil),             // 105: multiraft.v1.RemoteStorageStatus
+	(*RemoteObject)(nil),                    // 106: multiraft.v1.RemoteObject
+	(*VerifyRemoteObjectsRequest)(nil),      // 107: multiraft.v1.VerifyRemoteObjectsRequest
+	(*VerifyRemoteObjectsResponse)(nil),     // 108: multiraft.v1.VerifyRemoteObjectsResponse
+	(*ClaimRemoteStorageRequest)(nil),       // 109: multiraft.v1.ClaimRemoteStorageRequest
+	(*ClaimRemoteStorageResponse)(nil),      // 110: multiraft.v1.ClaimRemoteStorageResponse
+	(*FindRemoteObjectRequest)(nil),         // 111: multiraft.v1.FindRemoteObjectRequest
+	(*FindRemoteObjectResponse)(nil),        // 112: multiraft.v1.FindRemoteObjectResponse
+	(*ListClientsRequest)(nil),              // 113: multiraft.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),             // 114: multiraft.v1.ListClientsResponse
+	(*ClientUsage)(nil),                     // 115: multiraft.v1.ClientUsage
+	nil,                                     // 116: multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 117: multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	nil,                                     // 118: multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	nil,                                     // 119: multiraft.v1.ClientUsage.RequestRatesEntry
 }
 var file_multiraft_v1_admin_proto_depIdxs = []int32{
-	8,   // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
-	7,   // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
-	16,  // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
-	15,  // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	14,  // 4: multiraft.v1.CreateTopicRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
-	11,  // 5: multiraft.v1.CreateTopicRequest.mirror:type_name -> multiraft.v1.MirrorSource
-	12,  // 6: multiraft.v1.MirrorSource.selection:type_name -> multiraft.v1.MirrorSelection
-	13,  // 7: multiraft.v1.MirrorSelection.topics:type_name -> multiraft.v1.NameFilter
-	13,  // 8: multiraft.v1.MirrorSelection.groups:type_name -> multiraft.v1.NameFilter
-	15,  // 9: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
-	16,  // 10: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
-	15,  // 11: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
-	14,  // 12: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
-	26,  // 13: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
-	114, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
-	15,  // 15: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
-	115, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
-	34,  // 17: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	34,  // 18: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
-	16,  // 19: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
-	15,  // 20: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
-	116, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
-	43,  // 22: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
-	46,  // 23: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	49,  // 24: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
-	49,  // 25: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
-	49,  // 26: multiraft.v1.ClusterHealthResponse.problems:type_name -> multiraft.v1.HealthReason
+	10,  // 0: multiraft.v1.TraceSpan.attributes:type_name -> multiraft.v1.TraceAttribute
+	9,   // 1: multiraft.v1.GetTraceResponse.spans:type_name -> multiraft.v1.TraceSpan
+	18,  // 2: multiraft.v1.CreateTopicRequest.retention:type_name -> multiraft.v1.Retention
+	17,  // 3: multiraft.v1.CreateTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	16,  // 4: multiraft.v1.CreateTopicRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	13,  // 5: multiraft.v1.CreateTopicRequest.mirror:type_name -> multiraft.v1.MirrorSource
+	14,  // 6: multiraft.v1.MirrorSource.selection:type_name -> multiraft.v1.MirrorSelection
+	15,  // 7: multiraft.v1.MirrorSelection.topics:type_name -> multiraft.v1.NameFilter
+	15,  // 8: multiraft.v1.MirrorSelection.groups:type_name -> multiraft.v1.NameFilter
+	17,  // 9: multiraft.v1.AlterTopicRequest.settings:type_name -> multiraft.v1.TopicSetting
+	18,  // 10: multiraft.v1.AlterTopicResponse.retention:type_name -> multiraft.v1.Retention
+	17,  // 11: multiraft.v1.AlterTopicResponse.settings:type_name -> multiraft.v1.TopicSetting
+	16,  // 12: multiraft.v1.AddPartitionsRequest.assignments:type_name -> multiraft.v1.ReplicaAssignment
+	28,  // 13: multiraft.v1.ListDeletedTopicsResponse.topics:type_name -> multiraft.v1.DeletedTopicSummary
+	116, // 14: multiraft.v1.DescribeClusterDefaultsResponse.defaults:type_name -> multiraft.v1.DescribeClusterDefaultsResponse.DefaultsEntry
+	17,  // 15: multiraft.v1.AlterClusterDefaultsRequest.changes:type_name -> multiraft.v1.TopicSetting
+	117, // 16: multiraft.v1.AlterClusterDefaultsResponse.defaults:type_name -> multiraft.v1.AlterClusterDefaultsResponse.DefaultsEntry
+	36,  // 17: multiraft.v1.ListAutoCreateBlocksResponse.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	36,  // 18: multiraft.v1.BlockAutoCreateRequest.blocks:type_name -> multiraft.v1.AutoCreateBlock
+	18,  // 19: multiraft.v1.TopicSummary.retention:type_name -> multiraft.v1.Retention
+	17,  // 20: multiraft.v1.TopicSummary.settings:type_name -> multiraft.v1.TopicSetting
+	118, // 21: multiraft.v1.TopicSummary.retention_defaults:type_name -> multiraft.v1.TopicSummary.RetentionDefaultsEntry
+	45,  // 22: multiraft.v1.ListTopicsResponse.topics:type_name -> multiraft.v1.TopicSummary
+	48,  // 23: multiraft.v1.ClusterStatusResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	51,  // 24: multiraft.v1.ClusterHealthResponse.reasons:type_name -> multiraft.v1.HealthReason
+	51,  // 25: multiraft.v1.ClusterHealthResponse.notes:type_name -> multiraft.v1.HealthReason
+	51,  // 26: multiraft.v1.ClusterHealthResponse.problems:type_name -> multiraft.v1.HealthReason
 	0,   // 27: multiraft.v1.ReplicaStatus.role:type_name -> multiraft.v1.ReplicaRole
-	55,  // 28: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
-	54,  // 29: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
-	53,  // 30: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
-	102, // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
-	56,  // 32: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
-	57,  // 33: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
+	57,  // 28: multiraft.v1.ReplicaStatus.detail:type_name -> multiraft.v1.ReplicaDetail
+	56,  // 29: multiraft.v1.ReplicaStatus.oldest_transaction:type_name -> multiraft.v1.OldestTransaction
+	55,  // 30: multiraft.v1.ReplicaStatus.copied:type_name -> multiraft.v1.CopyProgress
+	104, // 31: multiraft.v1.ReplicaStatus.tiering:type_name -> multiraft.v1.PartitionTiering
+	58,  // 32: multiraft.v1.ReplicaDetail.members:type_name -> multiraft.v1.MemberProgress
+	59,  // 33: multiraft.v1.ReplicaDetail.entries:type_name -> multiraft.v1.EntrySummary
 	1,   // 34: multiraft.v1.MemberProgress.state:type_name -> multiraft.v1.MemberState
-	52,  // 35: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	59,  // 36: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
-	111, // 37: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
-	52,  // 38: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
-	49,  // 39: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
+	54,  // 35: multiraft.v1.DescribeGroupResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	61,  // 36: multiraft.v1.DescribeGroupResponse.lost:type_name -> multiraft.v1.LostRange
+	113, // 37: multiraft.v1.NodeStatusRequest.clients:type_name -> multiraft.v1.ListClientsRequest
+	54,  // 38: multiraft.v1.NodeStatusResponse.replicas:type_name -> multiraft.v1.ReplicaStatus
+	51,  // 39: multiraft.v1.NodeStatusResponse.findings:type_name -> multiraft.v1.HealthReason
 	2,   // 40: multiraft.v1.NodeStatusResponse.disk_space:type_name -> multiraft.v1.DiskSpace
-	49,  // 41: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
-	49,  // 42: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
-	67,  // 43: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
-	65,  // 44: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
-	103, // 45: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
-	64,  // 46: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
-	63,  // 47: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
-	112, // 48: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
-	62,  // 49: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
-	66,  // 50: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
-	66,  // 51: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
-	46,  // 52: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	53,  // 53: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
-	49,  // 54: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	49,  // 55: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	49,  // 56: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	53,  // 57: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
+	51,  // 41: multiraft.v1.NodeStatusResponse.consumer_notes:type_name -> multiraft.v1.HealthReason
+	51,  // 42: multiraft.v1.NodeStatusResponse.queue_notes:type_name -> multiraft.v1.HealthReason
+	69,  // 43: multiraft.v1.NodeStatusResponse.sealing:type_name -> multiraft.v1.SealingStatus
+	67,  // 44: multiraft.v1.NodeStatusResponse.activity:type_name -> multiraft.v1.NodeActivity
+	105, // 45: multiraft.v1.NodeStatusResponse.remote_storage:type_name -> multiraft.v1.RemoteStorageStatus
+	66,  // 46: multiraft.v1.NodeStatusResponse.impaired_links:type_name -> multiraft.v1.ImpairedLink
+	65,  // 47: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
+	114, // 48: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
+	64,  // 49: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
+	68,  // 50: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
+	68,  // 51: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
+	48,  // 52: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	55,  // 53: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
+	51,  // 54: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	51,  // 55: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	51,  // 56: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	55,  // 57: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
 	3,   // 58: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	89,  // 59: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	90,  // 60: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	90,  // 61: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	90,  // 62: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	91,  // 63: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	90,  // 64: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
-	99,  // 65: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	99,  // 66: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	104, // 67: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	104, // 68: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	104, // 69: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	113, // 70: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
-	113, // 71: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
-	117, // 72: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
-	10,  // 73: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	17,  // 74: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	19,  // 75: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	21,  // 76: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	23,  // 77: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	25,  // 78: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	28,  // 79: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	30,  // 80: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	32,  // 81: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	35,  // 82: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	37,  // 83: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	39,  // 84: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	42,  // 85: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	45,  // 86: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	48,  // 87: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	51,  // 88: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	60,  // 89: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	70,  // 90: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	72,  // 91: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	74,  // 92: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	75,  // 93: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
-	78,  // 94: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	80,  // 95: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	82,  // 96: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	84,  // 97: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	86,  // 98: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	88,  // 99: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	93,  // 100: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	68,  // 101: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	95,  // 102: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	105, // 103: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	109, // 104: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	107, // 105: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	97,  // 106: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	100, // 107: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	4,   // 108: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	6,   // 109: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	111, // 110: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
-	41,  // 111: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	18,  // 112: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	20,  // 113: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	22,  // 114: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	24,  // 115: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	27,  // 116: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	29,  // 117: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	31,  // 118: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	33,  // 119: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	36,  // 120: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	38,  // 121: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	40,  // 122: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	44,  // 123: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	47,  // 124: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	50,  // 125: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	58,  // 126: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	61,  // 127: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	71,  // 128: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	73,  // 129: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	77,  // 130: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	76,  // 131: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
-	79,  // 132: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	81,  // 133: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	83,  // 134: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	85,  // 135: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	87,  // 136: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	92,  // 137: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	94,  // 138: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	69,  // 139: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	96,  // 140: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	106, // 141: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	110, // 142: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	108, // 143: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	98,  // 144: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	101, // 145: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	5,   // 146: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	9,   // 147: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	112, // 148: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
-	111, // [111:149] is the sub-list for method output_type
-	73,  // [73:111] is the sub-list for method input_type
+	91,  // 59: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	92,  // 60: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	92,  // 61: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	92,  // 62: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	93,  // 63: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	92,  // 64: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
+	101, // 65: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	101, // 66: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	106, // 67: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	106, // 68: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	106, // 69: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	115, // 70: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
+	115, // 71: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
+	119, // 72: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
+	12,  // 73: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	19,  // 74: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	21,  // 75: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	23,  // 76: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	25,  // 77: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	27,  // 78: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	30,  // 79: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	32,  // 80: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	34,  // 81: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	37,  // 82: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	39,  // 83: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	41,  // 84: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	44,  // 85: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	47,  // 86: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	50,  // 87: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	53,  // 88: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	62,  // 89: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	72,  // 90: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	74,  // 91: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	76,  // 92: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	77,  // 93: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	80,  // 94: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	82,  // 95: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	84,  // 96: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	86,  // 97: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	88,  // 98: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	90,  // 99: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	95,  // 100: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	70,  // 101: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	97,  // 102: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	107, // 103: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	111, // 104: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	109, // 105: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	99,  // 106: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	102, // 107: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	6,   // 108: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	8,   // 109: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	113, // 110: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
+	4,   // 111: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
+	43,  // 112: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	20,  // 113: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	22,  // 114: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	24,  // 115: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	26,  // 116: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	29,  // 117: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	31,  // 118: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	33,  // 119: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	35,  // 120: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	38,  // 121: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	40,  // 122: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	42,  // 123: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	46,  // 124: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	49,  // 125: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	52,  // 126: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	60,  // 127: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	63,  // 128: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	73,  // 129: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	75,  // 130: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	79,  // 131: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	78,  // 132: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	81,  // 133: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	83,  // 134: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	85,  // 135: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	87,  // 136: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	89,  // 137: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	94,  // 138: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	96,  // 139: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	71,  // 140: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	98,  // 141: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	108, // 142: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	112, // 143: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	110, // 144: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	100, // 145: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	103, // 146: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	7,   // 147: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	11,  // 148: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	114, // 149: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
+	5,   // 150: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
+	112, // [112:151] is the sub-list for method output_type
+	73,  // [73:112] is the sub-list for method input_type
 	73,  // [73:73] is the sub-list for extension type_name
 	73,  // [73:73] is the sub-list for extension extendee
 	0,   // [0:73] is the sub-list for field type_name
@@ -9625,36 +9760,36 @@ func file_multiraft_v1_admin_proto_init() {
 	if File_multiraft_v1_admin_proto != nil {
 		return
 	}
-	file_multiraft_v1_admin_proto_msgTypes[4].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[6].OneofWrappers = []any{
 		(*TraceAttribute_Text)(nil),
 		(*TraceAttribute_Number)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
-	file_multiraft_v1_admin_proto_msgTypes[11].OneofWrappers = []any{}
-	file_multiraft_v1_admin_proto_msgTypes[13].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[8].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[13].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[15].OneofWrappers = []any{
 		(*AlterTopicRequest_Name)(nil),
 		(*AlterTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[15].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[17].OneofWrappers = []any{
 		(*AddPartitionsRequest_Name)(nil),
 		(*AddPartitionsRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[17].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[19].OneofWrappers = []any{
 		(*DeleteTopicRequest_Name)(nil),
 		(*DeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[19].OneofWrappers = []any{
+	file_multiraft_v1_admin_proto_msgTypes[21].OneofWrappers = []any{
 		(*UndeleteTopicRequest_Name)(nil),
 		(*UndeleteTopicRequest_TopicId)(nil),
 	}
-	file_multiraft_v1_admin_proto_msgTypes[91].OneofWrappers = []any{}
+	file_multiraft_v1_admin_proto_msgTypes[93].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_admin_proto_rawDesc), len(file_multiraft_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   114,
+			NumMessages:   116,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -59,6 +59,7 @@ const (
 	AdminService_DeleteRecords_FullMethodName           = "/multiraft.v1.AdminService/DeleteRecords"
 	AdminService_GetTrace_FullMethodName                = "/multiraft.v1.AdminService/GetTrace"
 	AdminService_ListClients_FullMethodName             = "/multiraft.v1.AdminService/ListClients"
+	AdminService_DescribeRegistry_FullMethodName        = "/multiraft.v1.AdminService/DescribeRegistry"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -228,6 +229,9 @@ type AdminServiceClient interface {
 	GetTrace(ctx context.Context, in *GetTraceRequest, opts ...grpc.CallOption) (*GetTraceResponse, error)
 	// ListClients ranks the users and client IDs by their recent load on all nodes.
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsResponse, error)
+	// DescribeRegistry returns the port of this node's schema registry, and whether a topic has schemas.
+	// The node does not forward the call.
+	DescribeRegistry(ctx context.Context, in *DescribeRegistryRequest, opts ...grpc.CallOption) (*DescribeRegistryResponse, error)
 }
 
 type adminServiceClient struct {
@@ -618,6 +622,16 @@ func (c *adminServiceClient) ListClients(ctx context.Context, in *ListClientsReq
 	return out, nil
 }
 
+func (c *adminServiceClient) DescribeRegistry(ctx context.Context, in *DescribeRegistryRequest, opts ...grpc.CallOption) (*DescribeRegistryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeRegistryResponse)
+	err := c.cc.Invoke(ctx, AdminService_DescribeRegistry_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServiceServer is the server API for AdminService service.
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
@@ -785,6 +799,9 @@ type AdminServiceServer interface {
 	GetTrace(context.Context, *GetTraceRequest) (*GetTraceResponse, error)
 	// ListClients ranks the users and client IDs by their recent load on all nodes.
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error)
+	// DescribeRegistry returns the port of this node's schema registry, and whether a topic has schemas.
+	// The node does not forward the call.
+	DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error)
 	mustEmbedUnimplementedAdminServiceServer()
 }
 
@@ -908,6 +925,9 @@ func (UnimplementedAdminServiceServer) GetTrace(context.Context, *GetTraceReques
 }
 func (UnimplementedAdminServiceServer) ListClients(context.Context, *ListClientsRequest) (*ListClientsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListClients not implemented")
+}
+func (UnimplementedAdminServiceServer) DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeRegistry not implemented")
 }
 func (UnimplementedAdminServiceServer) mustEmbedUnimplementedAdminServiceServer() {}
 func (UnimplementedAdminServiceServer) testEmbeddedByValue()                      {}
@@ -1614,6 +1634,24 @@ func _AdminService_ListClients_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_DescribeRegistry_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeRegistryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).DescribeRegistry(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_DescribeRegistry_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).DescribeRegistry(ctx, req.(*DescribeRegistryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AdminService_ServiceDesc is the grpc.ServiceDesc for AdminService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1772,6 +1810,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListClients",
 			Handler:    _AdminService_ListClients_Handler,
+		},
+		{
+			MethodName: "DescribeRegistry",
+			Handler:    _AdminService_DescribeRegistry_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

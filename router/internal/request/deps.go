@@ -2,6 +2,7 @@ package request
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"time"
 
@@ -63,11 +64,13 @@ type Config struct {
 	ImpairedLinks                           func() []*multiraftv1.ImpairedLink // may be nil
 	ClusterID                               string
 	DisasterRecoveryNumber, NodeStartNumber uint64
-	// InKubernetes selects the advice in health findings.
-	InKubernetes     bool
-	AcceptsPlaintext bool
-	HasNodeCert      func() bool
-	KafkaAddrs       []string
+	// InKubernetes and IsDevelopment select the advice in health findings.
+	InKubernetes         bool
+	IsDevelopment        bool
+	AcceptsPlaintext     bool
+	HasNodeCert          func() bool
+	KafkaAddrs           []string
+	ClientPort, HTTPPort uint16 // 0 without a listener
 
 	// RemoteStorage is nil if the node has none. RemoteCacheBytes limits the memory for remote records.
 	RemoteStorage    *tiering.Storage
@@ -76,9 +79,10 @@ type Config struct {
 
 	KafkaListenerOpen func() bool
 
-	RegistryNotes     func() []*multiraftv1.HealthReason
-	RegistryUsage     func() capacity.Usage // may be nil
-	RegistryOwnsTopic func(topicID uint64) bool
+	RegistryNotes      func() []*multiraftv1.HealthReason
+	RegistryUsage      func() capacity.Usage // may be nil
+	RegistryOwnsTopic  func(topicID uint64) bool
+	RegistryHasSubject func(ctx context.Context, subject string) bool // may be nil
 
 	// LargestBatchBytes is the size of the largest batch for which this node has memory. With 0, no
 	// topic can raise the next two limits.

@@ -174,6 +174,13 @@ var adminService = newService("AdminService", []*RPC{
 		}),
 	},
 	{
+		Name:      "DescribeRegistry",
+		Purpose:   "Returns the port of the node's [schema registry](registry.md), and whether a topic has schemas.",
+		HandledBy: "StatusReporter",
+		Requires:  []Permission{anyCaller}, // the registry hides the subjects that the caller may not describe
+		Reasons:   nodeReasons(),
+	},
+	{
 		Name: "ClusterStatus",
 		Purpose: "Returns the nodes, how many Raft groups each node leads, and any leaderless or under-replicated " +
 			"Raft groups.",
