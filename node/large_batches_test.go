@@ -158,6 +158,19 @@ func TestRestoreOfLargeRecordsNeedsOnlyMemory(t *testing.T) {
 	})
 }
 
+// The nodes of "multiraftd dev" share its --memory, so the advice must be for all three.
+func TestMemoryAdviceCoversAllDevNodes(t *testing.T) {
+	runQueueIntegration(t, func(t *testing.T) {
+		_, q := startJobCluster(t, 3, func(cfg *Config) { cfg.MemoryBytes, cfg.Development = 384<<20, true })
+		q.create(1, 3)
+		(&largeTopic{jobQueue: q}).alterTopic("jobs", map[string]string{"max.message.bytes": "16777216"})
+		testkit.Eventually(t, "health names the memory of the process", func() bool {
+			health, err := q.ClusterHealth(q.ctx)
+			return err == nil && strings.Contains(health.String(), "restart multiraftd dev with --memory 1536MiB")
+		})
+	})
+}
+
 func TestNodeWithLeastMemoryLimitsBatches(t *testing.T) {
 	runQueueIntegration(t, func(t *testing.T) {
 		_, q := startJobCluster(t, 3, func(cfg *Config) {

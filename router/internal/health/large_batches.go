@@ -12,7 +12,8 @@ import (
 )
 
 // largeBatchNotes reports the nodes that have too little memory for the batches that a topic allows.
-func largeBatchNotes(meta *metadata.State) []*multiraftv1.HealthReason {
+// The nodes of a development cluster share the --memory of one process.
+func largeBatchNotes(meta *metadata.State, isDevelopment bool) []*multiraftv1.HealthReason {
 	topic, wantedBytes := "", 0
 	for _, t := range meta.TopicsByName() {
 		bytes := settings.EffectiveAppendRules(meta, t.GetConfig()).BatchBytesMax
@@ -25,11 +26,16 @@ func largeBatchNotes(meta *metadata.State) []*multiraftv1.HealthReason {
 	neededBytes := min(wantedBytes, recordbatch.LargeBatchBytesMax)
 	for _, n := range meta.Nodes() {
 		if limit := int(n.GetBatchBytesMax()); limit > 0 && limit < neededBytes {
+			process, nodeCount := fmt.Sprint("node ", n.GetNodeId()), 1
+			if isDevelopment {
+				process, nodeCount = "multiraftd dev", len(meta.Nodes())
+			}
+
 			notes.Add(fmt.Sprintf("node %d has too little memory for the batches of topic %s", n.GetNodeId(), topic),
 				fmt.Sprintf("the topic's %s is %d, but batches of more than %d bytes are rejected on all nodes",
 					topicsetting.MaxMessageBytes, wantedBytes, limit),
-				fmt.Sprintf("restart node %d with --memory %s or more, or lower the topic's %s",
-					n.GetNodeId(), settings.MemoryForBatch(neededBytes), topicsetting.MaxMessageBytes))
+				fmt.Sprintf("restart %s with --memory %s or more, or lower the topic's %s",
+					process, settings.MemoryForBatch(neededBytes*nodeCount), topicsetting.MaxMessageBytes))
 		}
 	}
 	return notes.findingsWithOverflowSummary()

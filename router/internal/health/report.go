@@ -42,7 +42,8 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 	notes = slices.Concat(notes, c.plaintextListenerNotes(), blockedAutoCreationNotes(c.meta.AutoCreateBlocks()),
 		uncompactedTopicNotes(c.meta.Topics(), max(c.meta.Version(), c.localClusterVersion)),
 		longTransactionNotes(c.raftGroups, c.nowMillis), MergeConsumerLagNotes(c.nodes, c.statusByNode), c.queueNotes(),
-		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta), c.kafkaAuthNotes(), c.demotionNotes(),
+		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta, c.isDevelopment), c.kafkaAuthNotes(),
+		c.demotionNotes(),
 		c.leaderPreferenceNotes(),
 		c.limitNotes(), c.failedLoginNotes())
 

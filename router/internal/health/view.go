@@ -25,6 +25,7 @@ type ClusterView struct {
 	stoppingNodes       []raftcore.NodeID
 	replacements        map[raftcore.NodeID]replacement // by replaced node
 	platform            remedy.Platform
+	isDevelopment       bool
 	mergesByCause       bool
 }
 
@@ -74,15 +75,17 @@ type ClusterViewInput struct {
 	// StatusByNode holds the status of each node that responded.
 	StatusByNode map[raftcore.NodeID]*multiraftv1.NodeStatusResponse
 	// ReplicaNodes returns the nodes that should have a replica of a Raft group.
-	ReplicaNodes func(raftcore.GroupID) []raftcore.NodeID
-	NowMillis    int64 // when the responses were collected, in Unix milliseconds
-	InKubernetes bool  // whether LocalNode runs in a pod
+	ReplicaNodes  func(raftcore.GroupID) []raftcore.NodeID
+	NowMillis     int64 // when the responses were collected, in Unix milliseconds
+	InKubernetes  bool  // whether LocalNode runs in a pod
+	IsDevelopment bool  // whether all nodes run in one process
 }
 
 // NewClusterView combines the nodes' responses into the state of each Raft group.
 func NewClusterView(in ClusterViewInput) *ClusterView {
 	c := &ClusterView{
 		localNode:           in.LocalNode,
+		isDevelopment:       in.IsDevelopment,
 		nodes:               in.Meta.Nodes(),
 		meta:                in.Meta,
 		localClusterVersion: in.ClusterVersion,

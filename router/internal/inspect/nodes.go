@@ -146,6 +146,7 @@ func (s *Collector) retryStatusQueriesViaRelay(
 func (s *Collector) collectClusterView(ctx context.Context) *health.ClusterView {
 	in := NewClusterViewInput(s.backend)
 	in.InKubernetes = s.cfg.InKubernetes
+	in.IsDevelopment = s.cfg.IsDevelopment
 	all := in.Nodes
 	alive := slices.DeleteFunc(slices.Clone(all), func(n raftcore.NodeID) bool {
 		return n != in.LocalNode && !s.backend.Liveness().Alive(n)
