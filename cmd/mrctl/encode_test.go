@@ -1,8 +1,17 @@
 package main
 
 import (
+	"errors"
+	"slices"
 	"strings"
 	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/node"
+	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/nodes"
 )
 
 const paymentSchema = `{"type":"record","name":"P","fields":[{"name":"at","type":
@@ -74,4 +83,63 @@ func TestAppendEncodeFlags(t *testing.T) {
 	f.call("PUT", "/mode/ruled", `{"mode":"IMPORT"}`)
 	f.call("POST", "/subjects/ruled/versions", `{"schema":"\"null\"","id":99,"ruleSet":{"domainRules":[{"name":"e"}]}}`)
 	f.wantAppend("--encode --subject ruled", "null", 1, "rule set")
+}
+
+func TestPlainTextInTopicWithSchemaWarns(t *testing.T) {
+	f := startSchemaFixture(t)
+	run := func(stdin, line string, want ...string) {
+		t.Helper()
+		r := f.runAs("", "", stdin, strings.Fields(line)...)
+		isMissing := func(text string) bool { return !strings.Contains(r.stderr, text) }
+		if r.exitCode != 0 || strings.Count(r.stderr, "schema ID") != len(want) ||
+			slices.ContainsFunc(want, isMissing) {
+			t.Errorf("mrctl %s = %+v, want only the warnings %q", line, r, want)
+		}
+	}
+
+	// The node has no default ports, and no command gets --registry.
+	run("", "topic create t --partitions 1")
+	run("a\n", "produce t")
+	run("", "consume t --decode")
+	run("", "schema register t-value "+f.writeFile("v.avsc", `"int"`))
+
+	run("1\n", "produce t --encode --key k")
+	run("2\n3\n", "produce t", "line 1: the value has no schema ID, although subject t-value exists")
+	run("4\n", "produce t --at 4", "use --encode")
+	run("5\n", "produce t --input bytes")
+	run("\n", "produce t --key k --tombstone")
+	run("", "consume t --decode --from 1 --to 4", "offset 2: the value", "offset 3: the value")
+
+	run("", "schema register t-key "+f.writeFile("k.avsc", `"int"`))
+	run("6\n", "produce t --encode --key k", "use --encode-key")
+
+	f.url = "http://" + f.httpAddr + "/v1/topics/t/records"
+	for body, wantsWarning := range map[string]bool{"7": true, "\x00\x00\x00\x00\x01\x0e": false} {
+		if got := f.call("POST", "", body); strings.Contains(got, `"warning":"the value`) != wantsWarning {
+			t.Errorf("POST %q = %s, want a warning: %t", body, got, wantsWarning)
+		}
+	}
+}
+
+func TestSchemaWarningNeedsPermission(t *testing.T) {
+	f := startSchemaFixture(t, func(cfg *node.Config) {
+		cfg.Authorization, cfg.Admins, cfg.User, cfg.Password = true, []string{"User:root"}, "root", "first"
+	})
+	f.rootPasswordFile = f.writeFile("root.password", "first")
+	f.runAsRoot("schema", "register", "t-value", f.writeFile("v.avsc", `"int"`))
+
+	for user, want := range map[string]bool{"root": true, "": false} {
+		cfg := client.Config{Addrs: []string{f.addr}, DialOptions: []grpc.DialOption{nodes.DialOption(t)}}
+		if user != "" {
+			cfg.User, cfg.Password = user, "first"
+		}
+
+		c, err := client.Open(cfg)
+		testkit.Must(t, err)
+		got, err := c.DescribeRegistry(t.Context(), "t")
+		testkit.Must(t, errors.Join(err, c.Close()))
+		if got.GetHasValueSchema() != want {
+			t.Errorf("DescribeRegistry(t) as %q = %v, want has_value_schema %t", user, got, want)
+		}
+	}
 }

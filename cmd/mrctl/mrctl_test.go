@@ -360,6 +360,7 @@ func TestAppendStopsAtOversizedLine(t *testing.T) {
 	for _, size := range []int{1001, records.LineBufferBytes + 1, 3 * records.LineBufferBytes} {
 		r := c.run(strings.NewReader("ok\n"+strings.Repeat("x", size)+"\nnever\n"), "append", "t")
 		if r.exitCode != cli.ExitFailed || !strings.Contains(r.stderr, "line 2") ||
+			!strings.Contains(r.stderr, "mrctl topic alter t --config max.message.bytes=") ||
 			!strings.Contains(r.stderr, "appended 1 records") {
 			t.Errorf("append with an oversized line of %d bytes = %+v, want ExitFailed at line 2 and 1 record appended",
 				size, r)

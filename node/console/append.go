@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/internal/recordheader"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/partitioner"
 	"github.com/multiraftd/multiraftd/proto/trace"
@@ -89,18 +89,14 @@ func parseHeaders(text string) (headers []*multiraftv1.Header, err error) {
 			continue
 		}
 
-		separator := strings.IndexAny(line, ":=")
-		isJSON := strings.ContainsAny(line[:1], `{["`)
-		if separator <= 0 || isJSON || !utf8.ValidString(line) {
+		name, value, ok := recordheader.Parse(line)
+		if !ok {
 			return nil, usageError(fmt.Sprintf(
 				"nothing was appended: line %d of the headers must be text of the form NAME: VALUE, not %.40q",
 				i+1, line))
 		}
 
-		headers = append(headers, &multiraftv1.Header{
-			Key:   strings.TrimSpace(line[:separator]),
-			Value: []byte(strings.TrimSpace(line[separator+1:])),
-		})
+		headers = append(headers, &multiraftv1.Header{Key: name, Value: []byte(value)})
 	}
 	return headers, nil
 }

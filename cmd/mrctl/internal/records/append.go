@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
+	"github.com/multiraftd/multiraftd/internal/recordheader"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -60,8 +61,12 @@ type appendOptions struct {
 	keyEncoding, valueEncoding partEncoding
 	registryURL                string
 
-	delay   time.Duration
-	headers []client.Header // of every record
+	// uncheckedParts holds "key" and "value" if they have a schema, until a record lacks its ID.
+	uncheckedParts []string
+
+	delay       time.Duration
+	headerTexts []string        // the values of --header
+	headers     []client.Header // of every record
 }
 
 const appendHelp = `Produce each line of stdin as one record. Each record is stored exactly once, and each
@@ -88,7 +93,8 @@ given offset. Otherwise nothing is stored, and the error shows where the partiti
 
 With --encode, each line is JSON, as "mrctl consume --decode" prints it. mrctl stores it as
 Avro, Protobuf or JSON with the ID of the latest schema of the subject TOPIC-value. It
-skips blank lines, and stops at the first line that does not fit the schema.`
+skips blank lines, and stops at the first line that does not fit the schema. Without
+--encode, mrctl warns if the topic has a schema.`
 
 // NewAppendCommand returns the "mrctl produce" command.
 func NewAppendCommand(o *cli.Options) *cobra.Command {
@@ -102,6 +108,7 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 			"mrctl produce orders < orders.txt",
 			"echo hello | mrctl produce orders",
 			`printf 'user1\thello\n' | mrctl produce orders --key-separator '\t'`,
+			"echo hello | mrctl produce orders --header source=shop --header version=2",
 			"echo | mrctl produce prices --key pear --tombstone",
 			"echo shipped | mrctl produce orders --partition 0 --at 42",
 			`echo '{"cents":42}' | mrctl produce payments --encode`,
@@ -136,6 +143,8 @@ func NewAppendCommand(o *cli.Options) *cobra.Command {
 	f.StringVar(&a.keySeparator, "key-separator", "",
 		"split each line into key and value at the first `separator`. Escapes such as \\t and \\x1f are allowed. "+
 			"A line without the separator has no key")
+	f.StringArrayVarP(&a.headerTexts, "header", "H", nil,
+		"add the header `NAME=VALUE` or NAME:VALUE to every record; can be repeated")
 	f.BoolVar(&a.emptyValueIsTombstone, "tombstone", false,
 		"store an empty value as null, which deletes the record's key from a compacted topic; "+
 			"requires --key or --key-separator")
@@ -189,7 +198,23 @@ func (a *appendOptions) validate(cmd *cobra.Command) error {
 	if cmd.Flags().Changed("key-separator") {
 		a.keySeparator, err = parseSeparator(a.keySeparator)
 	}
-	return cli.UsageError(cmp.Or(err, a.validateEncodingFlags(cmd.Flags())))
+	return cli.UsageError(cmp.Or(err, a.parseHeaders(cmd.Flags().Changed("delay")),
+		a.validateEncodingFlags(cmd.Flags())))
+}
+
+func (a *appendOptions) parseHeaders(hasDelay bool) error {
+	for _, text := range a.headerTexts {
+		name, value, ok := recordheader.Parse(text)
+		if !ok {
+			return fmt.Errorf("--header must be text of the form NAME=VALUE, not %.80q", text)
+		}
+		if hasDelay && name == queuecontrol.DelayHeader {
+			return fmt.Errorf("--delay and --header %s cannot be used together", name)
+		}
+
+		a.headers = append(a.headers, client.Header{Key: name, Value: []byte(value)})
+	}
+	return nil
 }
 
 func (a *appendOptions) addDelayHeader(ctx context.Context, c *client.Client) error {
@@ -284,6 +309,7 @@ func (a *appendOptions) produce(ctx context.Context, c *client.Client, stdin io.
 			"the cluster does not accept compressed records until its upgrade is finalized (mrctl cluster finalize)")
 	}
 
+	a.findSchemas(open, c)
 	feeding, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 

@@ -53,6 +53,7 @@ func (a *appendOptions) appendStdinAt(cmd *cobra.Command, c *client.Client, offs
 		return cli.UsageError(fmt.Errorf("--at requires --partition, because topic %s has %d partitions", a.topic, n))
 	}
 
+	a.findSchemas(describeCtx, c)
 	records, err := a.awaitBatch(cmd, int(topic.GetRecordBytesMax()))
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/pflag"
@@ -15,7 +16,9 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -122,6 +125,41 @@ func (a *appendOptions) loadEncoders(ctx context.Context) error {
 	return nil
 }
 
+// findSchemas sets a.uncheckedParts. It uses gRPC, because a producer may be unable to reach the
+// registry's port. A failure must not stop the records.
+func (a *appendOptions) findSchemas(ctx context.Context, c *client.Client) {
+	if a.inputFormat == inputFormatBytes {
+		return
+	}
+
+	found, err := c.DescribeRegistry(ctx, a.topic)
+	if err != nil {
+		fmt.Fprintf(a.Stderr, "mrctl: warning: cannot check whether the topic has a schema: %v\n", err)
+	}
+	if found.GetHasKeySchema() {
+		a.uncheckedParts = append(a.uncheckedParts, a.keyEncoding.part)
+	}
+	if found.GetHasValueSchema() {
+		a.uncheckedParts = append(a.uncheckedParts, a.valueEncoding.part)
+	}
+}
+
+// warnAboutPlainText warns about the first key and the first value that lack the ID of their schema.
+func (a *appendOptions) warnAboutPlainText(r *client.Record, lineNumber int) {
+	if len(a.uncheckedParts) == 0 {
+		return
+	}
+
+	plainParts := decoding.PlainParts(a.topic, r.Key, r.Value, r.Headers)
+	for _, e := range []*partEncoding{&a.valueEncoding, &a.keyEncoding} {
+		if i := slices.Index(a.uncheckedParts, e.part); i >= 0 && slices.Contains(plainParts, e.part) {
+			a.uncheckedParts = slices.Delete(a.uncheckedParts, i, i+1)
+			fmt.Fprintf(a.Stderr, "mrctl: warning: line %d: %s; use --%s, or --input bytes to silence this warning\n",
+				lineNumber, decoding.PlainTextWarning(a.topic, e.part), e.enableFlag)
+		}
+	}
+}
+
 func (a *appendOptions) newRecordReader(stdin io.Reader, recordBytesMax int, stderr io.Writer) *stdinRecordReader {
 	// JSON is usually larger than its encoded form, whose size the producer checks.
 	if a.valueEncoding.isEnabled {
@@ -135,6 +173,10 @@ func (a *appendOptions) newRecordReader(stdin io.Reader, recordBytesMax int, std
 func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error) {
 	for {
 		line, err := in.next()
+		if errors.Is(err, errRecordSizeLimit) && !a.valueEncoding.isEnabled {
+			err = fmt.Errorf("%w; to raise the limit, run %s", err,
+				quote.Command("mrctl topic alter %s --config max.message.bytes=SIZE", a.topic))
+		}
 		if err != nil {
 			return client.Record{}, fmt.Errorf("reading stdin: %w", err)
 		}
@@ -153,6 +195,7 @@ func (a *appendOptions) nextRecord(in *stdinRecordReader) (client.Record, error)
 			return client.Record{}, fmt.Errorf("line %d: %w", in.lineNumber, err)
 		}
 
+		a.warnAboutPlainText(&record, in.lineNumber)
 		if record.Key == nil {
 			a.firstKeylessLineNumber.CompareAndSwap(0, int64(in.lineNumber))
 		}

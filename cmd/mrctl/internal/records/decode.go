@@ -9,7 +9,9 @@ import (
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/proto/recordjson"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 )
 
@@ -20,7 +22,10 @@ const (
 
 // decodingPrinter prints records for "mrctl consume --decode".
 type decodingPrinter struct {
-	decoder    *decoding.Decoder
+	decoder *decoding.Decoder
+	schemas *registryclient.Client
+	// hasSchema caches, by "key" or "value", whether the topic has that subject.
+	hasSchema  map[string]bool
 	topic      string
 	format     string // the value of --print
 	printPlain recordPrintFunc
@@ -41,6 +46,11 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 	} {
 		if p.format != "json" && !strings.Contains(p.format, field.name) {
 			continue
+		}
+
+		if field.framed == nil && *field.data != nil && p.expectsSchema(ctx, field.name) {
+			p.warn(fmt.Errorf("partition %d, offset %d: %s", partition, r.Offset,
+				decoding.PlainTextWarning(p.topic, field.name)))
 		}
 
 		decoded, err := p.decoder.Decode(ctx, field.framed)
@@ -75,6 +85,21 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 
 	_, err := fmt.Fprintf(out, "%s%s}\n", bytes.TrimSuffix(line.Bytes(), []byte("}\n")), jsonFields)
 	return err
+}
+
+// expectsSchema reports whether the topic has a subject for the part. It asks the registry only once.
+func (p *decodingPrinter) expectsSchema(ctx context.Context, part string) bool {
+	if exists, ok := p.hasSchema[part]; ok {
+		return exists
+	}
+
+	err := p.schemas.Get(ctx, registryclient.SubjectPath(p.topic+"-"+part)+"/versions", nil)
+	if err != nil && !registry.IsNotFound(err) && ctx.Err() == nil {
+		p.warn(fmt.Errorf("cannot check whether the topic's %ss have a schema: %w", part, err))
+	}
+
+	p.hasSchema[part] = err == nil
+	return err == nil
 }
 
 func (p *decodingPrinter) warn(err error) {

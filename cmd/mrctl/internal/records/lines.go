@@ -11,6 +11,9 @@ import (
 // LineBufferBytes is the size of the stdin buffer of "mrctl produce".
 const LineBufferBytes = 256 << 10
 
+// errRecordSizeLimit is a part of the error for a line that is too long.
+var errRecordSizeLimit = errors.New("record size limit")
+
 // lineReader splits its input at "\n" only: CR, NUL and invalid UTF-8 are ordinary content. A last
 // line without "\n" is also a line. Memory use is bounded by the maximum line length, lineBytesMax.
 type lineReader struct {
@@ -43,8 +46,8 @@ func (l *lineReader) next() ([]byte, error) {
 
 	if len(line) > l.lineBytesMax {
 		return nil, addCarriageReturnHint(fmt.Errorf(
-			"line %d has %d bytes, which exceeds the record size limit of %d bytes",
-			l.lineNumber, len(line), l.lineBytesMax), line)
+			"line %d has %d bytes, which exceeds the %w of %d bytes",
+			l.lineNumber, len(line), errRecordSizeLimit, l.lineBytesMax), line)
 	}
 	return line, nil
 }
@@ -58,7 +61,7 @@ func (l *lineReader) readLongLine(part []byte) ([]byte, error) {
 		l.longLineBuffer = append(l.longLineBuffer, part...)
 		if len(l.longLineBuffer) > l.lineBytesMax+1 {
 			return nil, addCarriageReturnHint(fmt.Errorf(
-				"line %d has more than %d bytes, which is the record size limit", l.lineNumber, l.lineBytesMax),
+				"line %d has more than %d bytes, which is the %w", l.lineNumber, l.lineBytesMax, errRecordSizeLimit),
 				l.longLineBuffer)
 		}
 

@@ -76,7 +76,8 @@ With --rack, mrctl reads each partition from an up-to-date replica in that rack,
 the leader while there is no such replica. It prints the same records either way.
 
 With --decode, mrctl prints keys and values that start with a schema ID as JSON. If
-decoding fails, mrctl warns and prints the bytes.`
+decoding fails, or the topic has a schema and a record has no schema ID, mrctl warns and
+prints the bytes.`
 
 // NewReadCommand returns the "mrctl consume" command.
 func NewReadCommand(o *cli.Options) *cobra.Command {
@@ -195,6 +196,8 @@ func (r *readOptions) run(cmd *cobra.Command) error {
 
 		printer := &decodingPrinter{
 			decoder:    decoding.New(lookup, cachedSchemasMax),
+			schemas:    schemas,
+			hasSchema:  map[string]bool{},
 			topic:      r.topic,
 			format:     r.printFormat,
 			printPlain: r.writeRecord,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/registry/decoding"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -32,14 +33,24 @@ func TestNewProtectsPasswords(t *testing.T) {
 	}
 }
 
-func TestDefaultURLFollowsAddr(t *testing.T) {
-	for _, tt := range []struct{ got, want string }{
-		{defaultURL("127.0.0.1:7071,127.0.0.1:7072", false), "http://127.0.0.1:7091/registry"},
-		{defaultURL("[::1]:7073", true), "https://[::1]:7093/registry"},
-		{defaultURL("127.0.0.1:17071", false), ""},
+func TestDeriveURL(t *testing.T) {
+	container := &multiraftv1.DescribeRegistryResponse{ClientPort: 7070, HttpPort: 7090}
+	for _, c := range []struct {
+		addr    string
+		ports   *multiraftv1.DescribeRegistryResponse
+		usesTLS bool
+		want    string // a URL, or a part of the error
+	}{
+		{"node1:7070", container, false, "http://node1:7090/registry"},
+		{"127.0.0.1:7072", container, false, "http://127.0.0.1:7092/registry"},
+		{"127.0.0.1:32768", container, false, "forwarded to the node's port 7070"},
+		{"a:7071", &multiraftv1.DescribeRegistryResponse{ClientPort: 7071, HttpPort: 80}, false, "http://a:80/"},
+		{"a:7071", &multiraftv1.DescribeRegistryResponse{ClientPort: 7071}, false, "no --http-addr"},
+		{"[::1]:7073", nil, true, "https://[::1]:7093/registry"},
+		{"127.0.0.1:17071", nil, false, "0.5.0 or earlier"},
 	} {
-		if tt.got != tt.want {
-			t.Errorf("defaultURL = %q, want %q", tt.got, tt.want)
+		if got, err := deriveURL(c.addr, c.ports, c.usesTLS); !strings.Contains(fmt.Sprint(got, err), c.want) {
+			t.Errorf("deriveURL(%s, %v) = %q, %v, want %q", c.addr, c.ports, got, err, c.want)
 		}
 	}
 }

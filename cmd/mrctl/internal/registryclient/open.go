@@ -18,10 +18,10 @@ import (
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
 const (
-
 	// The default ports of the first node. Each further node on a machine adds 1.
 	firstClientPort = 7071
 	firstHTTPPort   = 7091
@@ -54,34 +54,71 @@ func Open(ctx context.Context, o *cli.Options, registryURL string) (_ *Client, e
 		return nil, err
 	}
 
-	cfg.URL = cmp.Or(registryURL, os.Getenv(cliutil.RegistryEnv), defaultURL(o.NodeAddrs, cfg.TLS != nil))
-	if cfg.URL == "" {
-		return nil, cli.UsageError(errors.New(
-			"cannot derive the registry's URL from --addr; use --registry or set " + cliutil.RegistryEnv))
-	}
-
 	cfg.Password, err = o.LoginPassword(ctx)
 	if err != nil {
 		return nil, err
 	}
+
+	cfg.URL = cmp.Or(registryURL, os.Getenv(cliutil.RegistryEnv))
+	if cfg.URL != "" {
+		return New(cfg)
+	}
+
+	first, _, _ := strings.Cut(o.NodeAddrs, ",")
+	first = strings.TrimSpace(first)
+	ports, askErr := askForPorts(ctx, *o, first)
+
+	// With a default port, the registry may be usable although gRPC is not. It reports its own errors.
+	cfg.URL, err = deriveURL(first, ports, cfg.TLS != nil)
+	if err != nil {
+		return nil, cmp.Or(askErr, cli.UsageError(fmt.Errorf(
+			"cannot derive the registry's URL from --addr: %w; use --registry or set %s", err, cliutil.RegistryEnv)))
+	}
 	return New(cfg)
 }
 
-// defaultURL returns "" unless the first node has a default port. A guess could reach the registry
-// of another cluster, where the same IDs mean other schemas.
-func defaultURL(nodeAddrs string, usesTLS bool) string {
-	first, _, _ := strings.Cut(nodeAddrs, ",")
-	node := url.URL{Scheme: "http", Host: strings.TrimSpace(first), Path: "/registry"}
-	port, err := strconv.Atoi(node.Port())
-	if err != nil || port < firstClientPort || port >= firstClientPort+localNodesMax {
-		return ""
+// askForPorts asks the node at addr for its ports. It returns nil if the node's release is too old.
+func askForPorts(ctx context.Context, o cli.Options, addr string) (*multiraftv1.DescribeRegistryResponse, error) {
+	o.NodeAddrs = addr
+	c, err := o.OpenClient(ctx)
+	if err != nil {
+		return nil, err
 	}
 
-	node.Host = net.JoinHostPort(node.Hostname(), strconv.Itoa(port-firstClientPort+firstHTTPPort))
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	defer cancel()
+
+	ports, err := c.DescribeRegistry(ctx, "")
+	return ports, errors.Join(err, c.Close())
+}
+
+// deriveURL returns the registry's URL on the node at addr. ports may be nil. It does not guess, because
+// another cluster's registry has other schemas under the same IDs.
+func deriveURL(addr string, ports *multiraftv1.DescribeRegistryResponse, usesTLS bool) (string, error) {
+	node := url.URL{Scheme: "http", Host: addr, Path: "/registry"}
 	if usesTLS {
 		node.Scheme = "https"
 	}
-	return node.String()
+
+	port, err := strconv.Atoi(node.Port())
+	switch {
+	case err != nil:
+		return "", errors.New("the address has no port")
+	case ports != nil && ports.GetHttpPort() == 0:
+		return "", errors.New("the node has no --http-addr")
+	case ports != nil && int(ports.GetClientPort()) == port:
+		port = int(ports.GetHttpPort())
+	case port >= firstClientPort && port < firstClientPort+localNodesMax:
+		port += firstHTTPPort - firstClientPort // also the ports that the Compose file publishes
+	case ports != nil:
+		return "", fmt.Errorf("port %d is forwarded to the node's port %d, and the registry listens on its port %d",
+			port, ports.GetClientPort(), ports.GetHttpPort())
+	default:
+		return "", errors.New("the node runs release 0.5.0 or earlier, which does not report its HTTP port")
+	}
+
+	node.Host = net.JoinHostPort(node.Hostname(), strconv.Itoa(port))
+	return node.String(), nil
 }
 
 // New returns a client without connecting. Its errors omit the URL, which may contain a password.
