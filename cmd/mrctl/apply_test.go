@@ -33,3 +33,36 @@ func TestApplyAfterRestore(t *testing.T) {
 		}
 	})
 }
+
+func TestApplyRegistersSchemas(t *testing.T) {
+	f := startSchemaFixture(t)
+	const money = `{"type":"record","name":"Money","fields":[{"name":"cents","type":"int"}%s]}`
+	file := func(extraField, level string) string {
+		return f.writeFile("file.yaml", fmt.Sprintf(`schemas:
+- {subject: money, file: %q, compatibility: %s}
+- subject: prices
+  type: avro
+  references: ["Money=money:1"]
+  schema: |
+    {"type": "array", "items": "Money"}
+`, f.writeFile("money.avsc", "\ufeff"+fmt.Sprintf(money, extraField)+"\r\n"), level))
+	}
+
+	first := "apply " + file("", "full")
+	f.want(first+" --verify", 10, "schema prices: register")
+	f.want(first, 0, "2 changed")
+	f.want(first+" --verify", 0, "matches")
+	f.want("schema compatibility money", 0, "FULL")
+
+	f.want("schema delete prices", 0, "")
+	f.want(first, 0, "is not registered without --enforce")
+	f.want(first+" --enforce", 0, "1 changed")
+
+	const required = `,{"name":"unit","type":"string"}`
+	f.want("apply --dry-run "+file(required, "FULL"), 1, "incompatible")
+	f.want("apply "+file(required, "NONE"), 0, "schema money: register")
+	f.want(first, 0, "version 1, but the latest version is 2")
+
+	f.want("apply "+f.writeFile("empty.yaml", "{}"), 0, "is not deleted")
+	f.want("schema show money", 0, "unit")
+}

@@ -178,6 +178,23 @@ func TestDevAppliesFileAsFirstUser(t *testing.T) {
 	p.stop()
 }
 
+func TestDevAppliesQueuesAndSchemas(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "test.yaml")
+	must(t, os.WriteFile(file, []byte(`
+topics: [{name: jobs, partitions: 1}]
+schemas: [{subject: jobs-value, type: avro, schema: '"int"'}]
+queues: [{name: mailer, topics: [jobs], deadLetterTopic: dead}]`), 0o600))
+
+	p := startDev(t, "--apply", file)
+	p.mrctl("7\n", "produce", "jobs", "--encode")
+	got := p.mrctl("", "consume", "jobs", "--decode") + p.mrctl("", "queue", "list")
+	if !strings.HasPrefix(got, "7\n") || !strings.Contains(got, "mailer") {
+		t.Errorf("consume and queue list printed %q, want 7 and the queue mailer", got)
+	}
+	p.stop()
+}
+
 func TestDevAvoidsBusyDefaultKafkaPort(t *testing.T) {
 	t.Parallel()
 	base, err := localcluster.FreePorts(devKafkaPortOffset + 1)

@@ -66,7 +66,7 @@ func defineDevFlags(f *pflag.FlagSet) {
 		"base+10+N (other nodes) and base+20+N (HTTP); 0 selects free ports")
 	f.Int("kafka-port", 0, "Kafka `PORT` of node 1; node 2 uses PORT+1, and so on. 0 disables Kafka "+
 		"(default: base+30 if --base-port is set, otherwise 9092)")
-	f.String("apply", "", "`file` of topics, users and permissions to apply before the cluster is ready, "+
+	f.String("apply", "", "`file` of topics, schemas, queues and users to apply before the cluster is ready, "+
 		"as with mrctl apply (environment: "+devEnvPrefix+"APPLY)")
 	f.Bool("json", false, "print the addresses to stdout as one line of JSON when the cluster is ready")
 	f.Bool("container", false, "use the defaults of the container image: one node that is open to all hosts, "+

@@ -23,6 +23,8 @@ type clusterState struct {
 	usableNodeCount, drainingNodeCount uint32
 
 	topics   map[string]*multiraftv1.TopicSummary
+	queues   map[string]*multiraftv1.Queue
+	subjects map[string]liveSubject
 	users    map[string]liveUser
 	quotas   quotaspec.Table
 	defaults settings.ClusterDefaults
@@ -80,6 +82,15 @@ func (s *clusterState) readStatus(ctx context.Context, c *client.Client) error {
 	group, err := c.DescribeGroup(ctx, uint64(raftcore.MetadataGroup))
 	for _, replica := range group.GetReplicas() {
 		s.nodeCount = max(s.nodeCount, uint32(len(replica.GetVoters())))
+	}
+	return err
+}
+
+func (s *clusterState) readQueues(ctx context.Context, c *client.Client) error {
+	queues, err := c.Queues().List(ctx)
+	s.queues = map[string]*multiraftv1.Queue{}
+	for _, q := range queues {
+		s.queues[q.GetGroup()] = q
 	}
 	return err
 }

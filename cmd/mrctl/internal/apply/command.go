@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/sleep"
 )
@@ -26,8 +28,8 @@ const (
 
 var recordNamePattern = regexp.MustCompile(`^[-._A-Za-z0-9]{1,249}$`)
 
-const help = `Create and change topics, users, permissions and cluster-wide defaults as a YAML or JSON
-file describes them. If FILE is -, the file is read from stdin.
+const help = `Create and change topics, schemas, queues, users, quotas and cluster-wide defaults as a YAML
+or JSON file describes them. If FILE is -, the file is read from stdin.
 
   defaults: {num.partitions: 6}
   topics:
@@ -36,6 +38,10 @@ file describes them. If FILE is -, the file is read from stdin.
       replicas: 3
       retention: 7d
       config: {compression.type: zstd}
+  schemas:
+    - {subject: orders-value, file: order.avsc}
+  queues:
+    - {name: shipping, topics: [orders], attempts: 10}
   users:
     - name: billing
       passwordFile: billing.password
@@ -44,32 +50,39 @@ file describes them. If FILE is -, the file is read from stdin.
       groups: [billing]
 
 mrctl applies only what has changed in the file since the last run, which it records in
-the topic ` + RecordTopic + `. It reports changes that were made by hand, and keeps them.
-With --adopt, the first run creates what is missing and changes nothing that exists.
+the topic ` + RecordTopic + `. It reports changes that were made by hand, and keeps them,
+unless you pass --enforce. --verify changes nothing, and exits with code 10 if --enforce
+would change or refuse anything.
 
 A permission that leaves the file is revoked, and a user that leaves the file is deleted,
-if mrctl apply created them. Topics are never deleted. A change that could delete records
-needs "allowRecordDeletion: true" on its topic.`
+if mrctl apply created them. Topics, schemas and queues are never deleted. A change that
+could delete records needs "allowRecordDeletion: true" on its topic.
+
+Give each file its own --name. A file that has nothing in common with the last one of
+that name is refused, unless you pass --prune.`
 
 // command holds the flags of "mrctl apply".
 type command struct {
 	*cli.Options
-	name                string
-	dryRun, check, json bool
-	adopt               bool
-	wait                time.Duration
+	name                  string
+	dryRun, check, json   bool
+	adopt, enforce, prune bool
+	verify                bool
+	registryURL           string
+	wait                  time.Duration
 }
 
 // NewCommand returns the "mrctl apply" command.
 func NewCommand(o *cli.Options) *cobra.Command {
 	c := &command{Options: o}
 	cmd := &cobra.Command{
-		Use:   "apply FILE [--dry-run | --check] [--wait DURATION] [--name NAME]",
-		Short: "Apply a file of topics, users and permissions",
+		Use:   "apply FILE [--dry-run | --check | --verify] [--enforce] [--name NAME]",
+		Short: "Apply a file of topics, schemas, queues, users and permissions",
 		Long:  help,
 		Example: cli.FormatExamples(
 			"mrctl apply cluster.yaml --dry-run",
 			"mrctl apply cluster.yaml",
+			"mrctl apply cluster.yaml --verify",
 			"mrctl apply payments.yaml --name payments --wait 5m",
 		),
 		Args: cobra.ExactArgs(1),
@@ -79,6 +92,12 @@ func NewCommand(o *cli.Options) *cobra.Command {
 	flags := cmd.Flags()
 	flags.BoolVar(&c.dryRun, "dry-run", false, "print the changes without making them; fail if any would be refused")
 	flags.BoolVar(&c.check, "check", false, "only validate the file, without a cluster or password files")
+	flags.BoolVar(&c.verify, "verify", false,
+		"change nothing, and exit with code 10 if the cluster has drifted from the file")
+	flags.BoolVar(&c.enforce, "enforce", false, "also undo changes to the file's values that were made by hand")
+	flags.BoolVar(&c.prune, "prune", false,
+		"replace the last file of this --name even if the two have nothing in common")
+	registryclient.BindFlag(flags, &c.registryURL)
 	flags.BoolVar(&c.adopt, "adopt", false,
 		"in the first run, change nothing that exists, and take over the existing ACLs that the file lists")
 	flags.BoolVar(&c.json, "json", false, "print the result as JSON, like -o json")
@@ -93,6 +112,10 @@ func (c *command) validateFlags() error {
 	switch {
 	case c.dryRun && c.check:
 		return cli.UsageError(errors.New("--dry-run and --check cannot be used together"))
+	case c.check && c.verify:
+		return cli.UsageError(errors.New("--check and --verify cannot be used together"))
+	case c.adopt && (c.enforce || c.verify):
+		return cli.UsageError(errors.New("--adopt cannot be used together with --enforce or --verify"))
 	case c.wait < 0:
 		return cli.UsageError(errors.New("--wait must not be negative"))
 	case !recordNamePattern.MatchString(c.name):
@@ -109,12 +132,17 @@ func (c *command) run(cmd *cobra.Command, path string) error {
 	if c.json {
 		c.OutputFormat = "json"
 	}
+	if c.verify {
+		c.dryRun, c.enforce = true, true
+	}
 
 	file, err := Load(path, cmd.InOrStdin())
 	if err != nil {
 		return err
 	}
 
+	// An invalid file is not drift, so it gets the exit code of --check.
+	c.check = c.check || c.verify && file.Check() != nil
 	if c.check {
 		return c.print(cmd, file.checkReport(), nil)
 	}
@@ -151,7 +179,7 @@ func (c *command) attemptUntilDone(ctx context.Context, file *File) (*Report, er
 		}
 
 		if message := errs[i].Error(); message != lastMessage {
-			c.warn("retrying: " + message)
+			warn(c.Stderr, "retrying: "+message)
 			lastMessage = message
 		}
 		if !sleep.For(ctx, retryInterval) {
@@ -161,14 +189,31 @@ func (c *command) attemptUntilDone(ctx context.Context, file *File) (*Report, er
 }
 
 func (c *command) attempt(ctx context.Context, file *File, waitLeft time.Duration) (report *Report, err error) {
+	options := Options{
+		Name:      c.name,
+		Adopt:     c.adopt,
+		Enforce:   c.enforce,
+		Prune:     c.prune,
+		LoginUser: c.Login.User,
+		Timeout:   c.Timeout,
+	}
+
+	if len(file.schemas) > 0 {
+		options.Registry, err = registryclient.Open(ctx, c.Options, c.registryURL)
+		if err != nil {
+			return &Report{DryRun: c.dryRun}, err
+		}
+		defer options.Registry.Close()
+	}
+
 	conn, err := c.OpenClient(ctx)
 	if err != nil {
 		return &Report{DryRun: c.dryRun}, err
 	}
 
-	r := newRunner(conn, file, Options{Name: c.name, Adopt: c.adopt, LoginUser: c.Login.User, Timeout: c.Timeout})
+	r := newRunner(conn, file, options)
 	r.leaseWaitMax = max(waitLeft, leaseTakeoverDelay+c.Timeout)
-	r.warn = c.warn
+	r.stderr = c.Stderr
 	if c.dryRun {
 		report, err = r.dryRun(ctx)
 	} else {
@@ -177,8 +222,8 @@ func (c *command) attempt(ctx context.Context, file *File, waitLeft time.Duratio
 	return report, errors.Join(err, conn.Close())
 }
 
-func (c *command) warn(message string) {
-	fmt.Fprintf(c.Stderr, "mrctl: %s\n", quote.Printable(message))
+func warn(stderr io.Writer, message string) {
+	fmt.Fprintf(stderr, "mrctl: %s\n", quote.Printable(message))
 }
 
 // print prints the report, and returns the command's error. runErr is why the run stopped early.
@@ -192,16 +237,23 @@ func (c *command) print(cmd *cobra.Command, report *Report, runErr error) error 
 
 	failures := report.itemErrors()
 	for _, err := range failures {
-		c.warn(err.Error())
+		warn(c.Stderr, err.Error())
 	}
 
 	switch {
 	case runErr != nil:
 		return runErr
 	case c.check && len(failures) > 0:
-		return fmt.Errorf("invalid topics and users: %d", len(failures))
+		return fmt.Errorf("invalid items: %d", len(failures))
 	case c.check:
-		c.warn("the file is valid")
+		warn(c.Stderr, "the file is valid")
+		return nil
+	case c.verify && report.changedCount()+len(failures) > 0:
+		warn(c.Stderr, fmt.Sprintf("the cluster differs from the file: %d to change, %d refused; "+
+			"update the file, or apply it with --enforce", report.changedCount(), len(failures)))
+		return cli.ErrCheckFailed
+	case c.verify:
+		warn(c.Stderr, "the cluster matches the file")
 		return nil
 	}
 
@@ -212,6 +264,6 @@ func (c *command) print(cmd *cobra.Command, report *Report, runErr error) error 
 	if len(failures) > 0 {
 		return errors.New(summary)
 	}
-	c.warn(summary)
+	warn(c.Stderr, summary)
 	return nil
 }

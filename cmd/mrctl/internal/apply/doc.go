@@ -1,10 +1,10 @@
-// Package apply implements "mrctl apply", which applies a file of topics, users and permissions to
-// a cluster. docs/apply.md describes the behavior.
+// Package apply implements "mrctl apply", which applies a file of topics, queues, schemas and users
+// to a cluster. docs/apply.md describes the behavior.
 //
 // A run is a three-way merge of the file, the cluster, and the record of what earlier runs applied.
-// The record is stored in the compacted topic [RecordTopic], with one entry per topic or user.
+// The record is stored in the compacted topic [RecordTopic], with one entry per item.
 //
-//	file.go, yaml.go   parse and validate the file
+//	file*.go, yaml.go  parse and validate the file
 //	plan*.go           decide what to do, without I/O
 //	record.go, log.go  the record's entries, and the topic that stores them
 //	lease.go           lets only one run at a time make changes

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/registry"
 )
 
 // ErrRefused matches the errors that are caused by the file: it is invalid, or it asks for a change
@@ -46,9 +48,13 @@ func isTransient(err error) bool {
 		}
 	}
 
+	if cli.ExitCode(err) == cli.ExitUnreachable || registry.CodeOf(err) == registry.Unavailable {
+		return true
+	}
+
 	// A new cluster reports UpgradeIncomplete until all its nodes have registered. A password
 	// file appears when its Kubernetes Secret is created.
-	return isConflict(err) || isAnyOf(err, client.ErrUnreachable, context.DeadlineExceeded, client.NotLeader,
+	return isConflict(err) || isAnyOf(err, context.DeadlineExceeded, client.NotLeader,
 		client.NoLeader, client.Stopping, client.ReplicaFailed, client.Overloaded, client.OutcomeUnknown,
 		client.NotEnoughNodes, client.MoveUnderWay, client.UpgradeIncomplete, errBootstrapping,
 		errLeaseHeld, errLeaseExpired, fs.ErrNotExist)

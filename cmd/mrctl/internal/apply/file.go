@@ -24,13 +24,17 @@ const (
 	fileBytesMax  = 16 << 20
 	valueBytesMax = 4096
 	topicsMax     = 10_000
+	queuesMax     = 1000
+	schemasMax    = 1000
 	// userPermissionsMax keeps a user's entry in the record below 1 MiB.
 	userPermissionsMax = 1000
 )
 
-// File is a parsed input file. Its topics and users may still have invalid values; see Check.
+// File is a parsed input file. Its items may still have invalid values; see Check.
 type File struct {
 	topics          []*topicSpec
+	queues          []*queueSpec
+	schemas         []*schemaSpec
 	users           []*userSpec
 	quotas          []quotaSpec
 	defaults        settings.ClusterDefaults // with normalized values
@@ -58,8 +62,8 @@ type userSpec struct {
 	err                error        // why the values are invalid
 }
 
-// Load reads and parses the file at path, or stdin if path is "-". An error in the file's syntax or
-// structure matches ErrRefused.
+// Load reads and parses the file at path, or stdin if path is "-", and the schemas that it names. An
+// error in the file's syntax or structure matches ErrRefused.
 func Load(path string, stdin io.Reader) (*File, error) {
 	input := stdin
 	if path != "-" {
@@ -88,17 +92,27 @@ func Load(path string, stdin io.Reader) (*File, error) {
 		}
 		return nil, refusedError{fmt.Errorf("%s: %w", path, err)}
 	}
+
+	for _, s := range file.schemas {
+		s.load()
+	}
 	return file, nil
 }
 
-// Check validates the file's values without a cluster. The error lists every invalid topic and
-// user, one per line, and matches ErrRefused.
+// Check validates the file's values without a cluster. The error lists every invalid item, one
+// per line, and matches ErrRefused.
 func (f *File) Check() error { return f.checkReport().Err() }
 
 func (f *File) checkReport() *Report {
 	report := &Report{}
 	for _, t := range f.topics {
 		report.add(Result{Kind: kindTopic, Name: t.name}, t.err)
+	}
+	for _, s := range f.schemas {
+		report.add(Result{Kind: kindSchema, Name: s.subject}, s.err)
+	}
+	for _, q := range f.queues {
+		report.add(Result{Kind: kindQueue, Name: q.name}, q.err)
 	}
 	for _, u := range f.users {
 		report.add(Result{Kind: kindUser, Name: u.name}, u.err)
@@ -107,7 +121,7 @@ func (f *File) checkReport() *Report {
 }
 
 // parseFile returns an error for a mistake in the file's structure, because a misspelled key would
-// otherwise revoke permissions. An invalid value affects only its topic or user.
+// otherwise revoke permissions. An invalid value affects only its item.
 func parseFile(data []byte) (*File, error) {
 	if len(data) > fileBytesMax {
 		return nil, fmt.Errorf("the file is larger than %d MiB", fileBytesMax>>20)
@@ -119,7 +133,8 @@ func parseFile(data []byte) (*File, error) {
 	}
 
 	r := &fileReader{lineByItem: map[string]int{}}
-	fields := r.mapping(root, "the file", "topics", "users", "quotas", "defaults", "defaultReplicas")
+	fields := r.mapping(root, "the file", "topics", "queues", "schemas", "users", "quotas", "defaults",
+		"defaultReplicas")
 	f := &File{isBlank: root == nil, defaultReplicas: r.count(fields["defaultReplicas"], "defaultReplicas")}
 	if f.defaultReplicas > metadata.ReplicasMax {
 		r.failf(fields["defaultReplicas"], "defaultReplicas is %d, but must be 1 to %d", f.defaultReplicas,
@@ -130,6 +145,13 @@ func parseFile(data []byte) (*File, error) {
 	for _, n := range r.list(fields["topics"], "topics", topicsMax) {
 		f.topics = append(f.topics, r.readTopic(n))
 	}
+	for _, n := range r.list(fields["queues"], "queues", queuesMax) {
+		f.queues = append(f.queues, r.readQueue(n))
+	}
+	for _, n := range r.list(fields["schemas"], "schemas", schemasMax) {
+		f.schemas = append(f.schemas, r.readSchema(n))
+	}
+
 	for _, n := range r.list(fields["users"], "users", metadata.UsersMax) {
 		f.users = append(f.users, r.readUser(n))
 	}
@@ -144,16 +166,16 @@ func parseFile(data []byte) (*File, error) {
 	return f, nil
 }
 
-// fileReader reads the topics and users of one file.
+// fileReader reads the items of one file.
 type fileReader struct {
 	nodeReader
 	lineByItem      map[string]int
 	permissionCount int
 }
 
-// readName returns the name of the topic or user in node n, and checks that the name is unique.
-func (r *fileReader) readName(n *yaml.Node, fields map[string]*yaml.Node, kind string) string {
-	name := r.text(fields["name"], "name")
+// readName returns the name of the item in node n, and checks that the name is unique.
+func (r *fileReader) readName(n, field *yaml.Node, kind string) string {
+	name := r.text(field, "name")
 	if name == "" {
 		r.failf(n, "the %s has no name", kind)
 	}
@@ -184,7 +206,7 @@ func (r *fileReader) readTopic(n *yaml.Node) *topicSpec {
 	fields := r.mapping(n, "a topic", "name", "partitions", "replicas", "retention", "localRetention", "config",
 		"allowRecordDeletion")
 	t := &topicSpec{
-		name:                r.readName(n, fields, kindTopic),
+		name:                r.readName(n, fields["name"], kindTopic),
 		partitions:          r.count(fields["partitions"], "partitions"),
 		replicas:            r.count(fields["replicas"], "replicas"),
 		allowRecordDeletion: r.boolean(fields["allowRecordDeletion"], "allowRecordDeletion"),
@@ -266,7 +288,10 @@ func (t *topicSpec) normalize() error {
 
 func (r *fileReader) readUser(n *yaml.Node) *userSpec {
 	fields := r.mapping(n, "a user", "name", "passwordFile", "read", "write", "groups")
-	u := &userSpec{name: r.readName(n, fields, kindUser), passwordFile: r.text(fields["passwordFile"], "passwordFile")}
+	u := &userSpec{
+		name:         r.readName(n, fields["name"], kindUser),
+		passwordFile: r.text(fields["passwordFile"], "passwordFile"),
+	}
 	for _, list := range permissionLists {
 		for _, pattern := range r.list(fields[list.key], list.key, userPermissionsMax) {
 			u.permissions = append(u.permissions, permission(list.prefix+r.text(pattern, "an item of "+list.key)))

@@ -169,6 +169,7 @@ func FuzzParseFile(f *testing.F) {
 	f.Add(`{"topics": [{"name": "a", "config": {"cleanup.policy": "compact"}}], "defaultReplicas": 1}`)
 	f.Add("users: &a [{<<: {name: a}, read: *a}]")
 	f.Add("---\n---\n")
+	f.Add("{topics: [{name: t}], queues: [{name: q, topics: [t], backoff: 2s}], schemas: [{subject: s, file: f}]}")
 	f.Fuzz(func(t *testing.T, text string) {
 		file, err := parseFile([]byte(text))
 		if err != nil {

@@ -172,7 +172,7 @@ func TestApplyPlansAgainAfterConflict(t *testing.T) {
 				interfere()
 			}
 			return nil
-		}), "users: [{name: new, passwordFile: $DIR/one}]")
+		}), "users: [{name: new, passwordFile: $DIR/one}]", "--prune")
 		if r.err != nil || !strings.Contains(r.stderr, string(client.UserExists)) {
 			t.Fatalf("apply() = %+v, want success after a conflict", r)
 		}

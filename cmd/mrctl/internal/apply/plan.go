@@ -3,16 +3,17 @@ package apply
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/router/settings"
 )
 
-// item is the plan for one topic or user.
+// item is the plan for one entry of the file or the record.
 type item struct {
 	kind, name string
 	steps      []step
@@ -41,6 +42,12 @@ func (it *item) refuse(err error) {
 	it.final = it.previous
 }
 
+// noteDifference reports a value that was changed by hand.
+func (it *item) noteDifference(name, current, wanted string) {
+	it.notef("%s is %s in the cluster and %s in the file, and is left unchanged without --enforce",
+		name, current, wanted)
+}
+
 func (it *item) hasWork() bool { return len(it.steps) > 0 || !bytes.Equal(it.previous, it.final) }
 
 // planner merges a file, a record and the state of a cluster.
@@ -52,20 +59,24 @@ type planner struct {
 	loginUser string
 	// adopts is true if a first run must accept the existing topics and users as they are.
 	adopts bool
+	// enforces is true if the file's values must also replace changes that were made by hand.
+	enforces bool
+	// prunes is true if the file may replace a file with which it has nothing in common.
+	prunes bool
+	// registry and stderr are for the steps. registry is nil if the file has no schemas.
+	registry *registryclient.Client
+	stderr   io.Writer
 	// replicasMax is the highest replication factor to plan, or 0 to let the cluster decide.
 	replicasMax uint32
 	// defaults holds the cluster-wide defaults after the plan's changes. planDefaults sets it.
 	defaults settings.ClusterDefaults
 }
 
-// plan returns the defaults, the topics, the users and then the quotas. Items that have left the file
-// follow the others of their kind.
+// plan returns the defaults, topics, schemas, queues, users and then the quotas. Items that have left
+// the file follow the others of their kind.
 func (p *planner) plan() (items []*item, err error) {
-	if p.file.isBlank && (len(p.record.topics)+len(p.record.users)+len(p.record.quotas) > 0 ||
-		p.record.defaults != nil) {
-		// A blank file is more likely the output of a failed command than a request to revoke all.
-		return nil, refusedError{errors.New(
-			`the file is blank, but an earlier file was not; to apply a file without topics and users, write "{}"`)}
+	if err := p.checkReplacement(); err != nil {
+		return nil, err
 	}
 
 	if it := p.planDefaults(); it != nil {
@@ -81,6 +92,8 @@ func (p *planner) plan() (items []*item, err error) {
 		items = append(items, p.planRemovedTopic(name))
 	}
 
+	items = slices.Concat(items, p.planSchemas(), p.planQueues())
+
 	removedUsers := maps.Clone(p.record.users)
 	for _, u := range p.file.users {
 		items = append(items, p.planUser(u))
@@ -90,4 +103,17 @@ func (p *planner) plan() (items []*item, err error) {
 		items = append(items, p.planRemovedUser(name))
 	}
 	return append(items, p.planQuotas()...), nil
+}
+
+// isAdopting reports whether this is a first run that changes nothing that exists.
+func (p *planner) isAdopting() bool { return p.adopts && !p.record.exists && !p.enforces }
+
+// planKept drops the entries of the queues or subjects that have left the file.
+func planKept(kind string, removed map[string]*topicEntry) (items []*item) {
+	for _, name := range slices.Sorted(maps.Keys(removed)) {
+		it := &item{kind: kind, name: name, previous: encodeEntry(removed[name])}
+		it.notef("the %s is no longer in the file, and is not deleted", kind)
+		items = append(items, it)
+	}
+	return items
 }

@@ -31,7 +31,7 @@ func (p *planner) planDefaults() *item {
 	if len(p.file.defaults) > 0 {
 		it.final = encodeEntry(&topicEntry{Values: p.file.defaults})
 	}
-	if p.adopts && !p.record.exists {
+	if p.isAdopting() {
 		changed = nil
 	}
 
@@ -42,13 +42,12 @@ func (p *planner) planDefaults() *item {
 		current, isSet := p.cluster.defaults[name]
 		switch {
 		case wanted == current:
-		case isInFile && (!isSet || slices.Contains(changed, name)):
+		case isInFile && (!isSet || p.enforces || slices.Contains(changed, name)):
 			set[name] = wanted
 			p.defaults[name] = wanted
 			descriptions = append(descriptions, fmt.Sprintf("set %s to %s", name, settings.FormatDefault(name, wanted)))
 		case isInFile:
-			it.notef("%s is %s in the cluster and %s in the file, and is left unchanged", name,
-				settings.FormatDefault(name, current), settings.FormatDefault(name, wanted))
+			it.noteDifference(name, settings.FormatDefault(name, current), settings.FormatDefault(name, wanted))
 		case slices.Contains(changed, name):
 			reset = append(reset, name)
 			delete(p.defaults, name)

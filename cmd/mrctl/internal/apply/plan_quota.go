@@ -28,7 +28,7 @@ func (p *planner) planQuotas() (items []*item) {
 }
 
 // planQuota changes the limits that have changed in the file. A limit that an operator has changed or
-// removed since then stays as it is.
+// removed since then stays as it is, unless the run enforces the file.
 func (p *planner) planQuota(q quotaSpec) *item {
 	name, values := q.entity.String(), q.values()
 	user, clientID := q.entity.Names()
@@ -50,14 +50,14 @@ func (p *planner) planQuota(q quotaSpec) *item {
 		case slices.Contains(changed, k.String()) && wanted == 0:
 			change.Values[k] = 0
 			descriptions = append(descriptions, "remove "+k.String())
-		case slices.Contains(changed, k.String()):
+		case slices.Contains(changed, k.String()) || p.enforces && wanted != 0:
 			change.Values[k] = wanted
 			descriptions = append(descriptions, fmt.Sprintf("set %s to %s", k, flagvalue.FormatQuotaLimit(k, wanted)))
 		case wanted != 0 && current == 0:
-			it.notef("%s is in the file but not in the cluster, and is not set again", k)
+			it.notef("%s is in the file but not in the cluster, and is not set again without --enforce", k)
 		case wanted != 0:
-			it.notef("%s is %s in the cluster and %s in the file, and is left unchanged", k,
-				flagvalue.FormatQuotaLimit(k, current), flagvalue.FormatQuotaLimit(k, wanted))
+			it.noteDifference(k.String(), flagvalue.FormatQuotaLimit(k, current),
+				flagvalue.FormatQuotaLimit(k, wanted))
 		}
 	}
 

@@ -21,7 +21,7 @@ func (s storedRecord) plan(t *testing.T, file *File, cluster *clusterState, logi
 		t.Fatal(err)
 	}
 
-	p := planner{file: file, record: record, cluster: cluster, loginUser: loginUser, adopts: true}
+	p := planner{file: file, record: record, cluster: cluster, loginUser: loginUser, adopts: true, prunes: true}
 	items, err := p.plan()
 	if err != nil {
 		t.Fatal(err)

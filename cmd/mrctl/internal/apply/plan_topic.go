@@ -60,7 +60,7 @@ func (p *planner) planTopic(t *topicSpec) *item {
 	entry := p.record.topics[t.name]
 	it := &item{kind: kindTopic, name: t.name, previous: encodeEntry(entry)}
 	if entry == nil {
-		entry = &topicEntry{AwaitsFirstRun: p.adopts && !p.record.exists}
+		entry = &topicEntry{AwaitsFirstRun: p.isAdopting()}
 	}
 
 	live := p.cluster.topics[t.name]
@@ -83,15 +83,19 @@ func (p *planner) planTopic(t *topicSpec) *item {
 	}
 
 	changed := entry.changedKeys(values)
+	if p.enforces && live != nil {
+		changed = append(changed, differingKeys(values, live, changed)...)
+	}
+
 	it.intent = it.previous
 	it.final = encodeEntry(&topicEntry{Values: values, InheritsRetention: inherits})
 
 	switch {
-	case live == nil && len(changed) == 0 && inherits == entry.InheritsRetention:
-		it.notef("the topic was deleted, and is not created again until its values in the file change")
+	case live == nil && len(changed) == 0 && inherits == entry.InheritsRetention && !p.enforces:
+		it.notef("the topic was deleted, and is not created again without --enforce")
 	case live == nil:
 		p.planTopicCreation(it, t, inherits)
-	case entry.AwaitsFirstRun:
+	case entry.AwaitsFirstRun && !p.enforces:
 		noteTopicDifferences(it, values, live, nil)
 	default:
 		it.intent = encodeEntry(&topicEntry{Values: entry.Values, InheritsRetention: inherits, Unconfirmed: changed})
@@ -158,14 +162,18 @@ func (p *planner) checkReplicas(replicas uint32) error {
 	return nil
 }
 
-// noteTopicDifferences adds a note for each value that differs from the cluster and is not among
-// the changed keys.
+// differingKeys returns the sorted keys whose values differ from the cluster, except the changed keys.
+func differingKeys(values map[string]string, live *multiraftv1.TopicSummary, changed []string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(values)), func(key string) bool {
+		current, _ := liveValue(live, key)
+		return current == values[key] || slices.Contains(changed, key)
+	})
+}
+
 func noteTopicDifferences(it *item, values map[string]string, live *multiraftv1.TopicSummary, changed []string) {
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if current, _ := liveValue(live, key); current != values[key] && !slices.Contains(changed, key) {
-			it.notef("%s is %s in the cluster and %s in the file, and is left unchanged",
-				displayKey(key), displayValue(key, current), displayValue(key, values[key]))
-		}
+	for _, key := range differingKeys(values, live, changed) {
+		current, _ := liveValue(live, key)
+		it.noteDifference(displayKey(key), displayValue(key, current), displayValue(key, values[key]))
 	}
 }
 

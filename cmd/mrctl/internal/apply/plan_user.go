@@ -14,7 +14,7 @@ func (p *planner) planUser(u *userSpec) *item {
 	entry := p.record.users[u.name]
 	it := &item{kind: kindUser, name: u.name, previous: encodeEntry(entry)}
 	if entry == nil {
-		entry = &userEntry{AwaitsFirstRun: p.adopts && !p.record.exists}
+		entry = &userEntry{AwaitsFirstRun: p.isAdopting()}
 	}
 
 	live := p.cluster.users[u.name]
@@ -41,7 +41,7 @@ func (p *planner) planUser(u *userSpec) *item {
 		}
 	}
 
-	if !live.exists && entry.PasswordFile != u.passwordFile {
+	if !live.exists && (entry.PasswordFile != u.passwordFile || p.enforces) {
 		p.planUserCreation(it, u, entry, live)
 	} else {
 		p.planUserChanges(it, u, entry, live)
@@ -78,12 +78,15 @@ func (p *planner) planUserChanges(it *item, u *userSpec, entry *userEntry, live 
 	var grant []permission
 	if live.exists {
 		missing := difference(u.permissions, live.permissions)
-		grant = difference(missing, entry.Listed)
-		for _, permission := range intersection(missing, entry.Listed) {
-			it.notef("%s is in the file but not in the cluster, and is not granted again", permission)
+		grant = missing
+		if !p.enforces {
+			grant = difference(missing, entry.Listed)
+		}
+		for _, permission := range difference(missing, grant) {
+			it.notef("%s is in the file but not in the cluster, and is not granted again without --enforce", permission)
 		}
 	} else {
-		it.notef("the user was deleted, and is not created again until passwordFile changes")
+		it.notef("the user was deleted, and is not created again without --enforce")
 	}
 
 	revoke, kept := p.planRevocation(it, difference(entry.Owned, u.permissions), live)

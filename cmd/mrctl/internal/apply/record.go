@@ -18,9 +18,11 @@ const recordFormat = 1
 
 // The kinds of items. An item's entry has the key NAME/KIND/ITEM, where NAME is the record's name.
 const (
-	kindTopic = "topic"
-	kindUser  = "user"
-	kindQuota = "quota"
+	kindTopic  = "topic"
+	kindUser   = "user"
+	kindQuota  = "quota"
+	kindQueue  = "queue"
+	kindSchema = "schema"
 	// kindCluster has one item, defaultsItem, which stands for the cluster-wide defaults.
 	kindCluster  = "cluster"
 	defaultsItem = "defaults"
@@ -28,14 +30,16 @@ const (
 
 // record holds what earlier runs with one --name have applied.
 type record struct {
+	name string
 	// exists is true once a first run has stored its header, which it does after it has stored the
 	// entries of all items that it found in the cluster.
 	exists bool
 	topics map[string]*topicEntry
 	users  map[string]*userEntry
 	quotas map[string]*quotaEntry
-	// defaults has the form of a topic's entry. It is nil if the last file had no defaults.
-	defaults *topicEntry
+	// The other entries have the form of a topic's entry. defaults is nil if the last file had none.
+	queues, schemas map[string]*topicEntry
+	defaults        *topicEntry
 }
 
 // recordHeader is stored under the key NAME/header.
@@ -92,7 +96,15 @@ func encodeEntry[T topicEntry | userEntry | quotaEntry | recordHeader](entry *T)
 
 // decodeRecord returns the record with the given name from the contents of RecordTopic.
 func decodeRecord(name string, values map[string]logValue) (*record, error) {
-	r := &record{topics: map[string]*topicEntry{}, users: map[string]*userEntry{}, quotas: map[string]*quotaEntry{}}
+	r := &record{
+		name:    name,
+		topics:  map[string]*topicEntry{},
+		users:   map[string]*userEntry{},
+		quotas:  map[string]*quotaEntry{},
+		queues:  map[string]*topicEntry{},
+		schemas: map[string]*topicEntry{},
+	}
+
 	for key, value := range values { // order does not matter: each key is a separate entry
 		var err error
 		if topic, ok := strings.CutPrefix(key, entryKey(name, kindTopic, "")); ok {
@@ -103,6 +115,12 @@ func decodeRecord(name string, values map[string]logValue) (*record, error) {
 		} else if entity, ok := strings.CutPrefix(key, entryKey(name, kindQuota, "")); ok {
 			r.quotas[entity] = &quotaEntry{}
 			err = json.Unmarshal(value.data, r.quotas[entity])
+		} else if queue, ok := strings.CutPrefix(key, entryKey(name, kindQueue, "")); ok {
+			r.queues[queue] = &topicEntry{}
+			err = json.Unmarshal(value.data, r.queues[queue])
+		} else if subject, ok := strings.CutPrefix(key, entryKey(name, kindSchema, "")); ok {
+			r.schemas[subject] = &topicEntry{}
+			err = json.Unmarshal(value.data, r.schemas[subject])
 		} else if key == entryKey(name, kindCluster, defaultsItem) {
 			r.defaults = &topicEntry{}
 			err = json.Unmarshal(value.data, r.defaults)

@@ -12,13 +12,13 @@ import (
 // Report is the outcome of a run, and its JSON output.
 type Report struct {
 	DryRun bool `json:"dry_run"`
-	// Items omits the topics and users that have no change, note or error.
+	// Items omits the items that have no change, note or error.
 	Items []Result `json:"items"`
 }
 
-// Result is the outcome for one topic or user.
+// Result is the outcome for one item.
 type Result struct {
-	Kind    string   `json:"kind"` // "cluster", "topic" or "user"
+	Kind    string   `json:"kind"` // "cluster", "topic", "schema", "queue", "user" or "quota"
 	Name    string   `json:"name"`
 	Changes []string `json:"changes,omitempty"` // made, or planned in a dry run
 	Notes   []string `json:"notes,omitempty"`

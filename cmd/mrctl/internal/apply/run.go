@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
 	"github.com/multiraftd/multiraftd/raftcore"
 )
 
@@ -27,6 +29,12 @@ type Options struct {
 	Name string
 	// Adopt makes a first run leave the existing topics and users unchanged.
 	Adopt bool
+	// Enforce makes the file's values replace changes that were made by hand.
+	Enforce bool
+	// Prune allows a file that has nothing in common with the recorded one.
+	Prune bool
+	// Registry is the client of the schema registry. A file with schemas requires it.
+	Registry *registryclient.Client
 	// LoginUser is the user that the client logs in as, or empty.
 	LoginUser string
 	// NodeCount is the number of nodes that the cluster is about to have. A dry run refuses a
@@ -55,7 +63,7 @@ type runner struct {
 	lease  *lease
 
 	leaseWaitMax time.Duration
-	warn         func(message string)
+	stderr       io.Writer
 
 	// hasRequestInDoubt is true if a change to a user may still take effect.
 	hasRequestInDoubt bool
@@ -65,7 +73,7 @@ func newRunner(c *client.Client, file *File, options Options) *runner {
 	options.Name = cmp.Or(options.Name, DefaultName)
 	options.Timeout = cmp.Or(options.Timeout, defaultTimeout)
 	log := &recordLog{client: c, timeout: options.Timeout, values: map[string]logValue{}}
-	return &runner{Options: options, client: c, file: file, log: log, lease: newLease(log)}
+	return &runner{Options: options, client: c, file: file, log: log, lease: newLease(log), stderr: io.Discard}
 }
 
 // newPlanner reads the record and the state of the cluster.
@@ -89,14 +97,44 @@ func (r *runner) newPlanner(ctx context.Context) (*planner, error) {
 		return nil, err
 	}
 
-	if len(r.file.users)+len(record.users)+len(r.file.quotas)+len(record.quotas) > 0 {
-		err = cluster.readUsers(ctx, r.client)
+	if err := r.readOtherKinds(ctx, cluster, record); err != nil {
+		return nil, err
 	}
 
 	// Releases before cluster version 9 had no "mrctl apply". Their Helm chart created topics and
 	// users without a record, and an upgrade with the same values must not change those.
 	adopts := r.Adopt || cluster.version < raftcore.Version9
-	return &planner{file: r.file, record: record, cluster: cluster, loginUser: r.LoginUser, adopts: adopts}, err
+	return &planner{
+		file:      r.file,
+		record:    record,
+		cluster:   cluster,
+		loginUser: r.LoginUser,
+		adopts:    adopts,
+		enforces:  r.Enforce,
+		prunes:    r.Prune,
+		registry:  r.Registry,
+		stderr:    r.stderr,
+	}, nil
+}
+
+// readOtherKinds reads only what the plan needs, because each kind requires more of the cluster: a
+// permission, a cluster version or a port.
+func (r *runner) readOtherKinds(ctx context.Context, cluster *clusterState, record *record) error {
+	if len(r.file.users)+len(record.users)+len(r.file.quotas)+len(record.quotas) > 0 {
+		if err := cluster.readUsers(ctx, r.client); err != nil {
+			return err
+		}
+	}
+	if len(r.file.queues) > 0 {
+		if err := cluster.readQueues(ctx, r.client); err != nil {
+			return err
+		}
+	}
+
+	if len(r.file.schemas) > 0 && r.Registry == nil {
+		return errors.New("the file has schemas, which only mrctl apply can compare with the registry")
+	}
+	return cluster.readSubjects(ctx, r.Registry, r.file.schemas)
 }
 
 func (r *runner) dryRun(ctx context.Context) (*Report, error) {
@@ -154,7 +192,7 @@ func (r *runner) apply(ctx context.Context) (*Report, error) {
 func (r *runner) applyWithLease(ctx context.Context, report *Report) error {
 	defer r.releaseLease(ctx)
 	err := r.lease.acquire(ctx, r.leaseWaitMax, sync.OnceFunc(func() {
-		r.warn(fmt.Sprintf("waiting for another run of mrctl apply; if it was killed, this takes %v",
+		warn(r.stderr, fmt.Sprintf("waiting for another run of mrctl apply; if it was killed, this takes %v",
 			leaseTakeoverDelay))
 	}))
 	if err != nil {
@@ -183,7 +221,7 @@ func (r *runner) releaseLease(ctx context.Context) {
 		return
 	}
 	if err := r.lease.release(ctx); err != nil {
-		r.warn(fmt.Sprintf("warning: the next run will wait for %v: %v", leaseTakeoverDelay, err))
+		warn(r.stderr, fmt.Sprintf("warning: the next run will wait for %v: %v", leaseTakeoverDelay, err))
 	}
 }
 
@@ -228,6 +266,9 @@ func (r *runner) executeAll(ctx context.Context, items []*item, report *Report) 
 				execute()
 				<-slots
 			})
+		case it.kind == kindQueue:
+			topics.Wait() // the queue may read a new topic
+			execute()
 		default:
 			execute()
 		}

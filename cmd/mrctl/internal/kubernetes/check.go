@@ -121,6 +121,7 @@ func (c *checker) dryRun(ctx context.Context, conn *client.Client, file *apply.F
 	_, err := apply.DryRun(ctx, conn, file, apply.Options{
 		Name:      c.recordName,
 		Adopt:     c.adopt,
+		Prune:     true, // as in the chart's Job, whose record has no other file
 		LoginUser: c.Login.User,
 		NodeCount: uint32(c.target.pods),
 		Timeout:   c.Timeout,

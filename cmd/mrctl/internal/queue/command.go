@@ -13,6 +13,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/queuespec"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
@@ -70,9 +71,9 @@ func (n *number) String() string { return strconv.FormatInt(n.value, 10) }
 func (n *number) Type() string   { return "int" }
 
 func (n *number) Set(text string) error {
-	value, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
-	if err != nil || value < 0 {
-		return errors.New("the value must be a whole number without separators, and not negative")
+	value, err := queuespec.ParseNumber(text)
+	if err != nil {
+		return err
 	}
 
 	*n = number{value, true}

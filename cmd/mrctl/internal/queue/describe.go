@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/client"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/queuespec"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/units"
@@ -210,9 +211,9 @@ func deliveryNotes(q *multiraftv1.Queue) (notes []string) {
 
 func (d *queueDescription) writeText(w io.Writer) {
 	fmt.Fprintf(w, "QUEUE\t%s\n", quote.Printable(d.Queue))
-	for _, f := range settingFlags {
-		value := units.FormatSetting(f.setting, d.Settings[f.setting])
-		fmt.Fprintf(w, "%s\t%s\n", strings.ToUpper(f.name), output.DashIfEmpty(value))
+	for _, f := range queuespec.Options {
+		value := units.FormatSetting(f.Setting, d.Settings[f.Setting])
+		fmt.Fprintf(w, "%s\t%s\n", strings.ToUpper(f.Flag), output.DashIfEmpty(value))
 	}
 
 	fmt.Fprintln(w, "\nTOPIC\tPARTITION\tWAITING\tLOCKED\tDELAYED\tDEAD\tOLDEST")

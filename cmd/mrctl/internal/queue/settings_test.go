@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/queuespec"
 )
 
 // FuzzSettingFlags checks that accepted flag values reach the cluster in a canonical form.
@@ -16,9 +18,10 @@ func FuzzSettingFlags(f *testing.F) {
 
 	digits := regexp.MustCompile(`^(0|[1-9]\d*)$`)
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, parse := range []func(string) (string, error){parseCount, parseMillis} {
-			if value, err := parse(text); err == nil && !digits.MatchString(value) {
-				t.Errorf("parse(%q) = %q, want a decimal number", text, value)
+		for _, o := range queuespec.Options {
+			isNumber := o.Flag != "from" && o.Flag != "dead-letter-topic"
+			if value, err := o.Parse(text); isNumber && err == nil && !digits.MatchString(value) {
+				t.Errorf("--%s %q = %q, want a decimal number", o.Flag, text, value)
 			}
 		}
 

@@ -2,22 +2,18 @@ package schema
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"net/http"
-	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
-	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/schemafile"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/registry"
 )
-
-var referencePattern = regexp.MustCompile(`^([^=]+)=(.+):([1-9]\d{0,8})$`)
 
 func newRegisterCommand(o *options) *cobra.Command {
 	var typeName string
@@ -32,12 +28,15 @@ func newRegisterCommand(o *options) *cobra.Command {
 		),
 		Args: cobra.ExactArgs(2),
 		RunE: o.withClient(func(ctx context.Context, args []string) error {
-			request, err := loadSchemaFile(args[1], typeName)
+			request, err := schemafile.Load(args[1], typeName)
+			if errors.Is(err, schemafile.ErrUnknownType) {
+				return cli.UsageError(fmt.Errorf("%w; use --type avro, protobuf or json", err))
+			}
 			if err != nil {
 				return err
 			}
 
-			request.References, err = parseReferences(references)
+			request.References, err = schemafile.ParseReferences(references)
 			if err != nil {
 				return cli.UsageError(err)
 			}
@@ -56,30 +55,13 @@ func newRegisterCommand(o *options) *cobra.Command {
 	return cmd
 }
 
-func parseReferences(values []string) (references []registry.Reference, _ error) {
-	for _, value := range values {
-		parts := referencePattern.FindStringSubmatch(value)
-		if parts == nil {
-			return nil, fmt.Errorf("invalid --reference %q; use NAME=SUBJECT:VERSION, as in money.proto=money:1", value)
-		}
-
-		number, _ := strconv.Atoi(parts[3]) // cannot fail for nine digits
-		references = append(references, registry.Reference{Name: parts[1], Subject: parts[2], Version: number})
-	}
-	return references, nil
-}
-
 // post registers a schema, and prints the registry's warnings under a label.
-func (o *options) post(ctx context.Context, subject string, request registry.Request, label string) (id int, _ error) {
-	var response struct {
-		ID       int
-		Warnings []string
-	}
-	err := o.client.Change(ctx, http.MethodPost, registryclient.SubjectPath(subject)+"/versions", request, &response)
-	for _, warning := range response.Warnings {
+func (o *options) post(ctx context.Context, subject string, request registry.Request, label string) (int, error) {
+	id, warnings, err := o.client.Register(ctx, subject, request)
+	for _, warning := range warnings {
 		fmt.Fprintf(o.Stderr, "mrctl: %s: %s\n", label, quote.Printable(warning))
 	}
-	return response.ID, err
+	return id, err
 }
 
 func (o *options) register(ctx context.Context, subject string, request registry.Request) error {
@@ -88,8 +70,8 @@ func (o *options) register(ctx context.Context, subject string, request registry
 		return err
 	}
 
-	var stored registry.Request
-	if err := o.client.Query(ctx, registryclient.SubjectPath(subject), request, &stored); err != nil {
+	stored, err := o.client.LookUp(ctx, subject, request)
+	if err != nil {
 		return fmt.Errorf("the schema is registered with ID %d, but looking up its version failed: %w", id, err)
 	}
 
@@ -98,12 +80,8 @@ func (o *options) register(ctx context.Context, subject string, request registry
 }
 
 func (o *options) checkCompatibility(ctx context.Context, subject string, request registry.Request) error {
-	var response struct {
-		IsCompatible bool     `json:"is_compatible"`
-		Reasons      []string `json:"messages"`
-	}
-	path := "/compatibility" + registryclient.SubjectPath(subject) + "/versions?verbose=true"
-	if err := o.client.Query(ctx, path, request, &response); err != nil {
+	response, err := o.client.CheckCompatibility(ctx, subject, request)
+	if err != nil {
 		return err
 	}
 

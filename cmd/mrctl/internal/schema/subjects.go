@@ -14,6 +14,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/output"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/schemafile"
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/registry/schema"
@@ -88,7 +89,8 @@ func (o *options) show(ctx context.Context, subject string, number int) error {
 		fmt.Fprintf(o.Stderr, "reference %q: subject %q, version %d\n", ref.Name, ref.Subject, ref.Version)
 	}
 
-	_, err := fmt.Fprintln(o.Stdout, quote.PrintableLines(strings.TrimSpace(lineEndings.Replace(v.Text))))
+	text := strings.TrimSpace(schemafile.NormalizeLineEndings(v.Text))
+	_, err := fmt.Fprintln(o.Stdout, quote.PrintableLines(text))
 	return err
 }
 

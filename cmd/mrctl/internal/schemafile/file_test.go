@@ -1,4 +1,4 @@
-package schema
+package schemafile
 
 import (
 	"strings"
@@ -46,9 +46,9 @@ func FuzzRegisterInput(f *testing.F) {
 			t.Errorf("readText(%q) = %q, %v", input, text, err)
 		}
 
-		references, err := parseReferences([]string{input})
+		references, err := ParseReferences([]string{input})
 		if err == nil && references[0].Version < 1 {
-			t.Errorf("parseReferences(%q) = %v", input, references)
+			t.Errorf("ParseReferences(%q) = %v", input, references)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package schema
+package schemafile
 
 import (
 	"bytes"
@@ -9,7 +9,9 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -23,9 +25,19 @@ import (
 // fileBytesMax is enough for the largest schema in UTF-16 with CR LF.
 const fileBytesMax = 4 * schema.TextBytesMax
 
-var lineEndings = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+// ErrUnknownType means that the caller must name the type of a schema. The caller explains how.
+var ErrUnknownType = errors.New("unknown schema type")
 
-func loadSchemaFile(path, typeName string) (request registry.Request, err error) {
+var (
+	lineEndings      = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+	referencePattern = regexp.MustCompile(`^([^=]+)=(.+):([1-9]\d{0,8})$`)
+)
+
+// NormalizeLineEndings replaces CR LF and CR with LF.
+func NormalizeLineEndings(text string) string { return lineEndings.Replace(text) }
+
+// Load reads the schema in a file. If typeName is empty, it infers the type.
+func Load(path, typeName string) (request registry.Request, err error) {
 	if err := cliutil.ExpandHomeInPaths(&path); err != nil {
 		return request, cli.UsageError(err)
 	}
@@ -36,11 +48,17 @@ func loadSchemaFile(path, typeName string) (request registry.Request, err error)
 	}
 	defer file.Close()
 
-	request.Text, err = readText(file)
+	text, err := readText(file)
 	if err != nil {
 		return request, fmt.Errorf("cannot read %s: %w", path, err)
 	}
+	return FromText(path, text, typeName)
+}
 
+// FromText is like Load for a text in memory. path appears in errors, and its extension can decide the
+// type.
+func FromText(path, text, typeName string) (request registry.Request, err error) {
+	request.Text = text
 	request.Type = cmp.Or(schema.Type(strings.ToUpper(typeName)), inferType(path, request.Text))
 	if request.Type == "" && strings.EqualFold(filepath.Ext(path), ".json") {
 		if err := json.Unmarshal([]byte(request.Text), new(json.RawMessage)); err != nil {
@@ -49,8 +67,7 @@ func loadSchemaFile(path, typeName string) (request registry.Request, err error)
 	}
 
 	if !slices.Contains([]schema.Type{schema.Avro, schema.Protobuf, schema.JSON}, request.Type) {
-		return request, cli.UsageError(fmt.Errorf("unknown schema type for %s; use --type avro, protobuf or json",
-			path))
+		return request, fmt.Errorf("%w for %s", ErrUnknownType, path)
 	}
 	return request, request.Validate()
 }
@@ -98,4 +115,18 @@ func inferType(path, text string) schema.Type {
 		return schema.Protobuf
 	}
 	return ""
+}
+
+// ParseReferences parses values of the form NAME=SUBJECT:VERSION.
+func ParseReferences(values []string) (references []registry.Reference, _ error) {
+	for _, value := range values {
+		parts := referencePattern.FindStringSubmatch(value)
+		if parts == nil {
+			return nil, fmt.Errorf("invalid reference %q; use NAME=SUBJECT:VERSION, as in money.proto=money:1", value)
+		}
+
+		number, _ := strconv.Atoi(parts[3]) // cannot fail for nine digits
+		references = append(references, registry.Reference{Name: parts[1], Subject: parts[2], Version: number})
+	}
+	return references, nil
 }

@@ -1,0 +1,91 @@
+package apply
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// shownEntriesMax limits the recorded entries that an error names.
+const shownEntriesMax = 3
+
+// checkReplacement refuses a file that was probably not meant to replace the recorded one.
+func (p *planner) checkReplacement() error {
+	recorded := p.record.labels()
+	if len(recorded) == 0 {
+		return nil
+	}
+
+	// A blank file is more likely the output of a failed command than a request to revoke all.
+	if p.file.isBlank {
+		return refusedError{errors.New(
+			`the file is blank, but an earlier file was not; to apply a file without topics and users, write "{}"`)}
+	}
+
+	listed := p.file.labels()
+	isRecorded := func(label string) bool {
+		_, found := slices.BinarySearch(recorded, label)
+		return found
+	}
+	if p.prunes || len(listed) == 0 || slices.ContainsFunc(listed, isRecorded) {
+		return nil
+	}
+
+	shown := strings.Join(recorded[:min(len(recorded), shownEntriesMax)], ", ")
+	if len(recorded) > shownEntriesMax {
+		shown += fmt.Sprintf(" and %d more", len(recorded)-shownEntriesMax)
+	}
+	return refusedError{fmt.Errorf("the file has nothing in common with the one that was last applied under the "+
+		"name %q, which had %s. To keep both files, give this one its own --name. To replace the other file, and "+
+		"remove its users, permissions, quotas and defaults, pass --prune", p.record.name, shown)}
+}
+
+// defaultLabel is the kind in the label of one cluster-wide default. Two files that set different
+// defaults have nothing in common.
+const defaultLabel = "default"
+
+// labels returns the kind and name of each entry, sorted.
+func (r *record) labels() (labels []string) {
+	add := func(kind string, names []string) {
+		for _, name := range names {
+			labels = append(labels, kind+" "+name)
+		}
+	}
+
+	add(kindTopic, slices.Collect(maps.Keys(r.topics)))
+	add(kindQueue, slices.Collect(maps.Keys(r.queues)))
+	add(kindSchema, slices.Collect(maps.Keys(r.schemas)))
+	add(kindUser, slices.Collect(maps.Keys(r.users)))
+	add(kindQuota, slices.Collect(maps.Keys(r.quotas)))
+	if r.defaults != nil {
+		add(defaultLabel, r.defaults.changedKeys(nil))
+	}
+
+	slices.Sort(labels)
+	return labels
+}
+
+// labels is like record.labels, but unsorted.
+func (f *File) labels() (labels []string) {
+	for _, t := range f.topics {
+		labels = append(labels, kindTopic+" "+t.name)
+	}
+	for _, q := range f.queues {
+		labels = append(labels, kindQueue+" "+q.name)
+	}
+	for _, s := range f.schemas {
+		labels = append(labels, kindSchema+" "+s.subject)
+	}
+	for _, u := range f.users {
+		labels = append(labels, kindUser+" "+u.name)
+	}
+	for _, q := range f.quotas {
+		labels = append(labels, kindQuota+" "+q.entity.String())
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.defaults)) {
+		labels = append(labels, defaultLabel+" "+name)
+	}
+	return labels
+}
