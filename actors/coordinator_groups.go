@@ -37,8 +37,25 @@ func (m *ConsumerGroupRequest) deliver(r *Replica) {
 // which periodically reads all committed offsets. Such a request must not wake a quiesced (idle)
 // Raft group.
 func (m *ConsumerGroupRequest) isOffsetMonitoringRequest() bool {
-	_, ok := m.Request.(*coordinator.GroupOffsetsRequest)
-	return ok
+	switch r := m.Request.(type) {
+	case *coordinator.GroupOffsetsRequest:
+		return true
+	case *coordinator.ChangesRequest:
+		return r.Mode != coordinator.BeginTracking
+	}
+	return false
+}
+
+// needsReadIndex reports whether a deposed leader must not serve the request. A stale offset would
+// make a consumer read records twice, or would replace a newer one in the offsets topic.
+func (m *ConsumerGroupRequest) needsReadIndex() bool {
+	switch r := m.Request.(type) {
+	case *coordinator.OffsetFetchRequest:
+		return true
+	case *coordinator.ChangesRequest:
+		return r.Mode == coordinator.BeginTracking
+	}
+	return false
 }
 
 // groupCoordinator serves consumer group requests. It serves only on the Raft leader, after all
@@ -78,10 +95,7 @@ func (c *groupCoordinator) handleRequest(m *ConsumerGroupRequest) {
 	}
 
 	c.detectProcessPause()
-	// Confirm leadership before serving an offset fetch. A deposed leader could return a stale
-	// offset, and the consumer would then read records twice.
-	_, fetches := r.(*coordinator.OffsetFetchRequest)
-	if fetches || c.processResumedAtMillis != 0 && !m.isOffsetMonitoringRequest() {
+	if m.needsReadIndex() || c.processResumedAtMillis != 0 && !m.isOffsetMonitoringRequest() {
 		c.readIndex(requestAwaitingReadIndex{
 			c, r, c.processResumedAtMillis,
 		})

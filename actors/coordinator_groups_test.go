@@ -187,3 +187,28 @@ func TestConsumerRebalanceBlocksLeaderBalancing(t *testing.T) {
 			"want ErrRebalancing and pending", balance, stop)
 	}
 }
+
+// A deposed leader gets no confirmation, so it cannot publish its outdated offsets.
+func TestBeginTrackingConfirmsLeader(t *testing.T) {
+	r := newCoordinatorFixture(t)
+	r.electAsLeader()
+	got := &replyRecorder{}
+	r.queueForReplica(&ConsumerGroupRequest{Request: &coordinator.ChangesRequest{
+		Mode: coordinator.BeginTracking, Reply: func(_ coordinator.ChangesPage, err error) { got.reply(err) },
+	}})
+
+	ask := requireOneMessage(t, r.runUntilIdle(), raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT, 2)
+	if len(got.errs) != 0 {
+		t.Fatalf("responses before leadership was confirmed = %v, want none", got.errs)
+	}
+
+	r.queueForReplica(newInboundMessages(2, &raftv1.Envelope{
+		Type:    raftv1.MessageType_MESSAGE_TYPE_HEARTBEAT_RESPONSE,
+		Term:    ask.Term,
+		Context: ask.Context,
+	}))
+	r.runUntilIdle()
+	if len(got.errs) != 1 || got.errs[0] != nil {
+		t.Errorf("responses after leadership was confirmed = %v, want one success", got.errs)
+	}
+}

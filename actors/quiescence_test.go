@@ -462,6 +462,22 @@ func TestQuiescedGroupIgnoresStatusPolls(t *testing.T) {
 	}
 }
 
+// The publisher of the offsets topic polls every second.
+func TestQuiescedGroupIgnoresChangePolls(t *testing.T) {
+	g := newQuiescedGroup(t)
+	for _, mode := range []coordinator.ChangesMode{coordinator.ContinueTracking, coordinator.ListAllKeys} {
+		responses := 0
+		g.nodes[1].queueForReplica(&ConsumerGroupRequest{Request: &coordinator.ChangesRequest{
+			Mode: mode, Reply: func(coordinator.ChangesPage, error) { responses++ },
+		}})
+		g.runUntilIdle()
+		if responses != 1 || !g.allQuiesced() {
+			t.Errorf("ChangesRequest(%d) got %d responses, quiesced = %v, want 1, true",
+				mode, responses, g.allQuiesced())
+		}
+	}
+}
+
 func TestQuiescedLeaderIgnoresLostAppendReport(t *testing.T) {
 	r := newQuiescedPartition(t)
 	wakes := r.counters.QuietEnds.Load()

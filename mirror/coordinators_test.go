@@ -83,3 +83,35 @@ func TestHiddenCoordinatorRemediesWork(t *testing.T) {
 		},
 	})
 }
+
+// The leaders of multiraftd's offsets topic are not its coordinators, so the mirror has to probe those.
+func TestMirrorSkipsPublishedOffsetsTopic(t *testing.T) {
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		old := startTestCluster(t, 1)
+		old.createTopic("orders", 1)
+		_, err := old.Client.AlterClusterDefaults(t.Context(), map[string]string{"offsets.topic.enable": "true"})
+		testkit.Must(t, err)
+
+		meta, err := old.withSource(old).Source.Metadata(t.Context(), 0)
+		testkit.Must(t, err)
+		if len(meta.Topics) != 1 || meta.OffsetsTopic != nil || meta.CoordinatorErr != nil {
+			t.Fatalf("Metadata() = %+v, want only topic orders", meta)
+		}
+
+		defer old.editKafkaResponses(func(resp kmsg.Response) {
+			switch resp := resp.(type) {
+			case *kmsg.MetadataResponse:
+				for _, topic := range resp.Topics {
+					topic.Partitions[0].Replicas = []int32{1, 7}
+				}
+			case *kmsg.FindCoordinatorResponse:
+				resp.Coordinators[0].ErrorCode = kerr.CoordinatorNotAvailable.Code
+			}
+		})()
+
+		meta, err = old.withSource(old).Source.Metadata(t.Context(), 0)
+		testkit.Must(t, err)
+		wantErrorWith(t, meta.CoordinatorErr, "find the group coordinators of the source")
+	})
+}

@@ -140,6 +140,7 @@ func (n *Node) startBroker() {
 	n.broker = broker.New(broker.Config{
 		Backend:                   n.core,
 		RemoteCaller:              forwarder,
+		RemoteReader:              forwarder,
 		Counters:                  &n.counters.router,
 		AccessGate:                n.authorizer,
 		Quotas:                    n.quotas,

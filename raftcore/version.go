@@ -235,6 +235,9 @@ const (
 	// FeatureTieringDefaults adds the cluster-wide defaults that tier new topics. An earlier build would
 	// create the topics without them.
 	FeatureTieringDefaults = Feature(Version11)
+	// FeatureOffsetsTopic adds the topic __consumer_offsets that the nodes write. An earlier build would
+	// not create it.
+	FeatureOffsetsTopic = Feature(Version11)
 )
 
 // Version returns the cluster version that introduced f.

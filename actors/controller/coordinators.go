@@ -52,7 +52,7 @@ func (p *planningRound) planCoordinatorCreation() {
 // it no longer needs, on a node that is leaving the cluster. Such a move could otherwise wait for a
 // replacement node forever. It reports whether it planned a change.
 func (p *planningRound) dropEvictedCoordinatorTargets(g metadata.Group) bool {
-	if !g.Coordinates() {
+	if !g.HasCoordinatorReplication() {
 		return false
 	}
 

@@ -428,7 +428,7 @@ func (b *backupRun) newManifest(cluster string) (*Manifest, error) {
 
 func (b *backupRun) selectTopics(topics []*multiraftv1.TopicSummary) ([]*multiraftv1.TopicSummary, error) {
 	if len(b.options.Topics) == 0 {
-		return topics, nil
+		return slices.DeleteFunc(slices.Clone(topics), (*multiraftv1.TopicSummary).GetInternal), nil
 	}
 
 	var chosen []*multiraftv1.TopicSummary
@@ -436,6 +436,10 @@ func (b *backupRun) selectTopics(topics []*multiraftv1.TopicSummary) ([]*multira
 		i := slices.IndexFunc(topics, func(t *multiraftv1.TopicSummary) bool { return t.GetName() == name })
 		if i < 0 {
 			return nil, fmt.Errorf("backup: topic %s does not exist in the cluster", name)
+		}
+		if topics[i].GetInternal() {
+			return nil, fmt.Errorf("backup: topic %s is internal, and the nodes rebuild it from the committed "+
+				"offsets; leave it out", name)
 		}
 		chosen = append(chosen, topics[i])
 	}

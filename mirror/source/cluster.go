@@ -41,8 +41,12 @@ type Metadata struct {
 	Topics    map[string]*Topic
 	// CoordinatorErr is set if some consumer groups have no coordinator. A listing omits them silently.
 	CoordinatorErr error
-	// OffsetsTopic is nil if the source has none, or the user may not describe it.
+	// OffsetsTopic is nil if the source has none, the user may not describe it, or the source is a
+	// multiraftd cluster.
 	OffsetsTopic *Topic
+	// hasSeparateCoordinators is set if the source's offsets topic is that of a multiraftd cluster. Its
+	// leaders are not the coordinators, and it does not show open transactions.
+	hasSeparateCoordinators bool
 	// downBrokers holds the brokers that have a replica, but are not listed.
 	downBrokers []int32
 }
@@ -123,7 +127,9 @@ func newMetadata(resp *kmsg.MetadataResponse) (*Metadata, error) {
 			}
 		}
 
-		if t.Name == OffsetsTopic {
+		if t.Name == OffsetsTopic && isMultiraftdTopicID(m.ClusterID, t.id) {
+			m.hasSeparateCoordinators = true
+		} else if t.Name == OffsetsTopic {
 			m.OffsetsTopic = t
 		}
 		if !rt.IsInternal || t.Name == "_schemas" {

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"net"
 	"slices"
 
+	googleuuid "github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -39,6 +41,14 @@ func downBrokers(resp *kmsg.MetadataResponse) []int32 {
 	return slices.Sorted(maps.Keys(down))
 }
 
+// isMultiraftdTopicID reports whether a topic ID starts with the cluster's ID, as in multiraftd. Kafka's
+// topic IDs are random.
+func isMultiraftdTopicID(clusterID string, topicID [16]byte) bool {
+	const sharedBytes = 6
+	cluster, err := googleuuid.Parse(clusterID)
+	return err == nil && bytes.Equal(cluster[:sharedBytes], topicID[:sharedBytes])
+}
+
 // checkCoordinators returns an error if some consumer groups have no coordinator, or may have none.
 func (s *Cluster) checkCoordinators(ctx context.Context, m *Metadata) error {
 	if m.OffsetsTopic != nil {
@@ -49,6 +59,9 @@ func (s *Cluster) checkCoordinators(ctx context.Context, m *Metadata) error {
 	}
 	if len(m.downBrokers) == 0 {
 		return nil
+	}
+	if m.hasSeparateCoordinators {
+		return s.ProbeCoordinators(ctx)
 	}
 
 	isHidden, err := s.HidesOffsetsTopic(ctx)

@@ -80,7 +80,7 @@ func (c *Console) serveMoves(_ http.ResponseWriter, r *http.Request, _ *visitor)
 	planned := p.Rebalancing.Value.GetPlanned()
 	p.UnlistedCount = int(planned.GetCount()) - len(planned.GetMoves())
 	for _, m := range planned.GetMoves() {
-		name := partitionName{Topic: m.GetTopic(), Partition: m.GetPartition()}
+		name := partitionName{Topic: m.GetTopic(), Partition: m.GetPartition(), IsCoordinator: m.GetCoordinator()}
 		if isRunning[name] {
 			continue // the cached plan is older than the metadata
 		}

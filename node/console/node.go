@@ -32,15 +32,14 @@ type partitionName struct {
 	Topic     string
 	Partition uint32
 	IsDeleted bool // the topic is deleted, and its replicas are kept so that it can be undeleted
+	// IsCoordinator is set for a coordinator, which has no page. A topic can have the same name.
+	IsCoordinator bool
 }
 
 func partitionNameOf(meta *metadata.State, g metadata.Group) partitionName {
 	_, isDeleted := meta.DeletedTopic(g.Topic.GetTopicId())
-	return partitionName{g.Topic.GetName(), g.Partition, isDeleted}
+	return partitionName{g.Topic.GetName(), g.Partition, isDeleted, g.Coordinates()}
 }
-
-// IsCoordinator reports whether the partition belongs to the internal topic, which has no page.
-func (p partitionName) IsCoordinator() bool { return p.Topic == metadata.CoordinatorTopicName }
 
 func (p partitionName) topicName() string { return p.Topic }
 
@@ -48,7 +47,7 @@ func (p partitionName) topicName() string { return p.Topic }
 func (p partitionName) compare(other partitionName) int {
 	return cmp.Or(
 		compareTrueFirst(!p.IsDeleted, !other.IsDeleted),
-		compareTrueFirst(!p.IsCoordinator(), !other.IsCoordinator()),
+		compareTrueFirst(!p.IsCoordinator, !other.IsCoordinator),
 		strings.Compare(p.Topic, other.Topic),
 		cmp.Compare(p.Partition, other.Partition))
 }

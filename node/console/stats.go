@@ -79,7 +79,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 	}
 
 	for _, t := range meta.TopicsByName() {
-		sum := f.summarizeTopic(t, before, now)
+		sum := f.summarizeTopic(t, meta.ReplicationFactorOf(t), before, now)
 		sum.RemoteBytes = f.remoteBytesOf(t)
 		f.topicsByID[t.GetTopicId()] = sum
 		f.LeaderlessPartitions += sum.LeaderlessPartitions
@@ -104,7 +104,7 @@ func (c *Console) fetchClusterStats(ctx context.Context) (*clusterStats, error) 
 
 // summarizeTopic sums the statistics of a topic's partitions. It computes the append rate from the
 // growth of the end offsets between the two samples.
-func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSample) topicStats {
+func (f *clusterStats) summarizeTopic(t *metav1.Topic, replicas uint32, before, now endOffsetsSample) topicStats {
 	all := topicStats{
 		Name:             t.GetName(),
 		Partitions:       len(t.GetPartitions()),
@@ -118,7 +118,7 @@ func (f *clusterStats) summarizeTopic(t *metav1.Topic, before, now endOffsetsSam
 		st, ok := findRaftGroupStatus(now.raftGroupStatuses, id)
 		if !ok || st.Leader == 0 {
 			all.LeaderlessPartitions++
-		} else if len(metadata.RaftGroupOfPartition(p).Current)-len(f.outOfSyncNodes[id]) < int(t.GetReplicas()) {
+		} else if len(metadata.RaftGroupOfPartition(p).Current)-len(f.outOfSyncNodes[id]) < int(replicas) {
 			all.UnderReplicatedPartitions++
 		}
 

@@ -140,7 +140,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 	awaitRefreshes(r.Context(), c.statsCache.refreshIfStale(c), c.consumerLagCache.refreshIfStale(c))
 	p := topicPage{
 		ID:                t.GetTopicId(),
-		ReplicationFactor: t.GetReplicas(),
+		ReplicationFactor: c.cfg.Meta().ReplicationFactorOf(t),
 		Retention:         formatCleanupPolicy(t.GetConfig()),
 		IsCompacted:       t.GetConfig().GetCompacting(),
 		IsFollowing:       metadata.IsFollowing(t),
@@ -206,6 +206,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 	cached := cmp.Or(c.statsCache.lastResult().Value, &clusterStats{})
 	live := c.liveNodes()
 	queried := cached.statsOf(t)
+	replicas := c.cfg.Meta().ReplicationFactorOf(t)
 
 	for i, placed := range t.GetPartitions() {
 		id := raftcore.GroupID(placed.GetGroupId())
@@ -238,7 +239,7 @@ func (c *Console) partitionStatuses(t *metav1.Topic) []partitionStatus {
 		switch {
 		case p.Leader == 0 && (p.HasStatus || wasQueried):
 			p.Replication = "no leader"
-		case p.InSyncCount < int(t.GetReplicas()):
+		case p.InSyncCount < int(replicas):
 			p.Replication = "under-replicated"
 		case wasQueried:
 			p.Replication = "in sync"

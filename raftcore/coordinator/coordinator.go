@@ -128,6 +128,8 @@ func (c *Coordinator) GroupStats() (groups, members, rebalances int) {
 // Shutdown stops the Coordinator when its Raft term ends, and fails all waiting requests with
 // err. Afterwards, only the callbacks of pending proposals may run.
 func (c *Coordinator) Shutdown(err error) {
+	c.stateMachine.changes = nil
+
 	for _, id := range slices.Sorted(maps.Keys(c.classicGroups)) {
 		g := c.classicGroups[id]
 		g.transitionTo(Dead)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 )
 
@@ -135,5 +136,25 @@ func (r *DeleteGroupRequest) serveOnCoordinator(c *Coordinator) {
 			return
 		}
 		c.deleteGroup(r.Group, r.Reply)
+	}
+}
+
+// AsClassicMember presents a member of a KIP-848 consumer group as a classic member, for tools that
+// know only those. Its assignment omits the topics that topicName does not find.
+func AsClassicMember(m *coordinatorv1.Consumer, topicName func(id uint64) (string, bool)) *coordinatorv1.Member {
+	var assigned []consumerprotocol.Partitions
+	for _, a := range m.GetReads() {
+		if name, ok := topicName(a.GetTopicId()); ok {
+			assigned = append(assigned, consumerprotocol.Partitions{Topic: name, Partitions: a.GetPartitions()})
+		}
+	}
+
+	return &coordinatorv1.Member{
+		Id:          m.GetId(),
+		Instance:    m.GetInstance(),
+		ClientId:    m.GetClientId(),
+		Host:        m.GetHost(),
+		RebalanceMs: m.GetRebalanceMs(),
+		Assignment:  consumerprotocol.AppendAssignment(nil, assigned),
 	}
 }

@@ -36,6 +36,9 @@
 // Offsets that are committed in a transaction stay pending until it ends. The StateMachine also
 // holds the transactional IDs that its Raft group coordinates (see package transaction).
 //
+// The leader can track which offsets and groups change, for the topic __consumer_offsets (see
+// changes.go).
+//
 // # Server-side assignment
 //
 // In the consumer protocol (KIP-848), members send their subscription and their owned partitions in

@@ -23,6 +23,8 @@ type StateMachine struct {
 	transactions             *transaction.CoordinatorState
 	offsetCommitTransactions *transaction.ParticipantState
 	pendingOffsets           pendingOffsets
+
+	changes *changeTracker // nil unless this replica leads and a ChangesRequest has begun the tracking
 }
 
 // storedGroup is the replicated state of one consumer group. Its protobuf messages are shared with
@@ -128,6 +130,7 @@ func (m *StateMachine) getOrCreateGroup(id string) *storedGroup {
 			offsets:   map[Partition]*coordinatorv1.Committed{},
 		}
 		m.groups[id] = g
+		m.trackChange(id, Partition{})
 		m.addMemory(g, groupMemoryBytes(id))
 	}
 	return g
@@ -140,6 +143,11 @@ func (m *StateMachine) addMemory(g *storedGroup, bytes int64) {
 
 func (m *StateMachine) removeGroupFromMemory(id string) {
 	g := m.groups[id]
+	m.trackChange(id, Partition{})
+	for p := range g.offsets { // builds a set, so order does not matter
+		m.trackChange(id, p)
+	}
+
 	m.committedOffsetCount -= len(g.offsets)
 	m.storedBytes -= g.memoryBytes
 	delete(m.groups, id)
@@ -153,6 +161,7 @@ func (m *StateMachine) setOffsetInMemory(group string, o *coordinatorv1.Committe
 	}
 	m.addMemory(g, offsetMemoryBytes(o)-offsetMemoryBytes(g.offsets[p]))
 	g.offsets[p] = o
+	m.trackChange(group, p)
 }
 
 func (m *StateMachine) applyClassicGeneration(
@@ -164,6 +173,7 @@ func (m *StateMachine) applyClassicGeneration(
 	}
 	next.TimeMs, next.Term, next.Revision, next.Balanced = now, term, m.membershipRevision(id)+1, false
 	m.getOrCreateGroup(id).generation = next
+	m.trackChange(id, Partition{})
 	putProtoMessage(b, m.groupKey(id), next)
 	return true
 }
@@ -205,6 +215,7 @@ func (m *StateMachine) applyMemberChanges(c *coordinatorv1.Consumers, term uint6
 
 	next.TimeMs, next.Term, next.Revision, next.Balanced = now, term, c.GetFollows()+1, len(next.GetMembers()) == 0
 	g.generation = next
+	m.trackChange(id, Partition{})
 	putProtoMessage(b, m.groupKey(id), next)
 	return true
 }
@@ -244,6 +255,7 @@ func (m *StateMachine) applyGroupOrOffsetDeletion(c *coordinatorv1.Forget, b *st
 			m.committedOffsetCount--
 			m.addMemory(g, -offsetMemoryBytes(g.offsets[p]))
 			delete(g.offsets, p)
+			m.trackChange(c.GetGroup(), p)
 			b.Delete(m.offsetKey(c.GetGroup(), p))
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 const (
 	// CoordinatorTopicName is the name of the internal topic whose partitions are the consumer
-	// group coordinators, as in Kafka. Clients cannot access this topic. If a client creates a
-	// topic with the same name, it gets a separate, ordinary topic.
+	// group coordinators, as in Kafka. Clients cannot access this topic, whose ID is 0. The offsets
+	// topic or a user's topic can have the same name, so the name does not identify a coordinator.
 	CoordinatorTopicName = "__consumer_offsets"
 	// CoordinatorCountDefault is the number of coordinators. It is enough to spread the load over
 	// the nodes, and few enough that their heartbeats are cheap. Only tests use another.
@@ -67,9 +67,10 @@ func HighestReplicaCount(t *metav1.Topic) int {
 	return highest
 }
 
-// countIfHighlyReplicated returns the share of t in State.highlyReplicatedTopicCount: 1 or 0.
+// countIfHighlyReplicated returns the share of t in State.highlyReplicatedTopicCount: 1 or 0. The
+// offsets topic does not count, because it would keep the coordinators, and so itself, at five replicas.
 func countIfHighlyReplicated(t *metav1.Topic) int {
-	if HighestReplicaCount(t) > CoordinatorReplicasDefault {
+	if HighestReplicaCount(t) > CoordinatorReplicasDefault && !t.GetIsOffsetsTopic() {
 		return 1
 	}
 	return 0

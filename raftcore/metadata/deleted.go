@@ -278,6 +278,9 @@ func (m *topicCommandHandler) alterClusterSettings(
 	defaults := m.state.ClusterDefaults()
 	if setsDefaults {
 		defaults = MergeClusterDefaults(defaults, c.GetDefaults())
+		if err := m.switchOffsetsTopic(defaults, c.GetAway(), entryVersion, b); err != nil {
+			return refusedOutcome(err)
+		}
 	}
 
 	unchanged := (c.KeepDeletedMs == nil || m.state.KeepDeletedMillis() == c.GetKeepDeletedMs()) &&

@@ -69,7 +69,7 @@ type Group struct {
 	// Pinned is true if an operator chose the nodes. Automatic moves skip a pinned Raft group.
 	Pinned bool
 
-	coordinatorReplicaCount int // desired replica count of a coordinator; 0 for other Raft groups
+	coordinatorReplicaCount int // desired replica count of a coordinator or the offsets topic; otherwise 0
 }
 
 // Node returns the node that hosts a replica. It does not find a replica that was scheduled for

@@ -126,7 +126,7 @@ func (m *topicCommandHandler) startMirror(
 	}
 
 	wanted := c.GetMirror()
-	if err := validateMirrorSource(wanted); err != nil {
+	if err := cmp.Or(CheckNotOffsetsTopic(t, "mirror into"), validateMirrorSource(wanted)); err != nil {
 		return refusedOutcome(err)
 	}
 

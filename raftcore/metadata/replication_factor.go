@@ -17,7 +17,7 @@ import (
 
 // Copies returns how many voters the Raft group should have:
 //
-//   - For a consumer group coordinator, CoordinatorReplicationFactor.
+//   - For a consumer group coordinator and the offsets topic, CoordinatorReplicationFactor.
 //   - For a partition that has yet to apply a change of its topic's replication factor, the new
 //     replication factor.
 //   - Otherwise, its current number of voters.
@@ -32,7 +32,12 @@ func (g *Group) Copies() int {
 }
 
 // Coordinates reports whether the Raft group is a consumer group coordinator.
-func (g *Group) Coordinates() bool { return g.coordinatorReplicaCount > 0 }
+func (g *Group) Coordinates() bool {
+	return g.HasCoordinatorReplication() && !g.Topic.GetIsOffsetsTopic()
+}
+
+// HasCoordinatorReplication reports whether the Raft group follows CoordinatorReplicationFactor.
+func (g *Group) HasCoordinatorReplication() bool { return g.coordinatorReplicaCount > 0 }
 
 // nextReplicationFactorRevision returns the value of p.ReplicasWish after the replica move c
 // starts. That field records the latest change of the topic's replication factor that partition p

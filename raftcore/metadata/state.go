@@ -125,7 +125,7 @@ func (s *State) raftGroupOfPartition(t *metav1.Topic, partition uint32) Group {
 	g := RaftGroupOfPartition(t.GetPartitions()[partition])
 	g.Topic = t
 	g.Partition = partition
-	if t == s.coordinatorTopic {
+	if t == s.coordinatorTopic || t.GetIsOffsetsTopic() {
 		g.coordinatorReplicaCount = s.CoordinatorReplicationFactor()
 	}
 	return g

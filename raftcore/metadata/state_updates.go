@@ -102,6 +102,8 @@ func shallowCopyTopic(t *metav1.Topic) *metav1.Topic {
 		UndeletedMs:  t.GetUndeletedMs(),
 		Mirror:       t.GetMirror(),
 		WasCompacted: t.GetWasCompacted(),
+
+		IsOffsetsTopic: t.GetIsOffsetsTopic(),
 	}
 }
 

@@ -29,7 +29,18 @@ func (m *topicCommandHandler) createTopic(
 		return refusedOutcome(err)
 	}
 
-	t := &metav1.Topic{
+	t := m.newTopic(c)
+	if err := m.applyTieringRules(nil, t, entryVersion); err != nil {
+		return refusedOutcome(err)
+	}
+
+	m.addTopic(t, c, entryVersion, b)
+	return raftcore.Outcome{Value: t}
+}
+
+// newTopic returns the topic that c creates, still without partitions.
+func (m *topicCommandHandler) newTopic(c *metav1.CreateTopic) *metav1.Topic {
+	return &metav1.Topic{
 		TopicId:      m.state.idAllocators.Topic,
 		Name:         c.GetName(),
 		Replicas:     c.GetReplicas(),
@@ -38,10 +49,12 @@ func (m *topicCommandHandler) createTopic(
 		FirstOffsets: c.GetFirstOffsets(),
 		Mirror:       c.GetMirror(),
 	}
-	if err := m.applyTieringRules(nil, t, entryVersion); err != nil {
-		return refusedOutcome(err)
-	}
+}
 
+// addTopic places the partitions of a validated new topic, and stores it.
+func (m *topicCommandHandler) addTopic(
+	t *metav1.Topic, c *metav1.CreateTopic, entryVersion raftcore.Version, b *store.Batch,
+) {
 	m.createPartitions(t, c, entryVersion, b)
 	a := m.state.idAllocators
 	a.Topic++
@@ -50,7 +63,6 @@ func (m *topicCommandHandler) createTopic(
 	m.topicIDByCreateRequest[string(t.GetRequestId())] = t.GetTopicId()
 	m.removeAutoCreateBlock(t.GetName(), b)
 	putProtoMessage(b, m.storeKeyForIDs(topicKeySpace, t.GetTopicId()), t)
-	return raftcore.Outcome{Value: t}
 }
 
 func (m *topicCommandHandler) validateCreateTopic(c *metav1.CreateTopic, entryVersion raftcore.Version) error {
@@ -86,7 +98,8 @@ func (m *topicCommandHandler) alterTopic(
 	if !ok {
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, c.GetTopicId()))
 	}
-	if err := checkSettingsSupported(c.GetSettings(), entryVersion); err != nil {
+	err := cmp.Or(CheckNotOffsetsTopic(t, "alter"), checkSettingsSupported(c.GetSettings(), entryVersion))
+	if err != nil {
 		return refusedOutcome(err)
 	}
 
@@ -187,6 +200,10 @@ func (m *topicCommandHandler) validateAddPartitions(
 				"upgrade all nodes, then run mrctl cluster finalize", entryVersion)
 	}
 
+	if err := CheckNotOffsetsTopic(t, "add partitions to"); err != nil {
+		return err
+	}
+
 	have := len(t.GetPartitions())
 	partitions := c.GetPartitions()
 	if int(partitions) < have {
@@ -219,7 +236,17 @@ func (m *topicCommandHandler) deleteTopic(
 	case !ok:
 		return refusedOutcome(fmt.Errorf("%w: %d", ErrUnknownTopic, id))
 	}
+	if err := CheckNotOffsetsTopic(t, "delete"); err != nil {
+		return refusedOutcome(err)
+	}
 
+	m.removeTopic(t, c, entryVersion, b)
+	return raftcore.Outcome{Value: t}
+}
+
+func (m *topicCommandHandler) removeTopic(
+	t *metav1.Topic, c *metav1.DeleteTopic, entryVersion raftcore.Version, b *store.Batch,
+) {
 	retain := c.GetWaits() && entryVersion.Has(raftcore.FeatureUndeleteTopic) && m.state.KeepDeletedMillis() > 0
 	for _, p := range t.GetPartitions() {
 		m.nodeLoads.adjustLoadForPartition(p, -1)
@@ -233,7 +260,7 @@ func (m *topicCommandHandler) deleteTopic(
 
 	m.state = withoutTopic(m.state, t)
 	delete(m.topicIDByCreateRequest, string(t.GetRequestId()))
-	b.Delete(m.storeKeyForIDs(topicKeySpace, id))
+	b.Delete(m.storeKeyForIDs(topicKeySpace, t.GetTopicId()))
 	if retain {
 		m.retainForUndelete(t, c, entryVersion, b)
 	} else {
@@ -242,5 +269,4 @@ func (m *topicCommandHandler) deleteTopic(
 	}
 
 	m.reserveMirrorName(t, entryVersion, b)
-	return raftcore.Outcome{Value: t}
 }

@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"errors"
+	"io"
 	"strconv"
 
 	"google.golang.org/grpc"
@@ -10,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
@@ -56,6 +59,31 @@ func (r *Forwarder) Call(
 ) error {
 	return toBrokerError(r.callNode(ctx, o, n, connLostReason, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, methodByRequestType[proto.MessageName(req)], req, resp, grpc.StaticMethod())
+	}))
+}
+
+// Read reads a partition at node n for this node's own use, and passes each response to visit.
+func (r *Forwarder) Read(
+	ctx context.Context, n raftcore.NodeID, o broker.RequestOrigin, req *multiraftv1.ReadRequest,
+	visit func(*multiraftv1.ReadResponse) error,
+) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	return toBrokerError(r.callNode(ctx, o, n, reason.NoLeader, func(ctx context.Context, conn *grpc.ClientConn) error {
+		stream, err := multiraftv1.NewLogServiceClient(conn).Read(ctx, req)
+		for err == nil {
+			var resp *multiraftv1.ReadResponse
+			resp, err = stream.Recv()
+			if err == nil {
+				err = visit(resp)
+			}
+		}
+
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
 	}))
 }
 

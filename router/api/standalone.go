@@ -113,6 +113,7 @@ func NewServices(cfg ServicesConfig) *Services {
 	b := broker.New(broker.Config{
 		Backend:                   cfg.Core,
 		RemoteCaller:              forwarder,
+		RemoteReader:              forwarder,
 		Counters:                  cfg.Counters,
 		AccessGate:                cfg.Gate,
 		Quotas:                    cfg.Quotas,

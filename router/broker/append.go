@@ -105,6 +105,9 @@ func (s *Appender) prepareAppend(
 	if err := s.validator.checkExpectedOffset(item); err != nil {
 		return err
 	}
+	if err := s.validator.checkOffsetsTopicWriter(ctx, item); err != nil {
+		return err
+	}
 	if err := s.validator.checkMirrorState(item); err != nil {
 		return err
 	}
@@ -234,7 +237,7 @@ func (s *Appender) AppendOnce(
 			receipt, err := a.BuildReceipt(it.GetPartition(), res)
 			return &multiraftv1.AppendOnceResponse{Receipt: receipt}, err
 		}, func(o RequestOrigin, n raftcore.NodeID) (*multiraftv1.AppendOnceResponse, error) {
-			if err := s.validator.prepareForForwarding(it); err != nil {
+			if err := s.validator.prepareForForwarding(ctx, it); err != nil {
 				return nil, err
 			}
 			return request.ForwardToNode[multiraftv1.AppendOnceResponse](ctx, s.deps.Routes, o, n,

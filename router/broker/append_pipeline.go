@@ -96,7 +96,7 @@ func (p *AppendPipeline) Admit(a *InFlightAppend, h *dispatch.Hosted, it *multir
 // limits on in-flight appends. If the append holds a list of records, it first encodes them as a
 // record batch. The caller must call a.Release when the other node has responded.
 func (p *AppendPipeline) ReserveForForwarding(a *InFlightAppend, it *multiraftv1.AppendItem) error {
-	if err := p.appender.validator.prepareForForwarding(it); err != nil {
+	if err := p.appender.validator.prepareForForwarding(p.ctx, it); err != nil {
 		return err
 	}
 	a.NodeAdmission = p.appender.deps.Admission

@@ -59,7 +59,8 @@ type Broker struct {
 }
 
 // New returns a broker and starts goroutines that run until Close. They fail proposals that have timed
-// out, measure consumer lag, expire the reports about mirrors, and monitor queues and the bucket.
+// out, measure consumer lag, publish committed offsets, expire the reports about mirrors, and monitor
+// queues and the bucket.
 func New(cfg Config) *Broker {
 	d := request.NewDeps(cfg)
 	codecs := newCodecQueue(d.Usage)
@@ -120,6 +121,11 @@ func New(cfg Config) *Broker {
 		directAdmin:            admins.Direct,
 	}
 
+	publisher := consumergroups.NewPublisher(d, func(topicID uint64, partition uint32) consumergroups.OffsetsLog {
+		return offsetsLog{appender, reader, topicID, partition}
+	})
+
+	collector.OffsetsTopicNote = publisher.HealthNote
 	collector.QueueReport = b.QueueAdmin.LocalReport
 	if remoteMonitor != nil {
 		collector.RemoteStorageStatus = remoteMonitor.Status
@@ -127,6 +133,7 @@ func New(cfg Config) *Broker {
 
 	b.backgroundLoops.Go(func() { d.Admission.FailStuckProposalsLoop(d.CallTracker.DrainEndedCtx) })
 	b.backgroundLoops.Go(func() { monitor.Run(d.CallTracker.DrainStartedCtx) })
+	b.backgroundLoops.Go(func() { publisher.Run(d.CallTracker.DrainStartedCtx) })
 	b.backgroundLoops.Go(func() { mirrorService.Run(d.CallTracker.DrainStartedCtx) })
 	b.backgroundLoops.Go(func() { queueService.Run(d.CallTracker.DrainStartedCtx) })
 	if remoteMonitor != nil {

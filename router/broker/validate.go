@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -83,8 +84,8 @@ func (s *batchValidator) validateAppendItem(
 }
 
 // prepareForForwarding checks and converts an item that this node forwards to the leader.
-func (s *batchValidator) prepareForForwarding(it *multiraftv1.AppendItem) error {
-	if err := s.checkExpectedOffset(it); err != nil {
+func (s *batchValidator) prepareForForwarding(ctx context.Context, it *multiraftv1.AppendItem) error {
+	if err := cmp.Or(s.checkExpectedOffset(it), s.checkOffsetsTopicWriter(ctx, it)); err != nil {
 		return err
 	}
 	return s.encodeRecordsForForwarding(it)

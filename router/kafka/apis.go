@@ -40,7 +40,7 @@ func supportedAPIs(l *listener) apiTable {
 		{kmsg.Produce, 3, 13, l.recordHandler.produce,
 			handler.RequiredOps{Topic: acl.Write, TransactionalID: acl.Write}},
 		{kmsg.Fetch, 4, 18, l.recordHandler.fetch, handler.RequiredOps{Topic: acl.Read}},
-		{kmsg.ListOffsets, 1, 11, blockingHandler(l.recordHandler.listOffsets),
+		{kmsg.ListOffsets, 0, 11, blockingHandler(l.recordHandler.listOffsets),
 			handler.RequiredOps{Topic: acl.Describe}},
 		{kmsg.Metadata, 0, 13, blockingHandlerWithConn(l.metadataHandler.metadata),
 			handler.RequiredOps{Topic: acl.Describe}},

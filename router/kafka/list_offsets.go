@@ -28,7 +28,7 @@ const (
 
 // specialTimestampMinVersions maps each special timestamp to the first request version that has it.
 var specialTimestampMinVersions = map[int64]int16{
-	timestampLatest: 1, timestampEarliest: 1, timestampLargest: 7,
+	timestampLatest: 0, timestampEarliest: 0, timestampLargest: 7,
 	timestampEarliestLocal: 8, timestampLatestTiered: 9, timestampEarliestPendingUpload: 11,
 }
 
@@ -43,6 +43,9 @@ var (
 		"the request names the partition more than once")
 	errUnsupportedTimestamp = handler.NewError(kerr.UnsupportedVersion.Code,
 		"this request version does not define the negative timestamp")
+	// Kafka's version 0 returned the first offsets of its log segments for a time.
+	errSearchNeedsVersion1 = handler.NewError(kerr.UnsupportedVersion.Code,
+		"a search by time needs request version 1 or later")
 )
 
 func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
@@ -70,6 +73,8 @@ func (h *recordHandler) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRe
 				found.Add(nil, errRepeatedPartition)
 			case p.Timestamp < 0 && (!defined || req.Version < minVersion):
 				found.Add(nil, errUnsupportedTimestamp)
+			case p.Timestamp >= 0 && req.Version == 0:
+				found.Add(nil, errSearchNeedsVersion1)
 			default:
 				found.Add(h.findLeaderAndCheckEpoch(t.Topic, p.Partition, p.CurrentLeaderEpoch))
 			}
@@ -157,6 +162,9 @@ func lookUpPartitionOffset(
 		got.ErrorCode = handler.CodeOf(err)
 	}
 
+	if got.ErrorCode == 0 && requested.MaxNumOffsets > 0 {
+		got.OldStyleOffsets = []int64{got.Offset} // only version 0 has this field
+	}
 	return got
 }
 

@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"cmp"
+	"sync"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/multiraftd/multiraftd/raftcore/partition"
@@ -68,6 +70,11 @@ func newListener(s *Server, addrIndex int) *listener {
 		metadataLookup:   lookup,
 		topicHandler:     l.admin.Topics,
 		autoCreateTopics: s.AutoCreateTopics,
+
+		logOffsetsTopicHint: sync.OnceFunc(func() {
+			s.Logger.Info("Kafka client asked for topic __consumer_offsets, which is turned off; " +
+				"to turn it on, run mrctl cluster defaults offsets.topic.enable=true")
+		}),
 	}
 
 	l.supportedAPIs = withAuditLog(l, lookup, supportedAPIs(l))

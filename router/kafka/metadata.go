@@ -25,6 +25,8 @@ type metadataHandler struct {
 	metadataLookup   *handler.MetadataLookup
 	topicHandler     *admin.TopicHandler // auto-creates missing topics
 	autoCreateTopics bool
+	// logOffsetsTopicHint logs how to turn on the offsets topic, on its first call.
+	logOffsetsTopicHint func()
 }
 
 // metadataBytesPerPartition estimates the memory needed to build and encode one partition of a
@@ -171,6 +173,10 @@ func (h *metadataHandler) describeMissingTopic(
 		got.ErrorCode = kerr.InvalidTopicException.Code
 	}
 
+	if name == metadata.CoordinatorTopicName {
+		h.logOffsetsTopicHint()
+	}
+
 	got.IsInternal = slices.Contains(handler.KafkaInternalTopics, name)
 	if includeOperations {
 		got.AuthorizedOperations = h.authorizer.AuthorizedOperations(ctx, acl.Resource{Kind: acl.Topic, Name: name})
@@ -183,6 +189,7 @@ func (h *metadataHandler) describeTopic(
 ) kmsg.MetadataResponseTopic {
 	got := kmsg.NewMetadataResponseTopic()
 	got.Topic, got.TopicID = kmsg.StringPtr(t.GetName()), h.metadataLookup.TopicUUID(t.GetTopicId())
+	got.IsInternal = t.GetIsOffsetsTopic()
 	if req.IncludeTopicAuthorizedOperations {
 		got.AuthorizedOperations = h.authorizer.AuthorizedOperations(ctx, acl.Resource{
 			Kind: acl.Topic,

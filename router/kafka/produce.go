@@ -180,6 +180,9 @@ func (h *recordHandler) startProduce(
 		if err == nil {
 			pending.topic, err = h.findProduceTopic(ctx, req, pending.key)
 		}
+		if err == nil {
+			err = handler.CheckNotOffsetsTopic(pending.topic, "produce to")
+		}
 
 		for j, p := range t.Partitions {
 			b := &pending.batches[j]

@@ -71,7 +71,7 @@ func kindOf(msg any) requestKind {
 
 	case *transaction.DescribeRequest, *transaction.ListRequest, *coordinator.OffsetFetchRequest,
 		*coordinator.DescribeGroupRequest, *coordinator.ListGroupsRequest, *coordinator.GroupOffsetsRequest,
-		*share.Reserve, *share.Settle, *share.Describe, *share.ListDead:
+		*coordinator.ChangesRequest, *share.Reserve, *share.Settle, *share.Describe, *share.ListDead:
 		return readOnly
 	}
 	return multiStep

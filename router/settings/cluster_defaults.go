@@ -27,6 +27,7 @@ const (
 	MessageMaxBytes             = "message.max.bytes"
 	NumPartitions               = "num.partitions"
 	OffsetsRetentionMinutes     = "offsets.retention.minutes"
+	OffsetsTopicEnable          = metadata.OffsetsTopicSetting
 	ProducerIDExpirationMs      = "producer.id.expiration.ms"
 	TransactionalIDExpirationMs = "transactional.id.expiration.ms"
 )
@@ -35,7 +36,7 @@ const (
 var ClusterDefaultNames = []string{
 	DefaultReplicationFactor, topicsetting.LeadersPreference, LogLocalRetentionBytes, LogLocalRetentionMs,
 	LogRetentionBytes, LogRetentionMs, MessageMaxBytes, NumPartitions, OffsetsRetentionMinutes,
-	ProducerIDExpirationMs, topicsetting.RemoteStorageEnable, TransactionalIDExpirationMs,
+	OffsetsTopicEnable, ProducerIDExpirationMs, topicsetting.RemoteStorageEnable, TransactionalIDExpirationMs,
 }
 
 // clusterDefaultRules holds the type and the range of each cluster-wide default.
@@ -53,6 +54,7 @@ var clusterDefaultRules = map[string]struct {
 	MessageMaxBytes:                  {Int, checkAtLeast(0), topicsetting.MaxMessageBytes},
 	NumPartitions:                    {Int, checkRange(1, metadata.PartitionsMax), ""},
 	OffsetsRetentionMinutes:          {Int, checkAtLeast(1), ""},
+	OffsetsTopicEnable:               {Boolean, checkBoolean, ""},
 	ProducerIDExpirationMs:           {Int, checkAtLeast(idExpirationMillisMin), ""},
 	topicsetting.RemoteStorageEnable: {Boolean, checkBoolean, ""},
 	TransactionalIDExpirationMs:      {Int, checkAtLeast(idExpirationMillisMin), ""},
@@ -66,6 +68,8 @@ func FeatureOfDefault(name string) raftcore.Feature {
 	switch {
 	case IsIDExpiration(name):
 		return raftcore.FeatureIdleExpiry
+	case name == OffsetsTopicEnable:
+		return raftcore.FeatureOffsetsTopic
 	case name == topicsetting.LeadersPreference:
 		return raftcore.FeatureLeaderPreference
 	case name == topicsetting.RemoteStorageEnable, name == LogLocalRetentionMs, name == LogLocalRetentionBytes:
@@ -81,10 +85,10 @@ func IsIDExpiration(name string) bool {
 
 // ClusterDefaults holds the cluster-wide defaults that are set, by name. It may be nil.
 //
-// The message size, the leader preference and the times for idle state apply immediately. The others
-// apply only when a topic is created. A topic stores the retention defaults of that moment, and a reset returns to
-// those. A later change of a default therefore cannot delete the topic's records, even if a tool
-// resets every setting that it does not manage.
+// The message size, the leader preference, the offsets topic and the times for idle state apply
+// immediately. The others apply only when a topic is created. A topic stores the retention defaults of
+// that moment, and a reset returns to those. A later change of a default therefore cannot delete the
+// topic's records, even if a tool resets every setting that it does not manage.
 type ClusterDefaults map[string]string
 
 // DefaultsOf returns the defaults of a cluster. The caller must not modify them.

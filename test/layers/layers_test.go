@@ -50,7 +50,8 @@ var dependencyRules = []dependencyRule{
 	// The listed packages under test/ use franz-go as a third-party client.
 	{
 		restrictedImports: "github.com/twmb/franz-go/...",
-		allowedImporters: "router/kafka/... proto/consumerprotocol test/kafka/apps/harness test/chaos " +
+		allowedImporters: "router/kafka/... proto/consumerprotocol router/internal/offsetrecords " +
+			"test/kafka/apps/harness test/chaos " +
 			"test/testkit/churn test/testkit/probe test/bench/... " +
 			"test/kafka/survival test/kafka/diff mirror mirror/clusters mirror/copier mirror/source " +
 			"examples/...",

@@ -2967,7 +2967,9 @@ type TopicSummary struct {
 	// See DescribeResponse.retention_defaults.
 	RetentionDefaults map[string]string `protobuf:"bytes,8,rep,name=retention_defaults,json=retentionDefaults,proto3" json:"retention_defaults,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// True if tiered storage is or was ever on, so the bucket may have records of the topic.
-	WasTiered     bool `protobuf:"varint,9,opt,name=was_tiered,json=wasTiered,proto3" json:"was_tiered,omitempty"`
+	WasTiered bool `protobuf:"varint,9,opt,name=was_tiered,json=wasTiered,proto3" json:"was_tiered,omitempty"`
+	// True if only the nodes write the topic, which is the case for __consumer_offsets.
+	Internal      bool `protobuf:"varint,10,opt,name=internal,proto3" json:"internal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3061,6 +3063,13 @@ func (x *TopicSummary) GetRetentionDefaults() map[string]string {
 func (x *TopicSummary) GetWasTiered() bool {
 	if x != nil {
 		return x.WasTiered
+	}
+	return false
+}
+
+func (x *TopicSummary) GetInternal() bool {
+	if x != nil {
+		return x.Internal
 	}
 	return false
 }
@@ -4799,9 +4808,11 @@ type NodeStatusResponse struct {
 	Clients *ListClientsResponse `protobuf:"bytes,72,opt,name=clients,proto3" json:"clients,omitempty"`
 	// The users whose logins have recently failed most often. Set only if group_ids is empty. Empty
 	// before release 0.6.0.
-	FailedLogins  []*FailedLogins `protobuf:"bytes,73,rep,name=failed_logins,json=failedLogins,proto3" json:"failed_logins,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FailedLogins []*FailedLogins `protobuf:"bytes,73,rep,name=failed_logins,json=failedLogins,proto3" json:"failed_logins,omitempty"`
+	// Set if the node is late in publishing to the topic __consumer_offsets, and group_ids is empty.
+	OffsetsTopicNote *HealthReason `protobuf:"bytes,74,opt,name=offsets_topic_note,json=offsetsTopicNote,proto3" json:"offsets_topic_note,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
@@ -5012,6 +5023,13 @@ func (x *NodeStatusResponse) GetClients() *ListClientsResponse {
 func (x *NodeStatusResponse) GetFailedLogins() []*FailedLogins {
 	if x != nil {
 		return x.FailedLogins
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetOffsetsTopicNote() *HealthReason {
+	if x != nil {
+		return x.OffsetsTopicNote
 	}
 	return nil
 }
@@ -6876,7 +6894,10 @@ type AutomaticMove struct {
 	// Size of the replica's records in bytes, or 0 if unknown.
 	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Purpose of the move.
-	Reason        AutomaticMoveReason `protobuf:"varint,6,opt,name=reason,proto3,enum=multiraft.v1.AutomaticMoveReason" json:"reason,omitempty"`
+	Reason AutomaticMoveReason `protobuf:"varint,6,opt,name=reason,proto3,enum=multiraft.v1.AutomaticMoveReason" json:"reason,omitempty"`
+	// True if the replica is a coordinator's, and not that of a topic with the same name. False before
+	// release 0.6.0.
+	Coordinator   bool `protobuf:"varint,7,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6951,6 +6972,13 @@ func (x *AutomaticMove) GetReason() AutomaticMoveReason {
 		return x.Reason
 	}
 	return AutomaticMoveReason_AUTOMATIC_MOVE_REASON_UNSPECIFIED
+}
+
+func (x *AutomaticMove) GetCoordinator() bool {
+	if x != nil {
+		return x.Coordinator
+	}
+	return false
 }
 
 // AutomaticMoves is a list of moves with its totals.
@@ -8912,7 +8940,7 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12#\n" +
 	"\rfirst_offsets\x18\x03 \x03(\x03R\ffirstOffsets\":\n" +
 	"\x11ListTopicsRequest\x12%\n" +
-	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\xcf\x03\n" +
+	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\xeb\x03\n" +
 	"\fTopicSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1e\n" +
@@ -8927,7 +8955,9 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"compacting\x12`\n" +
 	"\x12retention_defaults\x18\b \x03(\v21.multiraft.v1.TopicSummary.RetentionDefaultsEntryR\x11retentionDefaults\x12\x1d\n" +
 	"\n" +
-	"was_tiered\x18\t \x01(\bR\twasTiered\x1aD\n" +
+	"was_tiered\x18\t \x01(\bR\twasTiered\x12\x1a\n" +
+	"\binternal\x18\n" +
+	" \x01(\bR\binternal\x1aD\n" +
 	"\x16RetentionDefaultsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"H\n" +
@@ -9081,7 +9111,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06detail\x18P \x01(\bR\x06detail\x12\x1a\n" +
 	"\bactivity\x18Q \x01(\bR\bactivity\x12:\n" +
-	"\aclients\x18R \x01(\v2 .multiraft.v1.ListClientsRequestR\aclients\"\xd2\t\n" +
+	"\aclients\x18R \x01(\v2 .multiraft.v1.ListClientsRequestR\aclients\"\x9c\n" +
+	"\n" +
 	"\x12NodeStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12!\n" +
 	"\fstart_number\x18\x02 \x01(\x04R\vstartNumber\x127\n" +
@@ -9112,7 +9143,8 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\x0eimpaired_links\x18F \x03(\v2\x1a.multiraft.v1.ImpairedLinkR\rimpairedLinks\x120\n" +
 	"\x06limits\x18G \x03(\v2\x18.multiraft.v1.LimitUsageR\x06limits\x12;\n" +
 	"\aclients\x18H \x01(\v2!.multiraft.v1.ListClientsResponseR\aclients\x12?\n" +
-	"\rfailed_logins\x18I \x03(\v2\x1a.multiraft.v1.FailedLoginsR\ffailedLogins\"b\n" +
+	"\rfailed_logins\x18I \x03(\v2\x1a.multiraft.v1.FailedLoginsR\ffailedLogins\x12H\n" +
+	"\x12offsets_topic_note\x18J \x01(\v2\x1a.multiraft.v1.HealthReasonR\x10offsetsTopicNote\"b\n" +
 	"\fFailedLogins\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -9240,14 +9272,15 @@ const file_multiraft_v1_admin_proto_rawDesc = "" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\"0\n" +
 	"\x16TransferLeaderResponse\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\x04R\x06leader\"\x1c\n" +
-	"\x1aDescribeRebalancingRequest\"\xca\x01\n" +
+	"\x1aDescribeRebalancingRequest\"\xec\x01\n" +
 	"\rAutomaticMove\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1b\n" +
 	"\tfrom_node\x18\x03 \x01(\x04R\bfromNode\x12\x17\n" +
 	"\ato_node\x18\x04 \x01(\x04R\x06toNode\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x129\n" +
-	"\x06reason\x18\x06 \x01(\x0e2!.multiraft.v1.AutomaticMoveReasonR\x06reason\"o\n" +
+	"\x06reason\x18\x06 \x01(\x0e2!.multiraft.v1.AutomaticMoveReasonR\x06reason\x12 \n" +
+	"\vcoordinator\x18\a \x01(\bR\vcoordinator\"o\n" +
 	"\x0eAutomaticMoves\x121\n" +
 	"\x05moves\x18\x01 \x03(\v2\x1b.multiraft.v1.AutomaticMoveR\x05moves\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x14\n" +
@@ -9647,112 +9680,113 @@ var file_multiraft_v1_admin_proto_depIdxs = []int32{
 	65,  // 47: multiraft.v1.NodeStatusResponse.limits:type_name -> multiraft.v1.LimitUsage
 	114, // 48: multiraft.v1.NodeStatusResponse.clients:type_name -> multiraft.v1.ListClientsResponse
 	64,  // 49: multiraft.v1.NodeStatusResponse.failed_logins:type_name -> multiraft.v1.FailedLogins
-	68,  // 50: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
-	68,  // 51: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
-	48,  // 52: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
-	55,  // 53: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
-	51,  // 54: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
-	51,  // 55: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
-	51,  // 56: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
-	55,  // 57: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
-	3,   // 58: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
-	91,  // 59: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
-	92,  // 60: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
-	92,  // 61: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
-	92,  // 62: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
-	93,  // 63: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
-	92,  // 64: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
-	101, // 65: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	101, // 66: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
-	106, // 67: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
-	106, // 68: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
-	106, // 69: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
-	115, // 70: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
-	115, // 71: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
-	119, // 72: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
-	12,  // 73: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
-	19,  // 74: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
-	21,  // 75: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
-	23,  // 76: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
-	25,  // 77: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
-	27,  // 78: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
-	30,  // 79: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
-	32,  // 80: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
-	34,  // 81: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
-	37,  // 82: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
-	39,  // 83: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
-	41,  // 84: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
-	44,  // 85: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
-	47,  // 86: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
-	50,  // 87: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
-	53,  // 88: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
-	62,  // 89: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
-	72,  // 90: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
-	74,  // 91: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
-	76,  // 92: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
-	77,  // 93: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
-	80,  // 94: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
-	82,  // 95: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
-	84,  // 96: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
-	86,  // 97: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
-	88,  // 98: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
-	90,  // 99: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
-	95,  // 100: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
-	70,  // 101: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
-	97,  // 102: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
-	107, // 103: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
-	111, // 104: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
-	109, // 105: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
-	99,  // 106: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
-	102, // 107: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
-	6,   // 108: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
-	8,   // 109: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
-	113, // 110: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
-	4,   // 111: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
-	43,  // 112: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
-	20,  // 113: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
-	22,  // 114: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
-	24,  // 115: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
-	26,  // 116: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
-	29,  // 117: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
-	31,  // 118: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
-	33,  // 119: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
-	35,  // 120: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
-	38,  // 121: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
-	40,  // 122: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
-	42,  // 123: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
-	46,  // 124: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
-	49,  // 125: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
-	52,  // 126: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
-	60,  // 127: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
-	63,  // 128: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
-	73,  // 129: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
-	75,  // 130: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
-	79,  // 131: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
-	78,  // 132: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
-	81,  // 133: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
-	83,  // 134: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
-	85,  // 135: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
-	87,  // 136: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
-	89,  // 137: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
-	94,  // 138: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
-	96,  // 139: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
-	71,  // 140: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
-	98,  // 141: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
-	108, // 142: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
-	112, // 143: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
-	110, // 144: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
-	100, // 145: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
-	103, // 146: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
-	7,   // 147: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
-	11,  // 148: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
-	114, // 149: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
-	5,   // 150: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
-	112, // [112:151] is the sub-list for method output_type
-	73,  // [73:112] is the sub-list for method input_type
-	73,  // [73:73] is the sub-list for extension type_name
-	73,  // [73:73] is the sub-list for extension extendee
-	0,   // [0:73] is the sub-list for field type_name
+	51,  // 50: multiraft.v1.NodeStatusResponse.offsets_topic_note:type_name -> multiraft.v1.HealthReason
+	68,  // 51: multiraft.v1.NodeActivity.consumer_groups:type_name -> multiraft.v1.Backlog
+	68,  // 52: multiraft.v1.NodeActivity.queues:type_name -> multiraft.v1.Backlog
+	48,  // 53: multiraft.v1.JoinNodeResponse.nodes:type_name -> multiraft.v1.NodeInfo
+	55,  // 54: multiraft.v1.DrainNodeResponse.copied:type_name -> multiraft.v1.CopyProgress
+	51,  // 55: multiraft.v1.CanStopResponse.reasons:type_name -> multiraft.v1.HealthReason
+	51,  // 56: multiraft.v1.CanStopResponse.notes:type_name -> multiraft.v1.HealthReason
+	51,  // 57: multiraft.v1.CanStopResponse.problems:type_name -> multiraft.v1.HealthReason
+	55,  // 58: multiraft.v1.MovePartitionResponse.copied:type_name -> multiraft.v1.CopyProgress
+	3,   // 59: multiraft.v1.AutomaticMove.reason:type_name -> multiraft.v1.AutomaticMoveReason
+	91,  // 60: multiraft.v1.AutomaticMoves.moves:type_name -> multiraft.v1.AutomaticMove
+	92,  // 61: multiraft.v1.DescribeRebalancingResponse.running:type_name -> multiraft.v1.AutomaticMoves
+	92,  // 62: multiraft.v1.DescribeRebalancingResponse.planned:type_name -> multiraft.v1.AutomaticMoves
+	92,  // 63: multiraft.v1.DescribeRebalancingResponse.completed:type_name -> multiraft.v1.AutomaticMoves
+	93,  // 64: multiraft.v1.DescribeRebalancingResponse.pinned:type_name -> multiraft.v1.PinnedPartition
+	92,  // 65: multiraft.v1.DescribeRebalancingResponse.suggested:type_name -> multiraft.v1.AutomaticMoves
+	101, // 66: multiraft.v1.FindCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	101, // 67: multiraft.v1.DropCorruptPackResponse.pack:type_name -> multiraft.v1.CorruptPack
+	106, // 68: multiraft.v1.RemoteStorageStatus.lost:type_name -> multiraft.v1.RemoteObject
+	106, // 69: multiraft.v1.VerifyRemoteObjectsResponse.object:type_name -> multiraft.v1.RemoteObject
+	106, // 70: multiraft.v1.VerifyRemoteObjectsResponse.unlisted:type_name -> multiraft.v1.RemoteObject
+	115, // 71: multiraft.v1.ListClientsResponse.users:type_name -> multiraft.v1.ClientUsage
+	115, // 72: multiraft.v1.ListClientsResponse.clients:type_name -> multiraft.v1.ClientUsage
+	119, // 73: multiraft.v1.ClientUsage.request_rates:type_name -> multiraft.v1.ClientUsage.RequestRatesEntry
+	12,  // 74: multiraft.v1.AdminService.CreateTopic:input_type -> multiraft.v1.CreateTopicRequest
+	19,  // 75: multiraft.v1.AdminService.AlterTopic:input_type -> multiraft.v1.AlterTopicRequest
+	21,  // 76: multiraft.v1.AdminService.AddPartitions:input_type -> multiraft.v1.AddPartitionsRequest
+	23,  // 77: multiraft.v1.AdminService.DeleteTopic:input_type -> multiraft.v1.DeleteTopicRequest
+	25,  // 78: multiraft.v1.AdminService.UndeleteTopic:input_type -> multiraft.v1.UndeleteTopicRequest
+	27,  // 79: multiraft.v1.AdminService.ListDeletedTopics:input_type -> multiraft.v1.ListDeletedTopicsRequest
+	30,  // 80: multiraft.v1.AdminService.KeepDeletedTopics:input_type -> multiraft.v1.KeepDeletedTopicsRequest
+	32,  // 81: multiraft.v1.AdminService.DescribeClusterDefaults:input_type -> multiraft.v1.DescribeClusterDefaultsRequest
+	34,  // 82: multiraft.v1.AdminService.AlterClusterDefaults:input_type -> multiraft.v1.AlterClusterDefaultsRequest
+	37,  // 83: multiraft.v1.AdminService.ListAutoCreateBlocks:input_type -> multiraft.v1.ListAutoCreateBlocksRequest
+	39,  // 84: multiraft.v1.AdminService.UnblockAutoCreate:input_type -> multiraft.v1.UnblockAutoCreateRequest
+	41,  // 85: multiraft.v1.AdminService.BlockAutoCreate:input_type -> multiraft.v1.BlockAutoCreateRequest
+	44,  // 86: multiraft.v1.AdminService.ListTopics:input_type -> multiraft.v1.ListTopicsRequest
+	47,  // 87: multiraft.v1.AdminService.ClusterStatus:input_type -> multiraft.v1.ClusterStatusRequest
+	50,  // 88: multiraft.v1.AdminService.ClusterHealth:input_type -> multiraft.v1.ClusterHealthRequest
+	53,  // 89: multiraft.v1.AdminService.DescribeGroup:input_type -> multiraft.v1.DescribeGroupRequest
+	62,  // 90: multiraft.v1.AdminService.NodeStatus:input_type -> multiraft.v1.NodeStatusRequest
+	72,  // 91: multiraft.v1.AdminService.RegisterNode:input_type -> multiraft.v1.RegisterNodeRequest
+	74,  // 92: multiraft.v1.AdminService.JoinNode:input_type -> multiraft.v1.JoinNodeRequest
+	76,  // 93: multiraft.v1.AdminService.DrainNode:input_type -> multiraft.v1.DrainNodeRequest
+	77,  // 94: multiraft.v1.AdminService.DemoteNode:input_type -> multiraft.v1.DemoteNodeRequest
+	80,  // 95: multiraft.v1.AdminService.RemoveNode:input_type -> multiraft.v1.RemoveNodeRequest
+	82,  // 96: multiraft.v1.AdminService.FinalizeUpgrade:input_type -> multiraft.v1.FinalizeUpgradeRequest
+	84,  // 97: multiraft.v1.AdminService.CanStop:input_type -> multiraft.v1.CanStopRequest
+	86,  // 98: multiraft.v1.AdminService.MovePartition:input_type -> multiraft.v1.MovePartitionRequest
+	88,  // 99: multiraft.v1.AdminService.TransferLeader:input_type -> multiraft.v1.TransferLeaderRequest
+	90,  // 100: multiraft.v1.AdminService.DescribeRebalancing:input_type -> multiraft.v1.DescribeRebalancingRequest
+	95,  // 101: multiraft.v1.AdminService.SetRebalancing:input_type -> multiraft.v1.SetRebalancingRequest
+	70,  // 102: multiraft.v1.AdminService.SetSealing:input_type -> multiraft.v1.SetSealingRequest
+	97,  // 103: multiraft.v1.AdminService.UnpinPartitions:input_type -> multiraft.v1.UnpinPartitionsRequest
+	107, // 104: multiraft.v1.AdminService.VerifyRemoteObjects:input_type -> multiraft.v1.VerifyRemoteObjectsRequest
+	111, // 105: multiraft.v1.AdminService.FindRemoteObject:input_type -> multiraft.v1.FindRemoteObjectRequest
+	109, // 106: multiraft.v1.AdminService.ClaimRemoteStorage:input_type -> multiraft.v1.ClaimRemoteStorageRequest
+	99,  // 107: multiraft.v1.AdminService.FindCorruptPack:input_type -> multiraft.v1.FindCorruptPackRequest
+	102, // 108: multiraft.v1.AdminService.DropCorruptPack:input_type -> multiraft.v1.DropCorruptPackRequest
+	6,   // 109: multiraft.v1.AdminService.DeleteRecords:input_type -> multiraft.v1.DeleteRecordsRequest
+	8,   // 110: multiraft.v1.AdminService.GetTrace:input_type -> multiraft.v1.GetTraceRequest
+	113, // 111: multiraft.v1.AdminService.ListClients:input_type -> multiraft.v1.ListClientsRequest
+	4,   // 112: multiraft.v1.AdminService.DescribeRegistry:input_type -> multiraft.v1.DescribeRegistryRequest
+	43,  // 113: multiraft.v1.AdminService.CreateTopic:output_type -> multiraft.v1.CreateTopicResponse
+	20,  // 114: multiraft.v1.AdminService.AlterTopic:output_type -> multiraft.v1.AlterTopicResponse
+	22,  // 115: multiraft.v1.AdminService.AddPartitions:output_type -> multiraft.v1.AddPartitionsResponse
+	24,  // 116: multiraft.v1.AdminService.DeleteTopic:output_type -> multiraft.v1.DeleteTopicResponse
+	26,  // 117: multiraft.v1.AdminService.UndeleteTopic:output_type -> multiraft.v1.UndeleteTopicResponse
+	29,  // 118: multiraft.v1.AdminService.ListDeletedTopics:output_type -> multiraft.v1.ListDeletedTopicsResponse
+	31,  // 119: multiraft.v1.AdminService.KeepDeletedTopics:output_type -> multiraft.v1.KeepDeletedTopicsResponse
+	33,  // 120: multiraft.v1.AdminService.DescribeClusterDefaults:output_type -> multiraft.v1.DescribeClusterDefaultsResponse
+	35,  // 121: multiraft.v1.AdminService.AlterClusterDefaults:output_type -> multiraft.v1.AlterClusterDefaultsResponse
+	38,  // 122: multiraft.v1.AdminService.ListAutoCreateBlocks:output_type -> multiraft.v1.ListAutoCreateBlocksResponse
+	40,  // 123: multiraft.v1.AdminService.UnblockAutoCreate:output_type -> multiraft.v1.UnblockAutoCreateResponse
+	42,  // 124: multiraft.v1.AdminService.BlockAutoCreate:output_type -> multiraft.v1.BlockAutoCreateResponse
+	46,  // 125: multiraft.v1.AdminService.ListTopics:output_type -> multiraft.v1.ListTopicsResponse
+	49,  // 126: multiraft.v1.AdminService.ClusterStatus:output_type -> multiraft.v1.ClusterStatusResponse
+	52,  // 127: multiraft.v1.AdminService.ClusterHealth:output_type -> multiraft.v1.ClusterHealthResponse
+	60,  // 128: multiraft.v1.AdminService.DescribeGroup:output_type -> multiraft.v1.DescribeGroupResponse
+	63,  // 129: multiraft.v1.AdminService.NodeStatus:output_type -> multiraft.v1.NodeStatusResponse
+	73,  // 130: multiraft.v1.AdminService.RegisterNode:output_type -> multiraft.v1.RegisterNodeResponse
+	75,  // 131: multiraft.v1.AdminService.JoinNode:output_type -> multiraft.v1.JoinNodeResponse
+	79,  // 132: multiraft.v1.AdminService.DrainNode:output_type -> multiraft.v1.DrainNodeResponse
+	78,  // 133: multiraft.v1.AdminService.DemoteNode:output_type -> multiraft.v1.DemoteNodeResponse
+	81,  // 134: multiraft.v1.AdminService.RemoveNode:output_type -> multiraft.v1.RemoveNodeResponse
+	83,  // 135: multiraft.v1.AdminService.FinalizeUpgrade:output_type -> multiraft.v1.FinalizeUpgradeResponse
+	85,  // 136: multiraft.v1.AdminService.CanStop:output_type -> multiraft.v1.CanStopResponse
+	87,  // 137: multiraft.v1.AdminService.MovePartition:output_type -> multiraft.v1.MovePartitionResponse
+	89,  // 138: multiraft.v1.AdminService.TransferLeader:output_type -> multiraft.v1.TransferLeaderResponse
+	94,  // 139: multiraft.v1.AdminService.DescribeRebalancing:output_type -> multiraft.v1.DescribeRebalancingResponse
+	96,  // 140: multiraft.v1.AdminService.SetRebalancing:output_type -> multiraft.v1.SetRebalancingResponse
+	71,  // 141: multiraft.v1.AdminService.SetSealing:output_type -> multiraft.v1.SetSealingResponse
+	98,  // 142: multiraft.v1.AdminService.UnpinPartitions:output_type -> multiraft.v1.UnpinPartitionsResponse
+	108, // 143: multiraft.v1.AdminService.VerifyRemoteObjects:output_type -> multiraft.v1.VerifyRemoteObjectsResponse
+	112, // 144: multiraft.v1.AdminService.FindRemoteObject:output_type -> multiraft.v1.FindRemoteObjectResponse
+	110, // 145: multiraft.v1.AdminService.ClaimRemoteStorage:output_type -> multiraft.v1.ClaimRemoteStorageResponse
+	100, // 146: multiraft.v1.AdminService.FindCorruptPack:output_type -> multiraft.v1.FindCorruptPackResponse
+	103, // 147: multiraft.v1.AdminService.DropCorruptPack:output_type -> multiraft.v1.DropCorruptPackResponse
+	7,   // 148: multiraft.v1.AdminService.DeleteRecords:output_type -> multiraft.v1.DeleteRecordsResponse
+	11,  // 149: multiraft.v1.AdminService.GetTrace:output_type -> multiraft.v1.GetTraceResponse
+	114, // 150: multiraft.v1.AdminService.ListClients:output_type -> multiraft.v1.ListClientsResponse
+	5,   // 151: multiraft.v1.AdminService.DescribeRegistry:output_type -> multiraft.v1.DescribeRegistryResponse
+	113, // [113:152] is the sub-list for method output_type
+	74,  // [74:113] is the sub-list for method input_type
+	74,  // [74:74] is the sub-list for extension type_name
+	74,  // [74:74] is the sub-list for extension extendee
+	0,   // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_admin_proto_init() }

@@ -65,8 +65,15 @@ func (s *TopicAdmin) AlterClusterDefaults(
 	req = &multiraftv1.AlterClusterDefaultsRequest{Changes: toAPISettings(changes)}
 	_, err = request.RunAtLeader(ctx, s.deps.Routes, raftcore.MetadataGroup, request.ConnLostOutcomeUnknown, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterClusterDefaultsResponse, error) {
+			c := &metav1.AlterCluster{Defaults: changes}
+			if metadata.MergeClusterDefaults(nil, changes)[settings.OffsetsTopicEnable] == "true" {
+				// A new cluster creates its coordinators just after it starts to serve.
+				meta := awaitLocalMetadata(ctx, s.deps, func(m *metadata.State) bool { return m.Coordinators() != nil })
+				c.Away = s.nodesToAvoid(uint32(meta.CoordinatorReplicationFactor()))
+			}
+
 			_, err := s.deps.Proposer.ProposeCommand(ctx, h, &metav1.Command{
-				Command: &metav1.Command_AlterCluster{AlterCluster: &metav1.AlterCluster{Defaults: changes}},
+				Command: &metav1.Command_AlterCluster{AlterCluster: c},
 			})
 			return new(multiraftv1.AlterClusterDefaultsResponse), err
 		})

@@ -44,3 +44,10 @@ func TestTieringDefaultAndMoveNeedVersion11(t *testing.T) {
 		}
 	})
 }
+
+func TestOffsetsTopicNeedsVersion11(t *testing.T) {
+	brokertest.Run(t, brokertest.Options{Version: raftcore.Version10}, func(t *testing.T, f *brokertest.Fixture) {
+		f.Want(reason.UpgradeIncomplete)(f.TopicAdmin.AlterClusterDefaults(t.Context(),
+			&multiraftv1.AlterClusterDefaultsRequest{Changes: brokertest.Settings("offsets.topic.enable", "true")}))
+	})
+}

@@ -108,7 +108,8 @@ func automaticMovesToAPI(meta *metadata.State, moves []rebalance.Move) *multiraf
 		list.Bytes = list.Bytes + m.Bytes
 		if len(list.Moves) < rebalancingListEntriesMax {
 			list.Moves = append(list.Moves, &multiraftv1.AutomaticMove{Topic: topic.GetName(), Partition: partition,
-				FromNode: uint64(m.From), ToNode: uint64(m.To), Bytes: m.Bytes, Reason: moveReasonToAPI[m.Reason]})
+				FromNode: uint64(m.From), ToNode: uint64(m.To), Bytes: m.Bytes, Reason: moveReasonToAPI[m.Reason],
+				Coordinator: topic.GetTopicId() == 0})
 		}
 	}
 	return list

@@ -223,16 +223,18 @@ func (s *TopicAdmin) ListTopics(
 
 func (s *TopicAdmin) listLocalTopics() *multiraftv1.ListTopicsResponse {
 	resp := &multiraftv1.ListTopicsResponse{}
-	for _, t := range s.deps.Backend.Table().Meta.TopicsByName() {
+	meta := s.deps.Backend.Table().Meta
+	for _, t := range meta.TopicsByName() {
 		resp.Topics = append(resp.Topics, &multiraftv1.TopicSummary{
 			Name:       t.GetName(),
 			TopicId:    t.GetTopicId(),
 			Partitions: uint32(len(t.GetPartitions())),
-			Replicas:   t.GetReplicas(),
+			Replicas:   meta.ReplicationFactorOf(t),
 			Retention:  retentionToAPI(t.GetConfig()),
 			Settings:   toAPISettings(t.GetConfig().GetSettings()),
 			Compacting: t.GetConfig().GetCompacting(),
 			WasTiered:  t.GetConfig().GetWasTiered(),
+			Internal:   t.GetIsOffsetsTopic(),
 
 			RetentionDefaults: t.GetConfig().GetRetentionDefaults(),
 		})

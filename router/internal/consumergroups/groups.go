@@ -254,6 +254,17 @@ func (s *ConsumerGroups) runAtCoordinator(
 	return err
 }
 
+// ledReplica returns the local replica of g, if its published status is that of a leader.
+func ledReplica(table *dispatch.Table, g raftcore.GroupID) (*dispatch.Hosted, bool) {
+	h, ok := table.Hosted(g)
+	if !ok {
+		return nil, false
+	}
+
+	st := h.Board.Load()
+	return h, st != nil && st.Role == raftcore.Leader
+}
+
 // callCoordinator sends a request to a coordinator that this node leads and waits for the response.
 func callCoordinator[T any](
 	ctx context.Context,

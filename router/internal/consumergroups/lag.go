@@ -72,11 +72,8 @@ func (s lagClusterAdapter) DescribeGroups(
 func (s lagClusterAdapter) queryCoordinator(
 	ctx context.Context, table *dispatch.Table, g raftcore.GroupID, names []string,
 ) (none coordinator.GroupOffsetsResponse) {
-	h, ok := table.Hosted(g)
+	h, ok := ledReplica(table, g)
 	if !ok {
-		return none
-	}
-	if st := h.Board.Load(); st == nil || st.Role != raftcore.Leader {
 		return none
 	}
 

@@ -19,7 +19,9 @@ func (c *ClusterView) faultToleranceNotes() []*multiraftv1.HealthReason {
 	const five = metadata.MetadataVotersMax
 
 	topics := c.meta.Topics()
-	i := slices.IndexFunc(topics, func(t *metav1.Topic) bool { return metadata.HighestReplicaCount(t) >= five })
+	i := slices.IndexFunc(topics, func(t *metav1.Topic) bool {
+		return metadata.HighestReplicaCount(t) >= five && !t.GetIsOffsetsTopic()
+	})
 	if i < 0 {
 		return nil
 	}

@@ -47,7 +47,7 @@ func (c *ClusterView) corruptionAdvice(g *raftGroupState, st *multiraftv1.Replic
 		slices.Equal(g.voters, []raftcore.NodeID{raftcore.NodeID(st.GetNodeId())})
 
 	switch {
-	case g.id == raftcore.MetadataGroup && len(c.nodes) == 1, g.topic == metadata.CoordinatorTopicName && isOnlyReplica:
+	case g.id == raftcore.MetadataGroup && len(c.nodes) == 1, g.isCoordinator && isOnlyReplica:
 		return "this internal Raft group has no other replica. " + putBack +
 			"If the corruption persists, restore a backup into a new cluster (docs/restore.md)"
 	case g.id == raftcore.MetadataGroup:

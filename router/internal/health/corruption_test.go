@@ -85,7 +85,7 @@ func TestHealthAdviceForCorruptReplicaWithoutMetadata(t *testing.T) {
 // A missing file looks like corruption, and internal Raft groups cannot be deleted.
 func TestHealthAdviceForCorruptSingleNode(t *testing.T) {
 	for _, g := range []raftGroupState{
-		{id: raftcore.MetadataGroup}, {id: 4, topic: metadata.CoordinatorTopicName}, {id: 5, topic: "t"},
+		{id: raftcore.MetadataGroup}, {id: 4, isCoordinator: true}, {id: 5, topic: "t"},
 	} {
 		c := &ClusterView{meta: metadata.EmptyState(), nodes: []*metav1.Node{{NodeId: 1}}}
 		advice := c.corruptionAdvice(&g, &multiraftv1.ReplicaStatus{NodeId: 1})

@@ -192,7 +192,7 @@ func (d *rackDependentGroups) add(g *raftGroupState, voters []raftcore.NodeID) {
 	switch {
 	case g.id == raftcore.MetadataGroup:
 		d.includesMetadataGroup = true
-	case g.topic == metadata.CoordinatorTopicName:
+	case g.isCoordinator:
 		d.coordinatorCount++
 	default:
 		d.partitionCount++

@@ -66,6 +66,7 @@ func TestRackFindings(t *testing.T) {
 	mixed := newViewWithRacks("abcabc", twoInA, twoInA, twoInA, twoInA, twoInB, spread)
 	mixed.raftGroups[1].startAutomaticMove(spread...)
 	mixed.raftGroups[3].topic = metadata.CoordinatorTopicName
+	mixed.raftGroups[3].isCoordinator = true
 	mixed.raftGroups[4].placement.Pinned = true
 
 	upgrading := newViewWithRacks("abcabc", spread, twoInA)

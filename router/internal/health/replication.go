@@ -46,7 +46,7 @@ func (c *ClusterView) underReplicationFindings() []*multiraftv1.HealthReason {
 // factor for a partition, and metadata.CoordinatorReplicationFactor for a coordinator. It returns 0
 // for the metadata Raft group, which is checked separately.
 func wantedReplicaCount(g *raftGroupState) int {
-	if g.placement.Coordinates() {
+	if g.placement.HasCoordinatorReplication() {
 		return g.placement.Copies()
 	}
 	return int(g.placement.Topic.GetReplicas())
@@ -60,7 +60,7 @@ func (c *ClusterView) underReplicationAdvice(g *raftGroupState, largestReplicaCo
 	free := c.eligibleNodesForReplica(g.assignedNodes)
 	missing := want - len(g.voters)
 	switch {
-	case len(free) < missing && g.placement.Coordinates():
+	case len(free) < missing && g.placement.HasCoordinatorReplication():
 		// A coordinator never needs more replicas than the cluster has nodes.
 		return "start or remove the nodes that are down, and wait while the controller creates the missing replicas"
 	case len(free) < missing:

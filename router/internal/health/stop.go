@@ -9,7 +9,6 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/insync"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
 // ReasonsNotToStopNode returns the reasons why node n cannot be stopped safely, one for each Raft
@@ -130,7 +129,7 @@ func (s shutdownCheck) stopIn(g *raftGroupState) *insync.Stop {
 		Voters:      sets[0],
 		Outgoing:    slices.Concat(sets[1:]...),
 		Desired:     g.desiredVoters,
-		IsPartition: g.id != raftcore.MetadataGroup && g.topic != metadata.CoordinatorTopicName,
+		IsPartition: g.id != raftcore.MetadataGroup && !g.isCoordinator,
 		Describe: func(n raftcore.NodeID) insync.Voter {
 			return insync.Voter{
 				IsLeaving:  slices.Contains(s.view.stoppingNodes, n),

@@ -46,6 +46,7 @@ type raftGroupState struct {
 	// placement holds the Raft group's replicas according to the cluster metadata. It is the zero
 	// value for the metadata Raft group.
 	placement             metadata.Group
+	isCoordinator         bool
 	voters                []raftcore.NodeID // the Raft group's voters, as reported by its leader
 	laggingNodes          []raftcore.NodeID // nodes whose replicas are not in sync
 	votersNeedingSnapshot []raftcore.NodeID
@@ -120,6 +121,7 @@ func NewClusterView(in ClusterViewInput) *ClusterView {
 		c.findOutOfSyncReplicas(&g, byGroup[g.id])
 		if placed, ok := c.meta.Group(g.id); ok {
 			g.placement = placed
+			g.isCoordinator = placed.Coordinates()
 			g.quorumLost = g.leader == 0 && hasLostQuorum(&placed, byGroup[g.id], removed)
 			g.ignoreLearnersOfAutomaticMove()
 		}

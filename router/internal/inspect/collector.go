@@ -27,6 +27,8 @@ type Collector struct {
 	// QueueReport checks the queue partitions that this node leads. It must be set before the first
 	// query.
 	QueueReport func() health.QueueReport
+	// OffsetsTopicNote returns nil unless publishing is late. It must be set before the first query.
+	OffsetsTopicNote func() *multiraftv1.HealthReason
 	// RemoteStorageStatus is nil if the node has no remote storage.
 	RemoteStorageStatus func() *multiraftv1.RemoteStorageStatus
 }
@@ -96,6 +98,7 @@ func (s *Collector) nodeStatus(
 		resp.ConsumerNotes = notes
 		resp.ConsumerNotesMore = uint32(more)
 		resp.QueueNotes = s.QueueReport().Notes
+		resp.OffsetsTopicNote = s.OffsetsTopicNote()
 		resp.Limits = s.localLimits()
 		resp.FailedLogins = s.logins.Failures()
 		for _, g := range t.Groups() {

@@ -50,6 +50,7 @@ type Backend interface {
 type Config struct {
 	Backend        Backend
 	RemoteCaller   RemoteCaller // sends requests to other nodes
+	RemoteReader   RemoteReader // required for the offsets topic
 	Counters       *dispatch.Counters
 	AccessGate     *access.Gate   // required
 	Quotas         *access.Quotas // required

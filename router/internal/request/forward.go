@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/multiraftd/multiraftd/actors"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/audit"
@@ -30,6 +31,15 @@ type RemoteCaller interface {
 	) error
 	// LastConnectFailed reports whether the last attempt to connect to node n failed.
 	LastConnectFailed(n raftcore.NodeID) bool
+}
+
+// RemoteReader reads partitions at other nodes.
+type RemoteReader interface {
+	// Read passes each response of a Read call at node n to visit. Every error is a [reason.Error].
+	Read(
+		ctx context.Context, n raftcore.NodeID, o Origin, req *multiraftv1.ReadRequest,
+		visit func(*multiraftv1.ReadResponse) error,
+	) error
 }
 
 // These are the error reasons for a forwarded request whose connection fails before the response

@@ -122,14 +122,14 @@
   cases:
     - {request: TxnOffsetCommit, versions: 3+, field: "Topics[*].Partitions[*].ErrorCode", kafka: UNKNOWN_MEMBER_ID, multiraftd: ILLEGAL_GENERATION, when: "Group:simple .*MemberID:stranger"}
 
-- reason: multiraftd still offers the oldest versions of four requests, which Kafka 4.0 removed.
+- reason: multiraftd still offers the oldest versions of five requests, which Kafka 4.0 removed.
   cases:
     - {request: ApiVersions, versions: 0+, field: "ApiKeys[CreateTopics].MinVersion", kafka: "2", multiraftd: "0"}
-    - {request: ApiVersions, versions: 0+, field: "ApiKeys[DeleteTopics | DescribeConfigs | DescribeLogDirs].MinVersion", kafka: "1", multiraftd: "0"}
+    - {request: ApiVersions, versions: 0+, field: "ApiKeys[DeleteTopics | DescribeConfigs | DescribeLogDirs | ListOffsets].MinVersion", kafka: "1", multiraftd: "0"}
 
 - reason: >-
     The internal topics `__consumer_offsets`, `__share_group_state` and `__transaction_state` do not
-    exist. Committed offsets are stored in the coordinators' Raft groups.
+    exist by default. Committed offsets are stored in the coordinators' Raft groups.
   cases:
     - {request: Metadata, versions: 0+, field: "Topics[__consumer_offsets | __transaction_state | __share_group_state]", kafka: present, multiraftd: absent}
     - {request: DescribeLogDirs, versions: 0+, field: "Dirs[0].Topics[__consumer_offsets | __transaction_state | __share_group_state]", kafka: present, multiraftd: absent}

@@ -32,6 +32,7 @@ and change without a restart. A value can have a unit, as in 30d or 16MiB.
   log.retention.bytes         retention size per partition of a new topic
   message.max.bytes           largest record batch of a topic without max.message.bytes
   offsets.retention.minutes   how long a consumer group without members keeps its offsets
+  offsets.topic.enable        true publishes committed offsets to the topic __consumer_offsets
   producer.id.expiration.ms   how long a partition keeps the state of an idle producer
   transactional.id.expiration.ms
                               how long an unused transactional ID is kept
@@ -141,7 +142,7 @@ func describeBuiltInDefault(name string) string {
 	case settings.LogRetentionMs:
 		return settings.FormatDefault(name, fmt.Sprint(settings.RetentionDefault.Milliseconds())) +
 			" for Kafka clients, otherwise unlimited"
-	case topicsetting.RemoteStorageEnable:
+	case topicsetting.RemoteStorageEnable, settings.OffsetsTopicEnable:
 		return "false"
 	case settings.MessageMaxBytes:
 		return "the nodes' own limit"

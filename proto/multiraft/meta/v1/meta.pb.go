@@ -2356,7 +2356,9 @@ type AlterCluster struct {
 	// Whether the nodes stop sealing old records. Absent means unchanged. Since version 10.
 	SealingPaused *bool `protobuf:"varint,2,opt,name=sealing_paused,json=sealingPaused,proto3,oneof" json:"sealing_paused,omitempty"`
 	// Changes of ClusterSettings.defaults. The proposer validates them. Since version 10.
-	Defaults      []*TopicSetting `protobuf:"bytes,3,rep,name=defaults,proto3" json:"defaults,omitempty"`
+	Defaults []*TopicSetting `protobuf:"bytes,3,rep,name=defaults,proto3" json:"defaults,omitempty"`
+	// See CreateTopic.away. Used if the defaults turn on the offsets topic. Since version 11.
+	Away          []uint64 `protobuf:"varint,4,rep,packed,name=away,proto3" json:"away,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2408,6 +2410,13 @@ func (x *AlterCluster) GetSealingPaused() bool {
 func (x *AlterCluster) GetDefaults() []*TopicSetting {
 	if x != nil {
 		return x.Defaults
+	}
+	return nil
+}
+
+func (x *AlterCluster) GetAway() []uint64 {
+	if x != nil {
+		return x.Away
 	}
 	return nil
 }
@@ -5809,9 +5818,11 @@ type Topic struct {
 	// Set if the topic follows a source or has been promoted. Since version 9.
 	Mirror *Mirror `protobuf:"bytes,10,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	// True if compaction has been turned off. Since version 10.
-	WasCompacted  bool `protobuf:"varint,11,opt,name=was_compacted,json=wasCompacted,proto3" json:"was_compacted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WasCompacted bool `protobuf:"varint,11,opt,name=was_compacted,json=wasCompacted,proto3" json:"was_compacted,omitempty"`
+	// True for the topic __consumer_offsets that the nodes write. Since version 11.
+	IsOffsetsTopic bool `protobuf:"varint,12,opt,name=is_offsets_topic,json=isOffsetsTopic,proto3" json:"is_offsets_topic,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -5917,6 +5928,13 @@ func (x *Topic) GetMirror() *Mirror {
 func (x *Topic) GetWasCompacted() bool {
 	if x != nil {
 		return x.WasCompacted
+	}
+	return false
+}
+
+func (x *Topic) GetIsOffsetsTopic() bool {
+	if x != nil {
+		return x.IsOffsetsTopic
 	}
 	return false
 }
@@ -6291,11 +6309,12 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\x06blocks\x18\x01 \x03(\v2\".multiraft.meta.v1.AutoCreateBlockR\x06blocks\"9\n" +
 	"\x11UnblockAutoCreate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"\xcb\x01\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\xdf\x01\n" +
 	"\fAlterCluster\x12+\n" +
 	"\x0fkeep_deleted_ms\x18\x01 \x01(\x03H\x00R\rkeepDeletedMs\x88\x01\x01\x12*\n" +
 	"\x0esealing_paused\x18\x02 \x01(\bH\x01R\rsealingPaused\x88\x01\x01\x12;\n" +
-	"\bdefaults\x18\x03 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bdefaultsB\x12\n" +
+	"\bdefaults\x18\x03 \x03(\v2\x1f.multiraft.meta.v1.TopicSettingR\bdefaults\x12\x12\n" +
+	"\x04away\x18\x04 \x03(\x04R\x04awayB\x12\n" +
 	"\x10_keep_deleted_msB\x11\n" +
 	"\x0f_sealing_paused\"\xe2\x02\n" +
 	"\x0fClusterSettings\x12+\n" +
@@ -6579,7 +6598,7 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\amembers\x18\a \x03(\v2\x1a.multiraft.meta.v1.ReplicaR\amembers\x12#\n" +
 	"\rreplicas_wish\x18\b \x01(\x04R\freplicasWish\x12\x16\n" +
 	"\x06pinned\x18\t \x01(\bR\x06pinned\x12*\n" +
-	"\x04cuts\x18\x14 \x03(\v2\x16.multiraft.meta.v1.CutR\x04cuts\"\xac\x03\n" +
+	"\x04cuts\x18\x14 \x03(\v2\x16.multiraft.meta.v1.CutR\x04cuts\"\xd6\x03\n" +
 	"\x05Topic\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12<\n" +
@@ -6595,7 +6614,8 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\fundeleted_ms\x18\t \x01(\x03R\vundeletedMs\x121\n" +
 	"\x06mirror\x18\n" +
 	" \x01(\v2\x19.multiraft.meta.v1.MirrorR\x06mirror\x12#\n" +
-	"\rwas_compacted\x18\v \x01(\bR\fwasCompacted\"\x99\x01\n" +
+	"\rwas_compacted\x18\v \x01(\bR\fwasCompacted\x12(\n" +
+	"\x10is_offsets_topic\x18\f \x01(\bR\x0eisOffsetsTopic\"\x99\x01\n" +
 	"\n" +
 	"Allocators\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x19\n" +

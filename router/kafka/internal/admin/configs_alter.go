@@ -181,6 +181,9 @@ func (h *ConfigHandler) alterTopicConfigs(ctx context.Context, u configUpdate) e
 	if lookupErr == nil {
 		current = h.metadataLookup.TopicSettings(t)
 	}
+	if err := handler.CheckNotOffsetsTopic(t, "alter"); err != nil {
+		return err
+	}
 
 	changes, err := u.settingChanges(current)
 	if err != nil {

@@ -50,7 +50,13 @@ func (h *TopicHandler) DeleteTopics(ctx context.Context, req *kmsg.DeleteTopicsR
 
 	throttle := newMutationThrottle(req)
 	changeTopics(ctx, throttle, req.TimeoutMillis, errs, func(ctx context.Context, i int) error {
-		err := h.broker.DeleteTopic(ctx, h.metadataLookup.TopicIDFromUUID(results[i].TopicID))
+		id := h.metadataLookup.TopicIDFromUUID(results[i].TopicID)
+		t, _ := h.broker.Table().Meta.Topic(id) // DeleteTopic reports an unknown topic
+		if err := handler.CheckNotOffsetsTopic(t, "delete"); err != nil {
+			return err
+		}
+
+		err := h.broker.DeleteTopic(ctx, id)
 		if reason.FromError(err) == reason.UnknownTopic && wanted[i].Topic == nil {
 			return handler.NewError(kerr.UnknownTopicID.Code, err.Error())
 		}

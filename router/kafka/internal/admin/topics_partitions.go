@@ -49,6 +49,10 @@ func (h *TopicHandler) CreatePartitions(ctx context.Context, req *kmsg.CreatePar
 }
 
 func (h *TopicHandler) validateNewPartitions(t *metav1.Topic, want kmsg.CreatePartitionsRequestTopic) error {
+	if err := handler.CheckNotOffsetsTopic(t, "add partitions to"); err != nil {
+		return err
+	}
+
 	switch have := len(t.GetPartitions()); {
 	case int(want.Count) <= have:
 		return handler.NewError(kerr.InvalidPartitions.Code,

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/multiraftd/multiraftd/proto/consumerprotocol"
 	coordinatorv1 "github.com/multiraftd/multiraftd/proto/multiraft/coordinator/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/coordinator"
@@ -296,24 +295,13 @@ func (h *Handler) describeAssignment(all []*coordinatorv1.Assigned) kmsg.Assignm
 // asClassicMembers presents the members of a KIP-848 consumer group as classic members, for tools
 // that support only the classic protocol.
 func (h *Handler) asClassicMembers(d coordinator.GroupDescription) (all []*coordinatorv1.Member) {
-	for _, m := range d.ServerAssignedMembers {
-		var reads []consumerprotocol.Partitions
-		for _, of := range m.GetReads() {
-			if topic, ok := h.broker.Table().Meta.Topic(of.GetTopicId()); ok {
-				reads = append(reads, consumerprotocol.Partitions{
-					Topic:      topic.GetName(),
-					Partitions: of.GetPartitions(),
-				})
-			}
-		}
+	topicName := func(id uint64) (string, bool) {
+		t, ok := h.broker.Table().Meta.Topic(id)
+		return t.GetName(), ok
+	}
 
-		all = append(all, &coordinatorv1.Member{
-			Id:         m.GetId(),
-			Instance:   m.GetInstance(),
-			ClientId:   m.GetClientId(),
-			Host:       m.GetHost(),
-			Assignment: consumerprotocol.AppendAssignment(nil, reads),
-		})
+	for _, m := range d.ServerAssignedMembers {
+		all = append(all, coordinator.AsClassicMember(m, topicName))
 	}
 	return all
 }

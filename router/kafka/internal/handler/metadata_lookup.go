@@ -136,7 +136,7 @@ func FindLiveOrDeletedTopic(meta *metadata.State, name string) *metav1.Topic {
 // TopicSettings returns a topic's configs, along with the values needed to validate changes to
 // them: the replication factor and a size limit.
 func (c *MetadataLookup) TopicSettings(t *metav1.Topic) settings.TopicProperties {
-	p := c.broker.TopicProperties(t.GetConfig(), t.GetReplicas())
+	p := c.broker.TopicProperties(t.GetConfig(), c.broker.Table().Meta.ReplicationFactorOf(t))
 	if t.GetWasCompacted() || t.GetConfig().GetCompacting() {
 		p.RemoteStorageError = errors.New("the topic is or was compacted")
 	}
@@ -160,3 +160,12 @@ func LeaderEpoch(term uint64) int32 { return int32(min(term, math.MaxInt32)) }
 
 // KafkaInternalTopics lists the names that Kafka marks as internal even if no such topic exists.
 var KafkaInternalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state"}
+
+// CheckNotOffsetsTopic is metadata.CheckNotOffsetsTopic with the code that Kafka returns for a write to
+// an internal topic.
+func CheckNotOffsetsTopic(t *metav1.Topic, operation string) error {
+	if refusal, ok := errors.AsType[*metadata.InvalidError](metadata.CheckNotOffsetsTopic(t, operation)); ok {
+		return NewError(kerr.InvalidTopicException.Code, refusal.Reason)
+	}
+	return nil
+}
