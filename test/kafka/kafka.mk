@@ -2,7 +2,7 @@
 
 ##@ Kafka clients and applications
 
-.PHONY: test-kafka test-kafka-diff test-survival survival-drivers kafka-clients test-apps test-mirror test-queues test-mirrormaker
+.PHONY: test-kafka test-kafka-diff test-survival survival-drivers kafka-clients test-apps test-mirror test-queues test-mirrormaker test-burrow
 
 test-kafka: build kafka-clients ## run the test suites of Kafka clients against three processes (18 minutes; SHORT=1 for 7; ARGS='-h')
 	@test/tools/need unshare=util-linux ip=iproute2 kcat=kcat javac=default-jdk-headless $(PYTHON)/kafka=python3-kafka \
@@ -99,6 +99,10 @@ bin/apps/%: test/kafka/apps/%/pom.xml test/kafka/apps/%/Main.java
 test-mirrormaker: build $(MIRRORMAKER) ## migrate topics from Apache Kafka 3.9 and 4.4 with MirrorMaker 2 (2 minutes; ARGS=-artifacts keeps the logs)
 	@test/tools/need java=default-jre-headless
 	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 15m -v ./test/kafka/mirrormaker $(ARGS)
+
+test-burrow: build bin/kafka/server ## run Debian's Burrow and Kafka's formatter on __consumer_offsets, with killed coordinators (1 minute; ARGS=-artifacts keeps the logs)
+	@test/tools/need java=default-jre-headless Burrow=burrow /usr/share/java/zookeeper.jar=zookeeper
+	APPS_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m -v ./test/kafka/burrow $(ARGS)
 
 MIRROR_APPS := $(addprefix bin/apps/,connect streams streams-counts)
 test-mirror: build survival-drivers bin/kafka/mirror3.9 $(MIRROR_APPS) ## migrate from Apache Kafka with mrctl mirror, with kills, real clients and source failures (15 minutes; ARGS='-run Health -artifacts')
