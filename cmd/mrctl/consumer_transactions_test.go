@@ -112,7 +112,7 @@ func TestLagIncludesOpenTransaction(t *testing.T) {
 		f.mrctl("consumer describe stopped", `t 0 0 7 7 6\d\d no_member`)
 		f.mrctl("consumer describe blocked -o json", `"end":2,"lag":0,"lag_seconds":0,"cause":"open_transaction"`,
 			`"high_watermark":7,"total_lag":5,"total_lag_seconds":6\d\d`)
-		f.mrctl("consumer list", `blocked empty 0 1 6\d\d open_transaction`)
+		f.mrctl("consumer list", `blocked empty 0 1 5 6\d\d open_transaction`)
 		f.mrctl("consumer list -o json", `"lag_seconds":0,"total_lag_seconds":6\d\d`)
 		f.mrctl("cluster health", `blocked is 1\dm behind on topic t: `+cause)
 		f.get("/groups", "5 records", cause)
@@ -125,7 +125,7 @@ func TestLagIncludesOpenTransaction(t *testing.T) {
 
 		f.end(kgo.TryAbort)
 		f.mrctl("consumer describe blocked", `t 0 1 8 0 0 - -$`)
-		f.mrctl("consumer list", `blocked empty 0 1 0 -`)
+		f.mrctl("consumer list", `blocked empty 0 1 0 0 -`)
 	})
 }
 
