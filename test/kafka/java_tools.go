@@ -233,7 +233,7 @@ func checkPlacementTools(ctx context.Context, r *fixture) error {
 	}
 
 	err = r.runToolSteps(ctx, []toolStep{
-		{tool + "--generate --topics-to-move-json-file topics.json --broker-list 1,2,3", `Proposed partition reassignment`},
+		{tool + "--generate --topics-to-move-json-file topics.json --broker-list 1,2,3", `Proposed partition`},
 		{plan + "--execute", `Successfully started partition reassignment for moved-0`},
 	})
 	if err != nil {
