@@ -51,7 +51,7 @@ var dependencyRules = []dependencyRule{
 	{
 		restrictedImports: "github.com/twmb/franz-go/...",
 		allowedImporters: "router/kafka/... proto/consumerprotocol router/internal/offsetrecords " +
-			"test/kafka/apps/harness test/chaos " +
+			"test/kafka test/kafka/apps/harness test/chaos " +
 			"test/testkit/churn test/testkit/probe test/bench/... " +
 			"test/kafka/survival test/kafka/diff mirror mirror/clusters mirror/copier mirror/source " +
 			"examples/...",
