@@ -109,6 +109,9 @@ const (
 	// The consumer group has reached the last stable offset, and an open transaction holds back the
 	// later records from read_committed consumers.
 	LagCause_LAG_CAUSE_OPEN_TRANSACTION LagCause = 6
+	// The member works on other topics, and the group has never committed in this one, as with a
+	// changelog. The lag is reported as 0.
+	LagCause_LAG_CAUSE_PAUSED LagCause = 7
 )
 
 // Enum value maps for LagCause.
@@ -121,6 +124,7 @@ var (
 		4: "LAG_CAUSE_SLOW",
 		5: "LAG_CAUSE_UNSETTLED",
 		6: "LAG_CAUSE_OPEN_TRANSACTION",
+		7: "LAG_CAUSE_PAUSED",
 	}
 	LagCause_value = map[string]int32{
 		"LAG_CAUSE_UNSPECIFIED":      0,
@@ -130,6 +134,7 @@ var (
 		"LAG_CAUSE_SLOW":             4,
 		"LAG_CAUSE_UNSETTLED":        5,
 		"LAG_CAUSE_OPEN_TRANSACTION": 6,
+		"LAG_CAUSE_PAUSED":           7,
 	}
 )
 
@@ -1970,7 +1975,7 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"(CONSUMER_GROUP_STATE_PREPARING_REBALANCE\x10\x02\x12-\n" +
 	")CONSUMER_GROUP_STATE_COMPLETING_REBALANCE\x10\x03\x12\x1f\n" +
 	"\x1bCONSUMER_GROUP_STATE_STABLE\x10\x04\x12$\n" +
-	" CONSUMER_GROUP_STATE_RECONCILING\x10\x05*\xc5\x01\n" +
+	" CONSUMER_GROUP_STATE_RECONCILING\x10\x05*\xdb\x01\n" +
 	"\bLagCause\x12\x19\n" +
 	"\x15LAG_CAUSE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13LAG_CAUSE_NO_MEMBER\x10\x01\x12\x1a\n" +
@@ -1978,7 +1983,8 @@ const file_multiraft_v1_consumer_proto_rawDesc = "" +
 	"\x18LAG_CAUSE_NOT_COMMITTING\x10\x03\x12\x12\n" +
 	"\x0eLAG_CAUSE_SLOW\x10\x04\x12\x17\n" +
 	"\x13LAG_CAUSE_UNSETTLED\x10\x05\x12\x1e\n" +
-	"\x1aLAG_CAUSE_OPEN_TRANSACTION\x10\x062\xe9\x04\n" +
+	"\x1aLAG_CAUSE_OPEN_TRANSACTION\x10\x06\x12\x14\n" +
+	"\x10LAG_CAUSE_PAUSED\x10\a2\xe9\x04\n" +
 	"\x0fConsumerService\x12g\n" +
 	"\x12ListConsumerGroups\x12'.multiraft.v1.ListConsumerGroupsRequest\x1a(.multiraft.v1.ListConsumerGroupsResponse\x12p\n" +
 	"\x15DescribeConsumerGroup\x12*.multiraft.v1.DescribeConsumerGroupRequest\x1a+.multiraft.v1.DescribeConsumerGroupResponse\x12X\n" +

@@ -28,7 +28,8 @@ const (
 // lagHistory holds a consumer group's recent lag samples for one partition. The samples are
 // discarded when the partition is assigned to another member.
 type lagHistory struct {
-	memberID string
+	memberID   string
+	wasFetched bool // by that member
 	// memberAssignmentTimes holds when the partition was assigned to each of its last few members,
 	// as the time since the Tracker was created.
 	memberAssignmentTimes []time.Duration

@@ -23,6 +23,8 @@ type Measurement struct {
 	// SinceLastFetch is the time since the member's last fetch from any replica. It is negative if
 	// there was no recent fetch.
 	SinceLastFetch time.Duration
+	// wasFetchedEarlier remembers a member's fetch for as long as the lag lasts. The replica forgets it.
+	wasFetchedEarlier bool
 	// cachedAppendTimeMillis is the log append time, in Unix milliseconds, of the first record that
 	// the consumer group has not committed. It is reused from the previous measurement if that
 	// record is still the same.

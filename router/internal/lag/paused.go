@@ -1,10 +1,18 @@
 package lag
 
-import "time"
+import (
+	"strings"
+	"time"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
 
 // A stateful application, such as one of Quix Streams, subscribes to its changelog topic and pauses it.
 // It never commits there, and no work is waiting. Such a topic has no lag while its member still fetches
 // another topic in which the group commits. A consumer that never started has no such topic.
+//
+// A member that has fetched from the topic and then paused it can instead be stuck on its first record.
+// Only the topic's name tells that apart from a changelog that was restored.
 
 type memberKey struct{ group, id string }
 
@@ -25,7 +33,7 @@ func findUnreadPartitions(all []*Measurement, stallTime time.Duration) (unread [
 
 	for _, st := range all {
 		if st.LeaderResponse != nil && st.Position.GetMemberId() != "" && !hasCommit[topicOf(st)] &&
-			(st.SinceLastFetch < 0 || st.SinceLastFetch >= stallTime) {
+			!st.hasFetchedWithin(stallTime) {
 			unread = append(unread, st)
 		}
 	}
@@ -36,16 +44,25 @@ func findUnreadPartitions(all []*Measurement, stallTime time.Duration) (unread [
 func clearLagOfPausedTopics(all []*Measurement, stallTime time.Duration) {
 	isWorking := map[memberKey]bool{}
 	for _, st := range all {
-		if st.isCommitted() && st.SinceLastFetch >= 0 {
+		if st.isCommitted() && st.hasFetchedWithin(stallTime) {
 			isWorking[st.member()] = true
 		}
 	}
 
 	for _, st := range findUnreadPartitions(all, stallTime) {
-		if p := st.Position; isWorking[st.member()] {
+		p := st.Position
+		if isWorking[st.member()] && p.GetTotalLag() > 0 && (!st.wasFetched() || strings.Contains(p.GetTopic(),
+			"changelog")) {
+			p.Cause = multiraftv1.LagCause_LAG_CAUSE_PAUSED
 			p.Lag, p.LagMs, p.TotalLag, p.TotalLagMs = new(int64), new(int64), new(int64), new(int64)
 		}
 	}
 }
 
 func (st *Measurement) isCommitted() bool { return st.query.Committed != nil }
+
+func (st *Measurement) hasFetchedWithin(d time.Duration) bool {
+	return st.SinceLastFetch >= 0 && st.SinceLastFetch < d
+}
+
+func (st *Measurement) wasFetched() bool { return st.SinceLastFetch >= 0 || st.wasFetchedEarlier }

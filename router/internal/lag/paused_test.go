@@ -8,12 +8,14 @@ import (
 )
 
 func TestPausedTopicHasNoLag(t *testing.T) {
-	const input, changelog, never = 1, 2, -1
+	const input, changelog, other, never = 1, 2, 3, -1
 	lagging := func(topic uint64, member string, committed *int64, sinceLastFetch time.Duration) *Measurement {
 		return &Measurement{
-			key:            groupPartitionKey{group: "g", topic: topic},
-			query:          &multiraftv1.LagQuestion{Committed: committed},
-			Position:       &multiraftv1.ConsumerPosition{MemberId: member, TotalLag: new(int64(5))},
+			key:   groupPartitionKey{group: "g", topic: topic},
+			query: &multiraftv1.LagQuestion{Committed: committed},
+			Position: &multiraftv1.ConsumerPosition{
+				Topic: map[uint64]string{changelog: "changelog__app--state"}[topic], MemberId: member, TotalLag: new(int64(5)),
+			},
 			LeaderResponse: &multiraftv1.LagAnswer{},
 			SinceLastFetch: sinceLastFetch,
 		}
@@ -21,6 +23,9 @@ func TestPausedTopicHasNoLag(t *testing.T) {
 
 	offset := new(int64(3))
 	working := func() *Measurement { return lagging(input, "m", offset, time.Second) }
+	forgotten := lagging(other, "m", nil, never)
+	forgotten.wasFetchedEarlier = true
+
 	for _, test := range []struct {
 		name           string
 		other, subject *Measurement
@@ -28,6 +33,10 @@ func TestPausedTopicHasNoLag(t *testing.T) {
 	}{
 		{"paused", working(), lagging(changelog, "m", nil, never), 0},
 		{"paused after a restore", working(), lagging(changelog, "m", nil, 2*time.Minute), 0},
+		{"never fetched, with any name", working(), lagging(other, "m", nil, never), 0},
+		{"stuck on the first record", working(), lagging(other, "m", nil, 2*time.Minute), 5},
+		{"stuck for long", working(), forgotten, 5},
+		{"has paused all topics", lagging(input, "m", offset, 2*time.Minute), lagging(changelog, "m", nil, never), 5},
 		{"fetches without committing", working(), lagging(changelog, "m", nil, time.Second), 5},
 		{"has committed before", working(), lagging(changelog, "m", offset, never), 5},
 		{"another partition of the input", working(), lagging(input, "m", nil, never), 5},

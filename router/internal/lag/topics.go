@@ -101,7 +101,7 @@ func lagByTopic(g *multiraftv1.DescribeConsumerGroupResponse) (all []TopicLag) {
 		}
 
 		t := &all[len(all)-1]
-		if age := totalLagAge(p); age >= t.TotalAge {
+		if age := totalLagAge(p); age >= t.TotalAge && p.GetCause() != multiraftv1.LagCause_LAG_CAUSE_PAUSED {
 			t.TotalAge = age
 			t.cause = p.GetCause()
 		}

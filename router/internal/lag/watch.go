@@ -51,6 +51,7 @@ func (w *Tracker) useCachedAppendTime(st *Measurement) {
 		timed := h.nextRecordOffset
 		st.query.Timed = &timed
 		st.cachedAppendTimeMillis = h.nextRecordAppendedAtMillis
+		st.wasFetchedEarlier = h.wasFetched && h.memberID == st.Position.GetMemberId()
 	}
 }
 
@@ -108,6 +109,7 @@ func (w *Tracker) storeMeasurements(
 			h = h.resetForMember(member, time.Since(w.createdAt))
 		}
 
+		h.wasFetched = st.wasFetched()
 		h.nextRecordOffset = st.LeaderResponse.GetNext()
 		h.nextRecordAppendedAtMillis = st.cachedAppendTimeMillis
 		if h.memberID != "" && st.Position.LagMs != nil {

@@ -150,7 +150,7 @@ type partitionLag struct {
 	// such record.
 	LagSeconds *int64 `json:"lag_seconds"`
 	// LagCause is the reason for the lag: no_member, not_fetching, not_committing, slow,
-	// open_transaction or unsettled (frequent rebalances). It is empty if the consumer group keeps up.
+	// open_transaction, paused or unsettled (frequent rebalances). It is empty if the group keeps up.
 	LagCause string `json:"cause"`
 	MemberID string `json:"member"` // ID of the assigned member; empty if unassigned
 
