@@ -40,15 +40,6 @@ type offsetsLog struct {
 }
 
 func (l offsetsLog) Append(ctx context.Context, expectedOffset int64, batch []byte) error {
-	return l.append(ctx, expectedOffset, &multiraftv1.AppendItem{Content: &multiraftv1.AppendItem_Batch{Batch: batch}})
-}
-
-func (l offsetsLog) Skip(ctx context.Context, expectedOffset int64) error {
-	skip := &multiraftv1.AppendItem_SkipTo{SkipTo: expectedOffset + 1}
-	return l.append(ctx, expectedOffset, &multiraftv1.AppendItem{Content: skip, KeepOffsets: true})
-}
-
-func (l offsetsLog) append(ctx context.Context, expectedOffset int64, item *multiraftv1.AppendItem) error {
 	calls := l.appender.deps.CallTracker
 	if err := calls.BeginCall(); err != nil {
 		return err
@@ -58,9 +49,10 @@ func (l offsetsLog) append(ctx context.Context, expectedOffset int64, item *mult
 	ctx, cancel := request.WithDefaultTimeout(context.WithValue(ctx, publisherContextKey{}, true))
 	defer cancel()
 
-	item.TopicId = l.topicID
-	item.Partition = l.partition
-	item.ExpectedOffset = &expectedOffset
+	item := &multiraftv1.AppendItem{
+		TopicId: l.topicID, Partition: l.partition, ExpectedOffset: &expectedOffset,
+		Content: &multiraftv1.AppendItem_Batch{Batch: batch},
+	}
 	_, err := l.appender.AppendOnce(ctx, &multiraftv1.AppendOnceRequest{Item: item})
 	return err
 }

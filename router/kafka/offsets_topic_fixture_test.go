@@ -79,8 +79,12 @@ func (w *offsetsWatcher) countNewRecords() int {
 }
 
 func (w *offsetsWatcher) apply(r *kgo.Record) {
-	w.recordCount++
 	key, format := w.decodeKey(r.Key)
+	if key == "" { // a new leader's tombstone
+		return
+	}
+
+	w.recordCount++
 	if r.Value == nil {
 		delete(w.values, key)
 	} else {

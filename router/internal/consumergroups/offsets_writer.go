@@ -23,8 +23,6 @@ type OffsetsLog interface {
 	Read(ctx context.Context, visit func(batch []byte) error) (end int64, err error)
 	// Append stores a batch if the partition ends at expectedOffset.
 	Append(ctx context.Context, expectedOffset int64, batch []byte) error
-	// Skip advances the end offset by one, without a record, if it is expectedOffset.
-	Skip(ctx context.Context, expectedOffset int64) error
 }
 
 // topicNameFunc returns the name of a topic, or "" if the topic is deleted or unknown.
@@ -104,11 +102,11 @@ func (w *offsetsWriter) reconcile(ctx context.Context, topicName topicNameFunc) 
 	}
 
 	// Nothing differed, but the previous leader may still be about to append an outdated value.
-	if err := w.log.Skip(ctx, end); err != nil {
-		return fmt.Errorf("fence the previous leader: %w", err)
-	}
-	w.endOffset++
-	return nil
+	// A tombstone for the empty name, which no group has, makes that append fail. A skipped offset would
+	// too, but kminion waits for a record at the last offset.
+	key, _ := offsetrecords.Encode(coordinator.Change{}, "")
+	w.batch = []recordbatch.Record{{Key: key, TimestampMillis: time.Now().UnixMilli()}}
+	return w.flush(ctx)
 }
 
 // publishRound appends the values of one round that differ from the partition's. If the round lists

@@ -47,19 +47,15 @@ func (l *memoryLog) Append(_ context.Context, expectedOffset int64, batch []byte
 	return err
 }
 
-func (l *memoryLog) Skip(_ context.Context, expectedOffset int64) error {
-	if expectedOffset != l.end {
-		return errConflict
-	}
-	l.end++
-	return nil
-}
-
-// wantOffsets compares the offsets in all records, with -1 for a tombstone.
+// wantOffsets compares the offsets in the records of offsets, with -1 for a tombstone.
 func (l *memoryLog) wantOffsets(t *testing.T, want ...int64) {
 	t.Helper()
 	var got []int64
 	for _, r := range l.records {
+		if isGroupKey := r.Key[1] == 2; isGroupKey {
+			continue
+		}
+
 		v := kmsg.OffsetCommitValue{Offset: -1}
 		if r.Value != nil {
 			testkit.Must(t, v.ReadFrom(r.Value))
