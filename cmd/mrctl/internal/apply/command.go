@@ -250,7 +250,8 @@ func (c *command) print(cmd *cobra.Command, report *Report, runErr error) error 
 		return nil
 	case c.verify && report.changedCount()+len(failures) > 0:
 		warn(c.Stderr, fmt.Sprintf("the cluster differs from the file: %d to change, %d refused; "+
-			"update the file, or apply it with --enforce", report.changedCount(), len(failures)))
+			"update the file, or undo the changes with --enforce, unless it refuses them", report.changedCount(),
+			len(failures)))
 		return cli.ErrCheckFailed
 	case c.verify:
 		warn(c.Stderr, "the cluster matches the file")

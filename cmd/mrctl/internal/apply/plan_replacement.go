@@ -24,7 +24,13 @@ func (p *planner) checkReplacement() error {
 			`the file is blank, but an earlier file was not; to apply a file without topics and users, write "{}"`)}
 	}
 
+	// Two teams' files can share a copied block of defaults or quotas.
 	listed := p.file.labels()
+	if own := slices.DeleteFunc(slices.Clone(listed), isClusterWide); len(own) > 0 &&
+		slices.ContainsFunc(recorded, func(label string) bool { return !isClusterWide(label) }) {
+		listed = own
+	}
+
 	isRecorded := func(label string) bool {
 		_, found := slices.BinarySearch(recorded, label)
 		return found
@@ -45,6 +51,10 @@ func (p *planner) checkReplacement() error {
 // defaultLabel is the kind in the label of one cluster-wide default. Two files that set different
 // defaults have nothing in common.
 const defaultLabel = "default"
+
+func isClusterWide(label string) bool {
+	return strings.HasPrefix(label, defaultLabel+" ") || strings.HasPrefix(label, kindQuota+" ")
+}
 
 // labels returns the kind and name of each entry, sorted.
 func (r *record) labels() (labels []string) {

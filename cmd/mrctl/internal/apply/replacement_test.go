@@ -25,6 +25,11 @@ func TestUnrelatedFileIsRefused(t *testing.T) {
 			}
 		}
 
+		const sameDefaults = "{defaults: {num.partitions: 2}, topics: [{name: emails, partitions: 1}]}"
+		if r := f.checkWritesNothing(sameDefaults); !errors.Is(r.err, ErrRefused) {
+			t.Errorf("apply(file with only a default in common) = %+v, want ErrRefused", r)
+		}
+
 		testkit.Must(t, f.run(emails, "--name", "emails").err)
 		f.checkPermissions("billing", "read topic:a")
 
