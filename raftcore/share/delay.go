@@ -75,7 +75,7 @@ func dueMillis(r *recordbatch.Record, nowMillis int64) (due int64, invalidReason
 	}
 
 	// A librdkafka producer in C often sends the terminating zero.
-	text := strings.Trim(string(value), "\ufeff\x00\" \t\r\n")
+	text := strings.Trim(strings.TrimSuffix(string(value), "\x00"), "\ufeff\" \t\r\n")
 	switch millis, isDuration := units.ParsePrintedMillis(text); {
 	case text == "" || isDuration && millis <= 0:
 		return 0, ""

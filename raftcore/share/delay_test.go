@@ -56,6 +56,7 @@ func TestInvalidDelayHeaderHasReason(t *testing.T) {
 	for want, values := range map[string][]string{ // order does not matter
 		reasonMalformedDelay: {
 			"soon", "600", "600000", "600.0", "1893456600", "1893456600000", "2030-01-01T00:10:00", "2030-01-02", "P1M",
+			"\x00\x00\x00\x00\x00\x00\x20\x00",
 			"PT", "10:00", "-0:10:00", "Tue Jan 01 00:10:00 CST 2030", strings.Repeat("1s", 99),
 		},
 		reasonDistantDelay: {"400d", "P999999999D", "9999-01-01T00:00:00Z"},

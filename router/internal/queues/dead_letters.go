@@ -173,9 +173,12 @@ func (w *deadLetterWriter) newDeadLetter(r recordbatch.Record, state share.Range
 		r = recordbatch.Record{Offset: r.Offset}
 	}
 
-	// Applications match these two values, so they are the same as Kafka's.
+	// Applications match the values for delivered records, so those are the same as Kafka's.
 	message := "Offset delivery count exceeded the threshold."
-	if state.Cause == share.Rejected {
+	switch {
+	case state.Attempts == 0:
+		message = "Offset has an invalid delay."
+	case state.Cause == share.Rejected:
 		message = "Offset rejected by client."
 	}
 
