@@ -7,8 +7,6 @@ import (
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -82,49 +80,6 @@ func TestParseEndpointRequiresScheme(t *testing.T) {
 	if u, err := parseEndpoint("http://127.0.0.1:8333/"); err != nil || u.Host != "127.0.0.1:8333" {
 		t.Errorf("parseEndpoint(http://127.0.0.1:8333/) = %v, %v, want host 127.0.0.1:8333", u, err)
 	}
-}
-
-func TestCredentialsFromConfigOrFile(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "credentials")
-	text := "\ufeff# mine\n[default]\naws_access_key_id = AK\r\naws_secret_access_key=a+b/c=\n\n[ profile other ]\n" +
-		"AWS_ACCESS_KEY_ID=other\naws_secret_access_key = s\naws_session_token = t\ncredential_process = /bin/false x\n"
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-
-	for _, tt := range []struct {
-		config   Config
-		want     s3Credentials
-		wantText string
-	}{
-		{Config{AccessKey: "a", SecretKey: "b", SessionToken: "c", CredentialsFile: file},
-			s3Credentials{"a", "b", "c"}, ""},
-		{Config{CredentialsFile: file}, s3Credentials{"AK", "a+b/c=", ""}, ""},
-		{Config{CredentialsFile: file, Profile: "other"}, s3Credentials{"other", "s", "t"}, ""},
-		{Config{CredentialsFile: file, Profile: "third"}, s3Credentials{}, "under [third]"},
-		{Config{CredentialsFile: file + "x"}, s3Credentials{}, "no such file"},
-		{Config{AccessKey: "a"}, s3Credentials{}, "is set; set both"},
-		{Config{}, s3Credentials{}, "set AWS_ACCESS_KEY_ID"},
-	} {
-		got, err := tt.config.loadS3Credentials()
-		if got != tt.want || (err == nil) != (tt.wantText == "") ||
-			err != nil && !strings.Contains(err.Error(), tt.wantText) {
-			t.Errorf("loadS3Credentials(%+v) = %+v, %v, want %+v and error text %q",
-				tt.config, got, err, tt.want, tt.wantText)
-		}
-	}
-}
-
-func FuzzParseCredentialsFile(f *testing.F) {
-	f.Add("[default]\naws_access_key_id = AK\naws_secret_access_key=s", "default")
-	f.Add("[", "")
-	f.Fuzz(func(t *testing.T, file, profile string) {
-		k := parseCredentialsFile(file, profile)
-		if !strings.Contains(file, k.accessKeyID) || !strings.Contains(file, k.secretKey) ||
-			!strings.Contains(file, k.sessionToken) {
-			t.Errorf("parseCredentialsFile() = %+v, want only values that occur in the file", k)
-		}
-	})
 }
 
 func TestS3ErrorsIncludeSuggestedFix(t *testing.T) {

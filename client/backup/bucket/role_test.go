@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/multiraftd/multiraftd/internal/awscredentials"
 )
 
 // mockAWS is one loopback server that acts as the object store and as the three AWS credential
@@ -176,10 +178,10 @@ func TestIAMRoleUsesProxyOnlyForSTS(t *testing.T) {
 				return nil, nil
 			}
 
-			p, err := newRoleCredentialsProvider("", m.transport, m.now)
+			p, err := awscredentials.OpenRole("", m.transport, m.now)
 			must(t, err)
-			if _, err := p.Retrieve(); err != nil || usesProxy.Load() != want {
-				t.Errorf("Retrieve() = %v with proxy used = %v, want nil and %v", err, usesProxy.Load(), want)
+			if _, err := awscredentials.CurrentKeys(p); err != nil || usesProxy.Load() != want {
+				t.Errorf("CurrentKeys() = %v with proxy used = %v, want nil and %v", err, usesProxy.Load(), want)
 			}
 		})
 	}
@@ -204,7 +206,7 @@ func TestIAMRoleErrorsNameTheCause(t *testing.T) {
 			fmt.Fprint(w, `{"Expiration":"2099-01-01T00:00:00Z"}`)
 		},
 		"too large": func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprint(w, strings.Repeat(" ", credentialResponseBytesMax+1))
+			fmt.Fprint(w, strings.Repeat(" ", awscredentials.ResponseBytesMax+1))
 		},
 		"302": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) },
 	} {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/client/backup/bucket"
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
+	"github.com/multiraftd/multiraftd/internal/awscredentials"
 )
 
 // Flags holds the flags for connecting to an object store. Unset flags fall back to the standard AWS
@@ -33,7 +33,7 @@ func (f *Flags) Config(location string) (c bucket.Config, err error) {
 		UseRole:         f.UseRole,
 		CredentialsFile: f.CredentialsFile,
 		Endpoint:        cmp.Or(f.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")),
-		Region:          cmp.Or(f.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Region:          cmp.Or(f.Region, awscredentials.RegionFromEnv()),
 		Profile:         os.Getenv("AWS_PROFILE"),
 		CAFile:          cmp.Or(f.CAFile, os.Getenv("AWS_CA_BUNDLE")),
 		Encryption:      f.Encryption,
@@ -50,22 +50,13 @@ func (f *Flags) Config(location string) (c bucket.Config, err error) {
 	}
 
 	if f.CredentialsFile == "" {
-		c.CredentialsFile = os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
-		c.AccessKey = strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID"))
-		c.SecretKey = strings.TrimSpace(os.Getenv("AWS_SECRET_ACCESS_KEY"))
-		c.SessionToken = strings.TrimSpace(os.Getenv("AWS_SESSION_TOKEN"))
+		keys := awscredentials.KeysFromEnv()
+		c.AccessKey, c.SecretKey, c.SessionToken = keys.AccessKeyID, keys.SecretKey, keys.SessionToken
+		c.CredentialsFile = awscredentials.FileFromEnv()
 	}
 
-	if err := cliutil.ExpandHomeInPaths(&c.CredentialsFile); err != nil {
-		return c, err
-	}
-
-	if home, err := os.UserHomeDir(); err == nil && c.CredentialsFile == "" {
-		if usual := filepath.Join(home, ".aws", "credentials"); pathExists(usual) {
-			c.CredentialsFile = usual
-		}
-	}
-	return c, nil
+	err = cliutil.ExpandHomeInPaths(&c.CredentialsFile)
+	return c, err
 }
 
 func parseAddressing(s string) (bucket.Addressing, error) {
@@ -78,9 +69,4 @@ func parseAddressing(s string) (bucket.Addressing, error) {
 		return bucket.AddressingVirtualHost, nil
 	}
 	return 0, fmt.Errorf("--s3-addressing must be auto, path or virtual, not %q", s)
-}
-
-func pathExists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }

@@ -1,7 +1,6 @@
-package bucket
+package awscredentials
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,8 +18,8 @@ const (
 	// roleRenewalRetryInterval is the wait after a failed renewal before the next attempt, while
 	// the current credentials are still valid.
 	roleRenewalRetryInterval = 30 * time.Second
-	// credentialResponseBytesMax limits the body of a response from a credential service.
-	credentialResponseBytesMax = 1 << 20
+	// ResponseBytesMax limits the body of a response from a credential service.
+	ResponseBytesMax = 1 << 20
 )
 
 // roleCredentialService is a service that issues temporary credentials for an IAM role.
@@ -38,10 +37,10 @@ type roleCredentialService struct {
 // variables.
 func credentialServiceFromEnv() (roleCredentialService, error) {
 	switch {
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
+	case hasWebIdentity():
 		return roleCredentialService{
 			name:     "STS with the token in AWS_WEB_IDENTITY_TOKEN_FILE",
-			endpoint: cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL")),
+			endpoint: stsEndpointFromEnv(),
 			isRemote: true,
 		}, nil
 	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" ||
@@ -59,62 +58,65 @@ func credentialServiceFromEnv() (roleCredentialService, error) {
 	}, nil
 }
 
-// roleCredentialsProvider obtains the temporary credentials of an IAM role, and renews them when
-// 80% of their lifetime has passed. It implements credentials.Provider; the minio client serializes
-// the calls.
-type roleCredentialsProvider struct {
-	serviceName          string
-	iam                  credentials.IAM
-	now                  func() time.Time
-	currentCredentials   credentials.Value
-	nextRenewalAttemptAt time.Time // after a failed renewal, the time of the next attempt
-}
-
-// newRoleCredentialsProvider returns a provider for the role that the environment selects. It sends
-// no request.
-func newRoleCredentialsProvider(
-	region string, transport *http.Transport, now func() time.Time,
-) (*roleCredentialsProvider, error) {
+// OpenRole returns a provider for the role that the environment selects. It sends no request.
+func OpenRole(region string, transport *http.Transport, now func() time.Time) (*Provider, error) {
 	service, err := credentialServiceFromEnv()
 	if err != nil {
 		return nil, err
 	}
 
+	iam := &credentials.IAM{
+		Expiry:   credentials.Expiry{CurrentTime: now},
+		Client:   service.newClient(transport),
+		Endpoint: service.endpoint,
+		Region:   region,
+	}
+	return credentials.New(&roleCredentialsProvider{
+		serviceName: service.name, request: iam.RetrieveWithCredContext, expiry: &iam.Expiry, now: now,
+	}), nil
+}
+
+func (s roleCredentialService) newClient(transport *http.Transport) *http.Client {
 	transport = transport.Clone()
 	// Do not keep idle connections, because credentials are renewed many minutes apart.
 	transport.DisableKeepAlives = true
-	if !service.isRemote {
+	if !s.isRemote {
 		transport.Proxy = nil
 	}
 
 	// Redirects are not followed, because they would send the request's token to another address.
-	client := &http.Client{
+	return &http.Client{
 		Transport:     responseSizeLimiter{transport},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	iam := credentials.IAM{
-		Expiry:   credentials.Expiry{CurrentTime: now},
-		Client:   client,
-		Endpoint: service.endpoint,
-		Region:   region,
-	}
-	return &roleCredentialsProvider{serviceName: service.name, iam: iam, now: now}, nil
+}
+
+// roleCredentialsProvider obtains the temporary credentials of an IAM role, and renews them when
+// 80% of their lifetime has passed. It implements credentials.Provider; the minio client serializes
+// the calls.
+type roleCredentialsProvider struct {
+	serviceName          string
+	request              func(*credentials.CredContext) (credentials.Value, error)
+	expiry               *credentials.Expiry // set by request
+	now                  func() time.Time
+	currentCredentials   credentials.Value
+	nextRenewalAttemptAt time.Time // after a failed renewal, the time of the next attempt
 }
 
 func (p *roleCredentialsProvider) IsExpired() bool {
-	return p.iam.IsExpired() &&
+	return p.expiry.IsExpired() &&
 		(!p.now().Before(p.nextRenewalAttemptAt) || !p.now().Before(p.currentCredentials.Expiration))
 }
 
 // Retrieve requests new credentials. If that fails, it returns the current ones until they expire,
-// so that a brief outage of the service does not fail a backup.
+// so that a brief outage of the service does not fail a backup or a login.
 func (p *roleCredentialsProvider) Retrieve() (credentials.Value, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), roleCredentialsTimeout)
 	defer cancel()
 
-	renewed, err := p.iam.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
+	renewed, err := p.request(&credentials.CredContext{Context: ctx})
 	if err == nil && (renewed.AccessKeyID == "" || renewed.SecretAccessKey == "") {
-		p.iam.SetExpiration(time.Time{}, 0)
+		p.expiry.SetExpiration(time.Time{}, 0)
 		err = errors.New("the response contains no access key")
 	}
 
@@ -139,30 +141,13 @@ func (p *roleCredentialsProvider) RetrieveWithCredContext(*credentials.CredConte
 	return p.Retrieve()
 }
 
-// responseSizeLimiter fails the read of a response body that exceeds credentialResponseBytesMax.
+// responseSizeLimiter fails the read of a response body that exceeds ResponseBytesMax.
 type responseSizeLimiter struct{ next http.RoundTripper }
 
 func (l responseSizeLimiter) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := l.next.RoundTrip(req)
 	if err == nil {
-		resp.Body = http.MaxBytesReader(nil, resp.Body, credentialResponseBytesMax)
-	}
-	return resp, err
-}
-
-// credentialRenewingTransport discards the cached credentials when the object store rejects a
-// request, because they may have been revoked or have expired early. The next attempt then obtains
-// new ones.
-type credentialRenewingTransport struct {
-	next              http.RoundTripper
-	cachedCredentials *credentials.Credentials
-}
-
-func (r credentialRenewingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	resp, err := r.next.RoundTrip(req)
-	// S3 reports ExpiredToken with status 400 and an unknown access key with status 403.
-	if err == nil && (resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusForbidden) {
-		r.cachedCredentials.Expire()
+		resp.Body = http.MaxBytesReader(nil, resp.Body, ResponseBytesMax)
 	}
 	return resp, err
 }
