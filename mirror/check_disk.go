@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/multiraftd/multiraftd/internal/topicdefaults"
@@ -18,8 +19,12 @@ const mebibyte = 1 << 20
 func (c *checker) checkDiskSpace(ctx context.Context, topics []*source.Topic) {
 	bytes, err := c.estimateUncopiedBytes(ctx, topics)
 	if err != nil {
-		c.result.addNote("disk space", "not checked: "+err.Error(),
-			"at the source, allow the user to Describe the cluster, or compare the sizes by hand")
+		fix := "compare the sizes by hand"
+		if !errors.Is(err, source.ErrNotOffered) {
+			fix = "at the source, allow the user to Describe the cluster, or " + fix
+		}
+
+		c.result.addNote("disk space", "not checked: "+err.Error(), fix)
 		return
 	}
 	if bytes < mebibyte {

@@ -121,7 +121,10 @@ func (c *testCluster) withSource(other *testCluster) *clusters.Pair {
 	for _, id := range other.Nodes.IDs() {
 		cfg.Brokers = append(cfg.Brokers, other.Nodes.Configs[id].KafkaAddrs...)
 	}
+	return c.withSourceConfig(&cfg)
+}
 
+func (c *testCluster) withSourceConfig(cfg *source.Config) *clusters.Pair {
 	kafka, err := cfg.Open()
 	testkit.Must(c.t, err)
 	c.t.Cleanup(kafka.Close)
@@ -131,7 +134,10 @@ func (c *testCluster) withSource(other *testCluster) *clusters.Pair {
 // follow starts a copier, which runs until stop is called or the test ends.
 func (c *testCluster) follow(other *testCluster, cfg copier.Config) (stop func()) {
 	cfg.Logger = slog.New(slog.NewTextHandler(c.t.Output(), nil))
-	pair := c.withSource(other)
+	return c.followPair(c.withSource(other), cfg)
+}
+
+func (c *testCluster) followPair(pair *clusters.Pair, cfg copier.Config) (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 
 	var running sync.WaitGroup

@@ -98,7 +98,7 @@ func (s *Cluster) requestMetadata(ctx context.Context) (*Metadata, error) {
 
 	resp, err := s.requestAllTopics(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("list the source's topics: %w", err)
+		return nil, fmt.Errorf("list the source's topics: %w", explainLoginTimeout(s.Client, err))
 	}
 
 	m, err := newMetadata(resp)

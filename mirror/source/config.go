@@ -16,12 +16,14 @@ import (
 
 const dialTimeout = 10 * time.Second
 
+type dialFunc func(ctx context.Context, addr string) (net.Conn, error)
+
 // Config describes how to reach a cluster. A literal is a valid plaintext configuration.
 type Config struct {
 	// Brokers holds the bootstrap addresses.
 	Brokers []string
 
-	// Dial opens the connection below TLS. Nil selects TCP.
+	// Dial opens the connection below TLS, to a broker or a token endpoint. Nil selects TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
 	clientID string
@@ -67,6 +69,13 @@ func (c *Config) Open(more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(opts...)
 }
 
+func (c *Config) dial(ctx context.Context, addr string) (net.Conn, error) {
+	if c.Dial != nil {
+		return c.Dial(ctx, addr)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
+}
+
 func (c *Config) connect(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -76,12 +85,7 @@ func (c *Config) connect(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 
-	var conn net.Conn
-	if c.Dial != nil {
-		conn, err = c.Dial(ctx, addr)
-	} else {
-		conn, err = new(net.Dialer).DialContext(ctx, "tcp", addr)
-	}
+	conn, err := c.dial(ctx, addr)
 	if err != nil || c.newTLS == nil {
 		return conn, err
 	}

@@ -30,7 +30,7 @@ func (s *Cluster) ListACLs(ctx context.Context) ([]kmsg.DescribeACLsResponseReso
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the source's ACLs: %w", err)
+		return nil, fmt.Errorf("list the source's ACLs: %w", markNotOffered(err))
 	}
 	return resp.Resources, nil
 }
@@ -39,7 +39,7 @@ func (s *Cluster) ListACLs(ctx context.Context) ([]kmsg.DescribeACLsResponseReso
 func (s *Cluster) ListSCRAMUsers(ctx context.Context) (names []string, err error) {
 	resp, err := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest().RequestWith(ctx, s.Client)
 	if err != nil {
-		return nil, err
+		return nil, markNotOffered(err)
 	}
 
 	for _, u := range resp.Results {
@@ -176,7 +176,7 @@ func (s *Cluster) describeLogDirs(
 
 	resp, err := req.RequestWith(ctx, s.Client.Broker(int(broker)))
 	if err != nil {
-		return nil, err
+		return nil, markNotOffered(err)
 	}
 
 	// A partition that is moving between two directories is listed in both.

@@ -5,6 +5,9 @@
 // records, and to produce for `mrctl mirror back`. [Fetcher] fetches continuously for many
 // partitions, with one goroutine and one fetch session per broker.
 //
+// A login with OAuth or AWS IAM also contacts a token endpoint or an AWS credential service. Load
+// sends no request: the first connection does.
+//
 // The package sends no request to the cluster that holds the copy, and chooses no remedy for an
 // error.
 //

@@ -81,7 +81,12 @@ func parseConfig(data []byte) (*Config, error) {
 
 	useSASL := strings.HasPrefix(protocol, "SASL")
 	useTLS := strings.HasSuffix(protocol, "SSL")
-	err = s.validate(useSASL, useTLS)
+	mechanism, err := s.mechanism()
+	if err != nil && useSASL {
+		return nil, err
+	}
+
+	err = s.validate(mechanism, useSASL, useTLS)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +94,7 @@ func parseConfig(data []byte) (*Config, error) {
 	config := &Config{clientID: s["client.id"]}
 	config.Brokers, err = s.brokers(useTLS)
 	if err == nil && useSASL {
-		config.newSASL, err = s.loadSASL()
+		config.newSASL, err = s.loadSASL(mechanism, config.dial)
 	}
 	if err == nil && useTLS {
 		config.newTLS, err = s.loadTLS()
@@ -99,7 +104,9 @@ func parseConfig(data []byte) (*Config, error) {
 }
 
 // validate rejects the security settings that would otherwise have no effect.
-func (s settings) validate(useSASL, useTLS bool) error {
+func (s settings) validate(mechanism string, useSASL, useTLS bool) error {
+	hasLoginOptions := useSASL && (mechanism == oauthMechanism || mechanism == iamMechanism)
+
 	for _, key := range slices.Sorted(maps.Keys(s)) {
 		name := securityKey.FindString(key)
 		isCredential := credentialKey.MatchString(key)
@@ -118,6 +125,10 @@ func (s settings) validate(useSASL, useTLS bool) error {
 		case strings.HasSuffix(name, "store.type") && !storeType.MatchString(value):
 			return fmt.Errorf("%s is not supported; use JKS, PKCS12 or PEM", name)
 		case name == "", isCredential, isCertificate, optionKey.MatchString(key), leftoverKey.MatchString(key):
+		case loginKey.MatchString(key) && hasLoginOptions: // loginOptions.finish checks the key
+		case loginKey.MatchString(key):
+			return fmt.Errorf("%s is unused; remove it, or set security.protocol to SASL_SSL and sasl.mechanism "+
+				"to OAUTHBEARER or AWS_MSK_IAM", key)
 		case strings.HasPrefix(key, "sasl."):
 			return fmt.Errorf("%s is not supported; remove it and %s", name, mechanismAdvice)
 		default:

@@ -16,6 +16,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 const (
@@ -169,14 +171,20 @@ func TestOpenMutualTLSWithSASL(t *testing.T) {
 
 // FuzzParseConfig checks that no text before a password moves it into an error or a printed field.
 func FuzzParseConfig(f *testing.F) {
-	for _, seed := range []string{validFile, plainFile + "client.id=\\", "ssl.\\", `a=\u12`, "\xff\xfea\x00"} {
+	testkit.IsolateAWS(f)
+	for _, seed := range []string{
+		validFile, plainFile + "client.id=\\", "ssl.\\", `a=\u12`, "\xff\xfea\x00",
+		oauthFile + oauthJAAS + "clientId=a clientSecret=b extension_a=\\", oauthFile + tokenURLKey + "=https://a\\",
+		oauthFile + "sasl.oauthbearer.extensions=a=b,\\", iamFile + iamJAAS + "awsProfileName=\\",
+	} {
 		f.Add(seed)
 	}
 
 	f.Fuzz(func(t *testing.T, prefix string) {
 		data := []byte(prefix + "\nsasl.password=hunter2")
 		s, err := parseProperties(data)
-		opensFile := err == nil && strings.Contains(fmt.Sprint(s), ".location")
+		text := strings.ToLower(fmt.Sprint(s))
+		opensFile := err == nil && (strings.Contains(text, ".location") || strings.Contains(text, "file:"))
 		if opensFile || strings.Contains(strings.ToLower(prefix), "hunter") {
 			t.Skip("the input repeats the password or would open a file")
 		}
@@ -193,9 +201,9 @@ func FuzzParseJAAS(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, password string) {
 		quoted := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(password)
-		auth, err := parseJAAS(`ScramLoginModule required username=u password="` + quoted + `";`)
+		auth, err := parsePasswordJAAS(`ScramLoginModule required username=u password="` + quoted + `";`)
 		if err != nil || auth.User != "u" || auth.Pass != password {
-			t.Fatalf("parseJAAS(%q) = %v, %v, want the same password", quoted, auth, err)
+			t.Fatalf("parsePasswordJAAS(%q) = %v, %v, want the same password", quoted, auth, err)
 		}
 	})
 }

@@ -22,7 +22,8 @@ var (
 	javaEscape  = regexp.MustCompile(`(?:\\u[[:xdigit:]]{4})+|\\.`)
 
 	// Only librdkafka has these keys, and its files have neither escapes nor continued lines.
-	literalKey = regexp.MustCompile(`^(sasl\.(username|password)|ssl\.(ca|certificate|key)\.location)[\s:=]`)
+	literalKey = regexp.MustCompile(`^(sasl\.(username|password|oauthbearer\.client\.secret)|` +
+		`(ssl\.(ca|certificate|key)|https\.ca)\.location)[\s:=]`)
 )
 
 // decodeText converts UTF-16 with or without a byte order mark, UTF-8 or Latin-1 to UTF-8.

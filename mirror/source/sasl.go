@@ -3,8 +3,6 @@ package source
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/sasl"
@@ -12,32 +10,38 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-const mechanismAdvice = "use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or a client certificate " +
-	"(Kerberos, OAUTHBEARER and AWS_MSK_IAM are not supported)"
+const (
+	oauthMechanism = "OAUTHBEARER"
+	iamMechanism   = "AWS_MSK_IAM"
 
-var (
-	jaasModule = regexp.MustCompile(`^\s*[\w.]*(Plain|Scram)LoginModule\s+(?i:required|requisite|sufficient|optional)`)
-	jaasOption = regexp.MustCompile(`^\s*(?i:(username|password|tokenauth|serviceName))\s*=\s*` +
-		`("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^\s;"'“”‘’]+)`)
-	jaasEscape = regexp.MustCompile(`\\([0-3][0-7]{2}|[0-7]{1,2}|.)`)
+	mechanismAdvice = "use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM or a client certificate " +
+		"(Kerberos is not supported)"
 )
 
-func (s settings) loadSASL() (func() sasl.Mechanism, error) {
+// mechanism returns the name of the SASL mechanism in upper case.
+func (s settings) mechanism() (string, error) {
 	key, err := s.pick("sasl.mechanism", "sasl.mechanisms")
-	if err != nil {
-		return nil, err
-	}
+	return strings.ToUpper(s[key]), err
+}
 
-	auth, err := s.credentials()
-	switch strings.ToUpper(s[key]) {
+// loadSASL sends no request. dial opens the connections to a token endpoint.
+func (s settings) loadSASL(mechanism string, dial dialFunc) (func() sasl.Mechanism, error) {
+	switch mechanism {
 	case "PLAIN":
+		auth, err := s.credentials()
 		return plain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism, err
 	case "SCRAM-SHA-256":
+		auth, err := s.credentials()
 		return auth.AsSha256Mechanism, err
 	case "SCRAM-SHA-512":
+		auth, err := s.credentials()
 		return auth.AsSha512Mechanism, err
+	case oauthMechanism:
+		return s.loadOAuth(dial)
+	case iamMechanism:
+		return s.loadIAM()
 	default:
-		return nil, fmt.Errorf("%s is missing or not supported; %s", key, mechanismAdvice)
+		return nil, fmt.Errorf("sasl.mechanism is missing or not supported; %s", mechanismAdvice)
 	}
 }
 
@@ -49,7 +53,7 @@ func (s settings) credentials() (scram.Auth, error) {
 	}
 
 	if s["sasl.jaas.config"] != "" {
-		jaas, err := parseJAAS(s["sasl.jaas.config"])
+		jaas, err := parsePasswordJAAS(s["sasl.jaas.config"])
 		if err != nil {
 			return auth, err
 		}
@@ -68,40 +72,24 @@ func (s settings) credentials() (scram.Auth, error) {
 	return auth, nil
 }
 
-func parseJAAS(entry string) (scram.Auth, error) {
-	entry = trimQuotes(entry)
-	module := jaasModule.FindString(entry)
-	rest := entry[len(module):]
-
-	options := map[string]string{}
-	for match := jaasOption.FindStringSubmatch(rest); match != nil; match = jaasOption.FindStringSubmatch(rest) {
-		value := trimQuotes(match[2])
-		if value != match[2] {
-			value = jaasEscape.ReplaceAllStringFunc(value, unescapeJAAS)
-		}
-
-		options[strings.ToLower(match[1])] = value
-		rest = rest[len(match[0]):]
+func parsePasswordJAAS(entry string) (scram.Auth, error) {
+	module, values, err := parseJAAS(entry)
+	if err != nil {
+		return scram.Auth{}, err
 	}
 
-	if module == "" || strings.Trim(rest, blanks+";\r\n") != "" {
-		return scram.Auth{}, errors.New("sasl.jaas.config is malformed or not supported; write PlainLoginModule " +
+	o := loginOptions{unused: values}
+	auth := scram.Auth{
+		User:    o.take("username"),
+		Pass:    o.take("password"),
+		IsToken: strings.EqualFold(o.take("tokenauth"), "true"),
+	}
+	o.take("serviceName") // only Kerberos uses it
+
+	// The error omits the name of an unknown option, which can be the rest of an unquoted password.
+	if o.finish() != nil || module != "Plain" && module != "Scram" {
+		return scram.Auth{}, errors.New("sasl.jaas.config does not match sasl.mechanism; write PlainLoginModule " +
 			`or ScramLoginModule, followed by: required username="..." password="...";`)
 	}
-
-	isToken := strings.EqualFold(options["tokenauth"], "true")
-
-	return scram.Auth{User: options["username"], Pass: options["password"], IsToken: isToken}, nil
-}
-
-// unescapeJAAS decodes one escape of java.io.StreamTokenizer, which Kafka uses for JAAS entries.
-func unescapeJAAS(escape string) string {
-	if code, err := strconv.ParseUint(escape[1:], 8, 8); err == nil {
-		return string(rune(code))
-	}
-	if i := strings.IndexByte("abfnrtv", escape[1]); i >= 0 {
-		return "\a\b\f\n\r\t\v"[i : i+1]
-	}
-
-	return escape[1:]
+	return auth, nil
 }
