@@ -118,33 +118,33 @@ func TestOAuthErrorsNameTheOption(t *testing.T) {
 	base := oauthFile + tokenURLKey + "=http://127.0.0.1:1\n" + client + ";\n"
 	mustParse(t, base)
 
-	for lines, want := range map[string]string{
-		tokenURLKey + "=":                                                                     tokenURLKey,
-		tokenURLKey + "=https://id:hunter2@a/":                                                tokenURLKey,
-		tokenURLKey + "=https://a/%hunter2":                                                   tokenURLKey,
-		tokenURLKey + "=https://a\\\nsasl.password=hunter2":                                   tokenURLKey,
-		tokenURLKey + "=file://hunter2/token":                                                 tokenURLKey,
-		tokenURLKey + "=file:///token":                                                        "clientId is not supported",
-		"sasl.jaas.config=\n" + tokenURLKey + "=file://" + writeFile(t, `{"a":"hunter2"}`):    "not a bearer token",
-		loginHandlerKey + "=com.example.Handler":                                              loginHandlerKey,
-		"sasl.oauthbearer.jwt.retriever.class=" + kafkaOAuthPackage + "JwtBearerJwtRetriever": "retriever.class",
-		"sasl.oauthbearer.assertion.file=hunter2":                                             "sasl.oauthbearer.assertion.file",
-		"sasl.oauthbearer.client.secret=other":                                                "clientSecret conflicts with sasl.oauthbearer.client.secret",
-		"sasl.oauthbearer.extensions=hunter2":                                                 "sasl.oauthbearer.extensions",
-		"sasl.login.read.timeout.ms=0":                                                        "sasl.login.read.timeout.ms",
-		"sasl.login.refresh.window.factor=0.5":                                                "sasl.login.refresh.window.factor",
-		"sasl.password=hunter2":                                                               "sasl.password",
-		"sasl.mechanism=PLAIN":                                                                "is unused",
-		jaasLine + "username=u password=hunter2;":                                             "use OAuthBearerLoginModule",
-		oauthJAAS + "clientId=id;":                                                            "secret is missing",
-		oauthJAAS + "oauth.refresh.token=hunter2;":                                            "oauth.refresh.token",
-		oauthJAAS + "unsecuredLoginStringClaim_sub=a;":                                        "unsecuredLoginStringClaim_sub",
-		client + "extension_auth=hunter2;":                                                    "extension auth",
-		client + "oauth.ssl.crl=a;":                                                           "ssl.crl",
-		client + `ssl.truststore.location="` + writeFile(t, selfSigned(t)) + `";`:             "use an https URL",
+	for _, test := range []struct{ lines, want string }{
+		{tokenURLKey + "=", tokenURLKey},
+		{tokenURLKey + "=https://id:hunter2@a/", tokenURLKey},
+		{tokenURLKey + "=https://a/%hunter2", tokenURLKey},
+		{tokenURLKey + "=https://a\\\nsasl.password=hunter2", tokenURLKey},
+		{tokenURLKey + "=file://hunter2/token", tokenURLKey},
+		{tokenURLKey + "=file:///token", "clientId is not supported"},
+		{"sasl.jaas.config=\n" + tokenURLKey + "=file://" + writeFile(t, `{"a":"hunter2"}`), "not a bearer token"},
+		{loginHandlerKey + "=com.example.Handler", loginHandlerKey},
+		{"sasl.oauthbearer.jwt.retriever.class=" + kafkaOAuthPackage + "JwtBearerJwtRetriever", "retriever.class"},
+		{"sasl.oauthbearer.assertion.file=hunter2", "sasl.oauthbearer.assertion.file"},
+		{"sasl.oauthbearer.client.secret=other", "clientSecret conflicts with sasl.oauthbearer.client.secret"},
+		{"sasl.oauthbearer.extensions=hunter2", "sasl.oauthbearer.extensions"},
+		{"sasl.login.read.timeout.ms=0", "sasl.login.read.timeout.ms"},
+		{"sasl.login.refresh.window.factor=0.5", "sasl.login.refresh.window.factor"},
+		{"sasl.password=hunter2", "sasl.password"},
+		{"sasl.mechanism=PLAIN", "is unused"},
+		{jaasLine + "username=u password=hunter2;", "use OAuthBearerLoginModule"},
+		{oauthJAAS + "clientId=id;", "secret is missing"},
+		{oauthJAAS + "oauth.refresh.token=hunter2;", "oauth.refresh.token"},
+		{oauthJAAS + "unsecuredLoginStringClaim_sub=a;", "unsecuredLoginStringClaim_sub"},
+		{client + "extension_auth=hunter2;", "extension auth"},
+		{client + "oauth.ssl.crl=a;", "ssl.crl"},
+		{client + `ssl.truststore.location="` + writeFile(t, selfSigned(t)) + `";`, "use an https URL"},
 	} {
-		_, err := parseConfig([]byte(base + lines))
-		wantSafeError(t, err, want)
+		_, err := parseConfig([]byte(base + test.lines))
+		wantSafeError(t, err, test.want)
 	}
 }
 
