@@ -124,7 +124,7 @@ var lagCauseTexts = map[multiraftv1.LagCause]string{
 	multiraftv1.LagCause_LAG_CAUSE_UNSETTLED:      "consumers keep joining and leaving the consumer group",
 
 	multiraftv1.LagCause_LAG_CAUSE_OPEN_TRANSACTION: "an open transaction holds back records",
-	multiraftv1.LagCause_LAG_CAUSE_PAUSED:           "the consumer has paused this topic, so its records do not count as lag",
+	multiraftv1.LagCause_LAG_CAUSE_PAUSED:           "the consumer has paused this topic",
 }
 
 // consumerGroupStateNames holds the display name of each consumer group state.

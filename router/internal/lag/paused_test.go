@@ -14,7 +14,8 @@ func TestPausedTopicHasNoLag(t *testing.T) {
 			key:   groupPartitionKey{group: "g", topic: topic},
 			query: &multiraftv1.LagQuestion{Committed: committed},
 			Position: &multiraftv1.ConsumerPosition{
-				Topic: map[uint64]string{changelog: "changelog__app--state"}[topic], MemberId: member, TotalLag: new(int64(5)),
+				Topic: map[uint64]string{changelog: "changelog__app--state"}[topic], MemberId: member,
+				TotalLag: new(int64(5)),
 			},
 			LeaderResponse: &multiraftv1.LagAnswer{},
 			SinceLastFetch: sinceLastFetch,
