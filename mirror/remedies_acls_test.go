@@ -107,10 +107,10 @@ func TestACLLimitCountsMergedACLs(t *testing.T) {
 }
 
 func TestACLMessagesHaveNoInternalPrefix(t *testing.T) {
-	const reason = `the ACL principal "Group:staff" must be User:NAME`
+	const reason = `the principal "Role:staff" must be User:NAME`
 	result := convertACLs([]kmsg.DescribeACLsResponseResource{
-		topicACL("orders", "Group:staff", kmsg.ACLPermissionTypeAllow),
-		topicACL("orders", "Group:staff", kmsg.ACLPermissionTypeDeny),
+		topicACL("orders", "Role:staff", kmsg.ACLPermissionTypeAllow),
+		topicACL("orders", "Role:staff", kmsg.ACLPermissionTypeDeny),
 	}, nil)
 
 	wantFinding(t, result.Notes, "omitted: "+reason)

@@ -226,6 +226,12 @@ const (
 	// FeatureCappedMinInsync allows a min.insync.replicas above the replication factor. An earlier build
 	// would reject every change of such a topic.
 	FeatureCappedMinInsync = Feature(Version11)
+	// FeatureGroupPrincipals adds ACLs for groups, and groups to users. An earlier build would ignore a
+	// group's deny ACL.
+	FeatureGroupPrincipals = Feature(Version11)
+	// FeatureDistinguishedNames matches a certificate by its distinguished name too. An earlier build
+	// would ignore those ACLs.
+	FeatureDistinguishedNames = Feature(Version11)
 	// FeatureSegmentReuse keeps deleted journal segments as spare files. An earlier build would refuse a
 	// directory that has one.
 	FeatureSegmentReuse = Feature(Version11)

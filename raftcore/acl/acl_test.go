@@ -82,8 +82,8 @@ func TestDecideMatchesLinearScan(t *testing.T) {
 
 		checkRuleListMatchesModel(t, rules, model)
 		who := Caller{
-			rapid.SampledFrom(testPrincipals[:2]).Draw(t, "who"),
-			rapid.SampledFrom(testHosts[1:]).Draw(t, "from"),
+			Principal: rapid.SampledFrom(testPrincipals[:2]).Draw(t, "who"),
+			Host:      rapid.SampledFrom(testHosts[1:]).Draw(t, "from"),
 		}
 
 		for _, kind := range testResourceKinds {
@@ -221,7 +221,7 @@ func newLargeRuleSet() *Rules {
 
 func BenchmarkDecide(b *testing.B) {
 	r := newLargeRuleSet()
-	who := Caller{"User:uuuu0", "10.0.0.1"}
+	who := Caller{Principal: "User:uuuu0", Host: "10.0.0.1"}
 	b.ReportAllocs()
 	for b.Loop() {
 		r.Decide(who, Read, Resource{Topic, "ccccc.orders.of.the.north"})

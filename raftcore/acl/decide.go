@@ -1,7 +1,7 @@
 package acl
 
 import (
-	"maps"
+	"iter"
 	"slices"
 )
 
@@ -9,6 +9,24 @@ import (
 type Caller struct {
 	Principal string // in the form User:NAME
 	Host      string // the client's IP address
+	// Certificate is the subject of the certificate with which the client has authenticated, if any.
+	Certificate DistinguishedName
+	Groups      []string // each in the form Group:NAME
+}
+
+// principalsOf yields the principals whose ACLs apply to a caller.
+func (r *Rules) principalsOf(caller Caller) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, principals := range [...][]string{
+			{caller.Principal}, r.spellings[caller.Certificate], caller.Groups, {AnyPrincipal},
+		} {
+			for _, principal := range principals {
+				if r.byPrincipal[principal] != nil && !yield(principal) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Decision is the result of an authorization check. By is the ACL that decided it, or nil if none
@@ -27,7 +45,7 @@ func (r *Rules) Decide(caller Caller, op Operation, resource Resource) Decision 
 }
 
 func (r *Rules) decideExactly(caller Caller, op Operation, resource Resource) (d Decision) {
-	for _, principal := range []string{caller.Principal, AnyPrincipal} {
+	for principal := range r.principalsOf(caller) {
 		r.rulesOf(principal).forEachRuleMatching(resource, func(rule Rule) bool {
 			switch {
 			case rule.Deny && rule.appliesTo(caller, op):
@@ -94,14 +112,16 @@ func (r *Rules) Overrides(principal string, allow Rule) (overridden bool) {
 	return overridden
 }
 
-// rulesForCaller returns the ACLs for the caller's principal and for the wildcard principal.
-func (r *Rules) rulesForCaller(caller Caller) []Rule {
-	own := r.Of(caller.Principal)
-	all := r.Of(AnyPrincipal)
-	if len(own) == 0 {
-		return all
+func (r *Rules) rulesForCaller(caller Caller) (all []Rule) {
+	for principal := range r.principalsOf(caller) {
+		all = append(all, r.Of(principal)...)
 	}
-	return append(own[:len(own):len(own)], all...)
+	return all
+}
+
+// AllowsAnything reports whether any allow ACL names one of the caller's principals.
+func (r *Rules) AllowsAnything(caller Caller) bool {
+	return slices.ContainsFunc(r.rulesForCaller(caller), func(rule Rule) bool { return !rule.Deny })
 }
 
 // MayOnlyRead reports whether an ACL lets some principal read one resource, and none certainly lets it
@@ -124,14 +144,13 @@ func (r Rule) concernsRead() bool { return r.Operation == Read || r.Operation ==
 
 // extendsTo reports whether all callers that an allow ACL matches may read a resource.
 func (r *Rules) extendsTo(allow Rule, resource Resource) bool {
-	principals := []string{allow.Principal, AnyPrincipal}
-	if allow.Principal == AnyPrincipal {
-		principals = slices.Collect(maps.Keys(r.byPrincipal)) // the order does not affect the result
-	}
-
 	isAllowed, isDenied := false, false
-	for _, principal := range principals {
-		r.rulesOf(principal).forEachRuleMatching(resource, func(rule Rule) bool {
+	for principal, rules := range r.byPrincipal { // the order does not affect the result
+		if principal != allow.Principal && !rules.isShared && !r.rulesOf(allow.Principal).isShared {
+			continue
+		}
+
+		rules.forEachRuleMatching(resource, func(rule Rule) bool {
 			hasSameHosts := rule.Host == AnyHost || rule.Host == allow.Host && rule.HostRange == allow.HostRange
 			hasSamePrincipals := principal == allow.Principal || principal == AnyPrincipal
 			isDenied = isDenied || rule.concernsRead() && rule.Deny

@@ -102,7 +102,7 @@ func TestLegacyTextCIDRMatchesNoClient(t *testing.T) {
 	} {
 		inactive := Rule{Principal: "User:ada", Host: tt.host, Operation: Read, Pattern: Pattern{Resource: orders}}
 		active := inactive
-		caller := Caller{"User:ada", tt.client}
+		caller := Caller{Principal: "User:ada", Host: tt.client}
 		active.HostRange = ParseStoredHostRange(tt.host)
 
 		rules := New([]Rule{inactive})

@@ -48,6 +48,9 @@ const (
 // it too.
 const AnonymousPrincipal = "User:ANONYMOUS"
 
+// GroupPrefix starts the principal of a group of users, such as Group:payments.
+const GroupPrefix = "Group:"
+
 var operationNames = map[Operation]string{
 	All:             "all",
 	Read:            "read",

@@ -3,17 +3,22 @@ package acl
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Rules is an immutable set of ACLs. The zero value is the empty set.
 type Rules struct {
 	byPrincipal map[string]*principalRules
-	count       int
+	// spellings lists, in ascending order, the principals that stand for each distinguished name.
+	spellings map[DistinguishedName][]string
+	count     int
 }
 
 // principalRules holds the ACLs of one principal, sorted by Rule.compare.
 type principalRules struct {
 	rules []Rule
+	// isShared means that a caller can have this principal besides its user name.
+	isShared bool
 	// prefixLengthBitset speeds up the search for ACLs with a prefix pattern. Bit n is set if one
 	// of the ACLs has a prefix of n bytes. A lookup tries only those prefix lengths.
 	prefixLengthBitset [(NameBytesMax + 64) / 64]uint64
@@ -27,12 +32,27 @@ func New(all []Rule) *Rules {
 	}
 
 	r := &Rules{byPrincipal: make(map[string]*principalRules, len(byPrincipal)), count: len(all)}
+	r.spellings = map[DistinguishedName][]string{}
 	// The order does not matter: each principal has its own entry.
 	for principal, rules := range byPrincipal {
 		slices.SortFunc(rules, Rule.compare)
 		r.byPrincipal[principal] = newPrincipalRules(rules)
+		if name, ok := DistinguishedNameOf(principal); ok {
+			r.spellings[name] = withSpelling(r.spellings[name], principal)
+		}
 	}
 	return r
+}
+
+func withSpelling(spellings []string, principal string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(spellings), principal))))
+}
+
+// Groups returns the group principals that have ACLs, in ascending order.
+func (r *Rules) Groups() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.byPrincipal)), func(principal string) bool {
+		return !strings.HasPrefix(principal, GroupPrefix)
+	})
 }
 
 // NameBytesMax limits the name in a pattern. Kafka topic names have at most 249 bytes.
@@ -63,8 +83,10 @@ func (r *Rules) rulesOf(principal string) *principalRules {
 	if o, ok := r.byPrincipal[principal]; ok {
 		return o
 	}
-	return new(principalRules)
+	return noRules
 }
+
+var noRules = new(principalRules)
 
 func (o *principalRules) find(rule Rule) (int, bool) {
 	return slices.BinarySearchFunc(o.rules, rule, Rule.compare)
@@ -87,6 +109,7 @@ func (r *Rules) Without(rule Rule) *Rules {
 func (r *Rules) withPrincipalRules(principal string, rules []Rule) *Rules {
 	next := &Rules{
 		byPrincipal: maps.Clone(r.byPrincipal),
+		spellings:   r.spellings,
 		count:       r.count - len(r.rulesOf(principal).rules) + len(rules),
 	}
 	if next.byPrincipal == nil {
@@ -97,11 +120,35 @@ func (r *Rules) withPrincipalRules(principal string, rules []Rule) *Rules {
 	if len(rules) == 0 {
 		delete(next.byPrincipal, principal)
 	}
+	if name, ok := DistinguishedNameOf(principal); ok {
+		next.updateSpellings(name, principal)
+	}
 	return next
+}
+
+// updateSpellings replaces r.spellings, which other sets share, after a change of a principal's ACLs.
+func (r *Rules) updateSpellings(name DistinguishedName, principal string) {
+	spellings := slices.DeleteFunc(withSpelling(r.spellings[name], principal), func(p string) bool {
+		return r.byPrincipal[p] == nil
+	})
+
+	next := map[DistinguishedName][]string{}
+	maps.Copy(next, r.spellings)
+	next[name] = spellings
+	if len(spellings) == 0 {
+		delete(next, name)
+	}
+	r.spellings = next
 }
 
 func newPrincipalRules(rules []Rule) *principalRules {
 	o := &principalRules{rules: rules}
+	if len(rules) > 0 {
+		principal := rules[0].Principal
+		_, isCertificate := DistinguishedNameOf(principal)
+		o.isShared = isCertificate || principal == AnyPrincipal || strings.HasPrefix(principal, GroupPrefix)
+	}
+
 	for _, rule := range rules {
 		if rule.Prefixed {
 			o.prefixLengthBitset[len(rule.Name)/64] |= 1 << (len(rule.Name) % 64)

@@ -276,6 +276,11 @@ func (a *Access) validateChange(c *metav1.ChangeAccess, entryVersion raftcore.Ve
 		if err := cmp.Or(ValidateUser(u), CheckPrincipalSupported(PrincipalOf(u.GetName()), entryVersion)); err != nil {
 			return err
 		}
+		for _, group := range u.GetGroups() {
+			if err := CheckPrincipalSupported(acl.GroupPrefix+group, entryVersion); err != nil {
+				return err
+			}
+		}
 		if _, ok := a.User(u.GetName()); !ok {
 			users++
 		}

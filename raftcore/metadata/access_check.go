@@ -9,7 +9,6 @@ import (
 	"unicode"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
-	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 )
 
@@ -29,6 +28,10 @@ func ValidateUser(u *metav1.User) error {
 		validateName = ValidateUserName
 	}
 	if err := validateName(u.GetName()); err != nil {
+		return err
+	}
+
+	if err := validateGroups(u.GetGroups()); err != nil {
 		return err
 	}
 
@@ -83,28 +86,11 @@ func ValidatePrincipalName(name string) error {
 	return nil
 }
 
-// CheckPrincipalSupported returns an error if a cluster at version v cannot store ACLs or a quota
-// for the principal.
-func CheckPrincipalSupported(principal string, v raftcore.Version) error {
-	if name, _ := UserOf(principal); strings.Contains(name, ":") && !v.Has(raftcore.FeatureColonInPrincipal) {
-		return invalidFieldErrorf("user", "cluster version %d does not support a colon in the user name %.80q; "+
-			"upgrade all nodes, then run mrctl cluster finalize", v, name)
-	}
-	return nil
-}
-
 // ValidateRule returns an error for the first field of an ACL that is missing or out of range.
 func ValidateRule(r *metav1.Rule) error {
 	rule := RuleFromProto(r)
-	name, isUser := strings.CutPrefix(rule.Principal, "User:")
-	if !isUser {
-		return invalidFieldErrorf("principal",
-			"the ACL principal %.80q must be User:NAME (case-sensitive), or %s for all users",
-			rule.Principal, acl.AnyPrincipal)
-	}
-
 	if rule.Principal != acl.AnyPrincipal {
-		if err := ValidatePrincipalName(name); err != nil {
+		if err := ValidatePrincipal(rule.Principal); err != nil {
 			return err
 		}
 	}

@@ -68,15 +68,17 @@ func checkRuleSupported(r acl.Rule, v raftcore.Version) error {
 }
 
 func checkPrincipalCanMatch(principal string) error {
-	user, _ := UserOf(principal)
+	user, isUser := UserOf(principal)
 	switch {
+	case !isUser:
+		return nil
 	case strings.HasPrefix(user, PrincipalOf("")):
 		return invalidFieldErrorf("principal", "the principal %.80q has the prefix User: twice", principal)
 	case hasInvisibleCharacter(user):
 		return invalidFieldErrorf("principal", "the principal %.80q contains a byte order mark or invalid UTF-8",
 			principal)
 	}
-	return nil
+	return checkCertificateCanMatch(user)
 }
 
 func checkPatternCanMatch(p acl.Pattern) error {

@@ -247,7 +247,7 @@ func (x *ClientQuota) GetLimits() map[string]float64 {
 // AccessRule is an ACL, which allows or denies a principal an operation on a set of resources.
 type AccessRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Principal as User:NAME, or User:* for all principals.
+	// Principal as User:NAME, User:* for all principals, or Group:NAME from cluster version 11.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// Operation: read, write, create, delete, alter, describe, cluster-action, describe-configs,
 	// alter-configs, idempotent-write or all.
@@ -390,7 +390,10 @@ type CreateUserRequest struct {
 	// ACLs to create together with the user.
 	Rules []*AccessRule `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
 	// The user's quota. If absent, the default quota applies.
-	Quota         *UserQuota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota *UserQuota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	// The user's groups. Builds that do not support cluster version 11 ignore this field, so check
+	// ListUsersResponse.version first.
+	Groups        []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -453,6 +456,59 @@ func (x *CreateUserRequest) GetQuota() *UserQuota {
 	return nil
 }
 
+func (x *CreateUserRequest) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// UserGroups lists the groups of a user.
+type UserGroups struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Group names, without the prefix Group:.
+	Names         []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UserGroups) Reset() {
+	*x = UserGroups{}
+	mi := &file_multiraft_v1_access_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UserGroups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UserGroups) ProtoMessage() {}
+
+func (x *UserGroups) ProtoReflect() protoreflect.Message {
+	mi := &file_multiraft_v1_access_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
+func (*UserGroups) Descriptor() ([]byte, []int) {
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *UserGroups) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // CreateUserResponse has no fields.
 type CreateUserResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -462,7 +518,7 @@ type CreateUserResponse struct {
 
 func (x *CreateUserResponse) Reset() {
 	*x = CreateUserResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[5]
+	mi := &file_multiraft_v1_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -474,7 +530,7 @@ func (x *CreateUserResponse) String() string {
 func (*CreateUserResponse) ProtoMessage() {}
 
 func (x *CreateUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[5]
+	mi := &file_multiraft_v1_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -487,7 +543,7 @@ func (x *CreateUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUserResponse.ProtoReflect.Descriptor instead.
 func (*CreateUserResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{5}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{6}
 }
 
 // AlterUserRequest describes changes to a user. Omitted properties keep their values.
@@ -504,14 +560,16 @@ type AlterUserRequest struct {
 	// replaces only the credential of the same mechanism. An entry with an empty stored_key deletes
 	// that credential. A quota limit changes only if the request sets it above 0 or resets it to the
 	// default quota.
-	Partly        bool `protobuf:"varint,4,opt,name=partly,proto3" json:"partly,omitempty"`
+	Partly bool `protobuf:"varint,4,opt,name=partly,proto3" json:"partly,omitempty"`
+	// If present, replaces the user's groups. Requires cluster version 11.
+	Groups        *UserGroups `protobuf:"bytes,5,opt,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AlterUserRequest) Reset() {
 	*x = AlterUserRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[6]
+	mi := &file_multiraft_v1_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +581,7 @@ func (x *AlterUserRequest) String() string {
 func (*AlterUserRequest) ProtoMessage() {}
 
 func (x *AlterUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[6]
+	mi := &file_multiraft_v1_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +594,7 @@ func (x *AlterUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterUserRequest.ProtoReflect.Descriptor instead.
 func (*AlterUserRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{6}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AlterUserRequest) GetName() string {
@@ -567,6 +625,13 @@ func (x *AlterUserRequest) GetPartly() bool {
 	return false
 }
 
+func (x *AlterUserRequest) GetGroups() *UserGroups {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // AlterUserResponse identifies the change.
 type AlterUserResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -579,7 +644,7 @@ type AlterUserResponse struct {
 
 func (x *AlterUserResponse) Reset() {
 	*x = AlterUserResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[7]
+	mi := &file_multiraft_v1_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -591,7 +656,7 @@ func (x *AlterUserResponse) String() string {
 func (*AlterUserResponse) ProtoMessage() {}
 
 func (x *AlterUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[7]
+	mi := &file_multiraft_v1_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -604,7 +669,7 @@ func (x *AlterUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterUserResponse.ProtoReflect.Descriptor instead.
 func (*AlterUserResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{7}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AlterUserResponse) GetRevision() uint64 {
@@ -625,7 +690,7 @@ type AlterQuotaRequest struct {
 
 func (x *AlterQuotaRequest) Reset() {
 	*x = AlterQuotaRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[8]
+	mi := &file_multiraft_v1_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +702,7 @@ func (x *AlterQuotaRequest) String() string {
 func (*AlterQuotaRequest) ProtoMessage() {}
 
 func (x *AlterQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[8]
+	mi := &file_multiraft_v1_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +715,7 @@ func (x *AlterQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotaRequest.ProtoReflect.Descriptor instead.
 func (*AlterQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{8}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AlterQuotaRequest) GetQuota() *ClientQuota {
@@ -671,7 +736,7 @@ type AlterQuotaResponse struct {
 
 func (x *AlterQuotaResponse) Reset() {
 	*x = AlterQuotaResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[9]
+	mi := &file_multiraft_v1_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -683,7 +748,7 @@ func (x *AlterQuotaResponse) String() string {
 func (*AlterQuotaResponse) ProtoMessage() {}
 
 func (x *AlterQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[9]
+	mi := &file_multiraft_v1_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -696,7 +761,7 @@ func (x *AlterQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotaResponse.ProtoReflect.Descriptor instead.
 func (*AlterQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{9}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AlterQuotaResponse) GetRevision() uint64 {
@@ -717,7 +782,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[10]
+	mi := &file_multiraft_v1_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +794,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[10]
+	mi := &file_multiraft_v1_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +807,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{10}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -763,7 +828,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[11]
+	mi := &file_multiraft_v1_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +840,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[11]
+	mi := &file_multiraft_v1_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +853,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{11}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteUserResponse) GetRules() uint32 {
@@ -811,7 +876,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[12]
+	mi := &file_multiraft_v1_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -823,7 +888,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[12]
+	mi := &file_multiraft_v1_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,7 +901,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{12}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListUsersRequest) GetWithKeys() bool {
@@ -861,14 +926,16 @@ type UserSummary struct {
 	Iterations []uint32 `protobuf:"varint,5,rep,packed,name=iterations,proto3" json:"iterations,omitempty"`
 	// SCRAM credentials, set only if the request set with_keys. The password can be recovered from a
 	// credential only by brute force.
-	Keys          []*PasswordKeys `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []*PasswordKeys `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The user's groups, in ascending order.
+	Groups        []string `protobuf:"bytes,7,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UserSummary) Reset() {
 	*x = UserSummary{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[13]
+	mi := &file_multiraft_v1_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +947,7 @@ func (x *UserSummary) String() string {
 func (*UserSummary) ProtoMessage() {}
 
 func (x *UserSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[13]
+	mi := &file_multiraft_v1_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +960,7 @@ func (x *UserSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSummary.ProtoReflect.Descriptor instead.
 func (*UserSummary) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{13}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UserSummary) GetName() string {
@@ -938,6 +1005,13 @@ func (x *UserSummary) GetKeys() []*PasswordKeys {
 	return nil
 }
 
+func (x *UserSummary) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // ListUsersResponse lists all users.
 type ListUsersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -960,7 +1034,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[14]
+	mi := &file_multiraft_v1_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1046,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[14]
+	mi := &file_multiraft_v1_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1059,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{14}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListUsersResponse) GetUsers() []*UserSummary {
@@ -1043,7 +1117,7 @@ type ChangeRulesRequest struct {
 
 func (x *ChangeRulesRequest) Reset() {
 	*x = ChangeRulesRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[15]
+	mi := &file_multiraft_v1_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1129,7 @@ func (x *ChangeRulesRequest) String() string {
 func (*ChangeRulesRequest) ProtoMessage() {}
 
 func (x *ChangeRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[15]
+	mi := &file_multiraft_v1_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1142,7 @@ func (x *ChangeRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRulesRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRulesRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{15}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangeRulesRequest) GetAdd() []*AccessRule {
@@ -1103,7 +1177,7 @@ type ChangeRulesResponse struct {
 
 func (x *ChangeRulesResponse) Reset() {
 	*x = ChangeRulesResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[16]
+	mi := &file_multiraft_v1_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1189,7 @@ func (x *ChangeRulesResponse) String() string {
 func (*ChangeRulesResponse) ProtoMessage() {}
 
 func (x *ChangeRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[16]
+	mi := &file_multiraft_v1_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1202,7 @@ func (x *ChangeRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRulesResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRulesResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{16}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChangeRulesResponse) GetAdded() uint32 {
@@ -1170,7 +1244,7 @@ type ListRulesRequest struct {
 
 func (x *ListRulesRequest) Reset() {
 	*x = ListRulesRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[17]
+	mi := &file_multiraft_v1_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1256,7 @@ func (x *ListRulesRequest) String() string {
 func (*ListRulesRequest) ProtoMessage() {}
 
 func (x *ListRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[17]
+	mi := &file_multiraft_v1_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1269,7 @@ func (x *ListRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRulesRequest.ProtoReflect.Descriptor instead.
 func (*ListRulesRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListRulesRequest) GetPrincipal() string {
@@ -1216,7 +1290,7 @@ type ListRulesResponse struct {
 
 func (x *ListRulesResponse) Reset() {
 	*x = ListRulesResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[18]
+	mi := &file_multiraft_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1302,7 @@ func (x *ListRulesResponse) String() string {
 func (*ListRulesResponse) ProtoMessage() {}
 
 func (x *ListRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[18]
+	mi := &file_multiraft_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1315,7 @@ func (x *ListRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRulesResponse.ProtoReflect.Descriptor instead.
 func (*ListRulesResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListRulesResponse) GetRules() []*AccessRule {
@@ -1254,7 +1328,7 @@ func (x *ListRulesResponse) GetRules() []*AccessRule {
 // ExplainAccessRequest describes the operation to check.
 type ExplainAccessRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Principal as User:NAME.
+	// Principal as User:NAME or Group:NAME. NAME can be the distinguished name of a certificate.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// Operation, as in AccessRule.operation.
 	Operation string `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
@@ -1263,14 +1337,16 @@ type ExplainAccessRequest struct {
 	// Resource name.
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	// Client IP address to check. If empty, ACLs that are limited to some hosts do not match.
-	Host          string `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	Host string `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
+	// The groups in the user's token. They add to the groups in the user's record.
+	MemberOf      []string `protobuf:"bytes,6,rep,name=member_of,json=memberOf,proto3" json:"member_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExplainAccessRequest) Reset() {
 	*x = ExplainAccessRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[19]
+	mi := &file_multiraft_v1_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1358,7 @@ func (x *ExplainAccessRequest) String() string {
 func (*ExplainAccessRequest) ProtoMessage() {}
 
 func (x *ExplainAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[19]
+	mi := &file_multiraft_v1_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1371,7 @@ func (x *ExplainAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainAccessRequest.ProtoReflect.Descriptor instead.
 func (*ExplainAccessRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{19}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainAccessRequest) GetPrincipal() string {
@@ -1333,6 +1409,13 @@ func (x *ExplainAccessRequest) GetHost() string {
 	return ""
 }
 
+func (x *ExplainAccessRequest) GetMemberOf() []string {
+	if x != nil {
+		return x.MemberOf
+	}
+	return nil
+}
+
 // ExplainAccessResponse contains the authorization decision.
 type ExplainAccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1353,7 +1436,7 @@ type ExplainAccessResponse struct {
 
 func (x *ExplainAccessResponse) Reset() {
 	*x = ExplainAccessResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[20]
+	mi := &file_multiraft_v1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1448,7 @@ func (x *ExplainAccessResponse) String() string {
 func (*ExplainAccessResponse) ProtoMessage() {}
 
 func (x *ExplainAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[20]
+	mi := &file_multiraft_v1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1461,7 @@ func (x *ExplainAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainAccessResponse.ProtoReflect.Descriptor instead.
 func (*ExplainAccessResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{20}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ExplainAccessResponse) GetAllowed() bool {
@@ -1434,7 +1517,7 @@ type SetAuthorizationRequest struct {
 
 func (x *SetAuthorizationRequest) Reset() {
 	*x = SetAuthorizationRequest{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[21]
+	mi := &file_multiraft_v1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1529,7 @@ func (x *SetAuthorizationRequest) String() string {
 func (*SetAuthorizationRequest) ProtoMessage() {}
 
 func (x *SetAuthorizationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[21]
+	mi := &file_multiraft_v1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1542,7 @@ func (x *SetAuthorizationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthorizationRequest.ProtoReflect.Descriptor instead.
 func (*SetAuthorizationRequest) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{21}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetAuthorizationRequest) GetOn() bool {
@@ -1492,7 +1575,7 @@ type SetAuthorizationResponse struct {
 
 func (x *SetAuthorizationResponse) Reset() {
 	*x = SetAuthorizationResponse{}
-	mi := &file_multiraft_v1_access_proto_msgTypes[22]
+	mi := &file_multiraft_v1_access_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1587,7 @@ func (x *SetAuthorizationResponse) String() string {
 func (*SetAuthorizationResponse) ProtoMessage() {}
 
 func (x *SetAuthorizationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_multiraft_v1_access_proto_msgTypes[22]
+	mi := &file_multiraft_v1_access_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1600,7 @@ func (x *SetAuthorizationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthorizationResponse.ProtoReflect.Descriptor instead.
 func (*SetAuthorizationResponse) Descriptor() ([]byte, []int) {
-	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{22}
+	return file_multiraft_v1_access_proto_rawDescGZIP(), []int{23}
 }
 
 var File_multiraft_v1_access_proto protoreflect.FileDescriptor
@@ -1564,18 +1647,23 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\rhost_is_range\x18\b \x01(\bR\vhostIsRange\x12\x1a\n" +
 	"\bverbatim\x18\t \x01(\bR\bverbatim\x12#\n" +
 	"\rnever_matches\x18\n" +
-	" \x01(\tR\fneverMatches\"\xb6\x01\n" +
+	" \x01(\tR\fneverMatches\"\xce\x01\n" +
 	"\x11CreateUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04keys\x18\x02 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\x12.\n" +
 	"\x05rules\x18\x03 \x03(\v2\x18.multiraft.v1.AccessRuleR\x05rules\x12-\n" +
-	"\x05quota\x18\x04 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\"\x14\n" +
-	"\x12CreateUserResponse\"\x9d\x01\n" +
+	"\x05quota\x18\x04 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\x12\x16\n" +
+	"\x06groups\x18\x05 \x03(\tR\x06groups\"\"\n" +
+	"\n" +
+	"UserGroups\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\x14\n" +
+	"\x12CreateUserResponse\"\xcf\x01\n" +
 	"\x10AlterUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04keys\x18\x02 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\x12-\n" +
 	"\x05quota\x18\x03 \x01(\v2\x17.multiraft.v1.UserQuotaR\x05quota\x12\x16\n" +
-	"\x06partly\x18\x04 \x01(\bR\x06partly\"/\n" +
+	"\x06partly\x18\x04 \x01(\bR\x06partly\x120\n" +
+	"\x06groups\x18\x05 \x01(\v2\x18.multiraft.v1.UserGroupsR\x06groups\"/\n" +
 	"\x11AlterUserResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"D\n" +
 	"\x11AlterQuotaRequest\x12/\n" +
@@ -1587,7 +1675,7 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x12DeleteUserResponse\x12\x14\n" +
 	"\x05rules\x18\x01 \x01(\rR\x05rules\"/\n" +
 	"\x10ListUsersRequest\x12\x1b\n" +
-	"\twith_keys\x18\x01 \x01(\bR\bwithKeys\"\xd6\x01\n" +
+	"\twith_keys\x18\x01 \x01(\bR\bwithKeys\"\xee\x01\n" +
 	"\vUserSummary\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -1598,7 +1686,8 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"iterations\x18\x05 \x03(\rR\n" +
 	"iterations\x12.\n" +
-	"\x04keys\x18\x06 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\"\xac\x02\n" +
+	"\x04keys\x18\x06 \x03(\v2\x1a.multiraft.v1.PasswordKeysR\x04keys\x12\x16\n" +
+	"\x06groups\x18\a \x03(\tR\x06groups\"\xac\x02\n" +
 	"\x11ListUsersResponse\x12/\n" +
 	"\x05users\x18\x01 \x03(\v2\x19.multiraft.v1.UserSummaryR\x05users\x12$\n" +
 	"\rauthorization\x18\x02 \x01(\bR\rauthorization\x12-\n" +
@@ -1617,13 +1706,14 @@ const file_multiraft_v1_access_proto_rawDesc = "" +
 	"\x10ListRulesRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\"C\n" +
 	"\x11ListRulesResponse\x12.\n" +
-	"\x05rules\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x05rules\"\x8e\x01\n" +
+	"\x05rules\x18\x01 \x03(\v2\x18.multiraft.v1.AccessRuleR\x05rules\"\xab\x01\n" +
 	"\x14ExplainAccessRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
-	"\x04host\x18\x05 \x01(\tR\x04host\"\xd4\x01\n" +
+	"\x04host\x18\x05 \x01(\tR\x04host\x12\x1b\n" +
+	"\tmember_of\x18\x06 \x03(\tR\bmemberOf\"\xd4\x01\n" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12,\n" +
 	"\x04rule\x18\x02 \x01(\v2\x18.multiraft.v1.AccessRuleR\x04rule\x12\x14\n" +
@@ -1662,75 +1752,77 @@ func file_multiraft_v1_access_proto_rawDescGZIP() []byte {
 	return file_multiraft_v1_access_proto_rawDescData
 }
 
-var file_multiraft_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_multiraft_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_multiraft_v1_access_proto_goTypes = []any{
 	(*PasswordKeys)(nil),             // 0: multiraft.v1.PasswordKeys
 	(*UserQuota)(nil),                // 1: multiraft.v1.UserQuota
 	(*ClientQuota)(nil),              // 2: multiraft.v1.ClientQuota
 	(*AccessRule)(nil),               // 3: multiraft.v1.AccessRule
 	(*CreateUserRequest)(nil),        // 4: multiraft.v1.CreateUserRequest
-	(*CreateUserResponse)(nil),       // 5: multiraft.v1.CreateUserResponse
-	(*AlterUserRequest)(nil),         // 6: multiraft.v1.AlterUserRequest
-	(*AlterUserResponse)(nil),        // 7: multiraft.v1.AlterUserResponse
-	(*AlterQuotaRequest)(nil),        // 8: multiraft.v1.AlterQuotaRequest
-	(*AlterQuotaResponse)(nil),       // 9: multiraft.v1.AlterQuotaResponse
-	(*DeleteUserRequest)(nil),        // 10: multiraft.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),       // 11: multiraft.v1.DeleteUserResponse
-	(*ListUsersRequest)(nil),         // 12: multiraft.v1.ListUsersRequest
-	(*UserSummary)(nil),              // 13: multiraft.v1.UserSummary
-	(*ListUsersResponse)(nil),        // 14: multiraft.v1.ListUsersResponse
-	(*ChangeRulesRequest)(nil),       // 15: multiraft.v1.ChangeRulesRequest
-	(*ChangeRulesResponse)(nil),      // 16: multiraft.v1.ChangeRulesResponse
-	(*ListRulesRequest)(nil),         // 17: multiraft.v1.ListRulesRequest
-	(*ListRulesResponse)(nil),        // 18: multiraft.v1.ListRulesResponse
-	(*ExplainAccessRequest)(nil),     // 19: multiraft.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),    // 20: multiraft.v1.ExplainAccessResponse
-	(*SetAuthorizationRequest)(nil),  // 21: multiraft.v1.SetAuthorizationRequest
-	(*SetAuthorizationResponse)(nil), // 22: multiraft.v1.SetAuthorizationResponse
-	nil,                              // 23: multiraft.v1.ClientQuota.LimitsEntry
+	(*UserGroups)(nil),               // 5: multiraft.v1.UserGroups
+	(*CreateUserResponse)(nil),       // 6: multiraft.v1.CreateUserResponse
+	(*AlterUserRequest)(nil),         // 7: multiraft.v1.AlterUserRequest
+	(*AlterUserResponse)(nil),        // 8: multiraft.v1.AlterUserResponse
+	(*AlterQuotaRequest)(nil),        // 9: multiraft.v1.AlterQuotaRequest
+	(*AlterQuotaResponse)(nil),       // 10: multiraft.v1.AlterQuotaResponse
+	(*DeleteUserRequest)(nil),        // 11: multiraft.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),       // 12: multiraft.v1.DeleteUserResponse
+	(*ListUsersRequest)(nil),         // 13: multiraft.v1.ListUsersRequest
+	(*UserSummary)(nil),              // 14: multiraft.v1.UserSummary
+	(*ListUsersResponse)(nil),        // 15: multiraft.v1.ListUsersResponse
+	(*ChangeRulesRequest)(nil),       // 16: multiraft.v1.ChangeRulesRequest
+	(*ChangeRulesResponse)(nil),      // 17: multiraft.v1.ChangeRulesResponse
+	(*ListRulesRequest)(nil),         // 18: multiraft.v1.ListRulesRequest
+	(*ListRulesResponse)(nil),        // 19: multiraft.v1.ListRulesResponse
+	(*ExplainAccessRequest)(nil),     // 20: multiraft.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),    // 21: multiraft.v1.ExplainAccessResponse
+	(*SetAuthorizationRequest)(nil),  // 22: multiraft.v1.SetAuthorizationRequest
+	(*SetAuthorizationResponse)(nil), // 23: multiraft.v1.SetAuthorizationResponse
+	nil,                              // 24: multiraft.v1.ClientQuota.LimitsEntry
 }
 var file_multiraft_v1_access_proto_depIdxs = []int32{
-	23, // 0: multiraft.v1.ClientQuota.limits:type_name -> multiraft.v1.ClientQuota.LimitsEntry
+	24, // 0: multiraft.v1.ClientQuota.limits:type_name -> multiraft.v1.ClientQuota.LimitsEntry
 	0,  // 1: multiraft.v1.CreateUserRequest.keys:type_name -> multiraft.v1.PasswordKeys
 	3,  // 2: multiraft.v1.CreateUserRequest.rules:type_name -> multiraft.v1.AccessRule
 	1,  // 3: multiraft.v1.CreateUserRequest.quota:type_name -> multiraft.v1.UserQuota
 	0,  // 4: multiraft.v1.AlterUserRequest.keys:type_name -> multiraft.v1.PasswordKeys
 	1,  // 5: multiraft.v1.AlterUserRequest.quota:type_name -> multiraft.v1.UserQuota
-	2,  // 6: multiraft.v1.AlterQuotaRequest.quota:type_name -> multiraft.v1.ClientQuota
-	1,  // 7: multiraft.v1.UserSummary.quota:type_name -> multiraft.v1.UserQuota
-	0,  // 8: multiraft.v1.UserSummary.keys:type_name -> multiraft.v1.PasswordKeys
-	13, // 9: multiraft.v1.ListUsersResponse.users:type_name -> multiraft.v1.UserSummary
-	1,  // 10: multiraft.v1.ListUsersResponse.quota:type_name -> multiraft.v1.UserQuota
-	2,  // 11: multiraft.v1.ListUsersResponse.client_quotas:type_name -> multiraft.v1.ClientQuota
-	3,  // 12: multiraft.v1.ChangeRulesRequest.add:type_name -> multiraft.v1.AccessRule
-	3,  // 13: multiraft.v1.ChangeRulesRequest.remove:type_name -> multiraft.v1.AccessRule
-	3,  // 14: multiraft.v1.ChangeRulesResponse.removed_rules:type_name -> multiraft.v1.AccessRule
-	3,  // 15: multiraft.v1.ListRulesResponse.rules:type_name -> multiraft.v1.AccessRule
-	3,  // 16: multiraft.v1.ExplainAccessResponse.rule:type_name -> multiraft.v1.AccessRule
-	4,  // 17: multiraft.v1.SetAuthorizationRequest.first:type_name -> multiraft.v1.CreateUserRequest
-	4,  // 18: multiraft.v1.AccessService.CreateUser:input_type -> multiraft.v1.CreateUserRequest
-	6,  // 19: multiraft.v1.AccessService.AlterUser:input_type -> multiraft.v1.AlterUserRequest
-	8,  // 20: multiraft.v1.AccessService.AlterQuota:input_type -> multiraft.v1.AlterQuotaRequest
-	10, // 21: multiraft.v1.AccessService.DeleteUser:input_type -> multiraft.v1.DeleteUserRequest
-	12, // 22: multiraft.v1.AccessService.ListUsers:input_type -> multiraft.v1.ListUsersRequest
-	15, // 23: multiraft.v1.AccessService.ChangeRules:input_type -> multiraft.v1.ChangeRulesRequest
-	17, // 24: multiraft.v1.AccessService.ListRules:input_type -> multiraft.v1.ListRulesRequest
-	19, // 25: multiraft.v1.AccessService.ExplainAccess:input_type -> multiraft.v1.ExplainAccessRequest
-	21, // 26: multiraft.v1.AccessService.SetAuthorization:input_type -> multiraft.v1.SetAuthorizationRequest
-	5,  // 27: multiraft.v1.AccessService.CreateUser:output_type -> multiraft.v1.CreateUserResponse
-	7,  // 28: multiraft.v1.AccessService.AlterUser:output_type -> multiraft.v1.AlterUserResponse
-	9,  // 29: multiraft.v1.AccessService.AlterQuota:output_type -> multiraft.v1.AlterQuotaResponse
-	11, // 30: multiraft.v1.AccessService.DeleteUser:output_type -> multiraft.v1.DeleteUserResponse
-	14, // 31: multiraft.v1.AccessService.ListUsers:output_type -> multiraft.v1.ListUsersResponse
-	16, // 32: multiraft.v1.AccessService.ChangeRules:output_type -> multiraft.v1.ChangeRulesResponse
-	18, // 33: multiraft.v1.AccessService.ListRules:output_type -> multiraft.v1.ListRulesResponse
-	20, // 34: multiraft.v1.AccessService.ExplainAccess:output_type -> multiraft.v1.ExplainAccessResponse
-	22, // 35: multiraft.v1.AccessService.SetAuthorization:output_type -> multiraft.v1.SetAuthorizationResponse
-	27, // [27:36] is the sub-list for method output_type
-	18, // [18:27] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	5,  // 6: multiraft.v1.AlterUserRequest.groups:type_name -> multiraft.v1.UserGroups
+	2,  // 7: multiraft.v1.AlterQuotaRequest.quota:type_name -> multiraft.v1.ClientQuota
+	1,  // 8: multiraft.v1.UserSummary.quota:type_name -> multiraft.v1.UserQuota
+	0,  // 9: multiraft.v1.UserSummary.keys:type_name -> multiraft.v1.PasswordKeys
+	14, // 10: multiraft.v1.ListUsersResponse.users:type_name -> multiraft.v1.UserSummary
+	1,  // 11: multiraft.v1.ListUsersResponse.quota:type_name -> multiraft.v1.UserQuota
+	2,  // 12: multiraft.v1.ListUsersResponse.client_quotas:type_name -> multiraft.v1.ClientQuota
+	3,  // 13: multiraft.v1.ChangeRulesRequest.add:type_name -> multiraft.v1.AccessRule
+	3,  // 14: multiraft.v1.ChangeRulesRequest.remove:type_name -> multiraft.v1.AccessRule
+	3,  // 15: multiraft.v1.ChangeRulesResponse.removed_rules:type_name -> multiraft.v1.AccessRule
+	3,  // 16: multiraft.v1.ListRulesResponse.rules:type_name -> multiraft.v1.AccessRule
+	3,  // 17: multiraft.v1.ExplainAccessResponse.rule:type_name -> multiraft.v1.AccessRule
+	4,  // 18: multiraft.v1.SetAuthorizationRequest.first:type_name -> multiraft.v1.CreateUserRequest
+	4,  // 19: multiraft.v1.AccessService.CreateUser:input_type -> multiraft.v1.CreateUserRequest
+	7,  // 20: multiraft.v1.AccessService.AlterUser:input_type -> multiraft.v1.AlterUserRequest
+	9,  // 21: multiraft.v1.AccessService.AlterQuota:input_type -> multiraft.v1.AlterQuotaRequest
+	11, // 22: multiraft.v1.AccessService.DeleteUser:input_type -> multiraft.v1.DeleteUserRequest
+	13, // 23: multiraft.v1.AccessService.ListUsers:input_type -> multiraft.v1.ListUsersRequest
+	16, // 24: multiraft.v1.AccessService.ChangeRules:input_type -> multiraft.v1.ChangeRulesRequest
+	18, // 25: multiraft.v1.AccessService.ListRules:input_type -> multiraft.v1.ListRulesRequest
+	20, // 26: multiraft.v1.AccessService.ExplainAccess:input_type -> multiraft.v1.ExplainAccessRequest
+	22, // 27: multiraft.v1.AccessService.SetAuthorization:input_type -> multiraft.v1.SetAuthorizationRequest
+	6,  // 28: multiraft.v1.AccessService.CreateUser:output_type -> multiraft.v1.CreateUserResponse
+	8,  // 29: multiraft.v1.AccessService.AlterUser:output_type -> multiraft.v1.AlterUserResponse
+	10, // 30: multiraft.v1.AccessService.AlterQuota:output_type -> multiraft.v1.AlterQuotaResponse
+	12, // 31: multiraft.v1.AccessService.DeleteUser:output_type -> multiraft.v1.DeleteUserResponse
+	15, // 32: multiraft.v1.AccessService.ListUsers:output_type -> multiraft.v1.ListUsersResponse
+	17, // 33: multiraft.v1.AccessService.ChangeRules:output_type -> multiraft.v1.ChangeRulesResponse
+	19, // 34: multiraft.v1.AccessService.ListRules:output_type -> multiraft.v1.ListRulesResponse
+	21, // 35: multiraft.v1.AccessService.ExplainAccess:output_type -> multiraft.v1.ExplainAccessResponse
+	23, // 36: multiraft.v1.AccessService.SetAuthorization:output_type -> multiraft.v1.SetAuthorizationResponse
+	28, // [28:37] is the sub-list for method output_type
+	19, // [19:28] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_multiraft_v1_access_proto_init() }
@@ -1739,14 +1831,14 @@ func file_multiraft_v1_access_proto_init() {
 		return
 	}
 	file_multiraft_v1_access_proto_msgTypes[2].OneofWrappers = []any{}
-	file_multiraft_v1_access_proto_msgTypes[21].OneofWrappers = []any{}
+	file_multiraft_v1_access_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_multiraft_v1_access_proto_rawDesc), len(file_multiraft_v1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -44,9 +44,9 @@ type AccessServiceClient interface {
 	// CreateUser creates a user, optionally together with ACLs. The call fails with ALREADY_EXISTS
 	// (USER_EXISTS) if the name is in use.
 	CreateUser(ctx context.Context, in *CreateUserRequest, opts ...grpc.CallOption) (*CreateUserResponse, error)
-	// AlterUser changes a user's password or quota. Changing a password closes the connections that
+	// AlterUser changes a user's password, quota or groups. Changing a password closes the connections that
 	// authenticated with the old password. Users need no ACL to change their own password, unless the
-	// request sets quota or partly. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
+	// request sets another field. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
 	// exist.
 	AlterUser(ctx context.Context, in *AlterUserRequest, opts ...grpc.CallOption) (*AlterUserResponse, error)
 	// AlterQuota sets or removes limits of a user, a client ID or both. Before cluster version 11, it
@@ -181,9 +181,9 @@ type AccessServiceServer interface {
 	// CreateUser creates a user, optionally together with ACLs. The call fails with ALREADY_EXISTS
 	// (USER_EXISTS) if the name is in use.
 	CreateUser(context.Context, *CreateUserRequest) (*CreateUserResponse, error)
-	// AlterUser changes a user's password or quota. Changing a password closes the connections that
+	// AlterUser changes a user's password, quota or groups. Changing a password closes the connections that
 	// authenticated with the old password. Users need no ACL to change their own password, unless the
-	// request sets quota or partly. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
+	// request sets another field. The call fails with NOT_FOUND (UNKNOWN_USER) if the user does not
 	// exist.
 	AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error)
 	// AlterQuota sets or removes limits of a user, a client ID or both. Before cluster version 11, it

@@ -3226,7 +3226,9 @@ type User struct {
 	// such as a certificate.
 	Credentials []*Credential `protobuf:"bytes,3,rep,name=credentials,proto3" json:"credentials,omitempty"`
 	// The user's quota. If absent, the default quota applies.
-	Quota         *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
+	// The user's groups, without the prefix Group:. Requires cluster version 11.
+	Groups        []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3285,6 +3287,13 @@ func (x *User) GetCredentials() []*Credential {
 func (x *User) GetQuota() *Quota {
 	if x != nil {
 		return x.Quota
+	}
+	return nil
+}
+
+func (x *User) GetGroups() []string {
+	if x != nil {
+		return x.Groups
 	}
 	return nil
 }
@@ -6383,12 +6392,13 @@ const file_multiraft_meta_v1_meta_proto_rawDesc = "" +
 	"\anext_id\x18\x02 \x01(\x04R\x06nextId\x12$\n" +
 	"\rauthorization\x18\x03 \x01(\bR\rauthorization\x12.\n" +
 	"\x05quota\x18\x04 \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quota\x127\n" +
-	"\x17authentication_required\x18\x05 \x01(\bR\x16authenticationRequired\"\xa4\x01\n" +
+	"\x17authentication_required\x18\x05 \x01(\bR\x16authenticationRequired\"\xbc\x01\n" +
 	"\x04User\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\x04R\x06userId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12?\n" +
 	"\vcredentials\x18\x03 \x03(\v2\x1d.multiraft.meta.v1.CredentialR\vcredentials\x12.\n" +
-	"\x05quota\x18\x04 \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quota\"\x9c\x01\n" +
+	"\x05quota\x18\x04 \x01(\v2\x18.multiraft.meta.v1.QuotaR\x05quota\x12\x16\n" +
+	"\x06groups\x18\x05 \x03(\tR\x06groups\"\x9c\x01\n" +
 	"\n" +
 	"Credential\x12\x1c\n" +
 	"\tmechanism\x18\x01 \x01(\tR\tmechanism\x12\x12\n" +
