@@ -21,8 +21,8 @@ const aclStalenessMax = 30 * time.Second
 
 func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 	for _, a := range c.Admins {
-		if user, ok := clustermeta.UserOf(a); !ok || clustermeta.ValidatePrincipalName(user) != nil {
-			reportProblem("--admins %q: want a principal of the form User:NAME", a)
+		if clustermeta.ValidatePrincipal(a) != nil {
+			reportProblem("--admins %q: want a principal of the form User:NAME or Group:NAME", a)
 		}
 		if a == acl.AnonymousPrincipal {
 			reportProblem("--admins %s has no effect, because a super user must authenticate: remove it. "+

@@ -54,6 +54,7 @@ type auditLine struct {
 	Time       string          `json:"time"`
 	Node       uint64          `json:"node"`
 	Principal  string          `json:"who"`
+	Groups     string          `json:"groups,omitempty"`
 	RemoteHost string          `json:"from,omitempty"`
 	Action     string          `json:"what"`
 	Decision   access.Decision `json:"decision"`
@@ -103,6 +104,7 @@ func (a *auditLog) record(e access.Event) {
 		Time:       time.Now().UTC().Format("2006-01-02T15:04:05.000Z"),
 		Node:       a.nodeID.Load(),
 		Principal:  truncateAuditField(callerName(e.Who), auditFieldBytesMax),
+		Groups:     truncateAuditField(strings.Join(e.Groups, ","), auditFieldBytesMax),
 		RemoteHost: truncateAuditField(e.Who.Host, auditFieldBytesMax),
 		Action:     truncateAuditField(e.Act, auditFieldBytesMax),
 		Decision:   e.Decision,

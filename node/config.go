@@ -162,9 +162,11 @@ type Config struct {
 	// MetricsOpen serves /metrics without authentication even when authorization is enabled. This
 	// exposes the names of topics and consumer groups.
 	MetricsOpen bool
-	// OAuth configures the identity provider whose tokens Kafka clients may use to authenticate
-	// (SASL/OAUTHBEARER). The zero value accepts no tokens.
+	// OAuth configures the identity provider whose tokens clients may use to authenticate, on
+	// every protocol. The zero value accepts no tokens.
 	OAuth tokens.Config
+	// OIDC configures the web console's sign-in with that provider.
+	OIDC OIDCConfig
 	// HTTPOpen lets remote hosts read records and make changes through HTTPAddr while authorization
 	// is disabled. By default only the node's own host may do so.
 	HTTPOpen bool
@@ -235,7 +237,7 @@ type Config struct {
 	// address as host:port and default to TCP. Set them to run a cluster on an in-memory network,
 	// such as in testing/synctest. Listeners and connections must have addresses of type
 	// [*net.TCPAddr]. With TLSOptional, Dial also receives the RemoteAddr of its own connections.
-	// Trace export and OAuth key downloads do not use Dial.
+	// Trace export and requests to the identity provider do not use Dial.
 	Listen func(addr string) (net.Listener, error)
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 
@@ -284,6 +286,7 @@ func (c *Config) Validate() error {
 	c.validateKafkaListeners(reportProblem)
 	c.validateAuthSettings(reportProblem)
 	c.OAuth.Validate(reportProblem)
+	c.validateOIDC(reportProblem)
 	c.validateTLS(reportProblem)
 	c.validateBootstrap(reportProblem)
 	c.validateJoin(reportProblem)

@@ -13,7 +13,6 @@ import (
 	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
-	"github.com/multiraftd/multiraftd/router/access"
 )
 
 // newHTTPServer builds the server for health probes, metrics, the HTTP API, the debug endpoints and
@@ -115,11 +114,12 @@ func (p *httpHandlers) newConsole() *console.Console {
 		Version:  p.cfg.Version,
 		Services: p.grpcServices,
 		Schemas:  p.schemaRegistry,
+		SignOn:   p.signOn,
 		Gate:     p.authorizer,
 		Near:     p.checkAndAuditConsoleRequest,
 		Meta:     func() *metadata.State { return p.core.Table().Meta },
 		Alive:    func(n raftcore.NodeID) bool { return p.core.Liveness().Alive(n) },
-		Who:      func(r *http.Request) (access.Caller, error) { return p.grpcServices.Caller(requestCredentials(r)) },
+		Who:      p.identifyVisitor,
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/multiraftd/multiraftd/node/httpapi"
+	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
@@ -176,6 +177,18 @@ func requestCredentials(r *http.Request) api.Shown {
 	return s
 }
 
+// identifyVisitor authenticates a request to the web console. A session takes precedence, because a browser
+// keeps sending a password and a certificate that it has used before.
+func (p *httpHandlers) identifyVisitor(r *http.Request) (access.Caller, error) {
+	credentials := requestCredentials(r)
+	if p.signOn != nil {
+		if id, err := p.signOn.Identity(r, p.authorizer.KnownGroups); !errors.Is(err, oidc.ErrNoSession) {
+			return id.Apply(credentials.Anonymous()), err
+		}
+	}
+	return p.grpcServices.Caller(credentials)
+}
+
 // rejectFunc writes an error response in the format of one API.
 type rejectFunc func(w http.ResponseWriter, r *http.Request, message string, status int)
 
@@ -250,7 +263,7 @@ func (reject rejectFunc) writeAuthError(w http.ResponseWriter, r *http.Request, 
 	if denial, ok := errors.AsType[*access.DeniedError](err); ok && denial.ACLsMayBeStale || api.IsRetriable(err) {
 		code = http.StatusServiceUnavailable
 	} else if caller.User == "" {
-		w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
+		w.Header().Set("WWW-Authenticate", api.Shown{Login: r.Header.Get("Authorization")}.Challenge())
 		code = http.StatusUnauthorized
 	}
 	reject(w, r, err.Error(), code)

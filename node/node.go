@@ -21,6 +21,7 @@ import (
 	"github.com/multiraftd/multiraftd/internal/portable"
 	"github.com/multiraftd/multiraftd/node/httpapi"
 	"github.com/multiraftd/multiraftd/node/internal/discovery"
+	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/node/internal/rollout"
 	"github.com/multiraftd/multiraftd/node/internal/workers"
@@ -91,6 +92,7 @@ type sharedNodeState struct {
 	entryCache                   *store.Recent // cache of recent entries of all Raft logs
 	certs                        listenerCerts
 	oauthTokenChecker            *tokens.Checker // nil if OAuth is disabled
+	signOn                       *oidc.Provider  // nil unless the console signs in with OpenID Connect
 	clientListener, httpListener net.Listener
 	identityMu                   sync.Mutex
 	// advertisedIdentity is the identity (such as node ID and cluster ID) that the node returns
@@ -177,7 +179,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.security.loadCerts, n.security.openAuditLog, n.security.loadTokenVerifier, n.bindListeners,
 		n.serveHTTP, n.openStore,
 		n.security.checkPeerCertMatchesNodeID, n.startPeerTransport, n.bootstrapOrJoin,
-		n.security.checkPeerCertMatchesNodeID, n.startActors, n.startLoopsAndServers,
+		n.security.checkPeerCertMatchesNodeID, n.security.initSignOn, n.startActors, n.startLoopsAndServers,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
@@ -512,6 +514,7 @@ func (n *Node) startLoopsAndServers(context.Context) error {
 	n.backgroundLoops.Go(func() { n.tickLoop(n.backgroundLoopCtx) })
 	n.backgroundLoops.Go(func() { n.registrationLoop(n.backgroundLoopCtx, n.clock.startTime) })
 	n.startAccessControl()
+	n.startIdentityProviderLoops()
 	n.grpcServer = api.NewServer(n.clientListener, n.grpcServerConfig(), n.grpcServices)
 	n.grpcServer.Start()
 	n.console.Store(n.newConsole())

@@ -31,7 +31,7 @@ func (n *Node) Ready(ctx context.Context) error {
 
 // readinessProbeError returns the result of /readyz. Unlike Node.Ready, it also waits for the OAuth
 // signing keys, so that load balancers send no Kafka clients to a node that cannot authenticate
-// them. Only a node with a Kafka listener loads the keys.
+// them. Other clients get a retriable error.
 func (r *registration) readinessProbeError() error {
 	if err := r.notReadyReason(); err != nil {
 		return err

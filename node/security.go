@@ -45,7 +45,7 @@ func (s *securitySetup) checkPeerCertMatchesNodeID(context.Context) error {
 	return nil
 }
 
-// loadTokenVerifier creates the verifier for the OAuth tokens of Kafka clients.
+// loadTokenVerifier creates the verifier for the OAuth tokens of clients.
 func (s *securitySetup) loadTokenVerifier(ctx context.Context) (err error) {
 	cfg := s.cfg.OAuth
 	if cfg.Keys == "" {
@@ -58,6 +58,8 @@ func (s *securitySetup) loadTokenVerifier(ctx context.Context) (err error) {
 		// Config.Validate has already loaded the key file without error, so it has changed since.
 		return &UsageError{[]string{fmt.Sprintf("--oauth-keys: %v", err)}}
 	}
+
+	s.oauthTokenChecker.ConsoleClientID = s.cfg.OIDC.ClientID
 	return nil
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/node"
@@ -26,7 +27,11 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 	cfg.AuditLog = e.Text("audit-log")
 	cfg.OAuth.Keys, cfg.OAuth.Issuer = e.Text("oauth-keys"), e.Text("oauth-issuer")
 	cfg.OAuth.Audience, cfg.OAuth.UserClaim = e.Text("oauth-audience"), e.Text("oauth-user-claim")
-	cfg.Admins, cfg.User = e.commaSeparatedValues("admins"), e.Text("user")
+	cfg.OAuth.GroupsClaim = e.Text("oauth-groups-claim")
+	cfg.Admins, cfg.User = joinDistinguishedNames(e.commaSeparatedValues("admins")), e.Text("user")
+	if err := e.applyOIDCSettings(&cfg.OIDC); err != nil {
+		problems = append(problems, err.Error())
+	}
 
 	file := e.Text("password-file")
 	if file == "" {
@@ -46,4 +51,31 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 
 	cfg.Password = password
 	return problems
+}
+
+func (e mergedSettings) applyOIDCSettings(cfg *node.OIDCConfig) (err error) {
+	const secretFile = "oidc-client-secret-file"
+	cfg.ConsoleURL, cfg.ClientID, cfg.Scopes = e.Text("console-url"), e.Text("oidc-client-id"), e.Text("oidc-scopes")
+	if e.Text(secretFile) == "" {
+		return nil
+	}
+
+	cfg.ClientSecret, err = cliutil.ReadPasswordFile(e.Text(secretFile))
+	if err != nil {
+		return fmt.Errorf("%s: %w", e.flagNameWithSource(secretFile), err)
+	}
+	return nil
+}
+
+// joinDistinguishedNames rejoins a principal such as User:CN=root,O=Shop that was split at its commas.
+func joinDistinguishedNames(parts []string) (principals []string) {
+	for _, part := range parts {
+		attribute, _, hasValue := strings.Cut(part, "=")
+		if n := len(principals); n > 0 && hasValue && !strings.Contains(attribute, ":") {
+			principals[n-1] += "," + part
+			continue
+		}
+		principals = append(principals, part)
+	}
+	return principals
 }

@@ -278,9 +278,9 @@ var allSettings = append([]settingDefinition{
 			"disabled, `--authorization on` makes only this node enforce ACLs. To enable " +
 			"authorization on all nodes, run `mrctl cluster authorization on`. See [ACLs](acls.md)."},
 	{name: "admins", isList: true,
-		flagUsage: "super users, which bypass ACLs: User:NAME,...",
-		docsDescription: "This setting corresponds to Kafka's `super.users`. `NAME` is a user name or the common " +
-			"name of a client certificate. Use the same list on all nodes."},
+		flagUsage: "super users, which bypass ACLs: User:NAME,Group:NAME,...",
+		docsDescription: "This setting corresponds to Kafka's `super.users`. `NAME` is a user name, a group, or the " +
+			"common name or distinguished name of a client certificate. Use the same list on all nodes."},
 	{name: "user",
 		flagUsage: "user name for joining a cluster that has authorization enabled; " +
 			"in a new cluster, the name of the first user to create",
@@ -309,7 +309,7 @@ var allSettings = append([]settingDefinition{
 			"unauthenticated clients can see the names of topics and consumer groups in metric labels."},
 	{name: "oauth-keys", isPath: true,
 		flagUsage: "file or https URL of the JSON Web Key Set (JWKS) used to verify OAuth tokens; empty disables OAuth",
-		docsDescription: "When `oauth-keys` is set, Kafka clients can authenticate with SASL/OAUTHBEARER. The " +
+		docsDescription: "When `oauth-keys` is set, clients can authenticate with a token on every protocol. The " +
 			"setting requires `oauth-issuer` and `oauth-audience`. The node reloads the keys every 10 " +
 			"minutes, and sooner when a token refers to an unknown key. See " +
 			"[Authentication](authentication.md)."},
@@ -323,6 +323,25 @@ var allSettings = append([]settingDefinition{
 	{name: "oauth-user-claim", defaultValue: "sub",
 		flagUsage:       "OAuth token claim that contains the user name",
 		docsDescription: "If the claim has the value `alice`, ACLs refer to the client as `User:alice`."},
+	{name: "oauth-groups-claim",
+		flagUsage: "OAuth token claim that lists the user's groups; empty ignores groups in tokens",
+		docsDescription: "If the claim lists `payments`, the ACLs for `Group:payments` apply. A dotted path such as " +
+			"`realm_access.roles` selects a nested claim. See [Single sign-on](single-sign-on.md)."},
+	{name: "console-url",
+		flagUsage: "URL at which browsers reach the web console, for signing in with OpenID Connect",
+		docsDescription: "The provider must allow the redirect address `URL/oidc/callback`. " +
+			"Use the same URL on all nodes."},
+	{name: "oidc-client-id",
+		flagUsage: "client ID of the web console at the identity provider; empty offers only password logins",
+		docsDescription: "The setting requires `console-url`, `oidc-client-secret-file` and `oauth-keys`. " +
+			"It must differ from `oauth-audience`."},
+	{name: "oidc-client-secret-file", isPath: true,
+		flagUsage: "`file` that contains the secret for --oidc-client-id",
+		docsDescription: "The secret has at least 16 bytes, on a single line. It also protects the " +
+			"console's sessions, so changing it signs all users out."},
+	{name: "oidc-scopes", defaultValue: "openid,profile,email", isList: true,
+		flagUsage:       "scopes that the web console requests from the identity provider",
+		docsDescription: "Some providers send the groups only for a further scope, such as Okta's `groups`."},
 	{name: "tls-optional", defaultValue: "false", isBool: true,
 		flagUsage: "accept plaintext as well as TLS, while migrating a cluster to TLS",
 		docsDescription: "With `tls-optional`, every TLS listener of the node also accepts plaintext " +

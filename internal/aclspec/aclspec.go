@@ -19,15 +19,16 @@ func ParsePattern(pattern string) (name string, isPrefix bool) {
 	return pattern, false
 }
 
-// ParsePrincipal returns the user name in a principal. The prefix "User:" is optional. Any other
-// prefix is an error, so that user:ada or Group:admins is not mistaken for a user name.
-func ParsePrincipal(principal string) (user string, err error) {
-	user, hasPrefix := strings.CutPrefix(principal, "User:")
-	if !hasPrefix && strings.Contains(principal, ":") {
-		return "", fmt.Errorf(
-			"invalid principal %q: want User:NAME (case-sensitive); other principal types are not supported", principal)
+// ParsePrincipal returns the principal that a user has typed. The prefix "User:" is optional. Any prefix
+// other than that and "Group:" is an error, so that user:ada or group:admins is not mistaken for a user name.
+func ParsePrincipal(text string) (principal string, err error) {
+	switch {
+	case strings.HasPrefix(text, "User:"), strings.HasPrefix(text, "Group:"):
+		return text, nil
+	case strings.Contains(text, ":"):
+		return "", fmt.Errorf("invalid principal %q: want User:NAME or Group:NAME (case-sensitive)", text)
 	}
-	return user, nil
+	return "User:" + text, nil
 }
 
 // CheckLineEnding rejects a new ACL whose resource name ends in a carriage return. The cluster
@@ -86,6 +87,10 @@ func AnonymousWarning(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsers
 // UnknownUserNote returns a note if the principal of an ACL is not among users. Otherwise it
 // returns "".
 func UnknownUserNote(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsersResponse) string {
+	if group, isGroup := strings.CutPrefix(rule.GetPrincipal(), "Group:"); isGroup {
+		return unknownGroupNote(group, users)
+	}
+
 	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
 	exists := slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool {
 		return u.GetName() == name
@@ -96,4 +101,15 @@ func UnknownUserNote(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsersR
 
 	return fmt.Sprintf("there is no user named %q; until there is, the ACL applies only to a "+
 		"client certificate or an OAuth token with exactly this name", name)
+}
+
+func unknownGroupNote(group string, users *multiraftv1.ListUsersResponse) string {
+	for _, u := range users.GetUsers() {
+		if slices.Contains(u.GetGroups(), group) {
+			return ""
+		}
+	}
+
+	return fmt.Sprintf("no user has the group %q; until one has, the ACL applies only to tokens that list "+
+		"exactly this name in the claim of --oauth-groups-claim", group)
 }

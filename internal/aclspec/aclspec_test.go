@@ -1,9 +1,6 @@
 package aclspec
 
-import (
-	"strings"
-	"testing"
-)
+import "testing"
 
 func TestParsePattern(t *testing.T) {
 	for _, c := range []struct {
@@ -23,20 +20,22 @@ func TestParsePattern(t *testing.T) {
 }
 
 func TestParsePrincipal(t *testing.T) {
-	for in, want := range map[string]string{"ada": "ada", "User:ada": "ada", "User:a:b": "a:b", "*": "*"} {
+	for in, want := range map[string]string{
+		"ada": "User:ada", "User:ada": "User:ada", "User:a:b": "User:a:b", "*": "User:*", "Group:a": "Group:a",
+	} {
 		if got, err := ParsePrincipal(in); err != nil || got != want {
 			t.Errorf("ParsePrincipal(%q) = %q, %v, want %q", in, got, err, want)
 		}
 	}
 
-	for _, in := range []string{"user:ada", "Group:admins"} {
+	for _, in := range []string{"user:ada", "group:admins"} {
 		if got, err := ParsePrincipal(in); err == nil {
 			t.Errorf("ParsePrincipal(%q) = %q, want an error", in, got)
 		}
 	}
 }
 
-// Parsing loses no characters other than the wildcard and the prefix "User:".
+// Parsing loses no characters other than the wildcard.
 func FuzzParsePatternAndPrincipal(f *testing.F) {
 	f.Add("User:billing.*")
 	f.Fuzz(func(t *testing.T, s string) {
@@ -44,8 +43,8 @@ func FuzzParsePatternAndPrincipal(f *testing.F) {
 		if isPrefix && (name == "" || name+"*" != s) || !isPrefix && name != s {
 			t.Errorf("ParsePattern(%q) = %q, %v, want the same pattern", s, name, isPrefix)
 		}
-		if user, err := ParsePrincipal(s); err == nil && user != strings.TrimPrefix(s, "User:") {
-			t.Errorf("ParsePrincipal(%q) = %q, want the text after User:", s, user)
+		if got, err := ParsePrincipal(s); err == nil && got != s && got != "User:"+s {
+			t.Errorf("ParsePrincipal(%q) = %q, want the same text, with a prefix", s, got)
 		}
 	})
 }

@@ -304,7 +304,7 @@ func addACLForm(*http.Request, *visitor) (*formPage, error) {
 				Name:     "principal",
 				Label:    "Principal",
 				Required: true,
-				Hint: "NAME, User:NAME, or User:* for all users. User:* includes anonymous clients, " +
+				Hint: "NAME, User:NAME, Group:NAME, or User:* for all users. User:* includes anonymous clients, " +
 					"unless the cluster requires authentication.",
 			},
 			{Name: "permission", Label: "Permission", Options: aclPermissions},
@@ -332,13 +332,13 @@ func aclFromForm(r *http.Request) (*multiraftv1.AccessRule, error) {
 		return nil, usageError(`cannot add the ACL: the field "pattern" must be literal or prefix`)
 	}
 
-	user, err := aclspec.ParsePrincipal(field("principal"))
+	principal, err := aclspec.ParsePrincipal(field("principal"))
 	if err != nil {
 		return nil, usageError(err.Error())
 	}
 
 	rule := &multiraftv1.AccessRule{
-		Principal:   "User:" + user,
+		Principal:   principal,
 		Deny:        field("permission") == "deny",
 		Operation:   field("operation"),
 		Kind:        field("kind"),

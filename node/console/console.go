@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -14,7 +15,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/api"
 )
 
-// Config holds the console's dependencies. All fields except Version and Schemas are required.
+// Config holds the console's dependencies. All fields except Version, Schemas and SignOn are required.
 type Config struct {
 	Node             raftcore.NodeID
 	Cluster, Version string
@@ -31,6 +32,8 @@ type Config struct {
 	Near func(*http.Request, access.Caller) error
 	// Schemas is the node's schema registry, for the schema pages and for decoding records.
 	Schemas *registryapi.Service
+	// SignOn signs users in with OpenID Connect. Who must recognize its sessions.
+	SignOn *oidc.Provider
 }
 
 // Console is the HTTP handler of the web console. Its methods are safe for concurrent use.

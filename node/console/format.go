@@ -34,6 +34,7 @@ var templateFuncs = template.FuncMap{
 	"message":  errorMessage,
 	"setting":  units.FormatSetting,
 	"upper":    capitalize,
+	"join":     strings.Join,
 
 	"rounded":     units.FormatRounded,
 	"roundedSize": units.FormatRoundedSize,

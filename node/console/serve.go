@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
+	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/api"
@@ -36,7 +37,7 @@ func parseTemplates() map[string]*template.Template {
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
 		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction", "schemas", "subject",
-		"queues", "queue", "topics", "clients",
+		"queues", "queue", "topics", "clients", "login",
 	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
@@ -49,7 +50,9 @@ type pageLayout struct {
 	Node         uint64
 	Cluster      string
 	Version      string
-	User         string // empty while authorization is disabled
+	User         string   // empty while authorization is disabled
+	Groups       []string // those of the user's groups that have an effect
+	IsSignedIn   bool     // through the identity provider
 	CanModify    bool
 	CanSeeAll    bool     // the visitor may see the pages about the whole cluster
 	AutoRefresh  bool     // the page refreshes itself
@@ -160,6 +163,13 @@ func (c *Console) routes() http.Handler {
 		mux.HandleFunc("POST /register-schema", c.pageHandler(requireDataAndAdminAccess(register.serveSubmission)))
 	}
 
+	if c.cfg.SignOn != nil {
+		mux.HandleFunc("GET /sign-in", c.serveSignIn)
+		mux.HandleFunc("GET "+oidc.CallbackPath, c.serveSignInCallback)
+		mux.HandleFunc("POST /sign-out", c.serveSignOut)
+		mux.HandleFunc("GET "+passwordLoginPath, c.servePasswordLogin)
+	}
+
 	return withCrossOriginProtection(mux)
 }
 
@@ -199,13 +209,7 @@ func (c *Console) pageHandler(page pageFunc) http.HandlerFunc {
 			return
 		}
 		if err != nil {
-			w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
-			c.render(w, r, v, &pageToRender{
-				templateName: "error",
-				title:        "Log in",
-				templateData: errorPage{Message: errorMessage(err)},
-				httpStatus:   http.StatusUnauthorized,
-			})
+			c.render(w, r, v, c.loginPageFor(w, r, err))
 			return
 		}
 
@@ -298,6 +302,8 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *
 
 	if !c.cfg.Gate.On() {
 		f.User = ""
+	} else if f.User != "" {
+		f.Groups, f.IsSignedIn = c.cfg.Gate.GroupsOf(v.caller), c.cfg.SignOn != nil && !v.caller.ExpiresAt.IsZero()
 	}
 	if s.httpStatus == 0 {
 		f.Notice = successMessages[r.URL.Query().Get("done")]

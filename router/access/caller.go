@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strings"
+	"time"
 
 	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -29,6 +30,13 @@ type Caller struct {
 	// authentication methods, such as a certificate. The login becomes invalid if the password is
 	// changed or removed.
 	Login *metav1.User
+	// Certificate is set if the caller has authenticated with a client certificate.
+	Certificate acl.DistinguishedName
+	// Groups come from the caller's token. The Gate adds the groups in the user's record.
+	Groups *Groups
+	// ExpiresAt is when the caller's token or console session ends. It is zero for other methods, and
+	// for a forwarded request.
+	ExpiresAt time.Time
 	// PassedOn is set if the request was forwarded by another node, which has already authorized
 	// it.
 	PassedOn bool
@@ -58,7 +66,10 @@ func (c Caller) Principal() string { return metadata.PrincipalOf(c.Name()) }
 // IsAnonymous reports whether the caller is neither an authenticated user nor a node.
 func (c Caller) IsAnonymous() bool { return c.User == "" && c.Node == 0 }
 
-func (c Caller) toACLCaller() acl.Caller { return acl.Caller{Principal: c.Principal(), Host: c.Host} }
+// WithoutCredentials returns the caller's connection and application, for a new login.
+func (c Caller) WithoutCredentials() Caller {
+	return Caller{Host: c.Host, ClientID: c.ClientID, Library: c.Library}
+}
 
 type callerContextKey struct{}
 

@@ -24,6 +24,8 @@ type DeniedError struct {
 	// AuthenticationRequired is set if the caller is anonymous and the cluster requires
 	// authentication.
 	AuthenticationRequired bool
+
+	groups *Groups
 }
 
 // resourceToGrant returns the resource that a denial names. The subject of a topic's keys or values
@@ -52,7 +54,7 @@ func (d *DeniedError) Error() string {
 	if len(d.Resource.Name) > deniedNameBytesMax {
 		shown.Resource.Name = fmt.Sprintf("%.80s...", d.Resource.Name)
 	}
-	return quote.Printable(shown.message())
+	return quote.Printable(shown.message() + d.groups.Hint())
 }
 
 func (d *DeniedError) message() string {

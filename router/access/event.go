@@ -21,8 +21,9 @@ const (
 
 // Event is an audit log entry. It never contains secrets or record contents.
 type Event struct {
-	Who      Caller // the principal and host that made the request
-	Act      string // description of the audited action
+	Who      Caller   // the principal and host that made the request
+	Groups   []string // the groups of Who that have an effect; Gate.Note sets them
+	Act      string   // description of the audited action
 	Decision Decision
 	Why      error // the reason for a refusal or a failure
 
@@ -45,6 +46,9 @@ func isAdminOperation(op acl.Operation) bool {
 // the Gate does not see, such as a failed login.
 func (g *Gate) Note(e Event) {
 	if g.Audits() {
+		if e.Act != "log in" { // the user name of a failed login is only a claim
+			e.Groups = g.GroupsOf(e.Who)
+		}
 		g.cfg.Noted(e)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -14,7 +15,7 @@ import (
 type Config struct {
 	// Meta returns this node's copy of the cluster metadata.
 	Meta func() *metadata.State
-	// Admins lists the principals that need no ACL, in the form User:NAME.
+	// Admins lists the principals that need no ACL, in the form User:NAME or Group:NAME.
 	Admins []string
 	// Insists forces authorization on, even if it is off in the cluster metadata. Set it while
 	// bootstrapping a cluster with authorization, or if authorization must never be off.
@@ -34,10 +35,21 @@ type Config struct {
 }
 
 // Gate authorizes requests. The zero value allows everything.
-type Gate struct{ cfg Config }
+type Gate struct {
+	cfg               Config
+	adminCertificates []acl.DistinguishedName
+}
 
 // NewGate returns a Gate that uses cfg.
-func NewGate(cfg Config) *Gate { return &Gate{cfg} }
+func NewGate(cfg Config) *Gate {
+	g := &Gate{cfg: cfg}
+	for _, admin := range cfg.Admins {
+		if name, ok := acl.DistinguishedNameOf(admin); ok {
+			g.adminCertificates = append(g.adminCertificates, name)
+		}
+	}
+	return g
+}
 
 // On reports whether authorization is enabled. If it is not, every request is allowed.
 func (g *Gate) On() bool {
@@ -85,6 +97,9 @@ func (g *Gate) CheckAuthenticated(ctx context.Context) error {
 type State struct {
 	authorizationEnabled, metadataIsCurrent bool
 	revision                                uint64
+	version                                 raftcore.Version
+	certificate                             acl.DistinguishedName
+	groups                                  *Groups
 }
 
 // State returns a value that changes whenever authorization decisions may change. A caller that
@@ -97,7 +112,16 @@ func (g *Gate) State() State {
 		authorizationEnabled: true,
 		metadataIsCurrent:    g.cfg.Informed == nil || g.cfg.Informed(),
 		revision:             g.cfg.Meta().Access().Revision(),
+		version:              g.cfg.Meta().Version(),
 	}
+}
+
+// StateFor is like State, for a cache that is shared by all callers with the same user name.
+func (g *Gate) StateFor(ctx context.Context) State {
+	caller, _ := CallerFromContext(ctx)
+	state := g.State()
+	state.certificate, state.groups = caller.Certificate, caller.Groups
+	return state
 }
 
 // May returns nil if the caller in ctx may perform op on the resource, or on any of the
@@ -223,7 +247,9 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 		}
 	}
 
-	if g.IsAdmin(caller) {
+	// The groups in the user's record may be as stale as the ACLs.
+	who := g.aclCaller(caller)
+	if g.isAdmin(who) && (informed || g.isAdmin(g.aclCallerWith(caller, nil))) {
 		return nil
 	}
 	if !informed {
@@ -231,11 +257,13 @@ func (g *Gate) checkAccess(caller Caller, op acl.Operation, resource acl.Resourc
 	}
 
 	// Call On again. A starting node may have just learned that authorization is off.
-	d := decide(access.Rules(), caller.toACLCaller())
+	d := decide(access.Rules(), who)
 	if d.Allowed || !g.On() {
 		return nil
 	}
-	return &DeniedError{Principal: caller.Principal(), Operation: op, Resource: resource, DenyingACL: d.By}
+	return &DeniedError{
+		Principal: caller.Principal(), Operation: op, Resource: resource, DenyingACL: d.By, groups: caller.Groups,
+	}
 }
 
 // AdminsHash returns a hash of the set of admins.
@@ -245,9 +273,7 @@ func (g *Gate) AdminsHash() []byte {
 }
 
 // IsAdmin reports whether the caller is an admin, and so needs no ACL.
-func (g *Gate) IsAdmin(caller Caller) bool {
-	return caller.User != "" && slices.Contains(g.cfg.Admins, caller.Principal())
-}
+func (g *Gate) IsAdmin(caller Caller) bool { return g.isAdmin(g.aclCaller(caller)) }
 
 // Explain returns the authorization decision for a request, without performing the request or
 // writing an audit event. admin is true if the caller is allowed because it is an admin.
@@ -255,7 +281,7 @@ func (g *Gate) Explain(caller Caller, op acl.Operation, resource acl.Resource) (
 	if g.IsAdmin(caller) {
 		return acl.Decision{Allowed: true}, true
 	}
-	return g.cfg.Meta().Access().Rules().Decide(caller.toACLCaller(), op, resource), false
+	return g.cfg.Meta().Access().Rules().Decide(g.aclCaller(caller), op, resource), false
 }
 
 // ExposesTopic reports whether some user could read the records of a topic only through a copy.

@@ -40,12 +40,21 @@ func (g *Gate) LocksOut(ctx context.Context, before *metadata.Access, change *me
 
 // hasAdmin reports whether the caller or one of the users is an administrator who can log in.
 func (g *Gate) hasAdmin(caller Caller, users []*metav1.User, rules *acl.Rules) bool {
-	isAdmin := func(c Caller) bool {
-		return g.IsAdmin(c) || rules.Decide(c.toACLCaller(), acl.Alter, acl.ClusterResource).Allowed
+	isAdmin := func(c Caller, record *metav1.User) bool {
+		who := g.aclCallerWith(c, record)
+		return g.isAdmin(who) || rules.Decide(who, acl.Alter, acl.ClusterResource).Allowed
 	}
-	return !caller.UsesPassword() && isAdmin(caller) || slices.ContainsFunc(users, func(u *metav1.User) bool {
-		return len(u.GetCredentials()) > 0 && isAdmin(Caller{User: u.GetName(), Host: caller.Host})
-	})
+
+	var callerRecord *metav1.User
+	for _, u := range users {
+		if len(u.GetCredentials()) > 0 && isAdmin(Caller{User: u.GetName(), Host: caller.Host}, u) {
+			return true
+		}
+		if u.GetName() == caller.User {
+			callerRecord = u
+		}
+	}
+	return !caller.UsesPassword() && isAdmin(caller, callerRecord)
 }
 
 // usersAfterChange returns the users that exist after the change, in no particular order.

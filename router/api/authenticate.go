@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/base64"
+	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/reason"
+	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -29,7 +31,24 @@ func (s Shown) Anonymous() access.Caller {
 	return access.Caller{Host: s.Host, ClientID: access.ClientText(s.ClientID), Library: access.ClientText(s.UserAgent)}
 }
 
-// Caller authenticates a client as a node, or as a user by password or certificate. If the login
+// Token returns the bearer token (RFC 6750) in the authorization header, if it has one.
+func (s Shown) Token() (token string, ok bool) {
+	scheme, token, _ := strings.Cut(s.Login, " ")
+	return strings.TrimSpace(token), strings.EqualFold(scheme, "bearer")
+}
+
+// Challenge returns the WWW-Authenticate header for a request whose credentials were missing or rejected.
+func (s Shown) Challenge() string {
+	if _, hasToken := s.Token(); hasToken {
+		return `Bearer realm="multiraftd", error="invalid_token"`
+	}
+	return `Basic realm="multiraftd", charset="UTF-8"`
+}
+
+// isPrivate reports whether the connection may carry a secret.
+func (s Shown) isPrivate() bool { return s.Encrypted || net.ParseIP(s.Host).IsLoopback() }
+
+// Caller authenticates a client as a node, or as a user by password, token or certificate. If the login
 // fails, or if the client has no credentials and the cluster requires authentication, it returns an
 // anonymous caller and the error.
 func (s *serviceDeps) Caller(credentials Shown) (access.Caller, error) {
@@ -47,13 +66,18 @@ func (ai authInterceptor) verifyCredentials(credentials Shown) (access.Caller, e
 		return caller, nil
 	}
 	if credentials.Cert != nil {
-		caller.User = credentials.Cert.Subject.CommonName
+		caller = caller.WithCertificate(credentials.Cert)
 	}
 	if credentials.Login == "" {
 		return caller, nil
 	}
 
-	caller, userName, err := ai.logIn(credentials)
+	logIn := ai.logIn
+	if _, hasToken := credentials.Token(); hasToken {
+		logIn = ai.logInWithToken
+	}
+
+	caller, userName, err := logIn(credentials)
 	if err != nil && !IsRetriable(err) {
 		ai.deps.cfg.Gate.Note(access.Event{
 			Who:      access.Caller{User: userName, Host: credentials.Host},
@@ -89,7 +113,7 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 	if err != nil {
 		return caller, userName, err
 	}
-	if !credentials.Encrypted && !net.ParseIP(caller.Host).IsLoopback() {
+	if !credentials.isPrivate() {
 		return caller, userName, rpcErrorf(reason.LoginFailed,
 			"password rejected: remote clients must connect with TLS to send a password")
 	}
@@ -112,6 +136,28 @@ func (ai authInterceptor) logIn(credentials Shown) (caller access.Caller, userNa
 	}
 }
 
+// logInWithToken verifies the bearer token in credentials. A token that fails names no user.
+func (ai authInterceptor) logInWithToken(credentials Shown) (caller access.Caller, userName string, err error) {
+	caller = credentials.Anonymous()
+	switch {
+	case ai.deps.cfg.Tokens == nil:
+		return caller, "", rpcErrorf(reason.LoginFailed, "token rejected: the node was started without --oauth-keys")
+	case !credentials.isPrivate():
+		return caller, "", rpcErrorf(reason.LoginFailed,
+			"token rejected: remote clients must connect with TLS to send a token")
+	}
+
+	token, _ := credentials.Token()
+	identity, err := ai.deps.cfg.Tokens.Check(token)
+	switch {
+	case errors.Is(err, tokens.ErrKeysNotLoaded):
+		return caller, "", rpcErrorf(reason.NoLeader, "%v", err)
+	case err != nil:
+		return caller, "", rpcErrorf(reason.LoginFailed, "%v", err)
+	}
+	return identity.Apply(caller), identity.User, nil
+}
+
 // parseBasicAuth parses an HTTP Basic authorization header.
 func parseBasicAuth(header string) (name, password string, err error) {
 	scheme, token, _ := strings.Cut(header, " ")
@@ -119,7 +165,8 @@ func parseBasicAuth(header string) (name, password string, err error) {
 	name, password, ok := strings.Cut(string(plain), ":")
 	if !strings.EqualFold(scheme, "basic") || err != nil || !ok {
 		return "", "", rpcErrorf(reason.LoginFailed,
-			"malformed %s header: expected Basic followed by NAME:PASSWORD in base64", authorizationKey)
+			"malformed %s header: expected Basic followed by NAME:PASSWORD in base64, or Bearer and a token",
+			authorizationKey)
 	}
 	return name, password, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"strconv"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -131,6 +132,12 @@ func (r *Forwarder) outgoingContext(ctx context.Context, o broker.RequestOrigin)
 		md.Set(forwardedClientIDKey, caller.ClientID)
 		if caller.UsesPassword() {
 			md.Set(usedPasswordMetadataKey, "true")
+		}
+		if name := caller.Certificate.String(); name != "" {
+			md.Set(originalCertificateKey, name)
+		}
+		if groups := caller.Groups.Names(); len(groups) > 0 {
+			md.Set(originalGroupsKey, strings.Join(groups, "\x00"))
 		}
 	} else if r.cfg.Login != "" {
 		md.Set(authorizationKey, r.cfg.Login)

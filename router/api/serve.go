@@ -66,10 +66,15 @@ type ServerConfig struct {
 // NewServer creates a server for the given services. The server takes ownership of lis.
 func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server {
 	counters := new(guard.Counters)
+	headerBytes := uint32(headerBytesMax)
 	var opts []grpc.ServerOption
 	for _, svc := range services {
 		if own, ok := svc.(*Services); ok {
 			counters = &own.cfg.Counters.Shed
+			if own.cfg.Tokens != nil {
+				headerBytes = headerBytesWithTokensMax
+			}
+
 			identity := clusterIdentity{own.cfg.Cluster, own.cfg.Recovery}
 			auth := authInterceptor{own.serviceDeps}
 			opts = append(opts, grpc.ChainUnaryInterceptor(identity.interceptUnary, auth.interceptUnary),
@@ -79,7 +84,7 @@ func NewServer(lis net.Listener, cfg ServerConfig, services ...Service) *Server 
 
 	guarded := guard.Listen(lis, cfg.connectionLimitConfig(counters))
 	s := &Server{lis: guarded, services: services, healthServer: health.NewServer(), done: make(chan struct{})}
-	opts = append(opts, serverOptions(guarded)...)
+	opts = append(opts, serverOptions(guarded, headerBytes)...)
 	if cfg.Tracer != nil {
 		opts = append(opts, grpc.ChainUnaryInterceptor(TraceCalls(cfg.Tracer)))
 	}

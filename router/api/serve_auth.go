@@ -4,18 +4,23 @@ import (
 	"context"
 	"net"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/internal/rpcs"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
 const (
-	// authorizationKey is the gRPC metadata key for a user name and password, in HTTP Basic format.
+	// authorizationKey is the gRPC metadata key for a user name and password, in HTTP Basic format,
+	// or for a bearer token.
 	// Credentials are sent per call and not per connection, because users behind a proxy share a
 	// connection.
 	authorizationKey = "authorization"
@@ -26,6 +31,10 @@ const (
 	// usedPasswordMetadataKey is a gRPC metadata key of forwarded calls. The forwarding node sets
 	// it if the original client logged in with a password.
 	usedPasswordMetadataKey = "multiraft-caller-uses-password"
+	// These carry the original client's certificate name, and the groups of its token, separated by zero
+	// bytes. The sender does not omit groups without ACLs, because a stream can outlast a new deny ACL.
+	originalCertificateKey = "multiraft-caller-certificate-bin"
+	originalGroupsKey      = "multiraft-caller-groups-bin"
 	// clientIDKey is the metadata key with which a client names its application. A forwarding node
 	// sends the ID under forwardedClientIDKey, because the ID of a Kafka client need not be ASCII.
 	clientIDKey          = "multiraft-client-id"
@@ -78,7 +87,26 @@ func (ai authInterceptor) authorizeStream(
 	if err := ai.deps.authorizer(rpc.Context()).AuthorizeRequest(method, nil); err != nil {
 		return ai.deps.toRPCErrorOrNil(err)
 	}
-	return handler(srv, rpc)
+
+	caller, _ := access.CallerFromContext(rpc.Context())
+	if caller.ExpiresAt.IsZero() {
+		return handler(srv, rpc)
+	}
+	return serveUntilExpiry(caller.ExpiresAt, srv, rpc, handler)
+}
+
+// serveUntilExpiry ends a stream when its token expires. The error has no reason, like that of a broken
+// connection, so a client resumes with its next token, and treats appends in flight as unknown.
+func serveUntilExpiry(expiresAt time.Time, srv any, rpc grpc.ServerStream, handler grpc.StreamHandler) error {
+	ctx, cancel := context.WithCancel(rpc.Context())
+	defer cancel()
+
+	timer := time.AfterFunc(time.Until(expiresAt), cancel)
+	err := handler(srv, &authenticatedStream{rpc, ctx})
+	if hasExpired := !timer.Stop(); hasExpired && err != nil {
+		return status.Error(codes.Unavailable, "the stream has ended because its token has expired")
+	}
+	return err
 }
 
 func (s *serviceDeps) authorizer(ctx context.Context) *rpcs.Authorizer {
@@ -136,10 +164,16 @@ func callerOfForwardedRequest(ctx context.Context, node access.Caller) access.Ca
 	for _, v := range metadata.ValueFromIncomingContext(ctx, originalCallerKey) {
 		if user, host, ok := strings.Cut(v, "\x00"); ok {
 			usesPassword := len(metadata.ValueFromIncomingContext(ctx, usedPasswordMetadataKey)) > 0
-			return access.Caller{
+			caller := access.Caller{
 				User: user, Host: host, PassedOn: true, PassedOnPassword: usesPassword,
 				ClientID: access.ClientText(firstMetadataValue(ctx, forwardedClientIDKey)),
 			}
+
+			caller.Certificate, _ = acl.ParseDistinguishedName(firstMetadataValue(ctx, originalCertificateKey))
+			if groups := firstMetadataValue(ctx, originalGroupsKey); groups != "" {
+				caller.Groups = access.NewGroups(strings.Split(groups, "\x00"))
+			}
+			return caller
 		}
 	}
 	return node

@@ -27,6 +27,8 @@ const (
 	requestBytesMax        = 16 << 20
 	partialRequestBytesMax = 128 << 20 // limit on the total size of incomplete and unread requests
 	headerBytesMax         = 8 << 10
+	// headerBytesWithTokensMax leaves room for tokens.GroupBytesMax in Base64.
+	headerBytesWithTokensMax = 32 << 10
 	// decompressedBytesMax limits the total size of the decompressed requests in flight. One host
 	// may use half of it.
 	decompressedBytesMax = 128 << 20
@@ -131,9 +133,9 @@ func allowedAboveConnLimit(call *tap.Info, fromNode bool) bool {
 		fromNode && len(call.Header.Get(hopCountKey)) > 0
 }
 
-func serverOptions(l *guard.Listener) []grpc.ServerOption {
+func serverOptions(l *guard.Listener, headerBytes uint32) []grpc.ServerOption {
 	return append(l.ServerOptions(),
-		grpc.MaxSendMsgSize(messageBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
+		grpc.MaxSendMsgSize(messageBytesMax), grpc.MaxHeaderListSize(headerBytes),
 		grpc.MaxConcurrentStreams(streamsPerConnMax), grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.WaitForHandlers(true),
 		grpc.StaticStreamWindowSize(streamWindowBytes), grpc.StaticConnWindowSize(connWindowBytes),

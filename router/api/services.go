@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/broker"
 	"github.com/multiraftd/multiraftd/router/dispatch"
+	"github.com/multiraftd/multiraftd/router/tokens"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -30,6 +31,7 @@ type Config struct {
 
 	Gate      *access.Gate
 	Passwords *access.Passwords
+	Tokens    *tokens.Checker // nil accepts no token
 	Tracing   TracingConfig
 
 	// These are for calls to other nodes.

@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/tokens"
 )
 
 // authenticateBearer authenticates the connection with an OAuth token. The session lasts until the
 // token expires. To keep the connection, the client must reauthenticate as the same user before
-// then (KIP-368).
+// then (KIP-368). The new token replaces the groups.
 func (s *authSession) authenticateBearer(message []byte) error {
 	if len(message) > saslMessageBytesMax {
 		return fmt.Errorf("%w: the token has %d bytes, and the limit is %d",
@@ -26,22 +25,18 @@ func (s *authSession) authenticateBearer(message []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := metadata.ValidatePrincipalName(h.User); err != nil {
-		return fmt.Errorf("%w: the user claim is not a valid user name: %w", tokens.ErrInvalid, err)
-	}
 
 	switch {
 	case authzID != "" && authzID != h.User:
 		return fmt.Errorf("the OAuth token is for user %s, but the client requested the SASL authorization ID %.80q",
 			h.User, authzID)
-	case !s.tokenExpiry.IsZero() && s.caller.User != h.User:
+	case !s.caller.ExpiresAt.IsZero() && s.caller.User != h.User:
 		return fmt.Errorf("the connection is authenticated as %s and cannot reauthenticate as %s",
 			s.caller.User, h.User)
 	}
 
 	s.sasl = saslState{}
-	s.tokenExpiry = h.ExpiresAt
-	s.caller.User = h.User
+	s.caller = h.Apply(s.caller)
 	s.publishCaller()
 	s.server.logins.add(s, activeLogin{tokenExpiry: h.ExpiresAt})
 	return nil
@@ -50,8 +45,8 @@ func (s *authSession) authenticateBearer(message []byte) error {
 // remainingLifetimeMillis returns the remaining session lifetime for a SaslAuthenticate response.
 // It returns 0 if the session has no expiry time.
 func (s *authSession) remainingLifetimeMillis() int64 {
-	if s.tokenExpiry.IsZero() {
+	if s.caller.ExpiresAt.IsZero() {
 		return 0
 	}
-	return max(1, time.Until(s.tokenExpiry).Milliseconds())
+	return max(1, time.Until(s.caller.ExpiresAt).Milliseconds())
 }

@@ -38,7 +38,8 @@ type Config struct {
 	// AccessGate authorizes requests, and PasswordAuthenticator authenticates users.
 	AccessGate            *access.Gate
 	PasswordAuthenticator *access.Passwords
-	// OAuthTokenChecker validates OAuth tokens. If it is nil, OAUTHBEARER is disabled.
+	// OAuthTokenChecker validates OAuth tokens. If it is nil, OAUTHBEARER is disabled. The
+	// caller runs its key reload loop.
 	OAuthTokenChecker *tokens.Checker
 	// AutoCreateTopics makes the server create a missing topic when a Metadata request names it and
 	// allows auto-creation.
@@ -90,9 +91,6 @@ func NewServer(cfg Config) *Server {
 
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.startTrackedGoroutine(s.closeExpiredLoginsLoop)
-	if s.OAuthTokenChecker != nil {
-		s.startTrackedGoroutine(func() { s.OAuthTokenChecker.RunKeyReloadLoop(s.ctx) })
-	}
 	return s
 }
 

@@ -29,13 +29,12 @@ type authSession struct {
 	usesTLS  bool
 	// caller is the client's identity, and callerCtx is the request context that carries it. Only
 	// the goroutine that reads requests changes them.
-	caller      access.Caller
-	callerCtx   context.Context
-	connCtx     context.Context // ends with the connection, and carries no caller
-	connection  *usage.Connection
-	sasl        saslState
-	tokenExpiry time.Time // zero unless the client authenticated with an OAuth token
-	closeConn   context.CancelFunc
+	caller     access.Caller
+	callerCtx  context.Context
+	connCtx    context.Context // ends with the connection, and carries no caller
+	connection *usage.Connection
+	sasl       saslState
+	closeConn  context.CancelFunc
 	// servedAnonymousRequest is set once the server has accepted a request from a client that has
 	// not logged in. ApiVersions and SASL requests do not count. The server accepts anonymous
 	// requests only while the cluster does not require authentication.
@@ -68,8 +67,8 @@ type saslState struct {
 	err                error // set when authentication fails; no more requests are read
 }
 
-// callerFromConn returns the client's identity before SASL: its host, and the common name of its
-// TLS certificate if it has one.
+// callerFromConn returns the client's identity before SASL: its host, and its TLS certificate if it
+// has one.
 func callerFromConn(c net.Conn) access.Caller {
 	var who access.Caller
 	if host, _, err := net.SplitHostPort(c.RemoteAddr().String()); err == nil {
@@ -78,7 +77,7 @@ func callerFromConn(c net.Conn) access.Caller {
 
 	if t, ok := c.(*tls.Conn); ok {
 		if shown := t.ConnectionState().PeerCertificates; len(shown) > 0 {
-			who.User = shown[0].Subject.CommonName
+			who = who.WithCertificate(shown[0])
 		}
 	}
 	return who
@@ -115,11 +114,11 @@ func (s *authSession) admitRequest(key kmsg.Key) error {
 // not leave that check to the ACLs, because they do not apply while authorization is disabled.
 func (s *authSession) checkSASLLogin(key kmsg.Key) error {
 	var err error
-	if s.caller.Login == nil && s.tokenExpiry.IsZero() {
+	if s.caller.Login == nil && s.caller.ExpiresAt.IsZero() {
 		err = fmt.Errorf("the listener requires a SASL login with %s (--kafka-sasl); configure SASL in the client",
 			strings.Join(s.security.RequiredSASL, " or "))
 	} else {
-		login := activeLogin{userAtLogin: s.caller.Login, tokenExpiry: s.tokenExpiry}
+		login := activeLogin{userAtLogin: s.caller.Login, tokenExpiry: s.caller.ExpiresAt}
 		err = login.validate(s.server.Broker.Table().Meta.Access(), time.Now())
 	}
 	if err == nil {
@@ -150,7 +149,7 @@ func (s *authSession) handleSASLHandshake(r kmsg.Request) buildResponseFunc {
 	resp.SupportedMechanisms = s.allowedMechanisms()
 	switch {
 	case s.caller.Login != nil || s.sasl.mechanism != "" ||
-		!s.tokenExpiry.IsZero() && req.Mechanism != MechanismOAuthBearer:
+		!s.caller.ExpiresAt.IsZero() && req.Mechanism != MechanismOAuthBearer:
 		resp.ErrorCode = kerr.IllegalSaslState.Code
 		resp.SupportedMechanisms = nil
 	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
@@ -285,6 +284,7 @@ func (s *authSession) publishCaller() {
 // stays valid until the user's password changes.
 func (s *authSession) completeLogin(user *metav1.User) {
 	s.sasl = saslState{}
+	s.caller = s.caller.WithoutCredentials()
 	s.caller.User = user.GetName()
 	s.caller.Login = user
 	s.publishCaller()

@@ -9,6 +9,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/multiraftd/multiraftd/router/access"
 )
 
 const (
@@ -29,9 +31,12 @@ var allowedAlgorithms = []jose.SignatureAlgorithm{
 
 // Checker verifies JSON Web Tokens.
 type Checker struct {
-	cfg            Config
-	keys           atomic.Pointer[[]jose.JSONWebKey] // nil until the first successful load
-	reloadRequests chan struct{}                     // signaled when a token names an unknown key
+	cfg       Config
+	keys      atomic.Pointer[[]jose.JSONWebKey] // nil until the first successful load
+	reloadErr atomic.Pointer[error]             // of the latest load
+	// ConsoleClientID is the audience of the web console's ID tokens, or empty. Set it before any check.
+	ConsoleClientID string
+	reloadRequests  chan struct{} // signaled when a token names an unknown key
 }
 
 // New returns a Checker. A key file is loaded immediately and must be valid. Keys from a URL are
@@ -54,7 +59,16 @@ func (c *Checker) reloadKeys(ctx context.Context) error {
 	if err == nil {
 		c.keys.Store(&keys)
 	}
+	c.reloadErr.Store(&err)
 	return err
+}
+
+// ReloadError returns the error of the latest attempt to load the keys, or nil.
+func (c *Checker) ReloadError() error {
+	if err := c.reloadErr.Load(); err != nil && *err != nil {
+		return fmt.Errorf("cannot load the signing keys from --oauth-keys: %w", *err)
+	}
+	return nil
 }
 
 // RunKeyReloadLoop reloads the keys periodically until ctx is done.
@@ -64,7 +78,7 @@ func (c *Checker) RunKeyReloadLoop(ctx context.Context) {
 		if err := c.reloadKeys(ctx); err != nil && ctx.Err() == nil {
 			next = keyReloadRetryInterval
 			c.cfg.Logger.Warn("cannot load the OAuth signing keys; any previously loaded keys remain in use",
-				"from", c.cfg.Keys, "err", err)
+				"err", err)
 		}
 
 		if !c.waitUntilReloadDue(ctx, next) {
@@ -102,6 +116,14 @@ func (c *Checker) waitUntilReloadDue(ctx context.Context, next time.Duration) bo
 type TokenIdentity struct {
 	User      string
 	ExpiresAt time.Time
+	Groups    *access.Groups
+}
+
+// Apply returns the caller, logged in with the token.
+func (id TokenIdentity) Apply(caller access.Caller) access.Caller {
+	caller = caller.WithoutCredentials()
+	caller.User, caller.Groups, caller.ExpiresAt = id.User, id.Groups, id.ExpiresAt
+	return caller
 }
 
 // ErrInvalid is wrapped by every error that rejects a token. These errors are safe to send to the
@@ -119,33 +141,50 @@ func invalidTokenError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
 
-// Check verifies a token and returns the user that it identifies.
-func (c *Checker) Check(token string) (identity TokenIdentity, err error) {
+// Check verifies an access token and returns the user that it identifies.
+func (c *Checker) Check(token string) (TokenIdentity, error) {
+	t, err := c.verify(token, c.cfg.Audience, "--oauth-audience")
+	if err != nil {
+		return TokenIdentity{}, err
+	}
+	if c.ConsoleClientID != "" && t.isIDTokenFor(c.ConsoleClientID) {
+		return TokenIdentity{}, invalidTokenError("the token is an ID token; send the access token instead")
+	}
+	return c.identityOf(t)
+}
+
+// CheckIDToken verifies the ID token of the console's sign-in that has sent the given nonce.
+func (c *Checker) CheckIDToken(token, nonce string) (TokenIdentity, error) {
+	t, err := c.verify(token, c.ConsoleClientID, "--oidc-client-id")
+	if err != nil {
+		return TokenIdentity{}, err
+	}
+
+	if party, isSet := t.claims["azp"]; t.claims["nonce"] != nonce || isSet && party != c.ConsoleClientID {
+		return TokenIdentity{}, invalidTokenError("the ID token belongs to another sign-in (claims nonce and azp)")
+	}
+	return c.identityOf(t)
+}
+
+// verify checks a token's signature, times, issuer and audience.
+func (c *Checker) verify(token, audience, audienceFlag string) (v verifiedToken, err error) {
 	t, err := jwt.ParseSigned(token, allowedAlgorithms)
 	if err != nil || len(t.Headers) != 1 {
-		return identity, invalidTokenError(
+		return v, invalidTokenError(
 			"the token is not a JSON Web Token signed with an asymmetric algorithm (RS, PS, ES or EdDSA)")
 	}
 
-	all := map[string]any{}
-	if err := c.verifySignature(t, &all); err != nil {
-		return identity, err
+	if err := c.verifySignature(t, &v.claims); err != nil {
+		return v, err
 	}
 
-	var claims jwt.Claims
 	// Skipping verification is safe, because verifySignature has already checked the signature.
-	if err := t.UnsafeClaimsWithoutVerification(&claims); err != nil {
-		return identity, invalidTokenError("cannot parse the token's claims: %v", err)
-	}
-	if err := c.validateClaims(claims, time.Now()); err != nil {
-		return identity, err
+	if err := t.UnsafeClaimsWithoutVerification(&v.registered); err != nil {
+		return v, invalidTokenError("cannot parse the token's claims: %v", err)
 	}
 
-	name, ok := all[c.cfg.UserClaim].(string)
-	if !ok || name == "" {
-		return identity, invalidTokenError("the token has no user name in claim %s", c.cfg.UserClaim)
-	}
-	return TokenIdentity{name, claims.Expiry.Time()}, nil
+	v.mediaType, _ = t.Headers[0].ExtraHeaders[jose.HeaderType].(string)
+	return v, c.validateClaims(v.registered, audience, audienceFlag, time.Now())
 }
 
 // verifySignature checks the token's signature and, if it is valid, decodes the claims.
@@ -178,7 +217,7 @@ func (c *Checker) verifySignature(t *jwt.JSONWebToken, claims any) error {
 }
 
 // validateClaims checks a token's validity period, issuer and audience.
-func (c *Checker) validateClaims(claims jwt.Claims, now time.Time) error {
+func (c *Checker) validateClaims(claims jwt.Claims, audience, audienceFlag string, now time.Time) error {
 	if claims.Expiry == nil {
 		return invalidTokenError("the token has no expiration time (exp claim)")
 	}
@@ -187,13 +226,13 @@ func (c *Checker) validateClaims(claims jwt.Claims, now time.Time) error {
 	}
 
 	err := claims.ValidateWithLeeway(
-		jwt.Expected{Issuer: c.cfg.Issuer, AnyAudience: jwt.Audience{c.cfg.Audience}, Time: now}, clockLeeway)
+		jwt.Expected{Issuer: c.cfg.Issuer, AnyAudience: jwt.Audience{audience}, Time: now}, clockLeeway)
 	switch {
 	case errors.Is(err, jwt.ErrInvalidIssuer):
 		return invalidTokenError("the token's issuer %.80q does not match --oauth-issuer", claims.Issuer)
 	case errors.Is(err, jwt.ErrInvalidAudience):
-		return invalidTokenError("the token's audience %.80q does not include the value of --oauth-audience",
-			[]string(claims.Audience))
+		return invalidTokenError("the token's audience %.80q does not include the value of %s",
+			[]string(claims.Audience), audienceFlag)
 	case err != nil:
 		return invalidTokenError("the token is not valid yet")
 	}

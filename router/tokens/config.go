@@ -23,6 +23,9 @@ type Config struct {
 	Audience string
 	// UserClaim is the claim that holds the user name. The default is sub.
 	UserClaim string
+	// GroupsClaim is the claim that lists the user's groups, or a dotted path to it. If it is empty, tokens
+	// have no groups.
+	GroupsClaim string
 	// Logger logs failures to load the keys. It must be set if Keys is.
 	Logger *slog.Logger
 }
@@ -30,7 +33,7 @@ type Config struct {
 // Validate calls reportf once for each configuration error. The messages name command-line flags.
 func (c Config) Validate(reportf func(string, ...any)) {
 	if c.Keys == "" {
-		if c.Issuer != "" || c.Audience != "" {
+		if c.Issuer != "" || c.Audience != "" || c.GroupsClaim != "" {
 			reportf("--oauth-keys is missing: the node needs the issuer's signing keys to verify tokens")
 		}
 		return
@@ -52,10 +55,15 @@ func (c Config) Validate(reportf func(string, ...any)) {
 		return
 	}
 
-	u, err := url.Parse(c.Keys)
-	if err != nil || u.Host == "" || u.Scheme != "https" && (u.Scheme != "http" || !isLoopback(u.Hostname())) {
+	if !IsPrivateURL(c.Keys) {
 		reportf("--oauth-keys %q: must be a file or an https:// URL", c.Keys)
 	}
+}
+
+// IsPrivateURL reports whether text is an https URL, or an http URL on loopback.
+func IsPrivateURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http" && isLoopback(u.Hostname()))
 }
 
 func isURL(keys string) bool { return strings.Contains(keys, "://") }

@@ -2,7 +2,7 @@
 // an external identity provider:
 //
 //	file or URL --> Keys    the signing keys, reloaded in the background
-//	token       --> Check   signature, issuer, audience and times --> user name and expiry
+//	token       --> Check   signature, issuer, audience and times --> user name, groups and expiry
 //
 // go-jose verifies the signatures. Only public keys are used: a key set may also contain symmetric
 // keys, with which anyone who can read the set could forge tokens. If a reload fails, the previous

@@ -78,12 +78,12 @@ func (c Config) openKeySource(ctx context.Context) (io.ReadCloser, error) {
 
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := client.Do(req)
-	if err != nil {
-		return nil, err
+	if err != nil { // the URL's query can have a secret, so errors name only the host
+		return nil, fmt.Errorf("tokens: fetching the key set from %s: %w", req.URL.Host, errors.Unwrap(err))
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, errors.Join(fmt.Errorf("tokens: fetching the key set from %s returned HTTP status %s",
-			c.Keys, resp.Status), resp.Body.Close())
+			req.URL.Host+req.URL.Path, resp.Status), resp.Body.Close())
 	}
 	return resp.Body, nil
 }

@@ -43,6 +43,13 @@ async function load(url, timeout) {
 // topic or a revoked permission. It then replaces the page's content with the error.
 function isRejected(loaded) {
   if (!loaded || loaded.status === 200 || loaded.status === 429) return false;
+  if (loaded.page.querySelector("[data-login]")) {
+    // The session has expired. A reload signs in again, but would discard what the user has typed.
+    const fields = [...document.querySelectorAll("form[method=post] :is(input, textarea)")];
+    if (fields.some((field) => field.value !== field.defaultValue)) return false;
+    location.reload();
+    return true;
+  }
   document.querySelector("main").replaceWith(loaded.page.querySelector("main") ?? loaded.page.body.textContent);
   return true;
 }

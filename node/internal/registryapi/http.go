@@ -147,7 +147,9 @@ func writeError(w http.ResponseWriter, code registry.Code, message string) {
 	case registry.Unavailable:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
-		w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
+		if w.Header().Get("WWW-Authenticate") == "" { // a rejected token has its own challenge
+			w.Header().Set("WWW-Authenticate", `Basic realm="multiraftd", charset="UTF-8"`)
+		}
 	}
 
 	setContentType(w)

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -92,6 +93,8 @@ func normalizeNewACLs(
 			return nil, request.NeedsUpgrade(backend, featureNameTransactionalIDACLs, raftcore.FeatureTransactions)
 		case rule.Kind == acl.Subject && !known.Has(raftcore.FeatureSubjectACLs):
 			return nil, request.NeedsUpgrade(backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
+		case strings.HasPrefix(rule.Principal, acl.GroupPrefix) && !known.Has(raftcore.FeatureGroupPrincipals):
+			return nil, errGroupsNeedUpgrade(backend)
 		case rule.HostRange.IsSet() && !known.Has(raftcore.FeatureACLHostRanges):
 			return nil, request.NeedsUpgrade(backend, featureNameACLHostRanges, raftcore.FeatureACLHostRanges)
 		// Older builds stored ACLs with CIDR ranges, but such ACLs had no effect. Restoring one
@@ -113,6 +116,11 @@ func normalizeNewACLs(
 		all = append(all, toAPIAccessRule(rule))
 	}
 	return all, nil
+}
+
+func errGroupsNeedUpgrade(backend request.Backend) error {
+	return request.NeedsUpgrade(backend, "a group, whose deny ACLs an earlier release would ignore,",
+		raftcore.FeatureGroupPrincipals)
 }
 
 // findACLsToRemove returns the distinct stored ACLs that the entries of a removal request select.
@@ -208,8 +216,7 @@ func (s *AccessAdmin) ExplainAccess(
 	}
 
 	r := metadata.RuleFromProto(rule)
-	user, named := metadata.UserOf(r.Principal)
-	if !named {
+	if r.Principal == acl.AnyPrincipal {
 		return nil, reason.InvalidField("principal",
 			"cannot check permissions for the wildcard principal %s; specify a single user", r.Principal)
 	}
@@ -226,7 +233,8 @@ func (s *AccessAdmin) ExplainAccess(
 		return &multiraftv1.ExplainAccessResponse{Authorization: true, AuthenticationRequired: true}, nil
 	}
 
-	d, admin := s.deps.Config.AccessGate.Explain(access.Caller{User: user, Host: host}, r.Operation, r.Resource)
+	d, admin := s.deps.Config.AccessGate.Explain(callerToExplain(r.Principal, host, req.GetMemberOf()), r.Operation,
+		r.Resource)
 	resp := &multiraftv1.ExplainAccessResponse{
 		Allowed:       d.Allowed,
 		Admin:         admin,
@@ -236,6 +244,21 @@ func (s *AccessAdmin) ExplainAccess(
 		resp.Rule = toAPIAccessRule(*d.By)
 	}
 	return resp, nil
+}
+
+// callerToExplain returns a client that has the principal. For a group, that is a member without ACLs of
+// its own. For a distinguished name, it is the holder of that certificate.
+func callerToExplain(principal, host string, groups []string) access.Caller {
+	user, _ := metadata.UserOf(principal)
+	if group, isGroup := strings.CutPrefix(principal, acl.GroupPrefix); isGroup {
+		user, groups = "member of "+group+"*", append(slices.Clone(groups), group) // no ACL can name this user
+	}
+
+	caller := access.Caller{User: user, Host: host, Groups: access.NewGroups(groups)}
+	if name, ok := acl.ParseDistinguishedName(user); ok {
+		caller.Certificate, caller.User = name, cmp.Or(name.CommonName(), user)
+	}
+	return caller
 }
 
 // parseACLs validates ACLs from an API request, and converts them to the type that the cluster

@@ -9,6 +9,7 @@ import (
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
@@ -19,6 +20,9 @@ import (
 func (s *AccessAdmin) CreateUser(
 	ctx context.Context, req *multiraftv1.CreateUserRequest,
 ) (*multiraftv1.CreateUserResponse, error) {
+	if err := s.checkGroupsSupported(req.GetGroups()); err != nil {
+		return nil, err
+	}
 	if len(req.GetRules()) > 0 {
 		normalized, err := normalizeNewACLs(s.deps.Backend, req.GetRules())
 		if err != nil {
@@ -44,6 +48,7 @@ func (s *AccessAdmin) CreateUser(
 					Name:        req.GetName(),
 					Credentials: toMetadataCredentials(req.GetKeys()),
 					Quota:       toMetadataQuota(req.GetQuota()),
+					Groups:      sortedGroups(req.GetGroups()),
 				}
 				return &metav1.ChangeAccess{Users: []*metav1.User{user}, Rules: rules}, nil
 			})
@@ -51,16 +56,33 @@ func (s *AccessAdmin) CreateUser(
 		})
 }
 
-// AlterUser changes a user's password or quota.
+// checkGroupsSupported must run before a request is forwarded, because an older leader would ignore its groups.
+func (s *AccessAdmin) checkGroupsSupported(groups []string) error {
+	if known, _ := s.deps.Backend.Table().Meta.KnownByAll(); len(groups) > 0 &&
+		!known.Has(raftcore.FeatureGroupPrincipals) {
+		return errGroupsNeedUpgrade(s.deps.Backend)
+	}
+	return nil
+}
+
+func sortedGroups(names []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// AlterUser changes a user's password, quota or groups.
 func (s *AccessAdmin) AlterUser(
 	ctx context.Context, req *multiraftv1.AlterUserRequest,
 ) (*multiraftv1.AlterUserResponse, error) {
+	if err := s.checkGroupsSupported(req.GetGroups().GetNames()); err != nil {
+		return nil, err
+	}
+
 	return runAccessChangeOnLeader(ctx, s, req,
 		func(ctx context.Context, h *dispatch.Hosted) (*multiraftv1.AlterUserResponse, error) {
-			if len(req.GetKeys()) == 0 && req.Quota == nil {
+			if len(req.GetKeys()) == 0 && req.Quota == nil && req.Groups == nil {
 				return nil, reason.InvalidField("keys",
 					"the AlterUser request changes nothing; "+
-						"set new SCRAM credentials (field keys) or a quota (field quota)")
+						"set new SCRAM credentials (field keys), a quota or groups")
 			}
 
 			before, err := s.commitAccessChange(ctx, h, func(a *metadata.Access) (*metav1.ChangeAccess, error) {
@@ -74,6 +96,9 @@ func (s *AccessAdmin) AlterUser(
 }
 
 func buildAlterUserChange(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*metav1.ChangeAccess, error) {
+	if req.GetName() == "" && req.Groups != nil {
+		return nil, errUnknownUser("")
+	}
 	if req.GetPartly() {
 		return buildUserUpsert(a, req)
 	}
@@ -92,6 +117,9 @@ func buildAlterUserChange(a *metadata.Access, req *multiraftv1.AlterUserRequest)
 	}
 	if req.Quota != nil {
 		next.Quota = toMetadataQuota(req.GetQuota())
+	}
+	if req.Groups != nil {
+		next.Groups = sortedGroups(req.GetGroups().GetNames())
 	}
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
 }
@@ -152,9 +180,10 @@ func (s *AccessAdmin) ListUsers(
 		}
 		for _, u := range a.Users() {
 			one := &multiraftv1.UserSummary{
-				Name:  u.GetName(),
-				Quota: toAPIQuota(u.GetQuota()),
-				Rules: uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName())))),
+				Name:   u.GetName(),
+				Groups: u.GetGroups(),
+				Quota:  toAPIQuota(u.GetQuota()),
+				Rules:  uint32(len(a.Rules().Of(metadata.PrincipalOf(u.GetName())))),
 			}
 
 			for _, c := range u.GetCredentials() {
@@ -266,6 +295,10 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 		}
 	}
 
+	if req.Groups != nil {
+		next.Groups = sortedGroups(req.GetGroups().GetNames())
+	}
+
 	switch {
 	case isEmptyUser(next) && !ok:
 		// The user does not exist and the request only removes values, so nothing changes.
@@ -277,7 +310,9 @@ func buildUserUpsert(a *metadata.Access, req *multiraftv1.AlterUserRequest) (*me
 	return &metav1.ChangeAccess{Users: []*metav1.User{next}}, nil
 }
 
-func isEmptyUser(u *metav1.User) bool { return u.GetQuota() == nil && len(u.GetCredentials()) == 0 }
+func isEmptyUser(u *metav1.User) bool {
+	return u.GetQuota() == nil && len(u.GetCredentials()) == 0 && len(u.GetGroups()) == 0
+}
 
 // putCredential sets a user's credential for one SASL mechanism, or deletes it if c has no stored
 // key.

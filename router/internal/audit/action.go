@@ -41,6 +41,7 @@ const (
 	CreateUser        = "create-user"
 	SetPassword       = "set-password"
 	SetQuota          = "set-quota"
+	SetGroups         = "set-groups"
 	AddACL            = "add-acl"
 	RemoveACL         = "remove-acl"
 	SetAuthentication = "set-authentication"

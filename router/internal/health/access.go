@@ -132,3 +132,20 @@ func anonymousAccessNotes(a *metadata.Access) []*multiraftv1.HealthReason {
 
 	return nil
 }
+
+// distinguishedNameNotes lists the ACLs that begin to apply to certificates when the upgrade is finalized.
+func (c *ClusterView) distinguishedNameNotes() []*multiraftv1.HealthReason {
+	if c.meta.Version().Has(raftcore.FeatureDistinguishedNames) {
+		return nil
+	}
+
+	var list FindingList
+	for _, r := range c.meta.Access().Rules().List() {
+		if _, ok := acl.DistinguishedNameOf(r.Principal); ok && metadata.ReasonACLNeverMatches(r) == "" {
+			list.Add("an ACL will begin to apply after mrctl cluster finalize: "+quote.Printable(r.String()),
+				"until then, a certificate matches only by its common name, and this ACL has no effect on it",
+				"if you do not want the ACL, run: "+removeACLCommand(r))
+		}
+	}
+	return list.findingsWithOverflowSummary()
+}

@@ -75,6 +75,9 @@ func (s *Collector) nodeStatus(
 	if s.cfg.ImpairedLinks != nil {
 		resp.ImpairedLinks = s.cfg.ImpairedLinks()
 	}
+	if s.cfg.IdentityProvider != nil {
+		resp.IdentityProvider = s.cfg.IdentityProvider()
+	}
 	if s.RemoteStorageStatus != nil {
 		resp.RemoteStorage = s.RemoteStorageStatus()
 	}

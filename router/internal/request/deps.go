@@ -61,8 +61,9 @@ type Config struct {
 	TraceFromRecordHeaders bool          // search record headers for trace contexts
 
 	// The next fields are included in this node's status responses.
-	SealingStatus                           func() *multiraftv1.SealingStatus  // may be nil
-	ImpairedLinks                           func() []*multiraftv1.ImpairedLink // may be nil
+	SealingStatus                           func() *multiraftv1.SealingStatus          // may be nil
+	IdentityProvider                        func() *multiraftv1.IdentityProviderStatus // may be nil
+	ImpairedLinks                           func() []*multiraftv1.ImpairedLink         // may be nil
 	ClusterID                               string
 	DisasterRecoveryNumber, NodeStartNumber uint64
 	// InKubernetes and IsDevelopment select the advice in health findings.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"strconv"
+	"strings"
 
 	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
@@ -14,6 +15,9 @@ import (
 
 func createUserActions(_ *metadata.State, r *multiraftv1.CreateUserRequest) iter.Seq[audit.Action] {
 	create := withQuota(audit.NewAction(audit.CreateUser, audit.UserTarget(r.GetName())), r.GetQuota(), false)
+	if len(r.GetGroups()) > 0 {
+		create = withGroups(create, r.GetGroups())
+	}
 	return appendACLActions([]audit.Action{create}, nil, r.GetRules())
 }
 
@@ -23,6 +27,10 @@ func alterUserActions(_ *metadata.State, r *multiraftv1.AlterUserRequest) iter.S
 		a.Operation = audit.SetPassword
 	} else if r.GetName() == "" {
 		a.Target = audit.ClusterTarget
+	}
+	if r.Groups != nil {
+		a.Operation = audit.SetGroups
+		a = withGroups(a, r.GetGroups().GetNames())
 	}
 
 	for _, k := range r.GetKeys()[:min(len(r.GetKeys()), scramMechanismCount)] {
@@ -136,4 +144,8 @@ func aclAction(operation string, r *multiraftv1.AccessRule) audit.Action {
 		return a.WithDetail("kind", r.GetKind()).WithDetail("operation", r.GetOperation())
 	}
 	return a
+}
+
+func withGroups(a audit.Action, groups []string) audit.Action {
+	return a.WithDetail("groups", strings.Join(groups[:min(len(groups), metadata.GroupsPerUserMax)], ","))
 }

@@ -20,12 +20,12 @@ var accessService = newService("AccessService", []*RPC{
 	},
 	{
 		Name:      "AlterUser",
-		Purpose:   "Changes a user's password or quota.",
+		Purpose:   "Changes a user's password, quota or groups.",
 		HandledBy: "AccessAdmin",
 		Requires:  []Permission{newPermission(acl.Alter, "cluster", authorizeAlterUser)},
 		Reasons:   leaderReasons(reason.UpgradeIncomplete, reason.InvalidArgument, reason.UnknownUser),
 		Audit: auditWith(alterUserActions, "user, or cluster for the default quota",
-			audit.SetPassword, audit.SetQuota),
+			audit.SetPassword, audit.SetQuota, audit.SetGroups),
 	},
 	{
 		Name:      "AlterQuota",
@@ -87,13 +87,16 @@ var accessService = newService("AccessService", []*RPC{
 })
 
 // authorizeAlterUser authorizes an AlterUser request:
-//   - A logged-in user may always change their own password.
+//   - A logged-in user may always change their own password, except with a token. The password would
+//     outlast the access that the identity provider grants.
 //   - Changing a quota requires the alter-configs permission on the cluster, as in Kafka.
 //   - The alter permission on the cluster allows any change.
 func authorizeAlterUser(a *Authorizer, r *multiraftv1.AlterUserRequest) error {
 	caller, _ := access.CallerFromContext(a.ctx)
 	switch {
-	case r.Quota == nil && !r.GetPartly() && caller.User != "" && caller.User == r.GetName():
+	case r.Groups != nil:
+	case r.Quota == nil && !r.GetPartly() && caller.User != "" && caller.User == r.GetName() &&
+		caller.ExpiresAt.IsZero():
 		return nil
 	case r.Quota != nil && len(r.GetKeys()) == 0 &&
 		a.gate.Allows(a.ctx, acl.AlterConfigs, acl.ClusterResource):

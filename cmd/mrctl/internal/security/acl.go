@@ -16,8 +16,9 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
 
-const aclSyntaxHelp = `PRINCIPAL is User:NAME, or User:* for all clients. User:* includes unauthenticated
-clients, unless you run "mrctl cluster authentication required".
+const aclSyntaxHelp = `PRINCIPAL is User:NAME, Group:NAME for a group of users, or User:* for all clients. User:*
+includes unauthenticated clients, unless you run "mrctl cluster authentication required".
+For a certificate, NAME is its common name or its distinguished name.
 
 OPERATION is read, write, create, delete, alter, describe, describe-configs,
 alter-configs, cluster-action, idempotent-write or all, as in Kafka. An ACL that allows
@@ -34,7 +35,7 @@ func NewACLCommand(o *cli.Options) *cobra.Command {
 		Use:   "acl",
 		Short: "Manage access control lists (ACLs)",
 		Long: `Manage access control lists (ACLs). An ACL allows or denies one operation on a resource
-for a principal (a user).
+for a principal (a user or a group).
 
 ` + aclSyntaxHelp,
 		Example: cli.FormatExamples(
@@ -64,7 +65,7 @@ var aclOperations = []string{
 func completeACLArgs(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	switch len(args) {
 	case 0:
-		return []string{"User:"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		return []string{"User:", "Group:"}, cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	case 1:
 		return aclOperations, cobra.ShellCompDirectiveNoFileComp
 	case 2:
@@ -85,13 +86,13 @@ func parseACL(
 			args[2]))
 	}
 
-	user, err := aclspec.ParsePrincipal(args[0])
+	principal, err := aclspec.ParsePrincipal(args[0])
 	if err != nil {
 		return nil, err
 	}
 
-	r := newACL(user, args[1], args[2])
-	r.Host = clientIP
+	r := newACL("", args[1], args[2])
+	r.Principal, r.Host = principal, clientIP
 	return r, nil
 }
 
@@ -158,7 +159,10 @@ the output cannot grant access that the ACL does not grant now.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			principal := ""
 			if len(args) > 0 {
-				principal = "User:" + strings.TrimPrefix(args[0], "User:")
+				principal = args[0]
+			}
+			if len(args) > 0 && !strings.HasPrefix(principal, "Group:") {
+				principal = "User:" + strings.TrimPrefix(principal, "User:")
 			}
 
 			return o.WithClient(cmd, func(ctx context.Context, c *client.Client) error {
@@ -384,8 +388,9 @@ type ACLExplanation struct {
 
 func newACLExplainCommand(o *cli.Options) *cobra.Command {
 	var from string
+	var memberOf []string
 	cmd := &cobra.Command{
-		Use:   "explain PRINCIPAL OPERATION RESOURCE [--from IP]",
+		Use:   "explain PRINCIPAL OPERATION RESOURCE [--from IP] [--member-of GROUP,...]",
 		Short: "Show which ACL allows or denies an operation; exit with code 10 if denied",
 		Long: `Check whether a principal may perform an operation, and show the ACL that allows or
 denies it. The command exits with code 10 if the operation is denied. The check
@@ -411,6 +416,7 @@ evaluates the ACLs even when authorization is disabled.
 					Kind:      asked.GetKind(),
 					Name:      name,
 					Host:      from,
+					MemberOf:  groupNames(memberOf),
 				})
 				if err != nil {
 					return err
@@ -439,6 +445,8 @@ evaluates the ACLs even when authorization is disabled.
 
 	cmd.Flags().StringVar(&from, "from", "",
 		"check access for a client at this `IP` address (default: ignore IP-specific ACLs)")
+	cmd.Flags().StringSliceVar(&memberOf, "member-of", nil,
+		"check access for a token with these `groups`, besides those in the user's record")
 	return cmd
 }
 

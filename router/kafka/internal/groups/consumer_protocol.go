@@ -57,7 +57,7 @@ func (h *Handler) ConsumerHeartbeat(
 	if caller, ok := access.CallerFromContext(ctx); ok && h.authorizer.AccessGate.On() {
 		beat.TopicFilter = describableTopicFilter{
 			h.authorizer.AccessGate,
-			access.Caller{User: caller.User, Host: caller.Host},
+			access.Caller{User: caller.User, Host: caller.Host, Certificate: caller.Certificate, Groups: caller.Groups},
 		}
 	}
 

@@ -1,0 +1,225 @@
+package oidc
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"golang.org/x/oauth2"
+
+	"github.com/multiraftd/multiraftd/internal/sleep"
+	"github.com/multiraftd/multiraftd/router/tokens"
+)
+
+const (
+	// CallbackPath is where the provider sends the browser after a sign-in.
+	CallbackPath = "/oidc/callback"
+
+	signInCookiePrefix = "state-"
+	signInDuration     = 10 * time.Minute
+	requestTimeout     = 10 * time.Second
+	discoveryInterval  = 30 * time.Second
+	discoveryBytesMax  = 1 << 20
+	// returnPathBytesMax keeps the cookies of several tabs below the limits of proxies.
+	returnPathBytesMax = 1024
+)
+
+// Config describes the console as a client of the identity provider.
+type Config struct {
+	ConsoleURL             string // without a path
+	Issuer                 string
+	ClientID, ClientSecret string
+	Scopes                 []string
+	ClusterID              string
+	Tokens                 *tokens.Checker
+}
+
+// Provider signs users in. Its methods are safe for concurrent use.
+type Provider struct {
+	*Sessions
+	cfg    Config
+	client *http.Client
+
+	endpoint     atomic.Pointer[oauth2.Endpoint] // nil until the first discovery
+	discoveryErr atomic.Pointer[error]
+}
+
+// New returns a Provider. The caller must run RunDiscoveryLoop.
+func New(cfg Config) (*Provider, error) {
+	cfg.ConsoleURL = strings.TrimSuffix(cfg.ConsoleURL, "/")
+	sessions, err := newSessions(cfg)
+
+	// A redirect could pass the client secret to another address.
+	client := &http.Client{
+		Timeout:       requestTimeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	return &Provider{Sessions: sessions, cfg: cfg, client: client}, err
+}
+
+// ConsoleURL returns the address at which a sign-in must begin, because it returns there.
+func (p *Provider) ConsoleURL() string { return p.cfg.ConsoleURL }
+
+// RunDiscoveryLoop reads the provider's configuration periodically until ctx is done.
+func (p *Provider) RunDiscoveryLoop(ctx context.Context) {
+	for ok := true; ok; ok = sleep.For(ctx, discoveryInterval) {
+		p.discover(ctx)
+	}
+}
+
+// Err returns the error of the latest request for the provider's configuration, or nil.
+func (p *Provider) Err() error {
+	if err := p.discoveryErr.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (p *Provider) discover(ctx context.Context) {
+	address := strings.TrimSuffix(p.cfg.Issuer, "/") + "/.well-known/openid-configuration"
+	endpoint, err := p.fetchEndpoint(ctx, address)
+	if err == nil {
+		p.endpoint.Store(endpoint)
+	} else {
+		err = fmt.Errorf("cannot read the identity provider's configuration at %s: %w", address, err)
+	}
+	p.discoveryErr.Store(&err)
+}
+
+func (p *Provider) fetchEndpoint(ctx context.Context, address string) (*oauth2.Endpoint, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	resp, err := p.client.Do(req)
+	if err != nil {
+		return nil, errors.Unwrap(err) // the caller names the URL
+	}
+	defer resp.Body.Close()
+
+	var found struct {
+		Issuer   string `json:"issuer"`
+		AuthURL  string `json:"authorization_endpoint"`
+		TokenURL string `json:"token_endpoint"`
+	}
+	switch err := json.NewDecoder(io.LimitReader(resp.Body, discoveryBytesMax)).Decode(&found); {
+	case resp.StatusCode != http.StatusOK:
+		return nil, fmt.Errorf("the status is %d; check --oauth-issuer", resp.StatusCode)
+	case err != nil:
+		return nil, err
+	case found.Issuer != p.cfg.Issuer:
+		return nil, fmt.Errorf("its issuer is %.200q, which does not match --oauth-issuer", found.Issuer)
+	case !tokens.IsPrivateURL(found.AuthURL) || !tokens.IsPrivateURL(found.TokenURL):
+		return nil, errors.New("authorization_endpoint and token_endpoint must be https:// URLs")
+	}
+	return &oauth2.Endpoint{AuthURL: found.AuthURL, TokenURL: found.TokenURL}, nil
+}
+
+func (p *Provider) oauthConfig() (*oauth2.Config, error) {
+	endpoint := p.endpoint.Load()
+	if endpoint == nil {
+		return nil, cmp.Or(p.Err(), errors.New("the node has not read the identity provider's configuration yet"))
+	}
+
+	return &oauth2.Config{
+		ClientID: p.cfg.ClientID, ClientSecret: p.cfg.ClientSecret, Endpoint: *endpoint, Scopes: p.cfg.Scopes,
+		RedirectURL: p.cfg.ConsoleURL + CallbackPath,
+	}, nil
+}
+
+// signIn is the state of a sign-in in progress. The name of its cookie contains the parameter "state".
+type signIn struct {
+	Nonce, Verifier, ReturnPath string
+	ExpiresAt                   time.Time
+}
+
+// Begin sends the browser to the provider. The sign-in will end at returnPath.
+func (p *Provider) Begin(w http.ResponseWriter, r *http.Request, returnPath string) error {
+	cfg, err := p.oauthConfig()
+	if err = cmp.Or(err, p.Err()); err != nil {
+		return err
+	}
+
+	state := rand.Text()
+	s := signIn{rand.Text(), oauth2.GenerateVerifier(), LocalPath(returnPath), time.Now().Add(signInDuration)}
+	encoded, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+
+	p.setCookie(w, signInCookiePrefix+state, CallbackPath, signInDuration, encoded)
+	http.Redirect(w, r, cfg.AuthCodeURL(state, oauth2.S256ChallengeOption(s.Verifier),
+		oauth2.SetAuthURLParam("nonce", s.Nonce)), http.StatusSeeOther)
+	return nil
+}
+
+// LocalPath returns path if it leads to a page of this server, and otherwise "/".
+func LocalPath(path string) string {
+	isLocal := strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "//") &&
+		!strings.ContainsFunc(path, func(c rune) bool { return c == '\\' || unicode.IsControl(c) })
+	if !isLocal || len(path) > returnPathBytesMax {
+		return "/"
+	}
+	return path
+}
+
+// Finish serves the provider's callback, and starts the session. Its errors are safe to show.
+func (p *Provider) Finish(w http.ResponseWriter, r *http.Request) (_ tokens.TokenIdentity, returnPath string, _ error) {
+	var s signIn
+	cookie := signInCookiePrefix + r.URL.Query().Get("state")
+	if encoded, ok := p.readCookie(r, cookie); !ok || json.Unmarshal(encoded, &s) != nil ||
+		!time.Now().Before(s.ExpiresAt) {
+		return tokens.TokenIdentity{}, "", fmt.Errorf("this browser has no sign-in with that state: "+
+			"it was used already, has expired, or did not begin at %s (--console-url)", p.cfg.ConsoleURL)
+	}
+	p.deleteCookie(w, cookie, CallbackPath)
+
+	identity, err := p.exchange(r, s)
+	if err == nil {
+		err = p.start(w, identity)
+	}
+	return identity, s.ReturnPath, err
+}
+
+func (p *Provider) exchange(r *http.Request, s signIn) (none tokens.TokenIdentity, _ error) {
+	query := r.URL.Query()
+	if query.Has("error") {
+		return none, p.refusal(query.Get("error"), query.Get("error_description"))
+	}
+
+	cfg, err := p.oauthConfig()
+	if err != nil {
+		return none, err
+	}
+
+	ctx := context.WithValue(r.Context(), oauth2.HTTPClient, p.client)
+	token, err := cfg.Exchange(ctx, query.Get("code"), oauth2.VerifierOption(s.Verifier))
+	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok { // its own text can have the whole response
+		return none, p.refusal(cmp.Or(refused.ErrorCode, refused.Response.Status), refused.ErrorDescription)
+	}
+	if err != nil {
+		return none, fmt.Errorf("cannot get the ID token from the identity provider: %w", err)
+	}
+
+	idToken, ok := token.Extra("id_token").(string)
+	if !ok {
+		return none, errors.New("the identity provider has sent no ID token; check --oidc-scopes")
+	}
+	return p.cfg.Tokens.CheckIDToken(idToken, s.Nonce)
+}
+
+func (p *Provider) refusal(code, description string) error {
+	return fmt.Errorf("the identity provider has refused the sign-in: %.80s: %.300s. Check --oidc-client-id, "+
+		"--oidc-client-secret-file, --oidc-scopes, and that the client has the redirect address %s",
+		code, strings.ReplaceAll(description, p.cfg.ClientSecret, "(secret)"), p.cfg.ConsoleURL+CallbackPath)
+}

@@ -1,0 +1,39 @@
+package health
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/internal/quote"
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+)
+
+// identityProviderNotes names the nodes that cannot reach the identity provider, or whose settings for it
+// differ from those of the first node. Neither must block a rolling restart.
+func (c *ClusterView) identityProviderNotes() []*multiraftv1.HealthReason {
+	var nodes FindingList
+	var first *multiraftv1.NodeStatusResponse
+	for _, n := range c.nodes {
+		s := c.statusByNode[raftcore.NodeID(n.GetNodeId())]
+		provider := s.GetIdentityProvider()
+		if provider.GetError() != "" {
+			nodes.Add(fmt.Sprintf("node %d cannot use the identity provider", n.GetNodeId()),
+				quote.Printable(provider.GetError()),
+				"check the provider, --oauth-keys and --oauth-issuer; passwords and existing sessions keep working")
+		}
+
+		switch {
+		case provider == nil:
+		case first == nil:
+			first = s
+		case !bytes.Equal(provider.GetSettingsHash(), first.GetIdentityProvider().GetSettingsHash()):
+			nodes.Add(fmt.Sprintf("nodes %d and %d have different single sign-on settings", first.GetNodeId(),
+				n.GetNodeId()),
+				"one can reject a token or a console session that the other accepts, or find other groups in it",
+				"restart the nodes one at a time with the same --oauth-* and --oidc-* settings, client secret and "+
+					"--console-url")
+		}
+	}
+	return nodes.findingsWithOverflowSummary()
+}
