@@ -24,7 +24,8 @@ import (
 // The resource is "topic:NAME", "group:NAME" (a consumer group), "transactional-id:NAME",
 // "subject:NAME" or "cluster".
 // A trailing * in NAME matches every name with that prefix. The user "*" matches all
-// users. [multiraftv1.AccessRule] lists the operations.
+// users. [multiraftv1.AccessRule] lists the operations. For a group of users, set the
+// result's Principal to "Group:NAME".
 func Allow(user, operation, resource string) *multiraftv1.AccessRule {
 	kind, pattern, _ := strings.Cut(resource, ":")
 	r := &multiraftv1.AccessRule{Principal: "User:" + user, Operation: operation, Kind: kind}
@@ -118,6 +119,18 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	return c.rpcClient.callAccessService(ctx, "change the password of user "+name,
 		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
 			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{Name: name, Keys: keys})
+			return err
+		})
+}
+
+// SetUserGroups replaces the groups of a user. The ACLs for Group:NAME then apply to the user, however it
+// logs in. It needs cluster version 11.
+func (c *Client) SetUserGroups(ctx context.Context, name string, groups []string) error {
+	return c.rpcClient.callAccessService(ctx, "set the groups of user "+name,
+		func(ctx context.Context, s multiraftv1.AccessServiceClient) error {
+			_, err := s.AlterUser(ctx, &multiraftv1.AlterUserRequest{
+				Name: name, Groups: &multiraftv1.UserGroups{Names: groups},
+			})
 			return err
 		})
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -73,6 +74,11 @@ type Config struct {
 	// TLS, it sends them only to loopback addresses. Calls fail with [LoginFailed] if the
 	// credentials are wrong, and with [NotAllowed] if the ACLs deny the operation.
 	User, Password string
+	// Token returns an OAuth access token, as an alternative to User and Password. The Client calls
+	// it for every request, concurrently, so it should cache the token and renew it shortly before it
+	// expires. A stream ends with its token, and resumes with the next one. If Token fails, the call
+	// is retried.
+	Token func(context.Context) (string, error)
 	// Logger receives a warning when no node has responded for several seconds, and a message when
 	// a node responds again. It also receives the cause when a request has been rejected for
 	// several seconds, for example because a partition has no leader. The default is

@@ -359,7 +359,7 @@ var troubleshootingHints = []struct{ match, fix string }{
 	{"and the call is for cluster",
 		"the node addresses now belong to a different cluster; restart the client to use that cluster"},
 	{"who has not logged in",
-		"to authenticate, set --user and --password-file (Config.User and Config.Password in Go)"},
+		"to authenticate, set --user and --password-file (Config.User and Config.Password in Go), or --token-file"},
 	{"received message larger than max", batchMemoryHint},
 	{"certificate has expired or is not yet valid",
 		"the node's certificate has expired; renew the node's --client-tls-cert"},

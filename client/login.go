@@ -14,10 +14,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// basicAuth adds the user name and password to every RPC on a connection, as HTTP Basic
-// credentials. Without TLS it sends them only to loopback addresses.
-type basicAuth struct {
-	header         map[string]string
+// login adds the authorization header to every RPC on a connection. Without TLS it sends the header only
+// to loopback addresses.
+type login struct {
+	secretKind     string // "password" or "token"
+	header         func(context.Context) (string, error)
 	isLoopbackAddr bool // whether the node's address is a loopback address
 }
 
@@ -28,6 +29,9 @@ func (c *Config) validateLogin() (errs []error) {
 				"omit both to authenticate with a client certificate"))
 	}
 
+	if c.User != "" && c.Token != nil {
+		errs = append(errs, errors.New("client: set either Config.User or Config.Token, but not both"))
+	}
 	if strings.Contains(c.User, ":") {
 		errs = append(errs, errors.New("client: the user name (Config.User) must not contain a colon"))
 	}
@@ -36,17 +40,22 @@ func (c *Config) validateLogin() (errs []error) {
 
 // loginOptions returns the dial options that authenticate the connection to addr.
 func (c *Config) loginOptions(addr string) []grpc.DialOption {
-	if c.User == "" {
+	l := &login{isLoopbackAddr: isLoopback(addr)}
+	switch token := c.Token; {
+	case token != nil:
+		l.secretKind = "token"
+		l.header = func(ctx context.Context) (string, error) {
+			text, err := token(ctx)
+			return "Bearer " + strings.TrimSpace(text), err
+		}
+	case c.User != "":
+		header := "Basic " + base64.StdEncoding.EncodeToString([]byte(c.User+":"+c.Password))
+		l.secretKind = "password"
+		l.header = func(context.Context) (string, error) { return header, nil }
+	default:
 		return nil
 	}
-
-	token := base64.StdEncoding.EncodeToString([]byte(c.User + ":" + c.Password))
-	return []grpc.DialOption{
-		grpc.WithPerRPCCredentials(&basicAuth{
-			header:         map[string]string{"authorization": "Basic " + token},
-			isLoopbackAddr: isLoopback(addr),
-		}),
-	}
+	return []grpc.DialOption{grpc.WithPerRPCCredentials(l)}
 }
 
 func isLoopback(addr string) bool {
@@ -55,21 +64,30 @@ func isLoopback(addr string) bool {
 }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
-func (l *basicAuth) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+func (l *login) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	call, _ := credentials.RequestInfoFromContext(ctx)
-	if l.isLoopbackAddr || credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) == nil {
-		return l.header, nil
+	if !l.isLoopbackAddr && credentials.CheckSecurityLevel(call.AuthInfo, credentials.PrivacyAndIntegrity) != nil {
+		return nil, unsentCallError(codes.Unauthenticated, LoginFailed, "cannot send a "+l.secretKind+
+			" to a remote host in plaintext; enable TLS with --tls-ca (Config.TLS in Go)")
 	}
 
-	refusal, err := status.New(codes.Unauthenticated,
-		"cannot send a password to a remote host in plaintext; enable TLS with --tls-ca (Config.TLS in Go)").
-		WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: string(LoginFailed)})
+	header, err := l.header(ctx)
 	if err != nil {
-		return nil, err
+		// As from a node without signing keys, this reason means that a retry is safe and may succeed.
+		return nil, unsentCallError(codes.Unavailable, NoLeader, "cannot get a token: "+err.Error())
 	}
-	return nil, refusal.Err()
+	return map[string]string{"authorization": header}, nil
+}
+
+func unsentCallError(code codes.Code, reason Reason, message string) error {
+	refusal, err := status.New(code, message).WithDetails(&errdetails.ErrorInfo{Domain: errorDomain,
+		Reason: string(reason)})
+	if err != nil {
+		return err
+	}
+	return refusal.Err()
 }
 
 // RequireTransportSecurity implements credentials.PerRPCCredentials. It returns false to allow
 // plaintext on loopback addresses. GetRequestMetadata requires TLS for all other addresses.
-func (*basicAuth) RequireTransportSecurity() bool { return false }
+func (*login) RequireTransportSecurity() bool { return false }

@@ -167,7 +167,8 @@ func TestAuthRequiresTLSForRemoteNodes(t *testing.T) {
 		{"machine-1.example:7071", plain, false},
 		{"machine-1.example:7071", secure, true},
 	} {
-		l := &basicAuth{header: map[string]string{"authorization": "x"}, isLoopbackAddr: isLoopback(tt.addr)}
+		l := &login{header: func(context.Context) (string, error) { return "x", nil },
+			isLoopbackAddr: isLoopback(tt.addr)}
 		header, err := l.GetRequestMetadata(tt.ctx)
 		if (err == nil) != tt.passes || (len(header) > 0) != tt.passes {
 			t.Errorf("GetRequestMetadata() for %s = %v, %v, want credentials sent = %v",

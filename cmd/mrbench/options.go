@@ -177,7 +177,12 @@ func (o *options) openClient() (*client.Client, error) {
 		return nil, asUsageError(err)
 	}
 
-	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password,
+	token, err := o.login.TokenSource()
+	if err != nil {
+		return nil, asUsageError(err)
+	}
+
+	c, err := client.Open(client.Config{Addrs: addrs, TLS: secure, User: o.login.User, Password: password, Token: token,
 		UnreachableTimeout: o.unreachableTimeout(), DialOptions: o.dialOptions})
 	return c, asUsageError(err)
 }

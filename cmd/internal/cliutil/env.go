@@ -19,6 +19,7 @@ var (
 	TLSCertEnv       = declareEnv("TLS_CERT")
 	TLSKeyEnv        = declareEnv("TLS_KEY")
 	TLSServerNameEnv = declareEnv("TLS_SERVER_NAME")
+	TokenFileEnv     = declareEnv("TOKEN_FILE")
 	UserEnv          = declareEnv("USER")
 	PasswordEnv      = declareEnv("PASSWORD")
 	PasswordFileEnv  = declareEnv("PASSWORD_FILE")

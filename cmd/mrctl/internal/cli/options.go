@@ -139,7 +139,13 @@ func (o *Options) OpenTracedClient(ctx context.Context, tracer client.Tracer) (*
 		return nil, err
 	}
 
+	token, err := o.Login.TokenSource()
+	if err != nil {
+		return nil, UsageError(err)
+	}
+
 	cfg := client.Config{
+		Token:              token,
 		Addrs:              addrs,
 		TLS:                tlsConfig,
 		User:               o.Login.User,
@@ -207,7 +213,7 @@ func (o *Options) resolvePassword(ctx context.Context) (string, error) {
 // commands call it when the result is empty, because the cluster hides resources that the client
 // may not see.
 func (o *Options) WarnIfAnonymous(ctx context.Context, c *client.Client) {
-	if o.Login.User != "" || o.tls.Cert != "" {
+	if o.Login.User != "" || o.Login.TokenFile != "" || o.tls.Cert != "" {
 		return
 	}
 	if _, err := c.ListUsers(ctx); errors.Is(err, client.NotAllowed) {

@@ -117,6 +117,13 @@ func (c *Client) exchange(ctx context.Context, method, path string, body any) (s
 	if c.cfg.User != "" {
 		req.SetBasicAuth(c.cfg.User, c.cfg.Password)
 	}
+	if c.cfg.Token != nil {
+		token, err := c.cfg.Token(ctx)
+		if err != nil {
+			return 0, nil, err
+		}
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
 
 	resp, err := c.transport.RoundTrip(req)
 	if err != nil {

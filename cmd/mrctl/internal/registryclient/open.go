@@ -33,7 +33,8 @@ type Config struct {
 	URL            string
 	TLS            *tls.Config
 	User, Password string
-	Timeout        time.Duration // for each request
+	Token          func(context.Context) (string, error) // may be nil
+	Timeout        time.Duration                         // for each request
 }
 
 // BindFlag defines --registry.
@@ -57,6 +58,11 @@ func Open(ctx context.Context, o *cli.Options, registryURL string) (_ *Client, e
 	cfg.Password, err = o.LoginPassword(ctx)
 	if err != nil {
 		return nil, err
+	}
+
+	cfg.Token, err = o.Login.TokenSource()
+	if err != nil {
+		return nil, cli.UsageError(err)
 	}
 
 	cfg.URL = cmp.Or(registryURL, os.Getenv(cliutil.RegistryEnv))
@@ -129,8 +135,9 @@ func New(cfg Config) (*Client, error) {
 		err = errors.New("a registry URL must not contain credentials; use the flags for the user and password file")
 	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.ContainsAny(cfg.URL, "?#,"):
 		err = errors.New("invalid registry URL; pass one URL, such as http://node1:7091/registry")
-	case cfg.User != "" && u.Scheme == "http" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback():
-		err = fmt.Errorf("cannot send a password to %s without TLS; use an https URL", u.Host)
+	case (cfg.User != "" || cfg.Token != nil) && u.Scheme == "http" &&
+		u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback():
+		err = fmt.Errorf("cannot send a password or token to %s without TLS; use an https URL", u.Host)
 	}
 	if err != nil {
 		return nil, cli.UsageError(err)

@@ -19,7 +19,7 @@ import (
 func NewUserCommand(o *cli.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "user",
-		Short: "Manage users, passwords and quotas",
+		Short: "Manage users, passwords, groups and quotas",
 		Example: cli.FormatExamples(
 			"mrctl user create billing --read 'orders.*' --group billing",
 			"mrctl user list",
@@ -29,7 +29,7 @@ func NewUserCommand(o *cli.Options) *cobra.Command {
 	}
 
 	cmd.AddCommand(newUserCreateCommand(o), newUserListCommand(o), newUserDeleteCommand(o), newUserPasswordCommand(o),
-		newUserQuotaCommand(o))
+		newUserQuotaCommand(o), newUserGroupsCommand(o))
 	return cmd
 }
 
@@ -218,6 +218,7 @@ type userSummary struct {
 	SASLMechanisms []string `json:"mechanisms"` // empty for a user who logs in with a certificate
 	ACLCount       uint32   `json:"rules"`
 	Quota          quota    `json:"quota"`
+	Groups         []string `json:"member_of,omitempty"`
 }
 
 func newUserListCommand(o *cli.Options) *cobra.Command {
@@ -241,19 +242,19 @@ func newUserListCommand(o *cli.Options) *cobra.Command {
 				for _, u := range resp.GetUsers() {
 					lines = append(lines, userSummary{
 						u.GetName(), output.EmptyIfNil(u.GetMechanisms()), u.GetRules(),
-						effectiveQuota(u.GetQuota(), resp.GetQuota()),
+						effectiveQuota(u.GetQuota(), resp.GetQuota()), u.GetGroups(),
 					})
 				}
 
 				return o.PrintJSONOrText(cmd.OutOrStdout(), lines, func(w io.Writer) {
-					fmt.Fprintln(w, "NAME\tLOGS-IN-WITH\tRULES\tAPPENDS\tREADS")
+					fmt.Fprintln(w, "NAME\tLOGS-IN-WITH\tRULES\tAPPENDS\tREADS\tMEMBER-OF")
 					for _, l := range lines {
 						with := "password"
 						if len(l.SASLMechanisms) == 0 {
 							with = "certificate"
 						}
-						fmt.Fprintf(w, "%s\t%s\t%d\t%v\t%v\n", l.Name, with, l.ACLCount, l.Quota.ProduceLimit,
-							l.Quota.ConsumeLimit)
+						fmt.Fprintf(w, "%s\t%s\t%d\t%v\t%v\t%s\n", l.Name, with, l.ACLCount, l.Quota.ProduceLimit,
+							l.Quota.ConsumeLimit, formatGroups(l.Groups))
 					}
 				})
 			})
