@@ -64,7 +64,9 @@ func groupsOf(claims map[string]any, claim string) (*access.Groups, error) {
 	case nil:
 		return access.GroupsWithoutClaim(claim), nil
 	case string:
-		names = strings.Split(value, ",")
+		for name := range strings.SplitSeq(value, ",") {
+			names = append(names, strings.TrimSpace(name))
+		}
 	case []any:
 		for _, item := range value {
 			name, ok := item.(string)
@@ -78,8 +80,7 @@ func groupsOf(claims map[string]any, claim string) (*access.Groups, error) {
 	}
 
 	bytes := 0
-	for i, name := range names {
-		names[i] = strings.TrimSpace(name)
+	for _, name := range names {
 		bytes += len(name) + 1
 	}
 	if bytes > GroupBytesMax {
@@ -87,7 +88,7 @@ func groupsOf(claims map[string]any, claim string) (*access.Groups, error) {
 			len(names), claim, bytes, GroupBytesMax)
 	}
 
-	// No ACL can name an invalid group.
+	// No ACL can name an invalid group. Trimming a list's "admins " would give it the ACLs of another group.
 	names = slices.DeleteFunc(names, func(name string) bool { return metadata.ValidateGroupName(name) != nil })
 	return access.NewGroups(names), nil
 }

@@ -10,6 +10,7 @@ import (
 func TestGroupsOfClaim(t *testing.T) {
 	for _, test := range []struct{ claim, claims, want string }{
 		{"groups", `{"groups":["a","CN=b,DC=c","x*",""]}`, `["a" "CN=b,DC=c"]`},
+		{"groups", `{"groups":["a","admins "]}`, `["a"]`},
 		{"groups", `{"groups":"a, b"}`, `["a" "b"]`},
 		{"", `{"groups":["a"],"hasgroups":true}`, `[]`},
 		{"realm_access.roles", `{"realm_access":{"roles":["a"]}}`, `["a"]`},
