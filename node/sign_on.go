@@ -57,7 +57,8 @@ func (c *Config) validateOIDC(reportProblem func(string, ...any)) {
 	}
 }
 
-// initSignOn creates the console's sign-in, if it is configured. It needs the cluster ID.
+// initSignOn creates the console's sign-in, if it is configured. It runs when the cluster ID is known, but
+// before startActors sets self.
 func (s *securitySetup) initSignOn(context.Context) (err error) {
 	o := s.cfg.OIDC
 	if o.ClientID == "" {
@@ -71,7 +72,7 @@ func (s *securitySetup) initSignOn(context.Context) (err error) {
 
 	s.signOn, err = oidc.New(oidc.Config{
 		ConsoleURL: o.ConsoleURL, ClientID: o.ClientID, ClientSecret: o.ClientSecret, Scopes: scopes,
-		Issuer: s.cfg.OAuth.Issuer, ClusterID: s.self.Cluster, Tokens: s.oauthTokenChecker,
+		Issuer: s.cfg.OAuth.Issuer, ClusterID: s.identity().Cluster, Tokens: s.oauthTokenChecker,
 	})
 	return err
 }

@@ -85,7 +85,7 @@ func (p *loginPage) keepForm(w http.ResponseWriter, r *http.Request) {
 	for _, name := range slices.Sorted(maps.Keys(r.PostForm)) {
 		for _, value := range r.PostForm[name] {
 			field := formField{Name: name, Value: value, Type: "hidden"}
-			if strings.HasPrefix(name, "password") {
+			if strings.HasPrefix(name, "password") && value != "" {
 				field = formField{Name: name, Label: capitalize(strings.ReplaceAll(name, "_", " ")), Type: "password"}
 			}
 			p.Fields = append(p.Fields, field)

@@ -276,6 +276,8 @@ func TestSignInRejectsForgedRequests(t *testing.T) {
 	stateCookies := user.Jar.Cookies(console)
 	begin(other)
 	wantRefusal("foreign state", other, callback, "no sign-in with that state")
+	wantRefusal("unassigned user", other, begin(other)+"&error=access_denied",
+		"access_denied. Check that the provider lets this user sign in")
 
 	resp, page := user.request(callback, "")
 	if resp.Request.URL.String() != consoleURL+"/" || !strings.Contains(page, "(payments)") ||

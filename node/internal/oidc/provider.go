@@ -219,7 +219,15 @@ func (p *Provider) exchange(r *http.Request, s signIn) (none tokens.TokenIdentit
 }
 
 func (p *Provider) refusal(code, description string) error {
-	return fmt.Errorf("the identity provider has refused the sign-in: %.80s: %.300s. Check --oidc-client-id, "+
-		"--oidc-client-secret-file, --oidc-scopes, and that the client has the redirect address %s",
-		code, strings.ReplaceAll(description, p.cfg.ClientSecret, "(secret)"), p.cfg.ConsoleURL+CallbackPath)
+	cause := fmt.Sprintf("%.80s", code)
+	if description != "" {
+		cause += fmt.Sprintf(" (%.300s)", strings.ReplaceAll(description, p.cfg.ClientSecret, "(secret)"))
+	}
+
+	remedy := "Check --oidc-client-id, --oidc-client-secret-file, --oidc-scopes, and that the client has the " +
+		"redirect address " + p.cfg.ConsoleURL + CallbackPath
+	if code == "access_denied" { // the user has canceled, or is not assigned to the application
+		remedy = "Check that the provider lets this user sign in to the client " + p.cfg.ClientID
+	}
+	return fmt.Errorf("the identity provider has refused the sign-in: %s. %s", cause, remedy)
 }
