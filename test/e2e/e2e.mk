@@ -2,7 +2,7 @@
 
 ##@ End-to-end tests
 
-.PHONY: test-jaeger test-s3 test-console test-examples jaeger demo
+.PHONY: test-jaeger test-s3 test-console test-sign-on test-examples jaeger demo
 
 jaeger: deps bin/jaeger ## run Jaeger on loopback: OTLP on port 4317, query API on 16686 (the first build takes minutes)
 	@echo "multiraftd start ... --otlp-endpoint http://127.0.0.1:4317; then mrctl trace ID --jaeger http://127.0.0.1:16686"
@@ -43,6 +43,16 @@ test-console: build deps ## test the web console in headless Chromium (PICTURES=
 	@test/tools/need chromium=chromium
 	$(if $(PICTURES),@mkdir -p $(PICTURES))
 	CONSOLE_TEST_BIN=$(CURDIR)/bin CONSOLE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 15m -v $(if $(SHORT),-short) ./test/e2e/console $(ARGS)
+
+test-sign-on: build deps bin/signon/node/checked bin/signon/client.py ## test single sign-on with oidc-provider, Chromium and confluent-kafka (30 seconds; PICTURES=DIR saves screenshots)
+	@test/tools/need chromium=chromium
+	$(if $(PICTURES),@mkdir -p $(PICTURES))
+	SIGN_ON_TEST_BIN=$(CURDIR)/bin CONSOLE_TEST_BIN=$(CURDIR)/bin CONSOLE_TEST_PICTURES=$(abspath $(PICTURES)) go test -count=1 -timeout 10m -v -run SignOn ./test/e2e/console $(ARGS)
+
+bin/signon/client.py: test/tools/signon/client.py | bin/registry/python/checked
+	cd bin/registry/python && bin/ruff check $(CURDIR)/$< && bin/ruff format --check $(CURDIR)/$< && bin/mypy $(CURDIR)/$<
+	@mkdir -p $(@D)
+	cp $< $@
 
 test-examples: build deps bin/examples/checked ## run the programs in examples/ in a module outside the repository
 	EXAMPLES_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m ./test/e2e/examples $(ARGS)

@@ -43,7 +43,8 @@ bin/survival/python/checked bin/registry/python/checked:
 
 bin/survival/node/checked: $(wildcard $(DRIVERS)/node/*)
 bin/registry/node/checked: $(wildcard test/tools/registry/node/*)
-bin/survival/node/checked bin/registry/node/checked:
+bin/signon/node/checked: $(wildcard test/tools/signon/node/*)
+bin/survival/node/checked bin/registry/node/checked bin/signon/node/checked:
 	@test/tools/need node=nodejs npm=npm
 	@mkdir -p $(@D)
 	cp $^ $(@D)

@@ -3,6 +3,6 @@
 // user-supplied name and record. Every console action is tried as a denied user and as an allowed
 // user, with authorization both enabled and disabled.
 //
-// The package has only tests, which `make test-console` runs. If CONSOLE_TEST_PICTURES names a directory,
-// screenshots are saved there.
+// The package has only tests, which `make test-console` runs. `make test-sign-on` runs those that need an
+// identity provider. If CONSOLE_TEST_PICTURES names a directory, screenshots are saved there.
 package console

@@ -43,6 +43,7 @@ type fixture struct {
 	browserErrors         []string       // errors that the browser has reported
 	transferredBytesByURL map[string]int // bytes transferred per URL; -1 if unknown
 	urlByRequestID        map[string]string
+	pausedRequestByEvent  map[string]string // ID of the request in the latest event of the Fetch domain
 }
 
 // newFixture starts three nodes. If secure is set, they use TLS and authorization, and the client
@@ -55,7 +56,10 @@ func newFixture(t *testing.T, secure bool, options ...func(*localcluster.Config)
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
-	r := &fixture{T: t, ctx: ctx, transferredBytesByURL: map[string]int{}, urlByRequestID: map[string]string{}}
+	r := &fixture{
+		T: t, ctx: ctx, transferredBytesByURL: map[string]int{}, urlByRequestID: map[string]string{},
+		pausedRequestByEvent: map[string]string{},
+	}
 	clusterConfig := localcluster.Config{
 		Bin:       bin,
 		Dir:       t.TempDir(),
@@ -147,6 +151,10 @@ func (r *fixture) handleDevToolsEvent(method string, params json.RawMessage) {
 		if json.Unmarshal(params, &p) == nil {
 			r.urlByRequestID[p.RequestID] = p.Request.URL
 			r.transferredBytesByURL[p.Request.URL] = -1
+		}
+	case "Fetch.requestPaused", "Fetch.authRequired":
+		if json.Unmarshal(params, &p) == nil {
+			r.pausedRequestByEvent[method] = p.RequestID
 		}
 	case "Network.loadingFinished":
 		if json.Unmarshal(params, &p) == nil {
