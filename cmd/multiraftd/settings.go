@@ -341,7 +341,7 @@ var allSettings = append([]settingDefinition{
 			"console's sessions, so changing it signs all users out."},
 	{name: "oidc-scopes", defaultValue: "openid,profile,email", isList: true,
 		flagUsage:       "scopes that the web console requests from the identity provider",
-		docsDescription: "Some providers send the groups only for a further scope, such as Okta's `groups`."},
+		docsDescription: "Add a scope if the provider sends the groups claim only for that scope."},
 	{name: "tls-optional", defaultValue: "false", isBool: true,
 		flagUsage: "accept plaintext as well as TLS, while migrating a cluster to TLS",
 		docsDescription: "With `tls-optional`, every TLS listener of the node also accepts plaintext " +
