@@ -370,7 +370,6 @@ func TestStreamsResumeWithNextToken(t *testing.T) {
 		if err != nil || record.Offset != offset {
 			t.Fatalf("Next() = offset %d, %v, want offset %d", record.Offset, err, offset)
 		}
-		time.Sleep(10 * time.Millisecond)
 	}
 
 	groups.Store("contractors")

@@ -18,7 +18,8 @@ func (c *cluster) ageSession(b browser, age time.Duration) {
 	c.t.Helper()
 	status, err := c.admin.ClusterStatus(c.ctx)
 	testkit.Must(c.t, err)
-	p, err := oidc.New(oidc.Config{ConsoleURL: consoleURL, ClientSecret: clientSecret, ClusterID: status.GetClusterId()})
+	cfg := oidc.Config{ConsoleURL: consoleURL, ClientSecret: clientSecret, ClusterID: status.GetClusterId()}
+	p, err := oidc.New(cfg)
 	testkit.Must(c.t, err)
 
 	r, w := httptest.NewRequest(http.MethodGet, consoleURL, nil), httptest.NewRecorder()

@@ -142,7 +142,8 @@ func (c *ClusterView) distinguishedNameNotes() []*multiraftv1.HealthReason {
 	var list FindingList
 	for _, r := range c.meta.Access().Rules().List() {
 		if _, ok := acl.DistinguishedNameOf(r.Principal); ok && metadata.ReasonACLNeverMatches(r) == "" {
-			list.Add("an ACL will begin to apply after mrctl cluster finalize: "+quote.Printable(r.String()),
+			list.Add(fmt.Sprintf("an ACL will begin to apply after mrctl cluster finalize: %s",
+				quote.Printable(r.String())),
 				"until then, a certificate matches only by its common name, and this ACL has no effect on it",
 				"if you do not want the ACL, run: "+removeACLCommand(r))
 		}
