@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -57,6 +58,9 @@ func (s *AccessAdmin) commitAccessChange(
 			!s.deps.Backend.Version().Has(raftcore.FeatureSubjectACLs) {
 			return nil, request.NeedsUpgrade(s.deps.Backend, featureNameSubjectACLs, raftcore.FeatureSubjectACLs)
 		}
+		if namesGroup(c) && !s.deps.Backend.Version().Has(raftcore.FeatureGroupPrincipals) {
+			return nil, errGroupsNeedUpgrade(s.deps.Backend)
+		}
 
 		revision := before.Revision()
 		c.Revision = &revision
@@ -105,6 +109,13 @@ func (s *AccessAdmin) changeAccessAndWait(ctx context.Context, change func() (re
 
 func isTransactionalIDRule(r *metav1.Rule) bool { return r.GetKind() == uint32(acl.TransactionalID) }
 func isSubjectRule(r *metav1.Rule) bool         { return r.GetKind() == uint32(acl.Subject) }
+
+// namesGroup reports whether a change stores an ACL for a group, or a user who is in one.
+func namesGroup(c *metav1.ChangeAccess) bool {
+	isForGroup := func(r *metav1.Rule) bool { return strings.HasPrefix(r.GetPrincipal(), acl.GroupPrefix) }
+	return slices.ContainsFunc(c.GetRules(), isForGroup) ||
+		slices.ContainsFunc(c.GetUsers(), func(u *metav1.User) bool { return len(u.GetGroups()) > 0 })
+}
 
 // runAccessChangeOnLeader runs a request that modifies users or ACLs on the metadata leader. If
 // this node is the leader, it calls serveLocally. Otherwise it forwards req.
