@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
@@ -28,7 +29,7 @@ func (e mergedSettings) applyAuthSettings(cfg *node.Config) (problems []string) 
 	cfg.OAuth.Keys, cfg.OAuth.Issuer = e.Text("oauth-keys"), e.Text("oauth-issuer")
 	cfg.OAuth.Audience, cfg.OAuth.UserClaim = e.Text("oauth-audience"), e.Text("oauth-user-claim")
 	cfg.OAuth.GroupsClaim = e.Text("oauth-groups-claim")
-	cfg.Admins, cfg.User = joinDistinguishedNames(e.commaSeparatedValues("admins")), e.Text("user")
+	cfg.Admins, cfg.User = splitPrincipals(e.Text("admins")), e.Text("user")
 	if err := e.applyOIDCSettings(&cfg.OIDC); err != nil {
 		problems = append(problems, err.Error())
 	}
@@ -67,15 +68,34 @@ func (e mergedSettings) applyOIDCSettings(cfg *node.OIDCConfig) (err error) {
 	return nil
 }
 
-// joinDistinguishedNames rejoins a principal such as User:CN=root,O=Shop that was split at its commas.
-func joinDistinguishedNames(parts []string) (principals []string) {
-	for _, part := range parts {
-		attribute, _, hasValue := strings.Cut(part, "=")
-		if n := len(principals); n > 0 && hasValue && !strings.Contains(attribute, ":") {
-			principals[n-1] += "," + part
-			continue
+// attributeStartPattern matches the start of an attribute in a distinguished name.
+var attributeStartPattern = regexp.MustCompile(`^ *[\w.]+ *=`)
+
+// splitPrincipals splits a list at its commas, except those in a distinguished name such as
+// User:CN=root,O=Shop\, Inc.
+func splitPrincipals(list string) (principals []string) {
+	if list == "" {
+		return nil
+	}
+
+	for part := range strings.SplitSeq(list, ",") {
+		if last := len(principals) - 1; last >= 0 && continuesDistinguishedName(principals[last], part) {
+			principals[last] += "," + part
+		} else {
+			principals = append(principals, part)
 		}
-		principals = append(principals, part)
+	}
+
+	for i := range principals {
+		principals[i] = strings.TrimSpace(principals[i])
 	}
 	return principals
+}
+
+// continuesDistinguishedName reports whether the comma between before and after is escaped or quoted, or
+// separates two attributes.
+func continuesDistinguishedName(before, after string) bool {
+	unescaped := strings.NewReplacer(`\\`, "", `\"`, "").Replace(before)
+	isInValue := strings.HasSuffix(unescaped, `\`) || strings.Count(unescaped, `"`)%2 == 1
+	return strings.Contains(before, "=") && (isInValue || attributeStartPattern.MatchString(after))
 }
