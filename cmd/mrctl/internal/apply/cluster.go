@@ -22,12 +22,13 @@ type clusterState struct {
 	// are leaving.
 	usableNodeCount, drainingNodeCount uint32
 
-	topics   map[string]*multiraftv1.TopicSummary
-	queues   map[string]*multiraftv1.Queue
-	subjects map[string]liveSubject
-	users    map[string]liveUser
-	quotas   quotaspec.Table
-	defaults settings.ClusterDefaults
+	topics     map[string]*multiraftv1.TopicSummary
+	queues     map[string]*multiraftv1.Queue
+	subjects   map[string]liveSubject
+	users      map[string]liveUser
+	userGroups map[string]liveUser
+	quotas     quotaspec.Table
+	defaults   settings.ClusterDefaults
 }
 
 // liveUser describes a principal, which can have ACLs even if no such user exists.
@@ -95,7 +96,7 @@ func (s *clusterState) readQueues(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// readUsers reads the users, their ACLs and the quotas.
+// readUsers reads the users, their groups, all ACLs and the quotas.
 func (s *clusterState) readUsers(ctx context.Context, c *client.Client) error {
 	list, err := c.ListUsers(ctx)
 	if err != nil {
@@ -107,21 +108,38 @@ func (s *clusterState) readUsers(ctx context.Context, c *client.Client) error {
 		return err
 	}
 
-	users := groupACLsByUser(acls)
+	s.users, s.userGroups = groupACLsByName(kindUser, acls), groupACLsByName(kindUserGroup, acls)
 	for _, summary := range list.GetUsers() {
-		u := users[summary.GetName()]
+		u := s.users[summary.GetName()]
 		u.exists = true
-		users[summary.GetName()] = u
+		u.permissions = union(u.permissions, membershipsOf(summary.GetGroups()))
+		s.users[summary.GetName()] = u
 	}
 
-	s.users, s.quotas = users, quotaspec.NewTable(list)
+	s.quotas = quotaspec.NewTable(list)
 	return nil
 }
 
-func groupACLsByUser(acls []*multiraftv1.AccessRule) map[string]liveUser {
+// readMemberships returns the current memberships of one user, sorted.
+func readMemberships(ctx context.Context, c *client.Client, user string) ([]permission, error) {
+	list, err := c.ListUsers(ctx)
+	for _, summary := range list.GetUsers() {
+		if summary.GetName() == user {
+			return union(membershipsOf(summary.GetGroups()), nil), nil
+		}
+	}
+	return nil, err
+}
+
+// groupACLsByName returns the ACLs of each principal of kindUser or of kindUserGroup.
+func groupACLsByName(kind string, acls []*multiraftv1.AccessRule) map[string]liveUser {
 	users := map[string]liveUser{}
 	for _, r := range acls {
-		name := strings.TrimPrefix(r.GetPrincipal(), "User:")
+		name, isOfKind := strings.CutPrefix(r.GetPrincipal(), principalOf(kind, ""))
+		if !isOfKind {
+			continue
+		}
+
 		u := users[name]
 		if p, ok := permissionOf(r); ok {
 			u.permissions = append(u.permissions, p)
@@ -138,7 +156,7 @@ func groupACLsByUser(acls []*multiraftv1.AccessRule) map[string]liveUser {
 	return users
 }
 
-// hasOnly reports whether all ACLs of the user are among the given permissions.
+// hasOnly reports whether all ACLs and memberships of the user are among the given permissions.
 func (u liveUser) hasOnly(permissions []permission) bool {
 	return u.otherACLCount == 0 && len(difference(u.permissions, permissions)) == 0
 }

@@ -48,6 +48,11 @@ or JSON file describes them. If FILE is -, the file is read from stdin.
       read: [orders]
       write: ["invoices.*"]
       groups: [billing]
+      memberOf: [payments]
+  userGroups:
+    - {name: payments, read: ["payments.*"]}
+
+"groups" lists consumer groups. "memberOf" and "userGroups" refer to groups of users.
 
 mrctl applies only what has changed in the file since the last run, which it records in
 the topic ` + RecordTopic + `. It reports changes that were made by hand, and keeps them,

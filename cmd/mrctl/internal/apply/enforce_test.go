@@ -45,8 +45,8 @@ quotas: [{eachUser: true, request_percentage: 50}]`
 			Group: "q", Settings: map[string]string{"share.delivery.count.limit": "9"},
 		}))
 		testkit.Must(t, c.Queues().Delete(ctx, "lost"))
-		must(c.ChangeRules(ctx, toACLs("shop", []permission{"read topic:extra"}),
-			toACLs("shop", []permission{"read topic:orders"})))
+		must(c.ChangeRules(ctx, toACLs("User:shop", []permission{"read topic:extra"}),
+			toACLs("User:shop", []permission{"read topic:orders"})))
 		must(c.DeleteUser(ctx, "left"))
 		testkit.Must(t, c.AlterQuota(ctx, quotaspec.Change{
 			Entity: quotaspec.Entity{HasUser: true},

@@ -21,7 +21,7 @@ var (
 	errBootstrapping = errors.New("the cluster is still bootstrapping: no node is registered yet")
 	errLeaseHeld     = errors.New("another run of mrctl apply is in progress")
 	errLeaseExpired  = errors.New("the run stalled for so long that another run of mrctl apply may have started")
-	errUserChanged   = errors.New("the user's ACLs changed during the run")
+	errUserChanged   = errors.New("the user's ACLs or groups changed during the run")
 )
 
 // refusedError makes an error match ErrRefused without changing its message.

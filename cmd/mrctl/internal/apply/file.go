@@ -26,6 +26,7 @@ const (
 	topicsMax     = 10_000
 	queuesMax     = 1000
 	schemasMax    = 1000
+	userGroupsMax = 10_000
 	// userPermissionsMax keeps a user's entry in the record below 1 MiB.
 	userPermissionsMax = 1000
 )
@@ -36,6 +37,7 @@ type File struct {
 	queues          []*queueSpec
 	schemas         []*schemaSpec
 	users           []*userSpec
+	userGroups      []*userSpec
 	quotas          []quotaSpec
 	defaults        settings.ClusterDefaults // with normalized values
 	defaultReplicas uint32                   // 0 if absent
@@ -53,13 +55,6 @@ type topicSpec struct {
 	// ignoresRetention is true if the cleanup policy makes the retention time ineffective.
 	ignoresRetention bool
 	err              error // why the values are invalid
-}
-
-// userSpec is a user in the file.
-type userSpec struct {
-	name, passwordFile string
-	permissions        []permission // sorted and distinct
-	err                error        // why the values are invalid
 }
 
 // Load reads and parses the file at path, or stdin if path is "-", and the schemas that it names. An
@@ -114,8 +109,8 @@ func (f *File) checkReport() *Report {
 	for _, q := range f.queues {
 		report.add(Result{Kind: kindQueue, Name: q.name}, q.err)
 	}
-	for _, u := range f.users {
-		report.add(Result{Kind: kindUser, Name: u.name}, u.err)
+	for _, u := range slices.Concat(f.userGroups, f.users) {
+		report.add(Result{Kind: u.kind, Name: u.name}, u.err)
 	}
 	return report
 }
@@ -133,8 +128,8 @@ func parseFile(data []byte) (*File, error) {
 	}
 
 	r := &fileReader{lineByItem: map[string]int{}}
-	fields := r.mapping(root, "the file", "topics", "queues", "schemas", "users", "quotas", "defaults",
-		"defaultReplicas")
+	fields := r.mapping(root, "the file", "topics", "queues", "schemas", "users", "userGroups", "quotas",
+		"defaults", "defaultReplicas")
 	f := &File{isBlank: root == nil, defaultReplicas: r.count(fields["defaultReplicas"], "defaultReplicas")}
 	if f.defaultReplicas > metadata.ReplicasMax {
 		r.failf(fields["defaultReplicas"], "defaultReplicas is %d, but must be 1 to %d", f.defaultReplicas,
@@ -154,6 +149,9 @@ func parseFile(data []byte) (*File, error) {
 
 	for _, n := range r.list(fields["users"], "users", metadata.UsersMax) {
 		f.users = append(f.users, r.readUser(n))
+	}
+	for _, n := range r.list(fields["userGroups"], "userGroups", userGroupsMax) {
+		f.userGroups = append(f.userGroups, r.readUserGroup(n))
 	}
 
 	for _, n := range r.list(fields["quotas"], "quotas", metadata.ClientQuotasMax) {
@@ -282,49 +280,6 @@ func (t *topicSpec) normalize() error {
 	t.ignoresRetention = t.retention > 0 && !metadata.CleanupPolicyOf(config).Delete
 	if t.ignoresRetention {
 		t.retention = 0
-	}
-	return nil
-}
-
-func (r *fileReader) readUser(n *yaml.Node) *userSpec {
-	fields := r.mapping(n, "a user", "name", "passwordFile", "read", "write", "groups")
-	u := &userSpec{
-		name:         r.readName(n, fields["name"], kindUser),
-		passwordFile: r.text(fields["passwordFile"], "passwordFile"),
-	}
-	for _, list := range permissionLists {
-		for _, pattern := range r.list(fields[list.key], list.key, userPermissionsMax) {
-			u.permissions = append(u.permissions, permission(list.prefix+r.text(pattern, "an item of "+list.key)))
-		}
-	}
-
-	r.permissionCount += len(u.permissions)
-	if r.permissionCount > metadata.RulesMax {
-		r.failf(n, "the file has more than %d permissions, which is the limit of a cluster", metadata.RulesMax)
-	}
-
-	u.permissions = union(u.permissions, nil)
-	if err := u.validate(); err != nil {
-		u.err = refusedError{fmt.Errorf("line %d: %w", n.Line, err)}
-	}
-	return u
-}
-
-func (u *userSpec) validate() error {
-	if err := metadata.ValidateUserName(u.name); err != nil {
-		return err
-	}
-	if u.passwordFile == "" {
-		return errors.New("passwordFile is missing")
-	}
-	if len(u.permissions) > userPermissionsMax {
-		return fmt.Errorf("the user has %d permissions, but the limit is %d", len(u.permissions), userPermissionsMax)
-	}
-
-	for _, p := range u.permissions {
-		if err := p.validate(u.name); err != nil {
-			return fmt.Errorf("invalid permission %.80q: %w", p, err)
-		}
 	}
 	return nil
 }

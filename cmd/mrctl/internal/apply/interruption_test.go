@@ -164,7 +164,7 @@ func TestApplyPlansAgainAfterConflict(t *testing.T) {
 
 		interfere := sync.OnceFunc(func() {
 			testkit.Must(t, f.client.CreateUser(t.Context(), "new", "two"))
-			_, err := f.client.ChangeRules(t.Context(), toACLs("old", []permission{"read topic:a"}), nil)
+			_, err := f.client.ChangeRules(t.Context(), toACLs("User:old", []permission{"read topic:a"}), nil)
 			testkit.Must(t, err)
 		})
 		r := f.runWith(t.Context(), beforeCall(func(method string) error {

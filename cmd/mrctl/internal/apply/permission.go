@@ -12,23 +12,66 @@ import (
 
 // permission is an allow ACL without its principal, such as "read topic:orders.*". Each pattern in
 // the file is exactly one ACL. The describe permission that read and write imply is not stored.
+//
+// A user's membership of a group is a permission too, because it is recorded, granted and revoked by the
+// same rules. It has no ACL.
 type permission string
 
-// permissionLists maps the keys of a user in the file to the permissions that they grant.
+const membershipPrefix = "membership of " + acl.GroupPrefix
+
+func membershipsOf(groups []string) (memberships []permission) {
+	for _, group := range groups {
+		memberships = append(memberships, permission(membershipPrefix+group))
+	}
+	return memberships
+}
+
+func (p permission) isMembership() bool { return strings.HasPrefix(string(p), membershipPrefix) }
+
+// splitMemberships separates the memberships from the permissions that are ACLs.
+func splitMemberships(permissions []permission) (memberships, others []permission) {
+	for _, p := range permissions {
+		if p.isMembership() {
+			memberships = append(memberships, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+	return memberships, others
+}
+
+func groupsOf(memberships []permission) (groups []string) {
+	for _, p := range memberships {
+		groups = append(groups, strings.TrimPrefix(string(p), membershipPrefix))
+	}
+	return groups
+}
+
+// principalOf returns the principal of an item of kindUser or kindUserGroup.
+func principalOf(kind, name string) string {
+	if kind == kindUserGroup {
+		return acl.GroupPrefix + name
+	}
+	return metadata.PrincipalOf(name)
+}
+
+// permissionLists maps the keys of a user or group in the file to the permissions that they grant.
 var permissionLists = []struct{ key, prefix string }{
 	{"read", "read topic:"},
 	{"write", "write topic:"},
 	{"groups", "read group:"},
 }
 
-func (p permission) toACL(user string) *multiraftv1.AccessRule {
+func (p permission) toACL(principal string) *multiraftv1.AccessRule {
 	operation, resource, _ := strings.Cut(string(p), " ")
-	return client.Allow(user, operation, resource)
+	r := client.Allow("", operation, resource)
+	r.Principal = principal
+	return r
 }
 
-func toACLs(user string, permissions []permission) (acls []*multiraftv1.AccessRule) {
+func toACLs(principal string, permissions []permission) (acls []*multiraftv1.AccessRule) {
 	for _, p := range permissions {
-		acls = append(acls, p.toACL(user))
+		acls = append(acls, p.toACL(principal))
 	}
 	return acls
 }
@@ -54,9 +97,13 @@ func permissionOf(r *multiraftv1.AccessRule) (p permission, ok bool) {
 	return "", false
 }
 
-// validate checks the permission as a node checks a new ACL.
-func (p permission) validate(user string) error {
-	r := p.toACL(user)
+// validate checks the permission as a node checks a new ACL or membership.
+func (p permission) validate(principal string) error {
+	if group, ok := strings.CutPrefix(string(p), membershipPrefix); ok {
+		return metadata.ValidateGroupName(group)
+	}
+
+	r := p.toACL(principal)
 	operation, _ := acl.ParseOperation(r.GetOperation()) // permissionLists has only valid names
 	kind, _ := acl.ParseResourceType(r.GetKind())
 	rule := acl.Rule{
@@ -73,7 +120,12 @@ func (p permission) validate(user string) error {
 	return err
 }
 
-func (p permission) coversRecordTopic() bool {
+// mayCoverRecordTopic is true for every membership, because any group may be in the nodes' --admins.
+func (p permission) mayCoverRecordTopic() bool {
+	if p.isMembership() {
+		return true
+	}
+
 	r := p.toACL("")
 	return r.GetKind() == "topic" && (r.GetName() == acl.AnyName || r.GetName() == RecordTopic ||
 		r.GetPrefixed() && strings.HasPrefix(RecordTopic, r.GetName()))

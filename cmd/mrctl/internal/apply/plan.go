@@ -72,8 +72,8 @@ type planner struct {
 	defaults settings.ClusterDefaults
 }
 
-// plan returns the defaults, topics, schemas, queues, users and then the quotas. Items that have left
-// the file follow the others of their kind.
+// plan returns the defaults, topics, schemas, queues, groups, users and then the quotas. Items that have
+// left the file follow the others of their kind.
 func (p *planner) plan() (items []*item, err error) {
 	if err := p.checkReplacement(); err != nil {
 		return nil, err
@@ -92,17 +92,7 @@ func (p *planner) plan() (items []*item, err error) {
 		items = append(items, p.planRemovedTopic(name))
 	}
 
-	items = slices.Concat(items, p.planSchemas(), p.planQueues())
-
-	removedUsers := maps.Clone(p.record.users)
-	for _, u := range p.file.users {
-		items = append(items, p.planUser(u))
-		delete(removedUsers, u.name)
-	}
-	for _, name := range slices.Sorted(maps.Keys(removedUsers)) {
-		items = append(items, p.planRemovedUser(name))
-	}
-	return append(items, p.planQuotas()...), nil
+	return slices.Concat(items, p.planSchemas(), p.planQueues(), p.planPrincipals(), p.planQuotas()), nil
 }
 
 // isAdopting reports whether this is a first run that changes nothing that exists.

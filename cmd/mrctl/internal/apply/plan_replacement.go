@@ -68,6 +68,7 @@ func (r *record) labels() (labels []string) {
 	add(kindQueue, slices.Collect(maps.Keys(r.queues)))
 	add(kindSchema, slices.Collect(maps.Keys(r.schemas)))
 	add(kindUser, slices.Collect(maps.Keys(r.users)))
+	add(kindUserGroup, slices.Collect(maps.Keys(r.userGroups)))
 	add(kindQuota, slices.Collect(maps.Keys(r.quotas)))
 	if r.defaults != nil {
 		add(defaultLabel, r.defaults.changedKeys(nil))
@@ -88,8 +89,8 @@ func (f *File) labels() (labels []string) {
 	for _, s := range f.schemas {
 		labels = append(labels, kindSchema+" "+s.subject)
 	}
-	for _, u := range f.users {
-		labels = append(labels, kindUser+" "+u.name)
+	for _, u := range slices.Concat(f.userGroups, f.users) {
+		labels = append(labels, u.kind+" "+u.name)
 	}
 	for _, q := range f.quotas {
 		labels = append(labels, kindQuota+" "+q.entity.String())

@@ -171,7 +171,7 @@ func clusterWithUser(topics string) *clusterState {
 		}
 	}
 
-	user := groupACLsByUser(acls)["x"]
+	user := groupACLsByName(kindUser, acls)["x"]
 	user.exists = true
 	state := &clusterState{users: map[string]liveUser{"x": user}}
 	if strings.Contains(topics, "+quota") {
@@ -211,9 +211,9 @@ func TestPlanUser(t *testing.T) {
 			runs: []run{created, {absent, readA}, {"", absent}}, want: "did not create it",
 		},
 		"removed":            {runs: []run{created, {"a", absent}}, want: "revoke read topic:a|delete"},
-		"removed, other ACL": {runs: []run{created, {"a b", absent}}, want: "revoke read topic:a|has a quota or ACLs"},
-		"removed, deny ACL":  {runs: []run{created, {"a +deny", absent}}, want: "revoke|has a quota or ACLs"},
-		"removed, quota":     {runs: []run{created, {"a +quota", absent}}, want: "revoke|has a quota or ACLs"},
+		"removed, other ACL": {runs: []run{created, {"a b", absent}}, want: "revoke read topic:a|has a quota, ACLs or"},
+		"removed, deny ACL":  {runs: []run{created, {"a +deny", absent}}, want: "revoke|has a quota, ACLs or"},
+		"removed, quota":     {runs: []run{created, {"a +quota", absent}}, want: "revoke|has a quota, ACLs or"},
 		"first run":          {runs: []run{{"b", readA}}, want: "not granted again|did not grant it"},
 		"second run":         {runs: []run{{"", readA}, {"", readA}}, want: "not granted again"},
 		"adopted, removed":   {runs: []run{{"a", readA}, {"a", absent}}, want: "revoke read topic:a|did not create"},
@@ -246,11 +246,11 @@ func TestPermissionOfOtherACLs(t *testing.T) {
 	literalStar := client.Allow("x", "read", "group:a")
 	literalStar.Name = "a*"
 
-	user := groupACLsByUser([]*multiraftv1.AccessRule{
+	user := groupACLsByName(kindUser, []*multiraftv1.AccessRule{
 		withHost, literalStar, client.Allow("x", "alter", "cluster"), client.Allow("x", "read", "topic:*"),
 	})["x"]
 	if user.otherACLCount != 3 || !slices.Equal(user.permissions, []permission{"read topic:*"}) {
-		t.Errorf("groupACLsByUser() = %+v, want read topic:* and 3 other ACLs", user)
+		t.Errorf("groupACLsByName() = %+v, want read topic:* and 3 other ACLs", user)
 	}
 }
 

@@ -1,23 +1,42 @@
 package apply
 
 import (
-	"context"
+	"maps"
 	"slices"
 
-	"github.com/multiraftd/multiraftd/client"
-	"github.com/multiraftd/multiraftd/cmd/internal/cliutil"
 	"github.com/multiraftd/multiraftd/internal/aclspec"
-	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
-func (p *planner) planUser(u *userSpec) *item {
-	entry := p.record.users[u.name]
-	it := &item{kind: kindUser, name: u.name, previous: encodeEntry(entry)}
+// planPrincipals plans the groups before the users, and the removed groups last. A user's clients then keep
+// running while a permission moves from the user to a group, or from a removed group to the user.
+func (p *planner) planPrincipals() (items []*item) {
+	removedGroups, removedUsers := maps.Clone(p.record.userGroups), maps.Clone(p.record.users)
+	for _, g := range p.file.userGroups {
+		live := p.cluster.userGroups[g.name]
+		live.exists = true // a group is only a name, and is never created
+		items = append(items, p.planPrincipal(g, p.record.userGroups[g.name], live))
+		delete(removedGroups, g.name)
+	}
+	for _, u := range p.file.users {
+		items = append(items, p.planPrincipal(u, p.record.users[u.name], p.cluster.users[u.name]))
+		delete(removedUsers, u.name)
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(removedUsers)) {
+		items = append(items, p.planRemovedUser(name))
+	}
+	for _, name := range slices.Sorted(maps.Keys(removedGroups)) {
+		items = append(items, p.planRemovedUserGroup(name))
+	}
+	return items
+}
+
+func (p *planner) planPrincipal(u *userSpec, entry *userEntry, live liveUser) *item {
+	it := &item{kind: u.kind, name: u.name, previous: encodeEntry(entry)}
 	if entry == nil {
 		entry = &userEntry{AwaitsFirstRun: p.isAdopting()}
 	}
 
-	live := p.cluster.users[u.name]
 	if u.err != nil {
 		it.refuse(u.err)
 		if entry.AwaitsFirstRun && live.exists {
@@ -26,8 +45,9 @@ func (p *planner) planUser(u *userSpec) *item {
 		return it
 	}
 
-	for _, permission := range difference(u.permissions, entry.Listed) {
-		if warning := aclspec.ResourceWarning(permission.toACL(u.name)); warning != "" {
+	_, newACLs := splitMemberships(difference(u.permissions, entry.Listed))
+	for _, permission := range newACLs {
+		if warning := aclspec.ResourceWarning(permission.toACL(u.principal())); warning != "" {
 			it.notef("%s", warning)
 		}
 	}
@@ -54,17 +74,7 @@ func (p *planner) planUserCreation(it *item, u *userSpec, entry *userEntry, live
 	grant := difference(u.permissions, live.permissions)
 	owned := union(entry.Owned, grant)
 
-	it.steps = append(changeACLs(u.name, nil, revoke), step{
-		changes: append([]string{"create"}, describeACLChanges(grant, nil)...),
-		run: func(ctx context.Context, c *client.Client) error {
-			password, err := cliutil.ReadPasswordFile(u.passwordFile)
-			if err != nil {
-				return refusedError{err}
-			}
-			return c.CreateUser(ctx, u.name, password, toACLs(u.name, grant)...)
-		},
-	})
-
+	it.steps = append(changePermissions(it, nil, revoke), createUser(it, u, grant)...)
 	it.intent = encodeEntry(&userEntry{Owned: owned, Created: true})
 	it.final = encodeEntry(&userEntry{
 		PasswordFile: u.passwordFile,
@@ -91,7 +101,7 @@ func (p *planner) planUserChanges(it *item, u *userSpec, entry *userEntry, live 
 
 	revoke, kept := p.planRevocation(it, difference(entry.Owned, u.permissions), live)
 	noteForeignACLs(it, live, union(u.permissions, entry.Owned))
-	it.steps = changeACLs(u.name, grant, revoke)
+	it.steps = changePermissions(it, grant, revoke)
 
 	intent := userEntry{
 		PasswordFile: entry.PasswordFile,
@@ -134,14 +144,14 @@ func (p *planner) planRemovedUser(name string) *item {
 	case !entry.Created:
 		it.notef(keptBecause + "mrctl apply did not create it")
 	case p.hasForeignQuota(name) || !live.hasOnly(entry.Owned):
-		it.notef(keptBecause + "it has a quota or ACLs that mrctl apply did not create")
+		it.notef(keptBecause + "it has a quota, ACLs or groups that mrctl apply did not add")
 	default:
 		it.steps = []step{deleteUser(name, live.permissions)}
 		return it
 	}
 
 	revoke, kept := p.planRevocation(it, entry.Owned, live)
-	it.steps = changeACLs(name, nil, revoke)
+	it.steps = changePermissions(it, nil, revoke)
 	if name == p.loginUser {
 		// A later run that logs in as another user completes the removal.
 		it.final = encodeEntry(&userEntry{Owned: kept, Created: entry.Created})
@@ -149,13 +159,32 @@ func (p *planner) planRemovedUser(name string) *item {
 	return it
 }
 
+func (p *planner) planRemovedUserGroup(name string) *item {
+	entry := p.record.userGroups[name]
+	it := &item{kind: kindUserGroup, name: name, previous: encodeEntry(entry)}
+	it.intent = encodeEntry(&userEntry{Owned: entry.Owned})
+
+	revoke, kept := p.planRevocation(it, entry.Owned, p.cluster.userGroups[name])
+	it.steps = changePermissions(it, nil, revoke)
+	if len(kept) > 0 {
+		it.final = encodeEntry(&userEntry{Owned: kept})
+	}
+	return it
+}
+
 // planRevocation selects the unwanted permissions that exist. It keeps those that apply itself may
 // need in order to reach its record.
 func (p *planner) planRevocation(it *item, unwanted []permission, live liveUser) (revoke, kept []permission) {
+	isOwn, login := it.name == p.loginUser, "this user"
+	if it.kind == kindUserGroup {
+		isOwn = slices.Contains(p.cluster.users[p.loginUser].permissions, permission(membershipPrefix+it.name))
+		login = "a member"
+	}
+
 	for _, permission := range intersection(unwanted, live.permissions) {
-		if it.name == p.loginUser && permission.coversRecordTopic() {
-			it.notef("%s is not revoked, because mrctl is logged in as this user and needs topic %s",
-				permission, RecordTopic)
+		if isOwn && permission.mayCoverRecordTopic() {
+			it.notef("%s is not revoked, because mrctl is logged in as %s and needs topic %s",
+				permission, login, RecordTopic)
 			kept = append(kept, permission)
 		} else {
 			revoke = append(revoke, permission)
@@ -170,63 +199,5 @@ func noteForeignACLs(it *item, live liveUser, known []permission) {
 	}
 	if live.otherACLCount > 0 {
 		it.notef("other ACLs that the file cannot express are kept: %d", live.otherACLCount)
-	}
-}
-
-// changeACLs returns one step, or none if there is nothing to change. Granting and revoking in one
-// step lets a pattern replace another without interrupting the user's clients.
-func changeACLs(user string, grant, revoke []permission) []step {
-	if len(grant)+len(revoke) == 0 {
-		return nil
-	}
-
-	return []step{{
-		changes: describeACLChanges(grant, revoke),
-		run: func(ctx context.Context, c *client.Client) error {
-			_, err := c.ChangeRules(ctx, toACLs(user, grant), toACLs(user, revoke))
-			return err
-		},
-	}}
-}
-
-func describeACLChanges(grant, revoke []permission) (changes []string) {
-	for _, p := range grant {
-		changes = append(changes, "grant "+string(p))
-	}
-	for _, p := range revoke {
-		changes = append(changes, "revoke "+string(p))
-	}
-	return changes
-}
-
-func setPassword(u *userSpec) step {
-	return step{
-		changes: []string{"set the password from " + u.passwordFile},
-		run: func(ctx context.Context, c *client.Client) error {
-			password, err := cliutil.ReadPasswordFile(u.passwordFile)
-			if err != nil {
-				return refusedError{err}
-			}
-			return c.SetPassword(ctx, u.name, password)
-		},
-	}
-}
-
-func deleteUser(name string, permissions []permission) step {
-	return step{
-		changes: slices.Concat(describeACLChanges(nil, permissions), []string{"delete"}),
-		run: func(ctx context.Context, c *client.Client) error {
-			// Deleting a user deletes all its ACLs, and the plan of a large file can be minutes old.
-			acls, err := c.ListRules(ctx, metadata.PrincipalOf(name))
-			if err != nil {
-				return err
-			}
-			if !groupACLsByUser(acls)[name].hasOnly(permissions) {
-				return errUserChanged
-			}
-
-			_, err = c.DeleteUser(ctx, name)
-			return err
-		},
 	}
 }

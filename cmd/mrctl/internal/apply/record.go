@@ -23,6 +23,8 @@ const (
 	kindQuota  = "quota"
 	kindQueue  = "queue"
 	kindSchema = "schema"
+	// kindUserGroup is a group of users, not a consumer group.
+	kindUserGroup = "user-group"
 	// kindCluster has one item, defaultsItem, which stands for the cluster-wide defaults.
 	kindCluster  = "cluster"
 	defaultsItem = "defaults"
@@ -33,10 +35,11 @@ type record struct {
 	name string
 	// exists is true once a first run has stored its header, which it does after it has stored the
 	// entries of all items that it found in the cluster.
-	exists bool
-	topics map[string]*topicEntry
-	users  map[string]*userEntry
-	quotas map[string]*quotaEntry
+	exists     bool
+	topics     map[string]*topicEntry
+	users      map[string]*userEntry
+	userGroups map[string]*userEntry
+	quotas     map[string]*quotaEntry
 	// The other entries have the form of a topic's entry. defaults is nil if the last file had none.
 	queues, schemas map[string]*topicEntry
 	defaults        *topicEntry
@@ -59,7 +62,7 @@ type topicEntry struct {
 	AwaitsFirstRun bool `json:"awaits_first_run,omitempty"`
 }
 
-// userEntry is the record of one user. It holds neither a password nor a hash.
+// userEntry is the record of one user or group of users. It holds neither a password nor a hash.
 type userEntry struct {
 	// PasswordFile is the path that was last applied. It is empty while a run creates or deletes
 	// the user or sets the password, so that the next run repeats an unfinished change.
@@ -97,12 +100,13 @@ func encodeEntry[T topicEntry | userEntry | quotaEntry | recordHeader](entry *T)
 // decodeRecord returns the record with the given name from the contents of RecordTopic.
 func decodeRecord(name string, values map[string]logValue) (*record, error) {
 	r := &record{
-		name:    name,
-		topics:  map[string]*topicEntry{},
-		users:   map[string]*userEntry{},
-		quotas:  map[string]*quotaEntry{},
-		queues:  map[string]*topicEntry{},
-		schemas: map[string]*topicEntry{},
+		name:       name,
+		topics:     map[string]*topicEntry{},
+		users:      map[string]*userEntry{},
+		userGroups: map[string]*userEntry{},
+		quotas:     map[string]*quotaEntry{},
+		queues:     map[string]*topicEntry{},
+		schemas:    map[string]*topicEntry{},
 	}
 
 	for key, value := range values { // order does not matter: each key is a separate entry
@@ -112,6 +116,8 @@ func decodeRecord(name string, values map[string]logValue) (*record, error) {
 			err = json.Unmarshal(value.data, r.topics[topic])
 		} else if user, ok := strings.CutPrefix(key, entryKey(name, kindUser, "")); ok {
 			r.users[user], err = decodeUserEntry(value.data)
+		} else if group, ok := strings.CutPrefix(key, entryKey(name, kindUserGroup, "")); ok {
+			r.userGroups[group], err = decodeUserEntry(value.data)
 		} else if entity, ok := strings.CutPrefix(key, entryKey(name, kindQuota, "")); ok {
 			r.quotas[entity] = &quotaEntry{}
 			err = json.Unmarshal(value.data, r.quotas[entity])

@@ -18,7 +18,7 @@ type Report struct {
 
 // Result is the outcome for one item.
 type Result struct {
-	Kind    string   `json:"kind"` // "cluster", "topic", "schema", "queue", "user" or "quota"
+	Kind    string   `json:"kind"` // "cluster", "topic", "schema", "queue", "user", "user-group" or "quota"
 	Name    string   `json:"name"`
 	Changes []string `json:"changes,omitempty"` // made, or planned in a dry run
 	Notes   []string `json:"notes,omitempty"`

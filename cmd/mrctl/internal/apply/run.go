@@ -65,7 +65,7 @@ type runner struct {
 	leaseWaitMax time.Duration
 	stderr       io.Writer
 
-	// hasRequestInDoubt is true if a change to a user may still take effect.
+	// hasRequestInDoubt is true if a change to a user or group may still take effect.
 	hasRequestInDoubt bool
 }
 
@@ -120,7 +120,8 @@ func (r *runner) newPlanner(ctx context.Context) (*planner, error) {
 // readOtherKinds reads only what the plan needs, because each kind requires more of the cluster: a
 // permission, a cluster version or a port.
 func (r *runner) readOtherKinds(ctx context.Context, cluster *clusterState, record *record) error {
-	if len(r.file.users)+len(record.users)+len(r.file.quotas)+len(record.quotas) > 0 {
+	if len(r.file.users)+len(record.users)+len(r.file.userGroups)+len(record.userGroups)+
+		len(r.file.quotas)+len(record.quotas) > 0 {
 		if err := cluster.readUsers(ctx, r.client); err != nil {
 			return err
 		}
@@ -305,7 +306,7 @@ func (r *runner) execute(ctx context.Context, it *item, result *Result) error {
 			continue
 		case i == 0 && hadNoEffect(result.err):
 			return store(it.previous)
-		case it.kind == kindUser && !hadNoEffect(result.err):
+		case (it.kind == kindUser || it.kind == kindUserGroup) && !hadNoEffect(result.err):
 			r.hasRequestInDoubt = true
 		}
 
