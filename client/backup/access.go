@@ -14,16 +14,6 @@ import (
 // usersMinClusterVersion is the first cluster version that supports users and ACLs.
 const usersMinClusterVersion = 5
 
-// cidrACLMinClusterVersion is the first cluster version that supports ACLs for CIDR ranges.
-const cidrACLMinClusterVersion = 8
-
-// txnACLMinClusterVersion is the first cluster version that supports ACLs on transactional
-// IDs.
-const txnACLMinClusterVersion = 8
-
-// subjectACLMinClusterVersion is the first cluster version that supports ACLs on subjects.
-const subjectACLMinClusterVersion = 10
-
 // Upper bounds on the users, ACLs and SCRAM keys in a manifest.
 const (
 	usersMax           = 100_000
@@ -43,6 +33,9 @@ type Access struct {
 	AuthenticationRequired bool `json:"authentication_required,omitempty"`
 	// ClientQuotas holds all limits except the byte rates in Quota and in Users.
 	ClientQuotas []ClientQuota `json:"client_quotas,omitempty"`
+	// DistinguishedNames reports whether the cluster applied some of the ACLs to certificates by their
+	// distinguished names. A cluster below version 11 stores such ACLs, but ignores them.
+	DistinguishedNames bool `json:"distinguished_names,omitempty"`
 }
 
 // User is a backed-up user. Keys holds the user's SCRAM credentials. It is empty if the user has no
@@ -52,6 +45,8 @@ type User struct {
 	Name  string `json:"name"`
 	Keys  []Keys `json:"keys,omitempty"`
 	Quota *Quota `json:"quota,omitempty"`
+	// Groups lists the groups of users to which the user belongs.
+	Groups []string `json:"member_of,omitempty"`
 }
 
 // Keys holds the salted keys of a password for one SCRAM mechanism.
@@ -86,22 +81,6 @@ type Rule struct {
 	// in CIDR notation was not treated as a range. Such an ACL never matched a client, and will not
 	// match one after a restore.
 	HostIsRange bool `json:"host_is_range,omitempty"`
-}
-
-func (a *Access) hasCIDRRangeACLs() bool {
-	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.HostIsRange })
-}
-
-// hasTransactionalIDACLs reports whether there are any ACLs on transactional IDs.
-//
-// Do not raise the backup format version because of such ACLs. Backups in older formats can already
-// contain them, because earlier versions of mrctl copy any resource type as plain text.
-func (a *Access) hasTransactionalIDACLs() bool {
-	return slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.Kind == "transactional-id" })
-}
-
-func (a *Access) needsFormatVersion6() bool {
-	return a != nil && (a.AuthenticationRequired || a.hasCIDRRangeACLs())
 }
 
 // WithoutKeys returns a copy of the receiver with the SCRAM keys removed. Use it for display,
@@ -201,7 +180,7 @@ func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.
 	}
 
 	for _, u := range users.GetUsers() {
-		one := User{Name: u.GetName(), Quota: quotaFromProto(u.GetQuota())}
+		one := User{Name: u.GetName(), Quota: quotaFromProto(u.GetQuota()), Groups: u.GetGroups()}
 		for _, k := range u.GetKeys() {
 			one.Keys = append(one.Keys, Keys{
 				k.GetMechanism(), k.GetSalt(), k.GetIterations(), k.GetStoredKey(), k.GetServerKey(),
@@ -217,6 +196,8 @@ func accessFromProto(users *multiraftv1.ListUsersResponse, rules []*multiraftv1.
 		})
 	}
 
+	a.DistinguishedNames = users.GetVersion() >= distinguishedNameMinClusterVersion &&
+		slices.ContainsFunc(a.Rules, Rule.mayNameCertificate)
 	return a
 }
 
@@ -262,7 +243,7 @@ const (
 	// UsersIfNone, the default, restores users and ACLs only into a cluster that has no ACLs and at
 	// most one user (normally the caller). It restores none if RestoreOptions.Topics is set.
 	UsersIfNone UserPolicy = iota
-	// UsersAdded adds the users and ACLs that the cluster does not have.
+	// UsersAdded adds the users, memberships of groups and ACLs that the cluster does not have.
 	UsersAdded
 	// UsersLeft does not restore users or ACLs.
 	UsersLeft
@@ -299,29 +280,8 @@ func (r *restoreRun) restoreUsersAndACLs(ctx context.Context) error {
 		return nil
 	}
 
-	if a.hasCIDRRangeACLs() && existing.GetVersion() < cidrACLMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs for CIDR ranges require cluster version %d; "+
-			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
-			client.UpgradeIncomplete, cidrACLMinClusterVersion)
-	}
-
-	if a.hasTransactionalIDACLs() && existing.GetVersion() < txnACLMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on transactional IDs require cluster version %d; "+
-			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
-			client.UpgradeIncomplete, txnACLMinClusterVersion)
-	}
-
-	hasSubjectACLs := slices.ContainsFunc(a.Rules, func(r Rule) bool { return r.Kind == "subject" })
-	if hasSubjectACLs && existing.GetVersion() < subjectACLMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: ACLs on subjects require cluster version %d; "+
-			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
-			client.UpgradeIncomplete, subjectACLMinClusterVersion)
-	}
-
-	if len(a.ClientQuotas) > 0 && existing.GetVersion() < clientQuotaMinClusterVersion {
-		return fmt.Errorf("cannot restore users and ACLs: %w: the backup's quotas require cluster version %d; "+
-			"upgrade all nodes, run mrctl cluster finalize, and repeat the restore",
-			client.UpgradeIncomplete, clientQuotaMinClusterVersion)
+	if err := a.checkSupported(existing.GetVersion()); err != nil {
+		return fmt.Errorf("cannot restore users and ACLs: %w", err)
 	}
 
 	if err := r.restoreAuthenticationSetting(callCtx, a, existing, len(rules) > 0); err != nil {
@@ -372,13 +332,47 @@ func (r *restoreRun) restoreAuthenticationSetting(
 	return nil
 }
 
-// hasAllUsersAndACLs reports whether the cluster already has every user and ACL in the backup.
+// hasAllUsersAndACLs reports whether the cluster already has every user, membership and ACL in the backup.
 func hasAllUsersAndACLs(a *Access, users *multiraftv1.ListUsersResponse, rules []*multiraftv1.AccessRule) bool {
 	now := accessFromProto(users, rules)
 	return !slices.ContainsFunc(a.Rules, func(r Rule) bool { return !slices.Contains(now.Rules, r) }) &&
 		!slices.ContainsFunc(a.Users, func(u User) bool {
-			return !slices.ContainsFunc(now.Users, func(n User) bool { return n.Name == u.Name })
+			current := findUser(users, u.Name)
+			return current == nil || len(u.groupsMissingFrom(current)) > 0
 		})
+}
+
+// findUser returns nil if the cluster has no such user.
+func findUser(users *multiraftv1.ListUsersResponse, name string) *multiraftv1.UserSummary {
+	for _, u := range users.GetUsers() {
+		if u.GetName() == name {
+			return u
+		}
+	}
+	return nil
+}
+
+func (u *User) groupsMissingFrom(current *multiraftv1.UserSummary) []string {
+	return slices.DeleteFunc(slices.Clone(u.Groups), func(group string) bool {
+		return slices.Contains(current.GetGroups(), group)
+	})
+}
+
+// addMissingGroups restores the memberships of a user that exists, which would otherwise escape the deny
+// ACLs of its groups.
+func (r *restoreRun) addMissingGroups(ctx context.Context, u *User, current *multiraftv1.UserSummary) error {
+	missing := u.groupsMissingFrom(current)
+	if len(missing) == 0 {
+		return nil
+	}
+
+	if err := r.client.SetUserGroups(ctx, u.Name, slices.Concat(current.GetGroups(), missing)); err != nil {
+		return fmt.Errorf("cannot restore the groups of user %s: %w", u.Name, err)
+	}
+	r.options.Note(fmt.Sprintf("the existing user %s was added to these groups: %s", u.Name,
+		formatTruncatedList(missing)))
+	r.progress.progressEventCount.Add(1)
+	return nil
 }
 
 func (r *restoreRun) addMissingUsersAndACLs(
@@ -387,13 +381,14 @@ func (r *restoreRun) addMissingUsersAndACLs(
 	created := 0
 	withoutKeys := []string(nil)
 	for _, u := range a.Users {
-		if slices.ContainsFunc(existing.GetUsers(), func(t *multiraftv1.UserSummary) bool {
-			return t.GetName() == u.Name
-		}) {
+		if current := findUser(existing, u.Name); current != nil {
+			if err := r.addMissingGroups(ctx, &u, current); err != nil {
+				return err
+			}
 			continue
 		}
 
-		req := &multiraftv1.CreateUserRequest{Name: u.Name, Quota: u.Quota.toProto()}
+		req := &multiraftv1.CreateUserRequest{Name: u.Name, Quota: u.Quota.toProto(), Groups: u.Groups}
 		for _, k := range u.Keys {
 			req.Keys = append(req.Keys, &multiraftv1.PasswordKeys{
 				Mechanism:  k.Mechanism,
@@ -474,6 +469,11 @@ func (r *restoreRun) reportRestoredUsersAndACLs(
 	if len(withoutKeys) > 0 {
 		r.options.Note("these users were restored without a password and need a client certificate or a new password " +
 			"(mrctl user password NAME): " + formatTruncatedList(withoutKeys))
+	}
+	if !a.DistinguishedNames && existing.GetVersion() >= distinguishedNameMinClusterVersion &&
+		slices.ContainsFunc(a.Rules, Rule.mayNameCertificate) {
+		r.options.Note("ACLs for distinguished names, such as User:CN=NAME, apply to certificates in this cluster, " +
+			"but may have had no effect in the backed-up one; to review them, run: mrctl acl list")
 	}
 	if a.Authorization && !existing.GetAuthorization() {
 		r.options.Note("authorization was enabled in the backed-up cluster but is disabled in this one; " +

@@ -2,14 +2,10 @@ package backup
 
 import (
 	"context"
-	"slices"
 
 	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
-
-// clientQuotaMinClusterVersion is the first cluster version that supports a ClientQuota.
-const clientQuotaMinClusterVersion = 11
 
 // ClientQuota holds the limits of a user, a client ID or both. An empty name stands for the default, and
 // a nil name is not part of the quota.
@@ -24,13 +20,6 @@ func clientQuotasFromProto(quotas []*multiraftv1.ClientQuota) (all []ClientQuota
 		all = append(all, ClientQuota{q.User, q.ClientId, q.GetLimits()})
 	}
 	return all
-}
-
-// hasClientQuotas reports whether m needs indexFormatVersion, because earlier releases would take the
-// quotas for corruption.
-func (m *Manifest) hasClientQuotas() bool {
-	has := func(a *Access) bool { return a != nil && len(a.ClientQuotas) > 0 }
-	return has(m.Access) || slices.ContainsFunc(m.Points, func(p Point) bool { return has(p.Access) })
 }
 
 // addMissingClientQuotas restores the quotas of the users and client IDs that have none.

@@ -102,7 +102,7 @@ func (b *backupRun) encodeManifest(ctx context.Context, m *Manifest) ([]byte, er
 	}
 
 	hadIndex := b.oldManifest != nil && b.oldManifest.hasIndex()
-	if !hadIndex && !m.hasClientQuotas() && m.encodedBytesMin() <= bytesMax && b.history.fitsPlainFile() {
+	if !hadIndex && !m.accessNeedsIndex() && m.encodedBytesMin() <= bytesMax && b.history.fitsPlainFile() {
 		m.Version = m.requiredFormatVersion()
 		content, err := m.encode()
 		if err != nil || len(content) <= bytesMax {

@@ -36,7 +36,7 @@ const (
 	//   - 8: topics that only the Kafka consumers of a queue read, unapproved dead letters, chosen
 	//     delays, and reasons of failures
 	//   - 9: an index file, and a file for each restore point, for backups with much state or with
-	//     client quotas
+	//     client quotas, groups of users or ACLs for distinguished names
 	latestFormatVersion = 9
 
 	topicDirPrefix     = "topic-"

@@ -104,3 +104,35 @@ func TestBackupByNonAdminOmitsCredentials(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreGroupsAndDistinguishedNames(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		from, to := startAuthFixture(t), startAuthFixture(t)
+		dir := filepath.Join(t.TempDir(), "backup")
+		from.runAsRoot("user", "create", "ada", "--generate")
+		from.runAsRoot("user", "groups", "ada", "payments,contractors")
+		from.runAsRoot("user", "groups", "root", "audit")
+		from.runAsRoot("acl", "allow", "Group:payments", "read", "topic:*")
+		from.runAsRoot("acl", "deny", "Group:contractors", "read", "topic:orders")
+		from.runAsRoot("acl", "deny", "User:CN=eve"+strings.Repeat(",OU=department", 30), "read", "topic:orders")
+		from.runAsRoot("backup", dir, "--keep", "3")
+
+		to.runAsRoot("restore", dir)
+		for _, list := range []string{"acl", "user"} {
+			if want, got := from.runAsRoot(list, "list"), to.runAsRoot(list, "list"); want != got {
+				t.Errorf("%s list after the restore printed:\n%swant:\n%s", list, got, want)
+			}
+		}
+
+		to.runAsRoot("user", "groups", "ada", "sales")
+		if r := to.runAs("root", to.rootPasswordFile, "", "restore", dir); !strings.Contains(r.stderr, "--users add") {
+			t.Errorf("restore without a membership = %+v, want a note that names --users add", r)
+		}
+		to.runAsRoot("restore", dir, "--users", "add")
+		if got := to.runAsRoot("user", "list"); !strings.Contains(got, "contractors,payments,sales") {
+			t.Errorf("user list after restore --users add printed:\n%swant ada's old and new groups", got)
+		}
+	})
+}
