@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
@@ -107,23 +108,34 @@ func planACLs(ctx context.Context, c *clusters.Pair) (*ACLResult, error) {
 	if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
 		return nil, err
 	}
+	hasAuthorizer := err == nil
+
+	local, err := c.Local.ListUsers(ctx)
+	if err != nil {
+		return nil, err
+	}
 
 	scramUsers, scramErr := c.Source.ListSCRAMUsers(ctx)
-	result := convertACLs(resources, scramUsers)
-	result.HasAuthorizer = err == nil
+	result := convertACLs(resources, scramUsers, raftcore.Version(local.GetVersion()))
+	result.HasAuthorizer = hasAuthorizer
 	if scramErr != nil {
 		result.addNote("users", "list the source's SCRAM users: "+scramErr.Error(), "compare the users by hand")
 	}
-	return result, findMissingUsers(ctx, c, result)
+
+	findMissingUsers(local, result)
+	return result, nil
 }
 
-func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []string) *ACLResult {
+// convertACLs converts the source's ACLs for a cluster at the given version.
+func convertACLs(
+	resources []kmsg.DescribeACLsResponseResource, scramUsers []string, version raftcore.Version,
+) *ACLResult {
 	result := &ACLResult{ACLs: []string{}, MissingUsers: []string{}, Findings: newFindings(), users: map[string]bool{}}
 	for _, name := range scramUsers {
 		result.users[name] = true
 	}
 
-	principals := newPrincipalMap(resources, scramUsers)
+	principals := newPrincipalMap(resources, scramUsers, version)
 	translated := map[string]string{}
 	for _, resource := range resources {
 		for _, entry := range resource.ACLs {
@@ -137,8 +149,8 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 				translated[entry.Principal] = rule.Principal
 			case err == nil:
 				result.rules = append(result.rules, rule)
-				if rule.Principal != acl.AnyPrincipal && rule.Principal != acl.AnonymousPrincipal {
-					result.users[strings.TrimPrefix(rule.Principal, userPrefix)] = true
+				if user, ok := passwordUserOf(rule.Principal); ok {
+					result.users[user] = true
 				}
 			case entry.PermissionType == kmsg.ACLPermissionTypeAllow:
 				result.Omitted++
@@ -157,6 +169,8 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 			"make sure that no other client has that name")
 	}
 
+	noteGroups(result)
+
 	rank := map[bool]int{true: 0, false: 1}
 	slices.SortFunc(result.rules, func(a, b acl.Rule) int {
 		return cmp.Or(rank[a.Deny]-rank[b.Deny], cmp.Compare(a.String(), b.String()))
@@ -171,6 +185,16 @@ func convertACLs(resources []kmsg.DescribeACLsResponseResource, scramUsers []str
 			"combine ACLs at the source, with prefixes")
 	}
 	return result
+}
+
+// noteGroups explains where the members of the groups come from, because Kafka's API does not list them.
+func noteGroups(result *ACLResult) {
+	if groups := acl.New(result.rules).Groups(); len(groups) > 0 {
+		result.addNote("groups of users",
+			"the members of "+clusters.SummarizeNames(groups)+" are not copied, and the ACLs of a group, "+
+				"also a DENY, apply only to its members here",
+			"before clients connect, set --oauth-groups-claim for tokens, and run mrctl user groups for other users")
+	}
 }
 
 // withoutInternalPrefix reduces a validation error to its reason, which is written for an operator.
@@ -207,6 +231,9 @@ func convertACL(
 	if err := metadata.ValidateRule(metadata.RuleToProto(r)); err != nil {
 		return r, err
 	}
+	if err := metadata.CheckPrincipalSupported(r.Principal, principals.version); err != nil {
+		return r, err
+	}
 	return metadata.NormalizeNewRule(r)
 }
 
@@ -218,12 +245,8 @@ func isPortableHost(host string) bool {
 }
 
 // findMissingUsers lists the source's SCRAM users and ACL principals that are not users here.
-func findMissingUsers(ctx context.Context, c *clusters.Pair, result *ACLResult) error {
+func findMissingUsers(local *multiraftv1.ListUsersResponse, result *ACLResult) {
 	names := maps.Clone(result.users)
-	local, err := c.Local.ListUsers(ctx)
-	if err != nil {
-		return err
-	}
 	for _, u := range local.GetUsers() {
 		delete(names, u.GetName())
 	}
@@ -241,5 +264,4 @@ func findMissingUsers(ctx context.Context, c *clusters.Pair, result *ACLResult) 
 		result.addNote("ACLs", "authorization is disabled in this cluster, so every client has full access",
 			"after copying the ACLs, run mrctl cluster authorization on")
 	}
-	return nil
 }

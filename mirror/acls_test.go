@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/client"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
@@ -58,7 +59,7 @@ func TestCopyACLsIsRepeatable(t *testing.T) {
 
 func TestCopyACLsNeedsEveryDeny(t *testing.T) {
 	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
-		old.addACLs(client.Allow("*", "read", "topic:*"), client.Deny("OU=guests,O=shop", "read", "topic:orders"))
+		old.addACLs(client.Allow("*", "read", "topic:*"), client.Deny("OU=guests,TEAM=a", "read", "topic:orders"))
 		wantFinding(t, here.copyACLs(old, false, nil).Problems, "distinguished name")
 	})
 }
@@ -68,17 +69,54 @@ func TestCopyACLsReportsOmittedAllow(t *testing.T) {
 		old.addACLs(client.Allow("billing", "read", "topic:orders"))
 		want, err := old.ListRules(t.Context(), "")
 		testkit.Must(t, err)
-		_, err = old.ChangeRules(t.Context(), nil, want)
-		testkit.Must(t, err)
 
-		old.addACLs(client.Allow("CN=billing", "read", "topic:orders"), client.Allow("CN=shop,O=a", "read", "topic:*"))
+		old.addACLs(client.Allow("OU=shop,TEAM=a", "read", "topic:*"))
 		result := here.copyACLs(old, false, want)
 		wantFinding(t, result.Problems, "omitted")
-		wantFinding(t, result.Notes, "becomes User:billing")
-		if result.IsRefused || result.Omitted != 1 || len(result.MissingUsers) > 0 {
-			t.Fatalf("CopyACLs() = %+v, want one omitted ACL, and no user that needs a password", result)
+		if result.IsRefused || result.Omitted != 1 {
+			t.Fatalf("CopyACLs() = %+v, want one omitted ACL", result)
 		}
 	})
+}
+
+func TestCopyACLsKeepsGroupsAndCertificates(t *testing.T) {
+	withTwoClusters(t, 1, func(t *testing.T, old, here *testCluster) {
+		for _, principal := range []string{
+			"Group:payments", "Group:CN=staff,DC=shop", "User:CN=billing", `User:CN=Shop\, Inc.,O=a`, "User:OU=guests",
+			"User:CN=long" + strings.Repeat(",OU=department", 30),
+		} {
+			allow, deny := client.Allow("", "read", "topic:*"), client.Deny("", "read", "topic:orders")
+			allow.Principal, deny.Principal = principal, principal
+			old.addACLs(allow, deny)
+		}
+		want, err := old.ListRules(t.Context(), "")
+		testkit.Must(t, err)
+
+		result := here.copyACLs(old, false, want)
+		if len(result.Problems)+len(result.MissingUsers) > 0 {
+			t.Errorf("CopyACLs() = %+v, want no problem, and no user that needs a password", result)
+		}
+
+		checked, err := Check(t.Context(), here.withSource(old), CheckConfig{})
+		testkit.Must(t, err)
+		wantFinding(t, result.Notes, `"Group:payments"] are not copied`)
+		wantFinding(t, checked.Notes, `"Group:payments"] are not copied`)
+	})
+}
+
+func TestConvertACLsBeforeVersion11(t *testing.T) {
+	result := convertACLs([]kmsg.DescribeACLsResponseResource{
+		topicACL("orders", "User:CN=billing", kmsg.ACLPermissionTypeAllow),
+		topicACL("orders", "Group:staff", kmsg.ACLPermissionTypeAllow),
+		topicACL("orders", "Group:CN=guests", kmsg.ACLPermissionTypeDeny),
+	}, nil, raftcore.Version10)
+
+	wantFinding(t, result.Notes, "becomes User:billing")
+	wantFinding(t, result.Notes, "omitted: cluster version 10 does not support")
+	wantFinding(t, result.Problems, "cannot be represented: cluster version 10 does not support")
+	if len(result.rules) != 1 || len(result.users) > 0 {
+		t.Errorf("convertACLs() = %+v, want one ACL, and no user that needs a password", result)
+	}
 }
 
 func TestConvertACLsMapsCommonNames(t *testing.T) {
@@ -110,7 +148,7 @@ func TestConvertACLsMapsCommonNames(t *testing.T) {
 			})
 		}
 
-		result := convertACLs([]kmsg.DescribeACLsResponseResource{resource}, []string{"scram"})
+		result := convertACLs([]kmsg.DescribeACLsResponseResource{resource}, []string{"scram"}, raftcore.Version10)
 		var got []string
 		for _, r := range result.rules {
 			got = append(got, r.Principal)

@@ -12,6 +12,7 @@ import (
 	"github.com/multiraftd/multiraftd/mirror/copier"
 	"github.com/multiraftd/multiraftd/node"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
@@ -19,7 +20,7 @@ import (
 func TestACLFixesWork(t *testing.T) {
 	runFixCases(t, startOpenCluster, map[string]func(*scene){
 		"omitted allow": func(s *scene) {
-			omitted := client.Allow("CN=shop,O=a", "read", "topic:orders")
+			omitted := client.Allow("OU=shop,TEAM=a", "read", "topic:orders")
 			s.old.addACLs(omitted)
 			result := s.runACLs()
 			s.wantFix(result.Problems, "mrctl acl allow. They are reported for as long as the source has them")
@@ -36,7 +37,7 @@ func TestACLFixesWork(t *testing.T) {
 		},
 		"deny/replace": func(s *scene) {
 			s.old.removeACL(s.addUnrepresentableDeny())
-			s.old.addACLs(client.Deny("CN=guest,OU=guests", "read", "topic:orders"))
+			s.old.addACLs(client.Deny("guest", "read", "topic:orders"))
 			s.wantSolved(s.runACLs().Findings, "represented")
 			s.wantOnlyGuestDenied()
 		},
@@ -84,12 +85,12 @@ func TestACLLimitFixWorks(t *testing.T) {
 	for _, name := range numbered("orders-", metadata.RulesMax+1) {
 		literal = append(literal, topicACL(name, "User:shop", kmsg.ACLPermissionTypeAllow))
 	}
-	wantFinding(t, convertACLs(literal, nil).Problems, "combine ACLs at the source, with prefixes")
+	wantFinding(t, convertACLs(literal, nil, raftcore.Version11).Problems, "combine ACLs at the source, with prefixes")
 
 	prefixed := topicACL("orders-", "User:shop", kmsg.ACLPermissionTypeAllow)
 	prefixed.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
-	if got := convertACLs([]kmsg.DescribeACLsResponseResource{prefixed}, nil); len(got.Problems) > 0 ||
-		len(got.rules) != 1 || !got.rules[0].Prefixed {
+	got := convertACLs([]kmsg.DescribeACLsResponseResource{prefixed}, nil, raftcore.Version11)
+	if len(got.Problems) > 0 || len(got.rules) != 1 || !got.rules[0].Prefixed {
 		t.Errorf("convertACLs(a prefix) = %+v, want one prefixed ACL and no problem", got)
 	}
 }
@@ -101,7 +102,7 @@ func TestACLLimitCountsMergedACLs(t *testing.T) {
 		resources = append(resources, topicACL("orders", principal, kmsg.ACLPermissionTypeDeny))
 	}
 
-	if got := convertACLs(resources, nil); len(got.Problems) > 0 || len(got.rules) != 1 {
+	if got := convertACLs(resources, nil, raftcore.Version10); len(got.Problems) > 0 || len(got.rules) != 1 {
 		t.Errorf("convertACLs() = %d ACLs and %v, want one ACL and no problem", len(got.rules), got.Problems)
 	}
 }
@@ -111,7 +112,7 @@ func TestACLMessagesHaveNoInternalPrefix(t *testing.T) {
 	result := convertACLs([]kmsg.DescribeACLsResponseResource{
 		topicACL("orders", "Role:staff", kmsg.ACLPermissionTypeAllow),
 		topicACL("orders", "Role:staff", kmsg.ACLPermissionTypeDeny),
-	}, nil)
+	}, nil, raftcore.Version11)
 
 	wantFinding(t, result.Notes, "omitted: "+reason)
 	wantFinding(t, result.Problems, "cannot be represented: "+reason)
@@ -141,7 +142,7 @@ func (c *testCluster) removeACL(rule *multiraftv1.AccessRule) {
 }
 
 func (s *scene) addUnrepresentableDeny() *multiraftv1.AccessRule {
-	deny := client.Deny("OU=guests", "read", "topic:orders")
+	deny := client.Deny("OU=guests,TEAM=a", "read", "topic:orders")
 	s.old.addACLs(deny, client.Allow("*", "read", "topic:*"))
 	s.wantFix(s.runACLs().Problems, "replace this ACL at the source, or create all ACLs by hand with mrctl acl")
 	return deny
