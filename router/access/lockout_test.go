@@ -20,6 +20,14 @@ func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 	byPassword := func(user string) Caller { return Caller{User: user, PassedOn: true, PassedOnPassword: true} }
 	deleteRoot := &change{Gone: []string{"root"}}
 	deleteOps := &change{Gone: []string{"ops"}}
+	member := func(groups ...string) *metav1.User {
+		return &metav1.User{Name: "ops", Credentials: ops.GetCredentials(), Groups: groups}
+	}
+	staffMayAlter := []*metav1.Rule{newAllowACL("", acl.Alter, acl.ClusterResource)}
+	staffMayAlter[0].Principal = "Group:staff"
+	denyGuests := newAllowACL("", acl.All, acl.ClusterResource)
+	denyGuests.Principal, denyGuests.Deny = "Group:guests", true
+	byToken := func(groups ...string) Caller { return Caller{User: "sso", Groups: NewGroups(groups)} }
 	on := new(true)
 	off := new(false)
 
@@ -54,6 +62,28 @@ func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 			&change{Rules: []*metav1.Rule{denyAll}}, byPassword("ops"), true},
 		{"last ACL is replaced", &change{Users: users(ops), Rules: opsMayAlter},
 			&change{Lifted: opsMayAlter, Rules: opsMayAlter}, byPassword("ops"), false},
+		{"other super user by group",
+			&change{Users: users(root, member("admins"))}, deleteRoot, byPassword("root"), false},
+		{"other admin by a group's ACL",
+			&change{Users: users(root, member("staff")), Rules: staffMayAlter}, deleteRoot, byPassword("root"), false},
+		{"admin group has no member",
+			&change{Users: users(root, ops), Rules: staffMayAlter}, deleteRoot, byPassword("root"), true},
+		{"last admin leaves the group",
+			&change{Users: users(member("admins"))}, &change{Users: users(ops)}, byPassword("ops"), true},
+		{"last admin changes the group", &change{Users: users(member("admins")), Rules: staffMayAlter},
+			&change{Users: users(member("staff"))}, byPassword("ops"), false},
+		{"last admin joins a denied group", &change{Users: users(ops), Rules: append(opsMayAlter, denyGuests)},
+			&change{Users: users(member("guests"))}, byPassword("ops"), true},
+		{"last ACL of a group is removed", &change{Users: users(member("staff")), Rules: staffMayAlter},
+			&change{Lifted: staffMayAlter}, byPassword("ops"), true},
+		{"certificate user leaves the group",
+			&change{Users: users(&metav1.User{Name: "ops", Groups: []string{"admins"}})}, deleteOps,
+			Caller{User: "ops"}, true},
+		{"caller's token has an admin group", &change{Users: users(root)}, deleteRoot, byToken("admins"), false},
+		{"token's group loses its ACL",
+			&change{Rules: staffMayAlter}, &change{Lifted: staffMayAlter}, byToken("staff"), true},
+		{"token's other group is denied", &change{Rules: staffMayAlter},
+			&change{Rules: []*metav1.Rule{denyGuests}}, byToken("staff", "guests"), true},
 		{"no admin before", &change{Users: users(ada)}, &change{Users: users(ada)}, byPassword("ada"), false},
 		{"authorization is disabled",
 			&change{Users: users(root), Authorization: off}, deleteRoot, byPassword("root"), false},
@@ -63,7 +93,7 @@ func TestLocksOutDetectsLossOfLastAdmin(t *testing.T) {
 		m := newTestMetadata(t)
 		m.applyAccessChange(&change{Authorization: on})
 		m.applyAccessChange(tt.before)
-		g := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:root", "User:spare"}})
+		g := NewGate(Config{Meta: m.machine.State, Admins: []string{"User:root", "User:spare", "Group:admins"}})
 		got := g.LocksOut(ContextWithCaller(t.Context(), tt.caller), m.machine.State().Access(), tt.change)
 		if got != tt.want {
 			t.Errorf("%s: LocksOut() = %v, want %v", tt.name, got, tt.want)

@@ -2,22 +2,14 @@ package kafka_test
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -27,52 +19,12 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/tokentest"
 )
 
-// tokenIssuer signs OAuth tokens and publishes its public key in a JWKS file.
-type tokenIssuer struct {
-	t        *testing.T
-	signer   jose.Signer
-	jwksPath string
-}
-
-func newTokenIssuer(t *testing.T) *tokenIssuer {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "one"}},
-		nil)
-	must(t, err)
-
-	set, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "one"}}})
-	must(t, err)
-	file := filepath.Join(t.TempDir(), "keys.json")
-	must(t, os.WriteFile(file, set, 0o600))
-	return &tokenIssuer{t, signer, file}
-}
-
-// configureNode makes a node accept the issuer's tokens.
-func (i *tokenIssuer) configureNode(cfg *node.Config) {
-	cfg.OAuth.Keys = i.jwksPath
-	cfg.OAuth.Issuer = "issuer"
-	cfg.OAuth.Audience = "multiraftd"
-}
-
-func (i *tokenIssuer) signToken(user string, until time.Time) string {
-	i.t.Helper()
-	token, err := jwt.Signed(i.signer).Claims(jwt.Claims{
-		Issuer:   "issuer",
-		Audience: jwt.Audience{"multiraftd"},
-		Subject:  user,
-		Expiry:   jwt.NewNumericDate(until),
-	}).Serialize()
-	must(i.t, err)
-	return token
-}
-
-func (i *tokenIssuer) oauthLoginAs(user string, until time.Time) kgo.Opt {
+func oauthLoginAs(i *tokentest.Issuer, user string, until time.Time) kgo.Opt {
 	return kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) {
-		return oauth.Auth{Token: i.signToken(user, until)}, nil
+		return oauth.Auth{Token: i.Sign(user, until)}, nil
 	}))
 }
 
@@ -80,8 +32,8 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		i := newTokenIssuer(t)
-		g := startAuthCluster(t, i.configureNode)
+		i := tokentest.NewIssuer(t)
+		g := startAuthCluster(t, i.ConfigureNode)
 		g.createTopicAsAdmin("t")
 		g.createTopicAsAdmin("else")
 		const subject = "system:serviceaccount:shop:ada" // as in the tokens of Kubernetes
@@ -96,7 +48,7 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 			kerr.ErrorForCode(mustSendRequest[*kmsg.AlterClientQuotasResponse](g.cluster,
 				g.kafkaClient(saslPasswordOption("root", rootPassword)), quota).Entries[0].ErrorCode))
 
-		cl := g.kafkaClient(i.oauthLoginAs(subject, time.Now().Add(time.Hour)))
+		cl := g.kafkaClient(oauthLoginAs(i, subject, time.Now().Add(time.Hour)))
 		if err := cl.ProduceSync(g.ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 			t.Errorf("Produce with a token and a write ACL = %v, want success", err)
 		}
@@ -106,9 +58,9 @@ func TestOAuthAuthenticatesClients(t *testing.T) {
 		}
 
 		for wantMessage, opt := range map[string]kgo.Opt{
-			"the token has expired":  i.oauthLoginAs("ada", time.Now().Add(-time.Second)),
-			"signature is invalid":   newTokenIssuer(t).oauthLoginAs("ada", time.Now().Add(time.Hour)),
-			"not a valid user name:": i.oauthLoginAs("a*b", time.Now().Add(time.Hour)),
+			"the token has expired":  oauthLoginAs(i, "ada", time.Now().Add(-time.Second)),
+			"signature is invalid":   oauthLoginAs(tokentest.NewIssuer(t), "ada", time.Now().Add(time.Hour)),
+			"not a valid user name:": oauthLoginAs(i, "a*b", time.Now().Add(time.Hour)),
 		} { // order does not matter
 			err := g.kafkaClient(opt).Ping(g.ctx)
 			if !errors.Is(err, kerr.SaslAuthenticationFailed) || !strings.Contains(err.Error(), "invalid_token") ||
@@ -144,28 +96,28 @@ func TestOAuthExpiryClosesConnection(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		i := newTokenIssuer(t)
-		g := startAuthCluster(t, i.configureNode)
+		i := tokentest.NewIssuer(t)
+		g := startAuthCluster(t, i.ConfigureNode)
 		soon := time.Now().Add(3 * time.Second)
 		later := time.Now().Add(time.Hour)
 		ends := g.dial(g.Nodes[1].KafkaAddrs()[0])
 		stays := g.dial(g.Nodes[1].KafkaAddrs()[0])
 		switchesUser := g.dial(g.Nodes[1].KafkaAddrs()[0])
 		for _, w := range []*rawConn{ends, stays, switchesUser} {
-			lifetime, code := w.authenticateBearer(i.signToken("ada", soon))
+			lifetime, code := w.authenticateBearer(i.Sign("ada", soon))
 			if code != 0 || lifetime <= 0 || lifetime > 3*time.Second {
 				t.Fatalf("login with a 3s token = session lifetime %v, code %d, want a lifetime in (0, 3s] and code 0",
 					lifetime, code)
 			}
 		}
 
-		if lifetime, code := stays.authenticateBearer(i.signToken("ada", later)); code != 0 ||
+		if lifetime, code := stays.authenticateBearer(i.Sign("ada", later)); code != 0 ||
 			lifetime < 50*time.Minute {
 			t.Errorf("reauthentication with a 1h token = session lifetime %v, code %d, want at least 50m and code 0",
 				lifetime, code)
 		}
 
-		_, code := switchesUser.authenticateBearer(i.signToken("eve", later))
+		_, code := switchesUser.authenticateBearer(i.Sign("eve", later))
 		if code != kerr.SaslAuthenticationFailed.Code || !switchesUser.isClosedByNode() {
 			t.Errorf(
 				"reauthentication as another user = code %d, want SASL_AUTHENTICATION_FAILED and a "+
@@ -188,11 +140,11 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 	// This test runs on real time, because the node fetches the keys over a real socket.
 	testkit.Integration(t)
 	t.Parallel()
-	i := newTokenIssuer(t)
+	i := tokentest.NewIssuer(t)
 	provider := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(provider.Close)
 
-	c := startCluster(t, 1, i.configureNode, func(cfg *node.Config) { cfg.OAuth.Keys = provider.URL })
+	c := startCluster(t, 1, i.ConfigureNode, func(cfg *node.Config) { cfg.OAuth.Keys = provider.URL })
 	w := c.dialGroupConn(t)
 	must(t,
 		kerr.ErrorForCode(groupRoundTrip[*kmsg.SASLHandshakeResponse](w, &kmsg.SASLHandshakeRequest{
@@ -201,7 +153,7 @@ func TestOAuthWithoutKeysDisconnects(t *testing.T) {
 		}).ErrorCode))
 
 	w.startRequest(&kmsg.SASLAuthenticateRequest{
-		SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.signToken("ada", time.Now().Add(time.Hour)) + "\x01\x01"),
+		SASLAuthBytes: []byte("n,,\x01auth=Bearer " + i.Sign("ada", time.Now().Add(time.Hour)) + "\x01\x01"),
 	})
 	if _, err := w.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("reading the SaslAuthenticate response of a node without OAuth keys = %v, want EOF", err)

@@ -19,6 +19,7 @@ import (
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/router/kafka"
 	"github.com/multiraftd/multiraftd/test/testkit"
+	"github.com/multiraftd/multiraftd/test/testkit/tokentest"
 	"github.com/multiraftd/multiraftd/transport/tlsfiles"
 )
 
@@ -88,10 +89,10 @@ type loginCase struct {
 	outcome loginOutcome
 }
 
-func loginCases(issuer *tokenIssuer) []loginCase {
+func loginCases(issuer *tokentest.Issuer) []loginCase {
 	ada := scram.Auth{User: "ada", Pass: "ada"}
 	token := func(lifetime time.Duration) saslLogin {
-		auth := oauth.Auth{Token: issuer.signToken("ada", time.Now().Add(lifetime))}
+		auth := oauth.Auth{Token: issuer.Sign("ada", time.Now().Add(lifetime))}
 		return saslLogin{auth.AsMechanism(), 1, false}
 	}
 
@@ -148,7 +149,7 @@ func checkListenerMatrix(t *testing.T, mode clusterMode) {
 	nodeCA := newTestCA(t, time.Hour)
 	public := newTestCA(t, time.Hour)
 	partner := newTestCA(t, time.Hour)
-	issuer := newTokenIssuer(t)
+	issuer := tokentest.NewIssuer(t)
 	cases := listenerCases(mode, public, partner)
 
 	var listeners []node.KafkaListener
@@ -156,7 +157,7 @@ func checkListenerMatrix(t *testing.T, mode clusterMode) {
 		listeners = append(listeners, l.KafkaListener)
 	}
 
-	c := startListenerCluster(t, nodeCA, listeners, issuer.configureNode, func(cfg *node.Config) {
+	c := startListenerCluster(t, nodeCA, listeners, issuer.ConfigureNode, func(cfg *node.Config) {
 		cfg.TLSOptional = mode.tlsOptional
 		cfg.Authorization = mode.authorization
 	})
@@ -235,11 +236,11 @@ func TestListenerLoginEnds(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	testkit.WithFakeClock(t, func(t *testing.T) {
-		issuer := newTokenIssuer(t)
+		issuer := tokentest.NewIssuer(t)
 		c := startListenerCluster(t, newTestCA(t, time.Hour), []node.KafkaListener{
 			{Name: "scram", TLS: "off", SASL: bothSCRAMs},
 			{Name: "oauth", TLS: "off", SASL: []string{"OAUTHBEARER"}},
-		}, issuer.configureNode)
+		}, issuer.ConfigureNode)
 
 		password := c.connect("scram", nil)
 		must(t, password.logIn(adaLogin))
@@ -251,7 +252,7 @@ func TestListenerLoginEnds(t *testing.T) {
 
 		c.createUser("ada")
 		token := func(lifetime time.Duration, messages int) saslLogin {
-			auth := oauth.Auth{Token: issuer.signToken("ada", time.Now().Add(lifetime))}
+			auth := oauth.Auth{Token: issuer.Sign("ada", time.Now().Add(lifetime))}
 			return saslLogin{mechanism: auth.AsMechanism(), messages: messages}
 		}
 
