@@ -21,14 +21,14 @@ type authFixture struct {
 	addr, rootPasswordFile string // rootPasswordFile holds the password of the super user "root"
 }
 
-func startAuthFixture(t *testing.T) *authFixture {
+func startAuthFixture(t *testing.T, options ...nodes.Option) *authFixture {
 	t.Helper()
-	n := nodes.Start(t, 1, func(cfg *node.Config) {
+	n := nodes.Start(t, 1, append(options, func(cfg *node.Config) {
 		cfg.Authorization = true
 		cfg.Admins = []string{"User:root"}
 		cfg.User = "root"
 		cfg.Password = "first"
-	}).Nodes[1]
+	})...).Nodes[1]
 
 	g := &authFixture{T: t, addr: n.ClientAddr()}
 	g.rootPasswordFile = g.writeFile("root.password", "first\n")

@@ -196,8 +196,9 @@ func (o *Options) resolvePassword(ctx context.Context) (string, error) {
 		return o.loginPassword, nil
 	}
 
+	// With both --user and --token-file, the caller reports the conflict, so a prompt would be in vain.
 	password, err := o.Login.Password()
-	if err != nil || password != "" || o.Login.User == "" {
+	if err != nil || password != "" || o.Login.User == "" || o.Login.TokenFile != "" {
 		return password, UsageError(err)
 	}
 
