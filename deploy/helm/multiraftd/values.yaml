@@ -97,9 +97,20 @@ auth:
   admin:
     name: admin
     existingSecret: ""
-  # Users and their permissions. A permission that you remove is revoked.
+  # Groups of users whose members are super users too.
+  adminGroups: []
+  # Users and their permissions. A permission that you remove is revoked. `groups` lists consumer
+  # groups, and `memberOf` groups of users.
   # Example: [{name: shop, existingSecret: shop, read: [orders], write: [orders], groups: [shop]}]
   users: []
+  # Permissions of groups of users. Their members come from `memberOf`, and from the token claim in
+  # the setting oauth-groups-claim.
+  # Example: [{name: payments, read: [orders], write: [orders], groups: ["payments.*"]}]
+  userGroups: []
+  oidc:
+    # Secret whose key `client-secret` lets the web console sign in with OpenID Connect. It requires
+    # the settings console-url, oidc-client-id and oauth-keys.
+    existingSecret: ""
 
 # Topics to create or change. The chart never deletes a topic. A change that can delete records needs
 # `allowRecordDeletion: true` on the topic.
@@ -174,6 +185,8 @@ networkPolicy:
   clients: []
   # Namespace whose pods may reach the HTTP port.
   monitoringNamespace: monitoring
+  # Other NetworkPolicy peers that may reach the HTTP port, such as the web console's ingress controller.
+  httpClients: []
 
 zones:
   # Leave pods pending unless they can be spread evenly over at least three zones.

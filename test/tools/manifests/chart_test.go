@@ -189,7 +189,8 @@ func TestChartNeedsNoNewValues(t *testing.T) {
 
 	for key := range strings.FieldsSeq(`image.pullPolicy tls.certManager auth.authentication backup.deadlineSeconds
 		restore recovery zones.nodeLabel rollout.check rollout.replaceStuckPods affinity extraEnv extraVolumes
-		extraVolumeMounts serviceAccount jobs mirror kafka.plaintext external.tls external.sasl remoteStorage`) {
+		extraVolumeMounts serviceAccount jobs mirror kafka.plaintext external.tls external.sasl remoteStorage
+		auth.adminGroups auth.oidc networkPolicy.httpClients`) {
 		flags = append(flags, "--set="+key+"=null")
 	}
 
@@ -345,6 +346,11 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		"auth.enabled=true": "requires tls.existingSecret",
 		"auth.users[0].name=a,auth.users[0].existingSecret=a": "requires auth.enabled",
 		"auth.authentication=required":                        "requires auth.enabled",
+		"auth.userGroups[0].name=a":                           "auth.userGroups requires auth.enabled",
+		"auth.adminGroups={a}":                                "auth.adminGroups requires auth.enabled",
+		`auth.adminGroups={a\,User:b}`:                        schemaError,
+		"auth.oidc.existingSecret=a,settings.oauth-keys=k":    "must be set together",
+		"settings.oauth-groups-claim=groups":                  "requires settings.oauth-keys",
 		"recovery.pods[0]=4":                                  "lists pod 4",
 		"restore.enabled=true":                                "exactly one of",
 		"tls.existingSecret=a,tls.certManager.enabled=true":   "only one of",

@@ -43,6 +43,7 @@ app.kubernetes.io/name: {{ include "multiraftd.name" . | quote }}
 {{- with get ($remote.azure | default dict) $key }}{{ $_ := set $s $name . }}{{ end }}
 {{- end -}}
 {{- if $remote.caSecret }}{{ $_ := set $s "s3-ca" "/object-store-ca/ca.crt" }}{{ end -}}
+{{- if (.Values.auth.oidc).existingSecret }}{{ $_ := set $s "oidc-client-secret-file" "/oidc/client-secret" }}{{ end -}}
 {{- range $key, $value := .Values.settings }}{{ $_ := set $s $key $value }}{{ end -}}
 {{- toYaml $s -}}
 {{- end -}}

@@ -152,7 +152,9 @@ path of a password contains the name of its Secret, so that a new Secret sets th
 {{- range .Values.auth.users -}}
 {{- $users = append $users (set (omit . "existingSecret") "passwordFile" (printf "/users/%s" .existingSecret)) -}}
 {{- end -}}
-{{- dict "defaultReplicas" (min .Values.nodes 3) "topics" (.Values.topics | default list) "users" $users | toJson -}}
+{{- $file := dict "defaultReplicas" (min .Values.nodes 3) "topics" (.Values.topics | default list) "users" $users -}}
+{{- with .Values.auth.userGroups }}{{ $_ := set $file "userGroups" . }}{{ end -}}
+{{- toJson $file -}}
 {{- end -}}
 {{- end -}}
 

@@ -11,8 +11,19 @@
 {{- if and $v.auth.authentication (not $v.auth.enabled) -}}
 {{- fail "auth.authentication requires auth.enabled" -}}
 {{- end -}}
-{{- if and $v.auth.users (not $v.auth.enabled) -}}
-{{- fail "auth.users requires auth.enabled" -}}
+{{- range $key := list "users" "userGroups" "adminGroups" -}}
+{{- if and (get $v.auth $key) (not $v.auth.enabled) -}}
+{{- fail (printf "auth.%s requires auth.enabled" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- /* The hook Job cannot check the settings that depend on files. */ -}}
+{{- $settings := include "multiraftd.settings" . | fromYaml -}}
+{{- $signOn := list (get $settings "console-url") (get $settings "oidc-client-id") (get $settings "oidc-client-secret-file") | compact -}}
+{{- if and $signOn (or (lt (len $signOn) 3) (not (get $settings "oauth-keys"))) -}}
+{{- fail "settings.console-url, settings.oidc-client-id and auth.oidc.existingSecret must be set together, and require settings.oauth-keys" -}}
+{{- end -}}
+{{- if and (get $settings "oauth-groups-claim") (not (get $settings "oauth-keys")) -}}
+{{- fail "settings.oauth-groups-claim requires settings.oauth-keys" -}}
 {{- end -}}
 {{- if $v.external.enabled -}}
 {{- if not $v.kafka.enabled -}}

@@ -4,7 +4,7 @@
 {{- /* A parent chart may create the pull Secrets, which would not exist before its installation. */ -}}
 {{- $upgrade := ternary "pre-install,pre-upgrade" "pre-upgrade" .Chart.IsRoot -}}
 {{- /* These settings can be checked only with files that may not exist yet. */ -}}
-{{- $settings := omit (.Values.settings | default dict) "tls-optional" "insecure" "oauth-keys" "oauth-issuer" "oauth-audience" "oauth-user-claim" -}}
+{{- $settings := omit (.Values.settings | default dict) "tls-optional" "insecure" "oauth-keys" "oauth-issuer" "oauth-audience" "oauth-user-claim" "oauth-groups-claim" "console-url" "oidc-client-id" "oidc-client-secret-file" "oidc-scopes" -}}
 {{- $jobs := dict "check" $upgrade "rollback" "pre-rollback" -}}
 {{- range $role, $events := $jobs }}
 {{- $isUpgrade := eq $role "check" }}

@@ -34,4 +34,5 @@ spec:
     - ports: [{protocol: TCP, port: http}]
       from:
         - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote .Values.networkPolicy.monitoringNamespace }}}}
+        {{- with .Values.networkPolicy.httpClients }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- end }}

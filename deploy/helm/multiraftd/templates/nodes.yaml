@@ -156,7 +156,7 @@ spec:
             {{- end }}
             {{- if $v.auth.enabled }}
             - --authorization=on
-            - {{ include "multiraftd.literal" (print "--admins=User:" $v.auth.admin.name) }}
+            - {{ include "multiraftd.literal" (print "--admins=User:" (prepend ($v.auth.adminGroups | default list) $v.auth.admin.name | join ",Group:")) }}
             {{- if $v.serviceMonitor.enabled }}
             - --metrics-open
             {{- end }}
@@ -218,11 +218,14 @@ spec:
             {{- if $v.auth.enabled }}
             - {name: admin, mountPath: /admin, readOnly: true}
             {{- end }}
+            {{- if ($v.auth.oidc).existingSecret }}
+            - {name: oidc, mountPath: /oidc, readOnly: true}
+            {{- end }}
             {{- if ($v.remoteStorage).caSecret }}
             - {name: object-store-ca, mountPath: /object-store-ca, readOnly: true}
             {{- end }}
             {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
-      {{- if or $addresses $v.zones.nodeLabel $tls ($v.remoteStorage).caSecret $v.extraVolumes }}
+      {{- if or $addresses $v.zones.nodeLabel $tls ($v.auth.oidc).existingSecret ($v.remoteStorage).caSecret $v.extraVolumes }}
       volumes:
         {{- if $addresses }}
         - name: config
@@ -248,6 +251,10 @@ spec:
         {{- if $v.auth.enabled }}
         - name: admin
           secret: {secretName: {{ quote $v.auth.admin.existingSecret }}}
+        {{- end }}
+        {{- with ($v.auth.oidc).existingSecret }}
+        - name: oidc
+          secret: {secretName: {{ quote . }}, items: [{key: client-secret, path: client-secret}]}
         {{- end }}
         {{- with ($v.remoteStorage).caSecret }}
         - name: object-store-ca

@@ -13,6 +13,9 @@ spec:
     {{- if .Values.kafka.enabled }}
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}
+    {{- if get (.Values.settings | default dict) "console-url" }}
+    - {name: http, port: 7090, targetPort: http}
+    {{- end }}
 ---
 # Headless Service that gives each pod a DNS name. It includes pods that are not ready, because
 # nodes must reach each other before they can become ready.

@@ -5,7 +5,9 @@ auth:
   enabled: true
   admin: {existingSecret: admin-password}
   users:
-    - {name: shop, existingSecret: shop-password, read: [hello], write: [hello], groups: ["a $(MULTIRAFT_USER) \"b\": #c"]}
+    - {name: shop, existingSecret: shop-password, read: [hello], memberOf: [sales], groups: ["a $(MULTIRAFT_USER) \"b\": #c"]}
+  userGroups:
+    - {name: sales, write: [hello]}
 topics:
   - {name: hello, partitions: 6}
 backup: {enabled: true, existingClaim: backups}
