@@ -10,7 +10,7 @@ test-upgrade: build bin/v2/multiraftd bin/v7/multiraftd bin/v8/multiraftd bin/v9
 
 test-upgrade-newest: build bin/v10/multiraftd ## do the same from the newest release only (1 minute)
 	UPGRADE_TEST_BIN=$(CURDIR)/bin go test -count=1 -v ./test/compat/upgrade \
-		-run '^(TestUpgradeRollbackFinalize|TestFinalizeRefusesOldNode|TestOldAndNewClientsInteroperate)$$/^v10$$'
+		-run '^(TestUpgradeRollbackFinalize|TestFinalizeRefusesOldNode|TestOldAndNewClientsInteroperate|TestNewPrincipalsNeedFinalize)$$/^v10$$'
 
 # The commit of each earlier release, named after its cluster version. The rule below builds these
 # releases from this repository's history.

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"path/filepath"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -33,9 +32,7 @@ func (r *upgradeCluster) addIPRangeACLOnOldRelease() (verifyInactive func()) {
 			"cluster version 8\":\n%s", err, out)
 	}
 
-	add = r.MrctlCommand(r.ctx, append([]string{"acl", "allow"}, rule...)...)
-	add.Path = filepath.Join(filepath.Dir(r.oldBinary), "mrctl")
-	r.must(add.Run())
+	r.must(r.earlierMrctl(append([]string{"acl", "allow"}, rule...)...).Run())
 	return func() {
 		out, err := r.MrctlCommand(r.ctx, "acl", "explain", "User:ada", "read", "topic:t", "--from", "10.0.0.1").
 			CombinedOutput()
