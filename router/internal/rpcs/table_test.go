@@ -101,6 +101,8 @@ func setRandomFields(random *rand.Rand, m protoreflect.Message) {
 			m.Set(f, protoreflect.ValueOfBool(true))
 		case f.Kind() == protoreflect.StringKind:
 			m.Set(f, protoreflect.ValueOfString("x"))
+		case f.Kind() == protoreflect.MessageKind && !f.IsMap():
+			m.Mutable(f)
 		}
 	}
 }
