@@ -17,6 +17,16 @@ func (s *State) All(withDeleted bool) iter.Seq[*Version] { return s.scan(listOf(
 // WithID yields the versions that have a schema ID, including soft-deleted ones.
 func (s *State) WithID(id int) iter.Seq[*Version] { return s.scan(listByID(id)) }
 
+// InSubject returns a version of a subject, which may be soft-deleted, or nil. The version has the GUID,
+// or the schema ID if the GUID is empty.
+func (s *State) InSubject(subject string, id int, guid string) *Version {
+	if guid == "" {
+		return first(s.scanSubject(listByID(id), subject))
+	}
+	return cmp.Or(first(s.scanSubject(listByGUID(guid), subject)),
+		first(s.scanSubject(listByReplacedGUID(guid), subject)))
+}
+
 // Referrers yields the versions that reference v directly, including soft-deleted ones.
 func (s *State) Referrers(v *Version) iter.Seq[*Version] {
 	return s.scan(listByReference(v.Subject, v.Number))

@@ -14,6 +14,12 @@ const (
 	guidMagic, guidPrefixBytes = 1, 1 + 16
 )
 
+// These headers name the schema of a key or value that has no prefix.
+const (
+	KeyHeader   = "__key_schema_id"
+	ValueHeader = "__value_schema_id"
+)
+
 // SchemaRef names a schema by its ID or by its GUID.
 type SchemaRef struct {
 	ID   int
@@ -37,12 +43,12 @@ type Framed struct {
 
 // KeyOf returns nil if a record's key names no schema.
 func KeyOf(topic string, key []byte, headers []recordbatch.Header) *Framed {
-	return frame(key, headers, "__key_schema_id", topic+"-key")
+	return frame(key, headers, KeyHeader, topic+"-key")
 }
 
 // ValueOf is KeyOf for the value.
 func ValueOf(topic string, value []byte, headers []recordbatch.Header) *Framed {
-	return frame(value, headers, "__value_schema_id", topic+"-value")
+	return frame(value, headers, ValueHeader, topic+"-value")
 }
 
 // PlainParts returns those of "value" and "key" that are not null and name no schema.
@@ -62,30 +68,44 @@ func PlainTextWarning(topic, part string) string {
 		"schema cannot read it", part, topic)
 }
 
-// frame prefers the last header of the name to the prefix of data, as Confluent's Java client does.
 func frame(data []byte, headers []recordbatch.Header, headerName, subject string) *Framed {
-	if data == nil {
+	var header []byte
+	for _, h := range headers {
+		if h.Key == headerName {
+			header = h.Value
+		}
+	}
+
+	f, ok := Split(data, header)
+	if data == nil || !ok {
 		return nil
 	}
+	if f.Schema.GUID == "" {
+		f.Schema.Subject = subject
+	}
+	return &f
+}
 
-	for _, h := range slices.Backward(headers) {
-		if h.Key != headerName {
-			continue
-		}
-		if len(h.Value) >= guidPrefixBytes && h.Value[0] == guidMagic {
-			guid := registry.FormatGUID([16]byte(h.Value[1:]))
-			return &Framed{SchemaRef{GUID: guid}, slices.Concat(h.Value[guidPrefixBytes:], data)}
-		}
-
-		data = slices.Concat(h.Value, data)
-		break
+// Split separates a key or value from its schema. header is the value of the record's last KeyHeader or
+// ValueHeader. It takes precedence over the prefix of data, as in Confluent's Java client.
+func Split(data, header []byte) (_ Framed, ok bool) {
+	if len(header) >= guidPrefixBytes && header[0] == guidMagic {
+		return Framed{SchemaRef{GUID: registry.FormatGUID([16]byte(header[1:]))},
+			withPrefix(header[guidPrefixBytes:], data)}, true
 	}
 
+	data = withPrefix(header, data)
 	if len(data) < idPrefixBytes || data[0] != idMagic {
-		return nil
+		return Framed{}, false
 	}
-	if id := int(int32(binary.BigEndian.Uint32(data[1:]))); id > 0 {
-		return &Framed{SchemaRef{ID: id, Subject: subject}, data[idPrefixBytes:]}
+
+	id := int(int32(binary.BigEndian.Uint32(data[1:])))
+	return Framed{SchemaRef{ID: id}, data[idPrefixBytes:]}, id > 0
+}
+
+func withPrefix(prefix, data []byte) []byte {
+	if len(prefix) == 0 {
+		return data
 	}
-	return nil
+	return slices.Concat(prefix, data)
 }

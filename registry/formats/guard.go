@@ -55,6 +55,18 @@ func (g guarded) decode(method func(schema.Parsed, []byte) ([]byte, error), payl
 	return method(g.Parsed, payload)
 }
 
+func (g guarded) RecordNames(payload []byte) (_ []string, err error) {
+	defer finishCall("find the record name", &err)
+
+	return g.Parsed.(schema.Checkable).RecordNames(payload)
+}
+
+func (g guarded) Check(payload []byte) (err error) {
+	defer finishCall("check the record", &err)
+
+	return g.Parsed.(schema.Checkable).Check(payload)
+}
+
 func (g guarded) NewEncoder(message string) (_ schema.Encoder, err error) {
 	defer finishCall("prepare the schema for encoding", &err)
 

@@ -63,6 +63,17 @@ type Typed interface {
 	NewEncoder(message string) (Encoder, error)
 }
 
+// Checkable is implemented by every result of formats.Parse.
+type Checkable interface {
+	// RecordNames returns the name of an Avro type, the title of a JSON Schema, or the name of the
+	// Protobuf message that a payload selects. It returns a second name if clients number the
+	// messages differently.
+	RecordNames(payload []byte) ([]string, error)
+	// Check returns an error unless the bytes after the schema ID fit the schema. The error names the
+	// field. Check takes bounded time and memory.
+	Check(payload []byte) error
+}
+
 // Resolvable is implemented by every result of formats.Parse.
 type Resolvable interface {
 	// Resolved returns an Avro schema with its references inlined, and the Text of any other schema.

@@ -81,7 +81,15 @@ func (m *Misfit) Error() string {
 		return m.reason
 	}
 
+	return fmt.Sprintf("field %q: %s", m.Field(), m.reason)
+}
+
+// Field returns the path, such as items[2].price.
+func (m *Misfit) Field() string {
 	path := slices.Clone(m.path)
 	slices.Reverse(path)
-	return fmt.Sprintf("field %q: %s", strings.TrimPrefix(strings.Join(path, ""), "."), m.reason)
+	return strings.TrimPrefix(strings.Join(path, ""), ".")
 }
+
+// Reason returns the error without the path.
+func (m *Misfit) Reason() string { return m.reason }

@@ -15,22 +15,43 @@ const RecordBytesMax = 8 << 20
 
 // Output builds the JSON of a decoded record. It keeps the first error, and then ignores writes.
 type Output struct {
-	data []byte
-	err  error
+	// OnlyChecks discards the JSON, and makes the error a *Misfit. The limit on the size of the JSON
+	// then limits the number of writes.
+	OnlyChecks bool
+
+	data   []byte
+	writes int
+	err    error
 }
 
 // Fail records an error, unless there is one already.
 func (o *Output) Fail(err error) {
+	if o.err == nil && o.OnlyChecks {
+		o.err = Misfitf("%v", err)
+	}
 	if o.err == nil {
 		o.err = err
 	}
 }
+
+// FailedAtKey reports whether there is an error, and adds a key to its path.
+func (o *Output) FailedAtKey(key string) bool { return AtKey(key, o.err) != nil }
+
+// FailedAtIndex is like FailedAtKey for an element of an array.
+func (o *Output) FailedAtIndex(index int) bool { return AtIndex(index, o.err) != nil }
 
 // OK reports whether decoding may continue.
 func (o *Output) OK() bool { return o.err == nil }
 
 // Raw writes JSON text.
 func (o *Output) Raw(text string) {
+	if o.OnlyChecks {
+		if o.writes++; o.writes == RecordBytesMax {
+			o.Fail(fmt.Errorf("checking the record exceeds the limit of %d steps", RecordBytesMax))
+		}
+		return
+	}
+
 	if o.OK() && len(o.data)+len(text) > RecordBytesMax {
 		o.err = fmt.Errorf("the decoded record exceeds the limit of %d bytes", RecordBytesMax)
 	}
@@ -41,7 +62,7 @@ func (o *Output) Raw(text string) {
 
 // Next starts an element of the open array or object, with a comma if one is needed.
 func (o *Output) Next() {
-	if o.OK() && o.data[len(o.data)-1] != '[' && o.data[len(o.data)-1] != '{' {
+	if !o.OnlyChecks && o.OK() && o.data[len(o.data)-1] != '[' && o.data[len(o.data)-1] != '{' {
 		o.Raw(",")
 	}
 }
@@ -56,6 +77,10 @@ func (o *Output) Key(name string) {
 // Quote writes a string. It escapes all control characters, because terminals interpret them.
 func (o *Output) Quote(text string) {
 	o.Raw(`"`)
+	if o.OnlyChecks {
+		return
+	}
+
 	for _, r := range text {
 		switch {
 		case !o.OK():
@@ -82,7 +107,12 @@ func (o *Output) ExactQuote(text string) {
 }
 
 // Bytes writes a string in base64.
-func (o *Output) Bytes(data []byte) { o.Raw(`"` + base64.StdEncoding.EncodeToString(data) + `"`) }
+func (o *Output) Bytes(data []byte) {
+	if o.OnlyChecks {
+		data = nil
+	}
+	o.Raw(`"` + base64.StdEncoding.EncodeToString(data) + `"`)
+}
 
 // Float writes a number of 32 or 64 bits. NaN and the infinities become strings.
 func (o *Output) Float(value float64, bits int) {

@@ -21,11 +21,33 @@ type decoder struct {
 	isTyped bool
 }
 
-func (p *parsed) Decode(payload []byte) ([]byte, error)      { return p.decode(payload, false) }
-func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.decode(payload, true) }
+var _ schema.Checkable = (*parsed)(nil)
 
-func (p *parsed) decode(payload []byte, isTyped bool) ([]byte, error) {
-	d := decoder{input: payload, isTyped: isTyped}
+func (p *parsed) Decode(payload []byte) ([]byte, error) { return p.decode(decoder{}, payload) }
+
+func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) {
+	return p.decode(decoder{isTyped: true}, payload)
+}
+
+func (p *parsed) Check(payload []byte) error {
+	_, err := p.decode(decoder{Output: bounded.Output{OnlyChecks: true}}, payload)
+	return err
+}
+
+// RecordNames returns the type of a schema without a name, as Confluent's Python client does.
+func (p *parsed) RecordNames([]byte) ([]string, error) {
+	switch n := p.root.name; {
+	case n.short == "":
+		return []string{p.root.kind}, nil
+	case n.namespace == "":
+		return []string{n.short}, nil
+	default:
+		return []string{n.namespace + "." + n.short}, nil
+	}
+}
+
+func (p *parsed) decode(d decoder, payload []byte) ([]byte, error) {
+	d.input = payload
 
 	// Confluent's serializers write a top-level bytes value without its length.
 	if p.root.kind == "bytes" {
@@ -86,7 +108,11 @@ func (d *decoder) decode(n *node, depth int) {
 	case "null":
 		d.Raw("null")
 	case "boolean":
-		d.Raw(strconv.FormatBool(d.readBytes(1)[0] != 0))
+		value := d.readBytes(1)[0]
+		if value > 1 && d.OnlyChecks {
+			d.Fail(errMalformed)
+		}
+		d.Raw(strconv.FormatBool(value != 0))
 	case "int", "long":
 		d.writeInteger(n, d.readLong())
 	case "float":
@@ -94,7 +120,7 @@ func (d *decoder) decode(n *node, depth int) {
 	case "double":
 		d.Float(math.Float64frombits(binary.LittleEndian.Uint64(d.readBytes(8))), 64)
 	case "string":
-		if text := string(d.readBytes(d.readLong())); d.isTyped {
+		if text := string(d.readBytes(d.readLong())); d.isTyped || d.OnlyChecks {
 			d.ExactQuote(text)
 		} else {
 			d.Quote(text)
@@ -120,13 +146,16 @@ func (d *decoder) decode(n *node, depth int) {
 		for _, f := range n.fields {
 			d.Key(f.name)
 			d.decode(f.node, depth+1)
+			if d.FailedAtKey(f.name) {
+				return
+			}
 		}
 		d.Raw("}")
 	}
 }
 
 func (d *decoder) decodeBlocks(n *node, depth int) {
-	for d.OK() {
+	for index := 0; d.OK(); {
 		count := d.readLong()
 		if count == 0 {
 			return
@@ -144,6 +173,10 @@ func (d *decoder) decodeBlocks(n *node, depth int) {
 			}
 
 			d.decode(n.element, depth+1)
+			if d.FailedAtIndex(index) {
+				return
+			}
+			index++
 		}
 	}
 }
@@ -164,6 +197,10 @@ func (d *decoder) decodeUnion(union *node, depth int) {
 func (d *decoder) writeInteger(n *node, value int64) {
 	if n.kind == "int" && value != int64(int32(value)) {
 		d.Fail(errMalformed)
+	}
+
+	if d.OnlyChecks {
+		return
 	}
 
 	t := n.timeType()

@@ -26,32 +26,45 @@ const (
 func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.Decode(payload) }
 
 func (p *parsed) NewEncoder(string) (schema.Encoder, error) {
-	v, err := newValidator(p.Source, p.imports)
+	v, err := p.newValidator()
 	if err != nil {
-		return nil, fmt.Errorf("cannot validate records with this schema: %s", bounded.Printable(err.Error()))
+		return nil, err
 	}
 
 	return v.encode, nil
 }
 
+func (p *parsed) newValidator() (*validator, error) {
+	v, err := newValidator(p.Source, p.imports)
+	if err != nil {
+		return nil, fmt.Errorf("cannot validate records with this schema: %s", bounded.Printable(err.Error()))
+	}
+
+	return v, nil
+}
+
 func (v *validator) encode(text []byte) ([]byte, error) {
+	if err := v.check(text); err != nil {
+		return nil, err
+	}
+
+	var compact bytes.Buffer
+	err := json.Compact(&compact, text)
+	return compact.Bytes(), err
+}
+
+func (v *validator) check(text []byte) error {
 	record, err := bounded.ParseRecord(text)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	value, depth := toAny(record)
 	err = v.validate(value, depth)
 	if failure, ok := errors.AsType[*library.ValidationError](err); ok {
-		return nil, describeFailure(failure, value)
+		return describeFailure(failure, value)
 	}
-	if err != nil {
-		return nil, err
-	}
-
-	var compact bytes.Buffer
-	err = json.Compact(&compact, text)
-	return compact.Bytes(), err
+	return err
 }
 
 // toAny returns a value in the types of encoding/json, and its levels of nesting.

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
@@ -21,6 +22,9 @@ type parsed struct {
 	bounded.Forms
 	root    *node
 	imports []schema.Import
+	title   string
+
+	idleValidators sync.Pool
 }
 
 // node is a conjunction (all), a choice (branches) or a plain schema (types and keywords). A $ref
@@ -82,6 +86,9 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 		return nil, err
 	}
 
+	document, _ := p.documents[len(p.documents)-1].(map[string]any)
+	title, _ := document["title"].(string)
+
 	// Resolving a reference can append more references. A loop keeps long chains off the stack.
 	for i := 0; i < len(p.references); i++ {
 		err = p.resolve(p.references[i])
@@ -95,7 +102,7 @@ func Parse(source schema.Source) (schema.Parsed, error) {
 	}
 
 	forms.Tolerated = p.strictness.Faults
-	return &parsed{Forms: forms, root: root, imports: source.Imports}, nil
+	return &parsed{Forms: forms, root: root, imports: source.Imports, title: title}, nil
 }
 
 func (p *parser) parseDocument(name, text string) (*node, error) {

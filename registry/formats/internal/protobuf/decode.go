@@ -3,6 +3,7 @@ package protobuf
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -39,6 +40,19 @@ type fieldValues map[protowire.Number][]wireValue
 func (p *parsed) Decode(payload []byte) ([]byte, error)      { return p.decode(payload, false) }
 func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.decode(payload, true) }
 
+// Check skips unknown fields, as Protobuf's parsers do.
+func (p *parsed) Check(payload []byte) error {
+	message, data, err := p.selectMessage(payload)
+	if err != nil {
+		return err
+	}
+
+	d := decoder{Output: bounded.Output{OnlyChecks: true}}
+	d.writeMessage(message, []wireValue{{data: data}}, 1)
+	_, err = d.Result()
+	return err
+}
+
 func (p *parsed) decode(payload []byte, isTyped bool) ([]byte, error) {
 	message, data, err := p.selectMessage(payload)
 	if err != nil {
@@ -72,6 +86,7 @@ func (d *decoder) split(message protoreflect.MessageDescriptor, parts []wireValu
 	for _, part := range parts {
 		for data := part.data; len(data) > 0 && d.spend(1); {
 			number, value, rest, err := readField(data)
+			field := message.Fields().ByNumber(number)
 			if err != nil {
 				d.Fail(fmt.Errorf("the record has an invalid %s: %w", message.FullName(), err))
 			}
@@ -82,7 +97,6 @@ func (d *decoder) split(message protoreflect.MessageDescriptor, parts []wireValu
 				d.spend(len(value.data) / 64)
 			}
 
-			field := message.Fields().ByNumber(number)
 			if field == nil {
 				continue
 			}
@@ -92,6 +106,9 @@ func (d *decoder) split(message protoreflect.MessageDescriptor, parts []wireValu
 			}
 
 			fields[number] = d.appendUnpacked(fields[number], field, value)
+			if d.FailedAtKey(string(field.Name())) {
+				return nil
+			}
 		}
 	}
 
@@ -138,6 +155,13 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 	}
 
 	fields := d.split(message, parts)
+	if d.OnlyChecks {
+		d.checkRequired(message, fields)
+	}
+	if !d.OK() {
+		return
+	}
+
 	if d.isTyped && isDecimal(message) {
 		number, ok := decimalOf(fields)
 		if ok {
@@ -164,13 +188,30 @@ func (d *decoder) writeMessage(message protoreflect.MessageDescriptor, parts []w
 			for i := range values {
 				d.Next()
 				d.writeValue(field, values[i:i+1], depth+1)
+				if d.FailedAtIndex(i) {
+					break
+				}
 			}
 			d.Raw("]")
 		default:
 			d.writeValue(field, values, depth)
 		}
+
+		if d.FailedAtKey(string(field.Name())) {
+			return
+		}
 	}
 	d.Raw("}")
+}
+
+func (d *decoder) checkRequired(message protoreflect.MessageDescriptor, fields fieldValues) {
+	required := message.RequiredNumbers()
+	for i := 0; i < required.Len() && d.spend(1); i++ {
+		if number := required.Get(i); fields[number] == nil {
+			d.Fail(errors.New("the required field is missing"))
+			d.FailedAtKey(string(message.Fields().ByNumber(number).Name()))
+		}
+	}
 }
 
 func hasOwnJSONForm(message protoreflect.MessageDescriptor) bool {
@@ -240,7 +281,7 @@ func (d *decoder) writeValue(field protoreflect.FieldDescriptor, occurrences []w
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		d.writeMessage(field.Message(), occurrences, depth+1)
 	case protoreflect.StringKind:
-		if d.isTyped {
+		if d.isTyped || d.OnlyChecks && field.Syntax() != protoreflect.Proto2 {
 			d.ExactQuote(string(value.data))
 		} else {
 			d.Quote(string(value.data))

@@ -120,6 +120,28 @@ func (p *parsed) selectMessage(payload []byte) (protoreflect.MessageDescriptor, 
 	return message, data, nil
 }
 
+var _ schema.Checkable = (*parsed)(nil)
+
+// RecordNames implements schema.Checkable.
+func (p *parsed) RecordNames(payload []byte) (names []string, err error) {
+	indexes, _, err := readIndexes(payload)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, message := range [...]protoreflect.MessageDescriptor{
+		findByIndexes(p.file.Messages(), indexes), findInOrder(p.file.Messages(), p.otherOrder, indexes),
+	} {
+		if message != nil {
+			names = append(names, unescape(string(message.FullName())))
+		}
+	}
+	if names == nil {
+		return nil, errIndexes
+	}
+	return slices.Compact(names), nil
+}
+
 func (p *parsed) Doubt(payload []byte) string {
 	indexes, data, err := readIndexes(payload)
 	if err != nil || p.otherOrder == nil {
