@@ -146,6 +146,7 @@ func (f *nodeMetrics) collectMetrics() []*metric {
 
 	s.addCounterSource(rackCounters)
 	f.addGauges(s)
+	f.addSchemaValidationCounters(s)
 	slices.SortFunc(s.metrics, func(a, b *metric) int { return cmp.Compare(a.name, b.name) })
 	return s.metrics
 }

@@ -515,6 +515,7 @@ func (n *Node) startLoopsAndServers(context.Context) error {
 	n.backgroundLoops.Go(func() { n.registrationLoop(n.backgroundLoopCtx, n.clock.startTime) })
 	n.startAccessControl()
 	n.startIdentityProviderLoops()
+	n.backgroundLoops.Go(func() { n.schemaRegistry.Validator.PreloadLoop(n.backgroundLoopCtx) })
 	n.grpcServer = api.NewServer(n.clientListener, n.grpcServerConfig(), n.grpcServices)
 	n.grpcServer.Start()
 	n.console.Store(n.newConsole())

@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"net/http"
+	"time"
 
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/node/internal/registryapi"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/registry/formats"
@@ -27,6 +29,12 @@ func (h *sharedNodeState) schemaRegistryConfig() registryapi.Config {
 // registryHasSubject lets the broker, which is constructed before the registry, call it later.
 func (h *sharedNodeState) registryHasSubject(ctx context.Context, subject string) bool {
 	return h.schemaRegistry.HasSubject(ctx, subject)
+}
+
+func (h *sharedNodeState) validateSchemas(
+	ctx context.Context, topic string, rules schemarules.Rules, batch []byte, waitMax time.Duration, beforeWait func(),
+) (schemarules.Result, error) {
+	return h.schemaRegistry.Validator.Validate(ctx, topic, rules, batch, waitMax, beforeWait)
 }
 
 func (p *httpHandlers) registerSchemaRegistry(mux *http.ServeMux) {

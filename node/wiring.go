@@ -170,6 +170,7 @@ func (n *Node) startBroker() {
 		RegistryUsage:             func() capacity.Usage { return n.schemaRegistry.Usage() },
 		RegistryOwnsTopic:         func(id uint64) bool { return n.schemaRegistry.OwnsTopic(id) },
 		RegistryHasSubject:        n.registryHasSubject,
+		ValidateSchemas:           n.validateSchemas,
 		RecordBytesMax:            n.cfg.RecordBytesMax,
 		BatchBytesMax:             appendBytesMax,
 		LargeBatchBytesMax:        largeBatchBytesFor(n.cfg.MemoryBytes),

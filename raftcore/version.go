@@ -226,6 +226,9 @@ const (
 	// FeatureCappedMinInsync allows a min.insync.replicas above the replication factor. An earlier build
 	// would reject every change of such a topic.
 	FeatureCappedMinInsync = Feature(Version11)
+	// FeatureSchemaValidation adds the topic settings for schema validation. An earlier build would
+	// accept invalid records as a leader.
+	FeatureSchemaValidation = Feature(Version11)
 	// FeatureGroupPrincipals adds ACLs for groups, and groups to users. An earlier build would ignore a
 	// group's deny ACL.
 	FeatureGroupPrincipals = Feature(Version11)

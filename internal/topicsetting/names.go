@@ -47,6 +47,29 @@ const (
 	RedpandaLeadersPreference = "redpanda.leaders.preference"
 )
 
+// Settings for schema validation. Kafka has none of them.
+const (
+	KeySchemaValidation     = "confluent.key.schema.validation"
+	KeySubjectStrategy      = "confluent.key.subject.name.strategy"
+	ValueSchemaValidation   = "confluent.value.schema.validation"
+	ValueSubjectStrategy    = "confluent.value.subject.name.strategy"
+	SchemaValidationMode    = "schema.validation.mode"
+	SchemaValidationPayload = "schema.validation.payload"
+
+	RedpandaKeySchemaValidation   = "redpanda.key.schema.id.validation"
+	RedpandaKeySubjectStrategy    = "redpanda.key.subject.name.strategy"
+	RedpandaValueSchemaValidation = "redpanda.value.schema.id.validation"
+	RedpandaValueSubjectStrategy  = "redpanda.value.subject.name.strategy"
+)
+
+// SchemaValidationSynonyms pairs Confluent's name of a setting with Redpanda's.
+var SchemaValidationSynonyms = [...][2]string{
+	{KeySchemaValidation, RedpandaKeySchemaValidation},
+	{KeySubjectStrategy, RedpandaKeySubjectStrategy},
+	{ValueSchemaValidation, RedpandaValueSchemaValidation},
+	{ValueSubjectStrategy, RedpandaValueSubjectStrategy},
+}
+
 // DeadLetterEnable lets share groups write dead letters to a topic.
 const DeadLetterEnable = "errors.deadletterqueue.group.enable"
 

@@ -73,7 +73,7 @@ const (
 func (s *Appender) validateAndAdmit(
 	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, arrivedAt time.Time,
 ) error {
-	if err := s.prepareAppend(ctx, a, item, mode); err != nil {
+	if err := s.prepareAppend(ctx, a, item, mode, nil); err != nil {
 		return err
 	}
 
@@ -91,9 +91,9 @@ func (s *Appender) validateAndAdmit(
 // batch, applies the topic's settings and charges the user's quota.
 //
 // The caller must first set a.Replica and a.ResultReceiver. For a Kafka client's transactional
-// append, it must also set a.Msg.Transaction.
+// append, it must also set a.Msg.Transaction. group is nil unless the append comes from a Kafka client.
 func (s *Appender) prepareAppend(
-	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode,
+	ctx context.Context, a *InFlightAppend, item *multiraftv1.AppendItem, mode backpressureMode, group *AppendGroup,
 ) error {
 	if err := s.deps.Backend.RoomFor(a.Replica); err != nil {
 		return err
@@ -146,6 +146,12 @@ func (s *Appender) prepareAppend(
 	stored, err := s.applyTopicRules(ctx, item, &batch, &rules)
 	if err != nil {
 		return err
+	}
+
+	if rules.Schemas.IsEnabled() {
+		if err := s.checkSchemas(ctx, item, batch.decompressedBytes, rules.Schemas, group); err != nil {
+			return err
+		}
 	}
 
 	a.QuotaDelay, err = s.chargeQuota(ctx, len(batch.bytesAsSent), mode)

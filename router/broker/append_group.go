@@ -48,8 +48,8 @@ func (s *Appender) newAppendGroup(admissionDeadline time.Time) *AppendGroup {
 	return g
 }
 
-// Append validates and admits a batch for partition l. It blocks only while the node is overloaded.
-// Appends to one partition are stored in call order.
+// Append validates and admits a batch for partition l. It blocks only while the node is overloaded,
+// or while schema validation waits. Appends to one partition are stored in call order.
 func (g *AppendGroup) Append(ctx context.Context, l *Led, batch []byte, opts AppendOptions) (*Appending, error) {
 	a := &Appending{leaderPartition: l, group: g}
 	a.inFlight.isOldestUnackedBatch = opts.OldestUnacked
@@ -57,7 +57,7 @@ func (g *AppendGroup) Append(ctx context.Context, l *Led, batch []byte, opts App
 	a.inFlight.ResultReceiver = (*groupResultReceiver)(a)
 	a.inFlight.Replica = l.replica
 
-	err := g.appender.prepareAppend(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded)
+	err := g.appender.prepareAppend(ctx, &a.inFlight, l.newAppendItem(batch), blockIfOverloaded, g)
 	if err == nil {
 		err = g.admit(ctx, &a.inFlight)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // AppendPipeline validates the appends of one client stream and sends them to their replicas in
-// order, without blocking. For each request message, the caller must:
+// order. It blocks only while schema validation waits. For each request message, the caller must:
 //  1. Call BeginRequest.
 //  2. Call Route and Admit for each append in the message.
 //  3. Call SendToReplicas.

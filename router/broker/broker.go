@@ -9,6 +9,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/internal/consumergroups"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
 	"github.com/multiraftd/multiraftd/router/internal/inspect"
+	"github.com/multiraftd/multiraftd/router/internal/invalidrecords"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/internal/logins"
 	"github.com/multiraftd/multiraftd/router/internal/mirrors"
@@ -48,6 +49,7 @@ type Broker struct {
 	ResponseBuffer *flow.BufferLimiter // responses that clients have not read yet
 	LagMonitor     *lag.Monitor
 	Usage          *usage.Tracker
+	InvalidRecords *invalidrecords.Tracker
 	Logins         *logins.Limiter
 	RemoteMonitor  *remote.Monitor // nil if the node has no remote storage
 
@@ -112,6 +114,7 @@ func New(cfg Config) *Broker {
 		Admission:              d.Admission,
 		ResponseBuffer:         responseBuffer,
 		Usage:                  d.Usage,
+		InvalidRecords:         d.InvalidRecords,
 		Logins:                 d.Logins,
 		LagMonitor:             monitor,
 		RemoteMonitor:          remoteMonitor,

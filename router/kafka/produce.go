@@ -396,7 +396,7 @@ func (h *recordHandler) addProduceLeaderHint(
 }
 
 // invalidRecordErrors returns the per-record errors for a Produce response, if err rejects a batch
-// because of out-of-range timestamps or missing keys. It returns nil for any other error.
+// because of out-of-range timestamps, missing keys or schema validation. It returns nil for any other error.
 func invalidRecordErrors(err error) (records []kmsg.ProduceResponseTopicPartitionErrorRecord) {
 	if e, ok := errors.AsType[*reason.Error](err); ok {
 		message := "the timestamp is out of range"
@@ -404,11 +404,12 @@ func invalidRecordErrors(err error) (records []kmsg.ProduceResponseTopicPartitio
 			message = "a compacted topic does not accept a record without a key"
 		}
 
-		for _, i := range e.InvalidRecordIndexes {
-			records = append(records, kmsg.ProduceResponseTopicPartitionErrorRecord{
-				RelativeOffset: i,
-				ErrorMessage:   &message,
-			})
+		for i, index := range e.InvalidRecordIndexes {
+			record := kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: index, ErrorMessage: &message}
+			if len(e.InvalidRecordMessages) > 0 {
+				record.ErrorMessage = &e.InvalidRecordMessages[i]
+			}
+			records = append(records, record)
 		}
 	}
 	return records

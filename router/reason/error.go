@@ -15,8 +15,10 @@ type Error struct {
 	Metadata         map[string]string // details for programs, such as the leader's address
 	RetryAfter       time.Duration     // how long the client should wait before a retry; 0 = the reason's default
 	// InvalidRecordIndexes holds the positions in the batch of records that have an invalid
-	// timestamp or lack a required key.
+	// timestamp, lack a required key or fail schema validation.
 	InvalidRecordIndexes []int32
+	// InvalidRecordMessages is empty, or has the cause for each of InvalidRecordIndexes.
+	InvalidRecordMessages []string
 	// Cause is the underlying error, if any: another node's response, a transport error or a
 	// context error. The gRPC and Kafka adapters use Cause to keep the original status code.
 	//

@@ -3,6 +3,7 @@ package settings
 import (
 	"math"
 
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -22,6 +23,7 @@ type AppendRules struct {
 	CompressionLevel int // Kafka's compression level for Codec; 0 selects the default
 
 	RequiresKeys bool // records must have keys, because the topic is compacted
+	Schemas      schemarules.Rules
 
 	// LogAppendTime reports whether the leader replaces the timestamps of records.
 	LogAppendTime bool
@@ -65,6 +67,8 @@ func AppendRulesOf(c *metav1.TopicConfig) AppendRules {
 			r.TimestampFutureMillisMax = parseIntOrMinInt64(v)
 		case topicsetting.TimestampDifferenceMaxMs:
 			differenceMillisMax = parseIntOrMinInt64(v)
+		default:
+			r.Schemas.Apply(s.GetName(), v)
 		}
 	}
 

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -111,7 +112,8 @@ func ApplyChanges(
 		}
 	}
 
-	if err := cmp.Or(checkCompactionLagRange(next), checkOneLeadersPreference(next)); err != nil {
+	err = cmp.Or(checkCompactionLagRange(next), checkOneLeadersPreference(next), checkSchemaValidation(next))
+	if err != nil {
 		return nil, nil, err
 	}
 
@@ -180,6 +182,9 @@ func (t TopicProperties) supportsSettingName(name string) bool {
 	if IsLeadersPreference(name) {
 		return t.ClusterVersion.Has(raftcore.FeatureLeaderPreference)
 	}
+	if schemarules.IsSetting(name) {
+		return t.ClusterVersion.Has(raftcore.FeatureSchemaValidation)
+	}
 	if s, ok := FindByName(name); ok {
 		return s.existsInClusterVersion7() || t.ClusterVersion.Has(raftcore.FeatureExtendedTopicSettings)
 	}
@@ -240,6 +245,9 @@ func (t TopicProperties) parseSetting(name, text string) (string, error) {
 func (s *Setting) featureFor(t TopicProperties, value string) (f raftcore.Feature, isNeeded bool) {
 	if IsLeadersPreference(s.Name) {
 		return raftcore.FeatureLeaderPreference, true
+	}
+	if schemarules.IsSetting(s.Name) {
+		return raftcore.FeatureSchemaValidation, true
 	}
 	if s.Name == topicsetting.RemoteStorageEnable {
 		return raftcore.FeatureTieredStorage, value == "true"

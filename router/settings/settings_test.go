@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -58,6 +59,9 @@ func TestSettingsTableMatchesKafka(t *testing.T) {
 	// Kafka lacks only these.
 	names[topicsetting.LeadersPreference], names[topicsetting.RedpandaLeadersPreference] = true, true
 	for _, s := range KafkaTopicSettings {
+		if schemarules.IsSetting(s.Name) {
+			names[s.Name] = true
+		}
 		if !names[s.Name] {
 			t.Errorf("KafkaTopicSettings lists %s, want only settings that a Kafka release in testdata has", s.Name)
 		}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -124,6 +125,13 @@ var KafkaTopicSettings = []Setting{
 		fixedDefault("producer"), checkOneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd")},
 	{topicsetting.ZstdLevel, topicsetting.ZstdLevel, Int, TakesEffect, compressionLevelDescription,
 		fixedDefault("3"), checkRange(-1<<17, 22)},
+	schemaValidationSetting(topicsetting.KeySchemaValidation, "Like confluent.value.schema.validation, for keys."),
+	subjectStrategySetting(topicsetting.KeySubjectStrategy, "Like confluent.value.subject.name.strategy, for keys."),
+	schemaValidationSetting(topicsetting.ValueSchemaValidation,
+		"A batch is rejected unless each value is null, or has the ID of a schema of the topic's subject."),
+	subjectStrategySetting(topicsetting.ValueSubjectStrategy,
+		"The subject that a value's schema must belong to: TOPIC-value with TopicNameStrategy, the record name "+
+			"with RecordNameStrategy, or TOPIC- and the record name with TopicRecordNameStrategy."),
 	{
 		topicsetting.DeleteRetentionMs,
 		"log.cleaner.delete.retention.ms",
@@ -239,8 +247,16 @@ var KafkaTopicSettings = []Setting{
 		checkMinInsyncReplicas},
 	{"preallocate", "log.preallocate", Boolean, AlreadyGuaranteed, segmentSettingDescription,
 		fixedDefault("false"), checkBoolean},
+	schemaValidationSetting(topicsetting.RedpandaKeySchemaValidation,
+		"Redpanda's name for confluent.key.schema.validation."),
+	subjectStrategySetting(topicsetting.RedpandaKeySubjectStrategy,
+		"Redpanda's name for confluent.key.subject.name.strategy."),
 	{topicsetting.RedpandaLeadersPreference, "", String, TakesEffectPerCluster,
 		"Redpanda's name for leaders.preference.", fixedDefault(""), checkLeadersPreference},
+	schemaValidationSetting(topicsetting.RedpandaValueSchemaValidation,
+		"Redpanda's name for confluent.value.schema.validation."),
+	subjectStrategySetting(topicsetting.RedpandaValueSubjectStrategy,
+		"Redpanda's name for confluent.value.subject.name.strategy."),
 	{topicsetting.RemoteCopyLagBytes, "log.remote.copy.lag.bytes", Long, AlreadyGuaranteed, remoteCopyLagDescription,
 		fixedDefault("-1"), checkAtLeast(-1)},
 	{topicsetting.RemoteCopyLagMs, "log.remote.copy.lag.ms", Long, AlreadyGuaranteed, remoteCopyLagDescription,
@@ -269,6 +285,11 @@ var KafkaTopicSettings = []Setting{
 		"Records are deleted this many milliseconds after they were stored; -1 means no time limit. " +
 			"The limit applies only if cleanup.policy includes delete.", defaultRetentionMs, checkAtLeast(-1),
 	},
+	{topicsetting.SchemaValidationMode, "", String, TakesEffect,
+		"With report, records that fail schema validation are stored and counted, and health names their producers.",
+		fixedDefault(schemarules.RejectMode), checkOneOf(schemarules.RejectMode, schemarules.ReportMode)},
+	schemaValidationSetting(topicsetting.SchemaValidationPayload,
+		"The bytes of a validated key or value must also fit its schema."),
 	{
 		topicsetting.SegmentBytes,
 		"log.segment.bytes",
@@ -310,6 +331,11 @@ func (s *Setting) IsListed(t TopicProperties) bool {
 		_, set := metadata.LookupSetting(t.Config, s.Name)
 		_, hasClusterDefault := s.ClusterDefault(t)
 		return set || hasClusterDefault
+	}
+
+	if schemarules.IsSetting(s.Name) {
+		_, set := metadata.LookupSetting(t.Config, s.Name)
+		return set
 	}
 	return true
 }

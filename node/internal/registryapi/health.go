@@ -17,14 +17,18 @@ const healthTimeout = 300 * time.Millisecond
 
 // HealthNotes returns the registry's health findings. None makes the cluster unhealthy, because
 // the topic may belong to an external registry that works well.
-func (s *Service) HealthNotes() (notes []*multiraftv1.HealthReason) {
+func (s *Service) HealthNotes() []*multiraftv1.HealthReason {
+	ctx, cancel := context.WithTimeout(s.lifetime, healthTimeout)
+	defer cancel()
+
+	return append(s.topicNotes(ctx), s.validationNotes(ctx)...)
+}
+
+func (s *Service) topicNotes(ctx context.Context) (notes []*multiraftv1.HealthReason) {
 	t := s.topic.local()
 	if t == nil {
 		return nil
 	}
-
-	ctx, cancel := context.WithTimeout(s.lifetime, healthTimeout)
-	defer cancel()
 
 	obstacle, err := s.topic.findWriteObstacle(ctx, t)
 	if obstacle != nil {

@@ -129,15 +129,22 @@ func (p *parserPool) put(hash sourceHash, entry cacheEntry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	for victim, old := range p.cache { // map order makes the eviction random
-		if p.cacheBytes+entry.bytes <= p.cacheBytesMax {
+	p.cacheBytes = putWithin(p.cache, p.cacheBytes, p.cacheBytesMax, hash, entry)
+}
+
+// putWithin adds an entry to a cache of the given size, and returns the new size. It first evicts other
+// entries until the new one fits within bytesMax, or none is left.
+func putWithin[K comparable](cache map[K]cacheEntry, bytes, bytesMax int, key K, entry cacheEntry) int {
+	for victim, old := range cache { // map order makes the eviction random
+		if bytes+entry.bytes <= bytesMax {
 			break
 		}
 
-		delete(p.cache, victim)
-		p.cacheBytes -= old.bytes
+		delete(cache, victim)
+		bytes -= old.bytes
 	}
 
-	p.cacheBytes += entry.bytes - p.cache[hash].bytes
-	p.cache[hash] = entry
+	bytes += entry.bytes - cache[key].bytes
+	cache[key] = entry
+	return bytes
 }

@@ -47,6 +47,8 @@ type Config struct {
 
 // Service is the schema registry of one node. It is safe for concurrent use.
 type Service struct {
+	Validator *Validator
+
 	gate      *access.Gate
 	topic     *topicClient
 	reader    *reader
@@ -72,6 +74,7 @@ func New(cfg Config) *Service {
 
 	s.reader = newReader(s.topic)
 	s.writer = newWriter(s.reader)
+	s.Validator = newValidator(s)
 	s.lifetime, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -83,11 +86,15 @@ func (s *Service) Close() {
 	s.follower.Wait()
 }
 
-// beginRequest returns the context for the work of one request.
-func (s *Service) beginRequest(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+func (s *Service) startFollower() {
 	s.followerOnce.Do(func() {
 		s.follower.Go(func() { s.reader.followLoop(s.lifetime) })
 	})
+}
+
+// beginRequest returns the context for the work of one request.
+func (s *Service) beginRequest(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	s.startFollower()
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	detach := context.AfterFunc(s.lifetime, cancel)

@@ -153,6 +153,9 @@ func (s *TopicAdmin) newTopicConfig(req *multiraftv1.CreateTopicRequest) (*metav
 	if err != nil {
 		return nil, err
 	}
+	if err := checkValidatedTopicName(req.GetName(), config); err != nil {
+		return nil, err
+	}
 
 	// Reject a limit in the request's retention field if the cleanup policy would ignore it. Skip a
 	// limit that a Kafka config such as retention.ms overrides, because Kafka configs are accepted

@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
+	"github.com/multiraftd/multiraftd/registry"
 	"github.com/multiraftd/multiraftd/router/reason"
 )
 
@@ -19,6 +21,16 @@ func (s *TopicAdmin) checkRegistryPolicy(t *metav1.Topic, next *metav1.TopicConf
 	if addsDelete && s.isRegistryTopic(t) {
 		return reason.InvalidField("settings", "topic %s belongs to the schema registry, and retention would "+
 			"delete schemas; keep cleanup.policy=compact", t.GetName())
+	}
+	return checkValidatedTopicName(t.GetName(), next)
+}
+
+// checkValidatedTopicName rejects schema validation on a topic whose records have a format of their own.
+// That includes the topic of an external registry.
+func checkValidatedTopicName(name string, c *metav1.TopicConfig) error {
+	rules := schemarules.Of(c.GetSettings())
+	if rules.IsEnabled() && (name == registry.Topic || name == metadata.CoordinatorTopicName) {
+		return reason.InvalidField("settings", "topic %s cannot validate schemas, because its records have none", name)
 	}
 	return nil
 }

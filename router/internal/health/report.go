@@ -46,7 +46,8 @@ func (c *ClusterView) HealthReport(authorizationEnabled bool) *multiraftv1.Clust
 		c.sealingNotes(), c.faultToleranceNotes(), largeBatchNotes(c.meta, c.isDevelopment), c.kafkaAuthNotes(),
 		c.demotionNotes(),
 		c.leaderPreferenceNotes(),
-		c.limitNotes(), c.failedLoginNotes(), c.identityProviderNotes(), c.distinguishedNameNotes())
+		c.limitNotes(), c.failedLoginNotes(), c.identityProviderNotes(), c.distinguishedNameNotes(),
+		c.invalidRecordNotes())
 
 	resp := &multiraftv1.ClusterHealthResponse{Reasons: slices.Concat(c.replicaProblems(), reasons), Notes: notes}
 	resp.Healthy = len(resp.GetReasons()) == 0

@@ -8,6 +8,7 @@ import (
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/health"
+	"github.com/multiraftd/multiraftd/router/internal/invalidrecords"
 	"github.com/multiraftd/multiraftd/router/internal/lag"
 	"github.com/multiraftd/multiraftd/router/internal/logins"
 	"github.com/multiraftd/multiraftd/router/internal/request"
@@ -16,13 +17,14 @@ import (
 
 // Collector collects the status of replicas on this node and on other nodes.
 type Collector struct {
-	cfg         *request.Config
-	backend     request.Backend
-	routeFinder *request.RouteFinder
-	proposer    *request.Proposer
-	lagTracker  *lag.Tracker
-	logins      *logins.Limiter
-	usage       *usage.Tracker
+	cfg            *request.Config
+	backend        request.Backend
+	routeFinder    *request.RouteFinder
+	proposer       *request.Proposer
+	lagTracker     *lag.Tracker
+	logins         *logins.Limiter
+	usage          *usage.Tracker
+	invalidRecords *invalidrecords.Tracker
 
 	// QueueReport checks the queue partitions that this node leads. It must be set before the first
 	// query.
@@ -36,13 +38,14 @@ type Collector struct {
 // NewCollector returns the Collector of a node.
 func NewCollector(d *request.Deps, lagTracker *lag.Tracker) *Collector {
 	return &Collector{
-		cfg:         d.Config,
-		backend:     d.Backend,
-		routeFinder: d.Routes,
-		proposer:    d.Proposer,
-		lagTracker:  lagTracker,
-		logins:      d.Logins,
-		usage:       d.Usage,
+		cfg:            d.Config,
+		backend:        d.Backend,
+		routeFinder:    d.Routes,
+		proposer:       d.Proposer,
+		lagTracker:     lagTracker,
+		logins:         d.Logins,
+		usage:          d.Usage,
+		invalidRecords: d.InvalidRecords,
 	}
 }
 
@@ -104,6 +107,7 @@ func (s *Collector) nodeStatus(
 		resp.OffsetsTopicNote = s.OffsetsTopicNote()
 		resp.Limits = s.localLimits()
 		resp.FailedLogins = s.logins.Failures()
+		resp.InvalidRecordProducers = s.invalidRecords.RecentProducers()
 		for _, g := range t.Groups() {
 			groups = append(groups, uint64(g))
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/actors"
 	"github.com/multiraftd/multiraftd/internal/capacity"
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
@@ -16,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/router/access"
 	"github.com/multiraftd/multiraftd/router/dispatch"
 	"github.com/multiraftd/multiraftd/router/internal/flow"
+	"github.com/multiraftd/multiraftd/router/internal/invalidrecords"
 	"github.com/multiraftd/multiraftd/router/internal/logins"
 	"github.com/multiraftd/multiraftd/router/internal/usage"
 )
@@ -85,6 +87,10 @@ type Config struct {
 	RegistryUsage      func() capacity.Usage // may be nil
 	RegistryOwnsTopic  func(topicID uint64) bool
 	RegistryHasSubject func(ctx context.Context, subject string) bool // may be nil
+	// ValidateSchemas returns the invalid records of an uncompressed batch, or an error if it cannot tell
+	// within waitMax. It calls beforeWait before it blocks. It is nil without a registry.
+	ValidateSchemas func(ctx context.Context, topic string, rules schemarules.Rules, batch []byte,
+		waitMax time.Duration, beforeWait func()) (schemarules.Result, error)
 
 	// LargestBatchBytes is the size of the largest batch for which this node has memory. With 0, no
 	// topic can raise the next two limits.
@@ -105,6 +111,8 @@ type Deps struct {
 	Proposer    *Proposer
 	Usage       *usage.Tracker
 	Logins      *logins.Limiter
+
+	InvalidRecords *invalidrecords.Tracker
 }
 
 // NewDeps creates the shared components of a node. The caller must run
@@ -120,6 +128,8 @@ func NewDeps(cfg Config) *Deps {
 		LargeInFlightBytesMax:     int64(cfg.LargeBatchBytesMax),
 	})
 
+	meta := func() *metadata.State { return cfg.Backend.Table().Meta }
+	logger := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Deps{
 		Config:      &cfg,
 		Backend:     cfg.Backend,
@@ -130,9 +140,9 @@ func NewDeps(cfg Config) *Deps {
 			cfg: &cfg, backend: cfg.Backend, callTracker: callTracker, admission: admission,
 			metadataChanges: flow.NewFairQueue(concurrentMetadataChangesMax),
 		},
-		Usage: usage.NewTracker(cfg.Quotas),
-		Logins: logins.NewLimiter(func() *metadata.State { return cfg.Backend.Table().Meta },
-			cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))),
+		Usage:          usage.NewTracker(cfg.Quotas),
+		Logins:         logins.NewLimiter(meta, logger),
+		InvalidRecords: invalidrecords.NewTracker(meta, logger),
 	}
 }
 

@@ -1,0 +1,135 @@
+package schemarules
+
+import (
+	"strings"
+
+	"github.com/multiraftd/multiraftd/internal/topicsetting"
+)
+
+// Strategy derives a subject from a topic and a record name.
+type Strategy uint8
+
+// The subject name strategies.
+const (
+	TopicName Strategy = iota
+	RecordName
+	TopicRecordName
+)
+
+const strategyPackage = "io.confluent.kafka.serializers.subject."
+
+var strategyNames = [...]string{"TopicNameStrategy", "RecordNameStrategy", "TopicRecordNameStrategy"}
+
+func (s Strategy) String() string { return strategyNames[s] }
+
+// ParseStrategy accepts the name of a strategy's Java class, with or without its package.
+func ParseStrategy(text string) (_ Strategy, ok bool) {
+	for s, name := range strategyNames {
+		if name == strings.TrimPrefix(text, strategyPackage) {
+			return Strategy(s), true
+		}
+	}
+	return TopicName, false
+}
+
+// Part is the key or the value of a record.
+type Part uint8
+
+// The parts of a record.
+const (
+	Key Part = iota
+	Value
+)
+
+func (p Part) String() string { return [...]string{"key", "value"}[p] }
+
+// Subject returns the subject of a part. TopicName ignores recordName.
+func (s Strategy) Subject(topic string, part Part, recordName string) string {
+	switch s {
+	case RecordName:
+		return recordName
+	case TopicRecordName:
+		return topic + "-" + recordName
+	}
+	return topic + "-" + part.String()
+}
+
+// The values of topicsetting.SchemaValidationMode.
+const (
+	RejectMode = "reject"
+	ReportMode = "report"
+)
+
+// PartRules holds the rules for keys or for values.
+type PartRules struct {
+	IsValidated bool
+	Strategy    Strategy
+}
+
+// Rules holds a topic's settings for schema validation. The zero value has the defaults.
+type Rules struct {
+	Parts         [2]PartRules // indexed by Part
+	ChecksPayload bool
+	OnlyReports   bool
+}
+
+// IsEnabled reports whether keys or values are validated.
+func (r *Rules) IsEnabled() bool { return r.Parts[Key].IsValidated || r.Parts[Value].IsValidated }
+
+// Apply adds a valid, normalized topic setting to r, and reports whether it concerns schema validation.
+// A default value changes nothing, so a setting is in effect if either of its names sets it.
+func (r *Rules) Apply(name, value string) bool {
+	switch name {
+	case topicsetting.KeySchemaValidation, topicsetting.RedpandaKeySchemaValidation:
+		r.Parts[Key].applyValidation(value)
+	case topicsetting.ValueSchemaValidation, topicsetting.RedpandaValueSchemaValidation:
+		r.Parts[Value].applyValidation(value)
+	case topicsetting.KeySubjectStrategy, topicsetting.RedpandaKeySubjectStrategy:
+		r.Parts[Key].applyStrategy(value)
+	case topicsetting.ValueSubjectStrategy, topicsetting.RedpandaValueSubjectStrategy:
+		r.Parts[Value].applyStrategy(value)
+	case topicsetting.SchemaValidationPayload:
+		r.ChecksPayload = value == "true"
+	case topicsetting.SchemaValidationMode:
+		r.OnlyReports = value == ReportMode
+	default:
+		return false
+	}
+	return true
+}
+
+func (p *PartRules) applyValidation(value string) { p.IsValidated = p.IsValidated || value == "true" }
+
+func (p *PartRules) applyStrategy(value string) {
+	if s, _ := ParseStrategy(value); s != TopicName {
+		p.Strategy = s
+	}
+}
+
+// Setting is a topic setting in one of the protobuf APIs.
+type Setting interface {
+	GetName() string
+	GetValue() string
+}
+
+// Of returns the rules that a topic's settings impose.
+func Of[S Setting](settings []S) (r Rules) {
+	for _, s := range settings {
+		r.Apply(s.GetName(), s.GetValue())
+	}
+	return r
+}
+
+// IsSetting reports whether a topic setting concerns schema validation.
+func IsSetting(name string) bool { return new(Rules).Apply(name, "") }
+
+// RequiredSubjects returns the subjects without which a topic accepts no record. Only TopicName
+// determines a subject before a record arrives.
+func (r *Rules) RequiredSubjects(topic string) (subjects []string) {
+	for part, rules := range r.Parts {
+		if rules.IsValidated && rules.Strategy == TopicName {
+			subjects = append(subjects, TopicName.Subject(topic, Part(part), ""))
+		}
+	}
+	return subjects
+}
