@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
@@ -50,16 +52,23 @@ func SettingsToCopy(
 	described []kmsg.DescribeConfigsResponseResourceConfig, cluster *multiraftv1.ListMirrorsResponse,
 ) (map[string]string, error) {
 	var changes []*metav1.TopicSetting
+	var rules schemarules.Rules
 	for _, c := range described {
-		if s, ok := settings.FindByName(c.Name); ok && s.Support == settings.TakesEffect && c.Value != nil {
+		s, ok := settings.FindByName(c.Name)
+		if ok && s.Support == settings.TakesEffect && c.Value != nil &&
+			!rules.Apply(c.Name, strings.TrimSpace(*c.Value)) {
 			changes = append(changes, &metav1.TopicSetting{Name: c.Name, Value: c.Value})
 		}
+	}
+
+	for name, value := range schemaSettingChanges(rules, nil) {
+		changes = append(changes, &metav1.TopicSetting{Name: name, Value: &value})
 	}
 
 	_, normalized, err := settings.ApplyChanges(settings.TopicProperties{
 		ReplicationFactor: int(cluster.GetDefaultReplicas()),
 		RecordBytesMax:    int(cluster.GetRecordBytesMax()),
-		ClusterVersion:    raftcore.FeatureMirror.Version(),
+		ClusterVersion:    max(raftcore.FeatureMirror.Version(), raftcore.Version(cluster.GetClusterVersion())),
 	}, changes)
 	if err != nil {
 		return nil, fmt.Errorf("copy the settings of the source topic: %w", err)
@@ -86,6 +95,13 @@ func (s TopicSettings) ChangeFrom(current []*multiraftv1.TopicSetting, isCompact
 			delete(change.Values, c.GetName())
 		}
 	}
+
+	var rules schemarules.Rules
+	maps.DeleteFunc(change.Values, func(name, _ string) bool { return schemarules.IsSetting(name) })
+	for name, value := range s.Values {
+		rules.Apply(name, value)
+	}
+	maps.Copy(change.Values, schemaSettingChanges(rules, current))
 
 	change.Names = slices.Sorted(maps.Keys(change.Values))
 	if s.IsCompacting != isCompacting {
