@@ -1,0 +1,88 @@
+package recordfilter
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+
+	"github.com/multiraftd/multiraftd/proto/recordbatch"
+)
+
+// These limits bound the memory of a parsed key or value.
+const (
+	dataBytesMax  = 8 << 20
+	jsonValuesMax = 500_000
+)
+
+const keyField, valueField, headersField = "key", "value", "headers"
+
+var fieldNames = []string{keyField, valueField, headersField, "partition", "offset", "timestamp"}
+
+// Record is the input of a filter.
+type Record struct {
+	recordbatch.Record
+	Partition uint32
+	Offset    int64
+	// DecodedKey and DecodedValue hold the JSON of a key or value with a schema, or nil.
+	DecodedKey, DecodedValue []byte
+}
+
+// toInput returns the object on which a filter runs. It omits the costly fields that are not used.
+func (r *Record) toInput(uses map[string]bool) (input map[string]any, err error) {
+	input = map[string]any{"partition": int(r.Partition), "offset": int(r.Offset), "timestamp": int(r.TimestampMillis)}
+	if uses[headersField] {
+		headers := make(map[string]any, len(r.Headers))
+		for _, h := range r.Headers {
+			headers[h.Key] = textOrNull(h.Value)
+		}
+		input[headersField] = headers
+	}
+
+	if uses[keyField] {
+		if input[keyField], err = parseData(keyField, r.Key, r.DecodedKey); err != nil {
+			return nil, err
+		}
+	}
+	if uses[valueField] {
+		input[valueField], err = parseData(valueField, r.Value, r.DecodedValue)
+	}
+	return input, err
+}
+
+func textOrNull(data []byte) any {
+	if data == nil {
+		return nil
+	}
+	return string(data)
+}
+
+// parseData treats stored data as JSON only if it is an object or an array. A key such as 42 therefore
+// stays text, like the other keys of its topic.
+func parseData(field string, stored, decoded []byte) (value any, err error) {
+	text := decoded
+	if text == nil {
+		text = bytes.TrimSpace(bytes.TrimPrefix(stored, []byte("\ufeff")))
+	}
+	if len(text) > dataBytesMax {
+		return nil, fmt.Errorf("the %s exceeds the limit of %d MiB for a filter", field, dataBytesMax>>20)
+	}
+
+	if decoded == nil && (len(text) == 0 || text[0] != '{' && text[0] != '[') {
+		return textOrNull(stored), nil
+	}
+	if len(text) > jsonValuesMax && countValues(text) > jsonValuesMax {
+		return nil, fmt.Errorf("the %s exceeds the limit of %d JSON values for a filter", field, jsonValuesMax)
+	}
+
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber() // a float64 would round a 64-bit ID
+	if decoder.Decode(&value) != nil || int(decoder.InputOffset()) < len(text) {
+		return textOrNull(stored), nil
+	}
+	return value, nil
+}
+
+// countValues returns an upper bound.
+func countValues(text []byte) int {
+	return bytes.Count(text, []byte(",")) + bytes.Count(text, []byte("[")) + bytes.Count(text, []byte("{"))
+}

@@ -1,0 +1,233 @@
+package recordfilter
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/itchyny/gojq"
+)
+
+// conversionsMax limits the calls of functions that copy their input.
+const conversionsMax = 16
+
+type function struct {
+	argumentsMin, argumentsMax int
+	isConversion               bool
+}
+
+var functions = map[string]function{
+	"IN": {1, 1, false}, "all": {0, 2, false}, "any": {0, 2, false}, "ascii_downcase": {0, 0, true},
+	"ascii_upcase": {0, 0, true}, "contains": {1, 1, false}, "endswith": {1, 1, false}, "has": {1, 1, false},
+	"length": {}, "not": {}, "select": {1, 1, false}, "startswith": {1, 1, false}, "test": {1, 2, false},
+	"tonumber": {}, "tostring": {0, 0, true}, "type": {},
+}
+
+var operators = []gojq.Operator{gojq.OpPipe, gojq.OpComma, gojq.OpAnd, gojq.OpOr, gojq.OpAlt,
+	gojq.OpEq, gojq.OpNe, gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe}
+
+// subset checks that a query stays within the supported part of jq. It keeps the first error.
+//
+// In its methods, isRecord is true if the input may be the whole record.
+type subset struct {
+	text        string
+	uses        map[string]bool
+	patterns    patterns
+	conversions int
+	err         error
+}
+
+// fail reports an error at the first match of a regular expression outside strings, because the
+// library's syntax tree has no positions. If the match has = or [, the position is there.
+func (s *subset) fail(where, format string, args ...any) {
+	if s.err != nil {
+		return
+	}
+
+	offset := 0
+	if found := regexp.MustCompile(where).FindStringIndex(blankStrings(s.text)); found != nil {
+		offset = found[0] + max(0, strings.IndexAny(s.text[found[0]:found[1]], "=["))
+	}
+	s.err = errorAt(s.text, offset, fmt.Sprintf(format, args...))
+}
+
+func wordPattern(name string) string { return regexp.QuoteMeta(name) + `\b` }
+
+// checkQuery reports whether the output of q may be the whole record.
+func (s *subset) checkQuery(q *gojq.Query, isRecord bool) bool {
+	switch {
+	case q == nil:
+		return false
+	case q.Meta != nil || len(q.Imports)+len(q.FuncDefs)+len(q.Patterns) > 0:
+		s.fail(`\b(module|import|include|def|as)\b`, "a filter cannot define functions or variables")
+	case q.Term != nil:
+		return s.checkTerm(q.Term, isRecord)
+	case q.Op == gojq.OpPipe:
+		return s.checkQuery(q.Right, s.checkQuery(q.Left, isRecord))
+	case q.Op == gojq.OpAssign:
+		s.fail(`[^=!<>]=[^=]`, "compare with ==")
+	case q.Op == gojq.OpSub:
+		s.fail(`-`, `a filter cannot subtract; put a name with a hyphen in quotes, as in .headers["trace-id"]`)
+	case q.Left == nil:
+		s.fail(`^`, "the filter has no condition")
+	case !slices.Contains(operators, q.Op):
+		s.fail(regexp.QuoteMeta(q.Op.String()), "a filter cannot use the operator %v", q.Op)
+	default:
+		left, right := s.checkQuery(q.Left, isRecord), s.checkQuery(q.Right, isRecord)
+		if left || right {
+			s.useAllFields()
+		}
+		return left || right
+	}
+	return false
+}
+
+func (s *subset) useAllFields() {
+	for _, name := range fieldNames {
+		s.uses[name] = true
+	}
+}
+
+func (s *subset) checkTerm(t *gojq.Term, isRecord bool) bool {
+	switch t.Type {
+	case gojq.TermTypeIdentity:
+	case gojq.TermTypeRecurse:
+		s.useAllFields()
+		isRecord = false
+	case gojq.TermTypeIndex:
+		s.checkIndex(t.Index, isRecord)
+		isRecord = false
+	case gojq.TermTypeFunc:
+		isRecord = s.checkCall(t.Func, isRecord)
+	case gojq.TermTypeQuery:
+		isRecord = s.checkQuery(t.Query, isRecord)
+	default:
+		if !isConstant(t) {
+			s.fail(`[{@]|(^|[^\w.\]])\[|\b(if|try|reduce|foreach|label|break)\b`,
+				"a filter cannot build values or use control flow, as in %.40s", t)
+		}
+		isRecord = false
+	}
+
+	for _, suffix := range t.SuffixList {
+		if suffix.Index != nil {
+			s.checkIndex(suffix.Index, isRecord)
+		}
+		if suffix.Iter && isRecord {
+			s.useAllFields()
+		}
+		isRecord = isRecord && suffix.Index == nil && !suffix.Iter
+	}
+	return isRecord
+}
+
+func (s *subset) checkIndex(index *gojq.Index, isRecord bool) {
+	name := index.Name
+	if index.Str != nil {
+		name = index.Str.Str
+	} else if name == "" {
+		name, _ = stringOf(index.Start)
+	}
+
+	switch {
+	case index.Str != nil && len(index.Str.Queries) > 0, !isConstantQuery(index.Start), !isConstantQuery(index.End):
+		s.fail(`\[`, "an index must be a number or a text")
+	case isRecord && !slices.Contains(fieldNames, name):
+		s.fail(`\.`+wordPattern(index.Name), "a record has no field %.40q; write .value%.40s, or use one of .%s",
+			name, "."+strings.TrimPrefix(index.String(), "."), strings.Join(fieldNames, ", ."))
+	case isRecord:
+		s.uses[name] = true
+	}
+}
+
+func (s *subset) checkCall(call *gojq.Func, isRecord bool) bool {
+	where := wordPattern(call.Name)
+	f, ok := functions[call.Name]
+	if f.isConversion {
+		s.conversions++
+	}
+
+	switch {
+	case slices.Contains(fieldNames, call.Name):
+		s.fail(where, "a field starts with a dot, as in .%s", call.Name)
+	case !ok:
+		s.fail(where, "unknown name %.40s; put text in double quotes, or use one of the functions %s", call.Name,
+			strings.Join(slices.Sorted(maps.Keys(functions)), ", "))
+	case len(call.Args) < f.argumentsMin || len(call.Args) > f.argumentsMax:
+		s.fail(where, "%s cannot have %d arguments", call.Name, len(call.Args))
+	case s.conversions > conversionsMax:
+		s.fail(where, "the filter exceeds the limit of %d conversions", conversionsMax)
+	case call.Name == "test":
+		s.replaceTest(call)
+	case call.Name == "contains" && !isConstantQuery(call.Args[0]):
+		s.fail(where, "the argument of contains must be a constant")
+	case call.Name == "select":
+		s.checkQuery(call.Args[0], isRecord)
+		return isRecord
+	case (call.Name == "any" || call.Name == "all") && len(call.Args) == 2:
+		s.checkQuery(call.Args[1], s.checkQuery(call.Args[0], isRecord))
+	default:
+		if isRecord {
+			s.useAllFields()
+		}
+		for _, argument := range call.Args {
+			s.checkQuery(argument, false)
+		}
+	}
+	return false
+}
+
+func (s *subset) replaceTest(call *gojq.Func) {
+	var arguments [2]string
+	for i, argument := range call.Args {
+		var ok bool
+		if arguments[i], ok = stringOf(argument); !ok {
+			s.fail(`\btest\b`, "the arguments of test must be texts in double quotes")
+		}
+	}
+
+	index, err := s.patterns.add(arguments[0], arguments[1])
+	if err != nil {
+		s.fail(`\btest\b`, "%v", err)
+	}
+
+	call.Name = testFunction
+	call.Args = []*gojq.Query{{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: strconv.Itoa(index)}}}
+}
+
+func stringOf(q *gojq.Query) (text string, ok bool) {
+	if q == nil || q.Term == nil || q.Term.Type != gojq.TermTypeString || !isConstantQuery(q) {
+		return "", false
+	}
+	return q.Term.Str.Str, true
+}
+
+// isConstantQuery accepts nil, a literal, and a list of literals.
+func isConstantQuery(q *gojq.Query) bool {
+	switch {
+	case q == nil:
+		return true
+	case len(q.FuncDefs)+len(q.Patterns) > 0:
+		return false
+	case q.Term != nil:
+		return len(q.Term.SuffixList) == 0 && isConstant(q.Term)
+	}
+	return q.Op == gojq.OpComma && isConstantQuery(q.Left) && isConstantQuery(q.Right)
+}
+
+func isConstant(t *gojq.Term) bool {
+	switch t.Type {
+	case gojq.TermTypeNull, gojq.TermTypeTrue, gojq.TermTypeFalse, gojq.TermTypeNumber:
+		return true
+	case gojq.TermTypeString:
+		return len(t.Str.Queries) == 0
+	case gojq.TermTypeUnary:
+		return isConstantQuery(&gojq.Query{Term: t.Unary.Term})
+	case gojq.TermTypeArray:
+		return isConstantQuery(t.Array.Query)
+	}
+	return false
+}
