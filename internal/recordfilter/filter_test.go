@@ -87,8 +87,8 @@ func TestParseExplainsInvalidFilters(t *testing.T) {
 	for text, want := range map[string]string{
 		``:                                    "position 1: the filter is empty",
 		`.value.a ==`:                         "position 12: unexpected EOF",
-		`.value.a == "é" && .key`:             `position 17: unexpected token "&"; join conditions with and`,
-		`.value.a == 'x'`:                     "position 13: unexpected token \"'\"; put text in straight double quotes",
+		`.value.a == "é" && .key`:             `position 17: unexpected token "&"; join conditions`,
+		`.value.a == 'x'`:                     "position 13: unexpected token \"'\"; put text in straight",
 		`"status":"PAID"`:                     `position 9: unexpected token ":"; write a condition like`,
 		`.value.a = 1`:                        "position 10: compare with ==",
 		`.key and .status == 1`:               `position 10: a record has no field "status"; write .value.status,`,

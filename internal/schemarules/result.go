@@ -22,12 +22,19 @@ func (c Cause) String() string {
 	return [...]string{"no_schema_id", "unknown_schema", "wrong_subject", "invalid_payload"}[c]
 }
 
+// These keys of an error's metadata describe the first invalid record of a rejected batch.
+const (
+	CauseKey = "schema_violation"
+	PartKey  = "record_part"
+)
+
 // ErrTooSlow reports a batch whose payloads take too long to check.
 var ErrTooSlow = errors.New("checking the payloads of the batch takes too long")
 
 // Violation describes an invalid record.
 type Violation struct {
 	RecordIndex int32
+	Part        Part
 	Cause       Cause
 	// Summary continues a sentence that starts with the record. It quotes no value of the record, so it
 	// may be logged.

@@ -76,7 +76,7 @@ type Rules struct {
 // IsEnabled reports whether keys or values are validated.
 func (r *Rules) IsEnabled() bool { return r.Parts[Key].IsValidated || r.Parts[Value].IsValidated }
 
-// Apply adds a valid, normalized topic setting to r, and reports whether it concerns schema validation.
+// Apply adds a valid topic setting to r, and reports whether it concerns schema validation.
 // A default value changes nothing, so a setting is in effect if either of its names sets it.
 func (r *Rules) Apply(name, value string) bool {
 	switch name {
@@ -89,7 +89,7 @@ func (r *Rules) Apply(name, value string) bool {
 	case topicsetting.ValueSubjectStrategy, topicsetting.RedpandaValueSubjectStrategy:
 		r.Parts[Value].applyStrategy(value)
 	case topicsetting.SchemaValidationPayload:
-		r.ChecksPayload = value == "true"
+		r.ChecksPayload = isTrue(value)
 	case topicsetting.SchemaValidationMode:
 		r.OnlyReports = value == ReportMode
 	default:
@@ -98,7 +98,9 @@ func (r *Rules) Apply(name, value string) bool {
 	return true
 }
 
-func (p *PartRules) applyValidation(value string) { p.IsValidated = p.IsValidated || value == "true" }
+func (p *PartRules) applyValidation(value string) { p.IsValidated = p.IsValidated || isTrue(value) }
+
+func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
 
 func (p *PartRules) applyStrategy(value string) {
 	if s, _ := ParseStrategy(value); s != TopicName {
@@ -120,6 +122,14 @@ func Of[S Setting](settings []S) (r Rules) {
 	return r
 }
 
+// OfMap is like Of, for values by name.
+func OfMap(settings map[string]string) (r Rules) {
+	for name, value := range settings {
+		r.Apply(name, value)
+	}
+	return r
+}
+
 // IsSetting reports whether a topic setting concerns schema validation.
 func IsSetting(name string) bool { return new(Rules).Apply(name, "") }
 
@@ -132,4 +142,17 @@ func (r *Rules) RequiredSubjects(topic string) (subjects []string) {
 		}
 	}
 	return subjects
+}
+
+// TopicSchemas tells which of a topic's two subjects exist.
+type TopicSchemas interface {
+	GetHasKeySchema() bool
+	GetHasValueSchema() bool
+}
+
+// MissingSubjects returns those of RequiredSubjects that do not exist.
+func (r Rules) MissingSubjects(topic string, found TopicSchemas) []string {
+	r.Parts[Key].IsValidated = r.Parts[Key].IsValidated && !found.GetHasKeySchema()
+	r.Parts[Value].IsValidated = r.Parts[Value].IsValidated && !found.GetHasValueSchema()
+	return r.RequiredSubjects(topic)
 }

@@ -167,7 +167,7 @@ func (c *Check) describe(index int32, part schemarules.Part, f *fault) schemarul
 		required = fmt.Sprintf("a %s of subject %s", part, bounded.Printable(f.subject))
 	}
 
-	v := schemarules.Violation{RecordIndex: index, Cause: f.cause}
+	v := schemarules.Violation{RecordIndex: index, Part: part, Cause: f.cause}
 	switch f.cause {
 	case schemarules.NoSchemaID:
 		v.Summary = fmt.Sprintf("has no schema ID, but topic %s requires %s", c.Topic, required)

@@ -65,8 +65,12 @@ func (s *Appender) checkSchemas(
 		return nil
 	}
 
-	invalid := reason.Errorf(reason.InvalidBatch, "%v", result.Violations[0])
-	invalid.Metadata = map[string]string{"schema_violation": result.Violations[0].Cause.String()}
+	first := result.Violations[0]
+	invalid := reason.Errorf(reason.InvalidBatch, "%v", first)
+	invalid.Metadata = map[string]string{
+		schemarules.CauseKey: first.Cause.String(),
+		schemarules.PartKey:  first.Part.String(),
+	}
 	for _, v := range result.Violations {
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, v.RecordIndex)
 		invalid.InvalidRecordMessages = append(invalid.InvalidRecordMessages, v.String())

@@ -22,6 +22,7 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/internal/queuecontrol"
 	"github.com/multiraftd/multiraftd/internal/recordheader"
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 )
 
@@ -263,12 +264,27 @@ func (a *appendOptions) run(cmd *cobra.Command) error {
 		lastFlushAt:     time.Now(),
 	}
 
-	err = a.addMissingKeyHint(cmd.Context(), c, a.produce(ctx, c, cmd.InOrStdin(), t))
+	err = a.addHint(cmd.Context(), c, a.produce(ctx, c, cmd.InOrStdin(), t))
 	fmt.Fprintf(t.stderr, "appended %d records\n", t.ackedRecords())
 	err = errors.Join(err, c.Close())
 	if exportErr := tracer.close(); exportErr != nil {
 		// A failed trace export is only a warning, because the records are stored.
 		fmt.Fprintf(t.stderr, "mrctl: %v\n", exportErr)
+	}
+	return err
+}
+
+// addHint extends the error of a rejected batch with the flag that fixes it.
+func (a *appendOptions) addHint(ctx context.Context, c *client.Client, err error) error {
+	rejection, ok := errors.AsType[*client.Error](err)
+	if !ok || rejection.Metadata[schemarules.CauseKey] == "" {
+		return a.addMissingKeyHint(ctx, c, err)
+	}
+
+	for _, e := range []*partEncoding{&a.valueEncoding, &a.keyEncoding} {
+		if e.part == rejection.Metadata[schemarules.PartKey] && !e.isEnabled {
+			return fmt.Errorf("%w; use --%s", err, e.enableFlag)
+		}
 	}
 	return err
 }

@@ -15,7 +15,9 @@ import (
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/cli"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/flagvalue"
 	"github.com/multiraftd/multiraftd/cmd/mrctl/internal/registryclient"
+	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/schema"
 )
 
 const (
@@ -43,9 +45,12 @@ type readOptions struct {
 	shouldDecode             bool
 	isTyped                  bool
 	registryURL              string
+	filterText               string
 
 	readConfig  client.ReadConfig
 	writeRecord recordPrintFunc
+	filter      *recordfilter.Filter // nil without --filter
+	selector    *recordSelector
 }
 
 const readHelp = `Consume records from a topic and print them to stdout. By default, mrctl prints the
@@ -77,7 +82,11 @@ the leader while there is no such replica. It prints the same records either way
 
 With --decode, mrctl prints keys and values that start with a schema ID as JSON. If
 decoding fails, or the topic has a schema and a record has no schema ID, mrctl warns and
-prints the bytes.`
+prints the bytes.
+
+With --filter, mrctl prints only the records that satisfy a condition in the syntax of
+jq. It can test .key, .value, .headers, .partition, .offset and .timestamp, and it decodes
+keys and values that have a schema. See docs/filters.md.`
 
 // NewReadCommand returns the "mrctl consume" command.
 func NewReadCommand(o *cli.Options) *cobra.Command {
@@ -94,6 +103,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 			"mrctl consume orders --group billing --print offset,key,value",
 			"mrctl consume orders --rack eu-1a --follow",
 			"mrctl consume orders --decode",
+			`mrctl consume orders --filter '.value.status == "PAID"'`,
 		),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -125,6 +135,7 @@ func NewReadCommand(o *cli.Options) *cobra.Command {
 	f.BoolVar(&r.shouldDecode, "decode", false, "print keys and values as JSON, using the schema registry")
 	f.BoolVar(&r.isTyped, "typed", false, "with --decode, print Avro times of day as text and Confluent's "+
 		"Protobuf decimals as numbers, and name the branch of an ambiguous Avro union")
+	f.StringVar(&r.filterText, "filter", "", "print only the records that satisfy this jq `condition`")
 	registryclient.BindFlag(f, &r.registryURL)
 	return cmd
 }
@@ -141,8 +152,8 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if r.follow && f.Changed("to") {
 		return cli.UsageError(errors.New("--follow and --to cannot be used together"))
 	}
-	if f.Changed("registry") && !r.shouldDecode {
-		return cli.UsageError(errors.New("--registry requires --decode"))
+	if f.Changed("registry") && !r.shouldDecode && !f.Changed("filter") {
+		return cli.UsageError(errors.New("--registry requires --decode or --filter"))
 	}
 	if r.isTyped && !r.shouldDecode {
 		return cli.UsageError(errors.New("--typed requires --decode"))
@@ -178,16 +189,45 @@ func (r *readOptions) validate(cmd *cobra.Command) error {
 	if err != nil {
 		return cli.UsageError(err)
 	}
+
+	if f.Changed("filter") {
+		if r.filter, err = recordfilter.Parse(r.filterText); err != nil {
+			return cli.UsageError(err)
+		}
+	}
 	return r.validateConsumerGroupFlags(cmd)
 }
 
 func (r *readOptions) run(cmd *cobra.Command) error {
+	// A filter needs the registry only if a record has a schema.
+	var opened *registryclient.Client
+	openRegistry := sync.OnceValues(func() (_ *registryclient.Client, err error) {
+		opened, err = registryclient.Open(cmd.Context(), r.Options, r.registryURL)
+		return opened, err
+	})
+	defer func() {
+		if opened != nil {
+			opened.Close()
+		}
+	}()
+
+	if r.filter != nil {
+		r.selector = newRecordSelector(r.filter, func(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed,
+			error) {
+			schemas, err := openRegistry()
+			if err != nil {
+				return nil, err
+			}
+			return schemas.Parsed(ctx, ref)
+		}, r.topic, r.Stderr)
+		defer r.selector.printSummary()
+	}
+
 	if r.shouldDecode {
-		schemas, err := registryclient.Open(cmd.Context(), r.Options, r.registryURL)
+		schemas, err := openRegistry()
 		if err != nil {
 			return err
 		}
-		defer schemas.Close()
 
 		lookup := decoding.Lookup(schemas.Parsed)
 		if r.isTyped {
@@ -410,12 +450,23 @@ func (r *readOptions) printPartition(
 		if err != nil {
 			return remaining, err
 		}
-		if err := r.writeRecord(out, pr.partition, &rec); err != nil {
+		if remaining, err = r.printIfSelected(ctx, out, pr.partition, &rec, remaining); err != nil {
 			return remaining, err
 		}
-		remaining--
 	}
 	return remaining, nil
+}
+
+// printIfSelected returns the new value of remaining, which counts only printed records.
+func (r *readOptions) printIfSelected(
+	ctx context.Context, out *bufio.Writer, partition uint32, record *client.Record, remaining int64,
+) (int64, error) {
+	if r.selector != nil {
+		if isSelected, err := r.selector.selects(ctx, partition, record); !isSelected {
+			return remaining, err
+		}
+	}
+	return remaining - 1, r.writeRecord(out, partition, record)
 }
 
 // followPartitions prints new records of several partitions as they arrive (--follow). One
@@ -442,10 +493,12 @@ func (r *readOptions) followPartitions(
 				if remaining == 0 {
 					return nil
 				}
-				if err := r.writeRecord(out, next.partition, &next.records[i]); err != nil {
+
+				var err error
+				if remaining, err = r.printIfSelected(ctx, out, next.partition, &next.records[i],
+					remaining); err != nil {
 					return err
 				}
-				remaining--
 			}
 		}
 

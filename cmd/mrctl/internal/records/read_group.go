@@ -27,6 +27,9 @@ func (r *readOptions) validateConsumerGroupFlags(cmd *cobra.Command) error {
 	case r.readUncommitted:
 		return cli.UsageError(errors.New(
 			"--group and --uncommitted cannot be used together: a consumer group reads only committed records"))
+	case r.filter != nil:
+		return cli.UsageError(errors.New(
+			"--group and --filter cannot be used together: the group would commit the records that do not match"))
 	case f.Changed("to"):
 		return cli.UsageError(errors.New("--group and --to cannot be used together; use --max to stop early"))
 	case r.readConfig.From == client.Offset(r.explicitStartOffset()):

@@ -242,6 +242,7 @@ func (a *alterOptions) alterRetentionAndSettings(
 	v.RetentionBytes = resp.GetRetention().GetRetentionBytes()
 	if a.changesSettings() {
 		v.Settings = settingsFromProto(resp.GetSettings())
+		warnAboutMissingSubjects(ctx, c, a.topic, v.Settings, stderr)
 		v.CompactionEnabled = new(resp.GetCompacting())
 	}
 	if topicSettings(a.change.Settings).hasCompactPolicy() && a.change.Compacting == nil && !resp.GetCompacting() {

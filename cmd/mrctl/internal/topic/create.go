@@ -81,6 +81,9 @@ of each key, and rejects records without a key.`,
 				if ifNotExists && errors.Is(err, client.TopicExists) {
 					return printExistingTopic(o, cmd, args[0])
 				}
+				if err == nil {
+					warnAboutMissingSubjects(ctx, c, t.Name, t.Settings, o.Stderr)
+				}
 				if err != nil {
 					return err
 				}

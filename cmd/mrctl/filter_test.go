@@ -1,0 +1,63 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestConsumeFiltersRecords(t *testing.T) {
+	f := startSchemaFixture(t)
+	f.runAs("", "", "", "topic", "create", "t", "--partitions", "1")
+	f.want("schema register t-value "+f.writeFile("p.avsc", paymentSchema), 0, "ID 1")
+	f.wantAppend("--encode --key a", "{\"at\":1000}\n{\"at\":2000}\n", 0, "")
+	f.runAs("", "", "text\n{\"at\": \"00:00:02.000\"}\nmore\n", "produce", "t", "--key", "b", "--header", "h=v")
+
+	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusInternalServerError)
+	}))
+	defer refusing.Close()
+
+	for _, test := range []struct {
+		filter, flags  string
+		code           int
+		stdout, stderr string
+	}{
+		{`.value.at | startswith("00:00:02")`, "", 0, "1\n3\n", "did not apply to 2 records"},
+		{`.headers.h == "v"`, "--max 2", 0, "2\n3\n", ""},
+		{`.key == "b"`, "--max 1 --follow", 0, "2\n", ""},
+		{`.at == 1`, "", 2, "", `position 1: a record has no field "at"`},
+		{`.key`, "--group g", 2, "", "--group and --filter"},
+		{`.value.at`, "--registry " + refusing.URL, 1, "", "offset 0: cannot decode"},
+	} {
+		args := append([]string{"consume", "t", "--print", "offset", "--filter", test.filter},
+			strings.Fields(test.flags)...)
+		r := f.runAs("", "", "", args...)
+		if r.exitCode != test.code || r.stdout != test.stdout || !strings.Contains(r.stderr, test.stderr) {
+			t.Errorf("mrctl %q = %+v, want %+v", args, r, test)
+		}
+	}
+}
+
+func TestSchemaValidationMessages(t *testing.T) {
+	f := startSchemaFixture(t)
+	r := f.runAs("", "", "", "topic", "create", "t", "--partitions", "1", "--config",
+		"confluent.value.schema.validation=true")
+	if r.exitCode != 0 || !strings.Contains(r.stderr, "subject t-value does not exist") {
+		t.Errorf("mrctl topic create = %+v, want a warning about the subject", r)
+	}
+
+	f.want("schema register t-value "+f.writeFile("p.avsc", paymentSchema), 0, "ID 1")
+	f.wantAppend("--encode", `{"at":1}`, 0, "appended 1 records")
+	r = f.runAs("", "", "hello\n", "produce", "t")
+	if r.exitCode != 1 || !strings.Contains(r.stderr,
+		"requires a value of subject t-value (INVALID_BATCH); use --encode") {
+		t.Errorf("mrctl produce = %+v, want a rejection that names --encode", r)
+	}
+
+	r = f.runAs("", "", "", "topic", "alter", "t", "--config", "confluent.key.schema.validation=true")
+	if strings.Count(r.stderr, "does not exist") != 1 || !strings.Contains(r.stderr, "subject t-key") {
+		t.Errorf("mrctl topic alter = %+v, want a warning about only the key's subject", r)
+	}
+}

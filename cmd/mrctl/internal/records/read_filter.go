@@ -1,0 +1,79 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/recordfilter"
+	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/registry/decoding"
+	"github.com/multiraftd/multiraftd/registry/schema"
+)
+
+// recordSelector applies "mrctl consume --filter".
+type recordSelector struct {
+	filter  *recordfilter.Filter
+	decoder *decoding.Decoder
+	topic   string
+	stderr  io.Writer
+	// skipped counts the records to which the filter does not apply.
+	skipped int64
+}
+
+// newRecordSelector decodes as the console does, so that a filter has the same result in both.
+func newRecordSelector(f *recordfilter.Filter, lookup decoding.Lookup, topic string, stderr io.Writer) *recordSelector {
+	// An unknown ID is harmless, because any binary data can start with a zero byte. Any other failure
+	// would hide matches.
+	strict := func(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
+		parsed, err := lookup(ctx, ref)
+		if err != nil && !registry.IsNotFound(err) && registry.CodeOf(err) != registry.InvalidSchema {
+			return nil, lookupError{err}
+		}
+		return parsed, err
+	}
+	return &recordSelector{filter: f, decoder: decoding.New(decoding.Typed(strict), cachedSchemasMax), topic: topic,
+		stderr: stderr}
+}
+
+type lookupError struct{ error }
+
+func (e lookupError) Unwrap() error { return e.error }
+
+// selects returns an error only if the command must end.
+func (s *recordSelector) selects(ctx context.Context, partition uint32, r *client.Record) (bool, error) {
+	input := recordfilter.Record{Record: *r, Partition: partition, Offset: r.Offset}
+	var keyErr, valueErr error
+	if s.filter.UsesKey() {
+		input.DecodedKey, keyErr = s.decoder.Decode(ctx, decoding.KeyOf(s.topic, r.Key, r.Headers))
+	}
+	if s.filter.UsesValue() {
+		input.DecodedValue, valueErr = s.decoder.Decode(ctx, decoding.ValueOf(s.topic, r.Value, r.Headers))
+	}
+
+	isMatch, err := s.filter.Match(ctx, &input)
+	_, hasLookupFailed := errors.AsType[lookupError](errors.Join(keyErr, valueErr))
+	if !hasLookupFailed && (isMatch || cmp.Or(keyErr, valueErr, err) == nil) {
+		return isMatch, nil
+	}
+
+	isFatal := hasLookupFailed || errors.Is(err, recordfilter.ErrTooSlow) || ctx.Err() != nil
+	err = fmt.Errorf("partition %d, offset %d: %w", partition, r.Offset, cmp.Or(keyErr, valueErr, err))
+	if isFatal {
+		return false, err
+	}
+
+	if s.skipped++; s.skipped == 1 {
+		fmt.Fprintf(s.stderr, "mrctl: warning: the filter does not apply to %v\n", err)
+	}
+	return false, nil
+}
+
+func (s *recordSelector) printSummary() {
+	if s.skipped > 1 {
+		fmt.Fprintf(s.stderr, "mrctl: warning: the filter did not apply to %d records\n", s.skipped)
+	}
+}

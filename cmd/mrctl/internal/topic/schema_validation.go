@@ -1,0 +1,33 @@
+package topic
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/quote"
+	"github.com/multiraftd/multiraftd/internal/schemarules"
+)
+
+// warnAboutMissingSubjects warns if a topic with these settings has no valid record yet.
+func warnAboutMissingSubjects(
+	ctx context.Context, c *client.Client, topic string, settings map[string]string, stderr io.Writer,
+) {
+	rules := schemarules.OfMap(settings)
+	if len(rules.RequiredSubjects(topic)) == 0 {
+		return
+	}
+
+	found, err := c.DescribeRegistry(ctx, topic)
+	if err != nil {
+		fmt.Fprintf(stderr, "mrctl: warning: cannot check whether the topic has a schema: %v\n", err)
+		return
+	}
+
+	for _, subject := range rules.MissingSubjects(topic, found) {
+		fmt.Fprintf(stderr, "mrctl: warning: subject %s does not exist, or you may not read it. No record is valid "+
+			"until a producer registers its schema, or you run %s\n", subject,
+			quote.Command("mrctl schema register %s FILE", subject))
+	}
+}
