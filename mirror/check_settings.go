@@ -12,6 +12,7 @@ import (
 
 	"github.com/multiraftd/multiraftd/internal/quote"
 	"github.com/multiraftd/multiraftd/internal/safety"
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/internal/topicsetting"
 	"github.com/multiraftd/multiraftd/mirror/clusters"
 	"github.com/multiraftd/multiraftd/mirror/internal/bounded"
@@ -30,6 +31,10 @@ func (c *checker) checkSettings(ctx context.Context, topic string) {
 		return
 	}
 	c.result.merge(reviewSettings("topic "+topic, described, c.mirrors))
+
+	if values, err := clusters.SettingsToCopy(described, c.mirrors); err == nil { // reviewSettings reports err
+		c.result.merge(reviewSubjects(ctx, c.Local, topic, schemarules.OfMap(values)))
+	}
 }
 
 // mayHaveLargeRecords reports whether a topic's max.message.bytes is above the record limit here.

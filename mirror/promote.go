@@ -58,7 +58,7 @@ func Promote(ctx context.Context, c *clusters.Pair, cfg PromoteConfig) (*Promoti
 		if err != nil {
 			return nil, err
 		}
-		return newPromotion(found.selected(), slices.Concat(found.allRisks, p.shareGroupNotes(ctx, found))), nil
+		return newPromotion(found.selected(), p.risksWithNotes(ctx, found)), nil
 	}
 
 	p := newPromoter(c, cfg, cfg.Quiet)
@@ -71,7 +71,11 @@ func Promote(ctx context.Context, c *clusters.Pair, cfg PromoteConfig) (*Promoti
 	if err != nil {
 		return nil, err
 	}
-	return newPromotion(topics, slices.Concat(found.allRisks, p.shareGroupNotes(ctx, found))), nil
+	return newPromotion(topics, p.risksWithNotes(ctx, found)), nil
+}
+
+func (p *promoter) risksWithNotes(ctx context.Context, found *assessment) safety.Risks {
+	return slices.Concat(found.allRisks, p.shareGroupNotes(ctx, found), asNotes(p.reviewSubjects(ctx, found)))
 }
 
 // ForcePromoteWithSource is like Promote, but gives up the obstacles instead of waiting for them.

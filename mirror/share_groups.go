@@ -87,7 +87,7 @@ func formatQueueCommands(group string, starts []source.CommittedOffset) string {
 }
 
 // shareGroupNotes runs after the promotion, so that it does not delay the producers.
-func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (notes safety.Risks) {
+func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) safety.Risks {
 	listed, err := p.Source.ListGroups(ctx, p.cfg.Groups.Matches)
 	if err != nil {
 		return safety.Risks{{What: "cannot check for share groups, which are not copied", Why: err.Error()}}
@@ -98,7 +98,10 @@ func (p *promoter) shareGroupNotes(ctx context.Context, found *assessment) (note
 		isSelected[t.GetName()] = true
 	}
 
-	review := reviewShareGroups(ctx, p.Source, listed, func(topic string) bool { return isSelected[topic] })
+	return asNotes(reviewShareGroups(ctx, p.Source, listed, func(topic string) bool { return isSelected[topic] }))
+}
+
+func asNotes(review Findings) (notes safety.Risks) {
 	for _, f := range slices.Concat(review.Problems, review.Notes) {
 		notes = append(notes, safety.Risk{Severity: safety.Note, What: f.Subject, Why: f.Message, Try: f.Fix})
 	}

@@ -96,12 +96,8 @@ func (s TopicSettings) ChangeFrom(current []*multiraftv1.TopicSetting, isCompact
 		}
 	}
 
-	var rules schemarules.Rules
 	maps.DeleteFunc(change.Values, func(name, _ string) bool { return schemarules.IsSetting(name) })
-	for name, value := range s.Values {
-		rules.Apply(name, value)
-	}
-	maps.Copy(change.Values, schemaSettingChanges(rules, current))
+	maps.Copy(change.Values, schemaSettingChanges(schemarules.OfMap(s.Values), current))
 
 	change.Names = slices.Sorted(maps.Keys(change.Values))
 	if s.IsCompacting != isCompacting {
