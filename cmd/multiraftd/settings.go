@@ -143,7 +143,7 @@ var allSettings = append([]settingDefinition{
 	{name: "seal-after", defaultValue: "auto",
 		flagUsage: "how long records stay in the journal before they are sorted into sealed files",
 		docsDescription: "The time counts from the end of a journal segment. `auto` means 10 minutes, or less once " +
-			"the journal has 16 newer segments. See [Sealed files](upgrade.md#sealed-files)."},
+			"the journal has 16 newer segments. See [Sealed files](storage.md#sealed-files)."},
 	{name: "replace-after", defaultValue: "5m0s",
 		flagUsage: "how long a node can be down before its replicas move to other nodes; 0 means never",
 		docsDescription: "With a shorter time, the cluster restores the replication factor sooner, but may copy " +
