@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/sr"
 	"google.golang.org/grpc"
 
 	"github.com/multiraftd/multiraftd/client"
+	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/registry"
@@ -183,6 +185,30 @@ func TestSchemaValidationAcceptsNewSchemas(t *testing.T) {
 			name := fmt.Sprint("s", i)
 			id := f.through(raftcore.NodeID(i%3+1)).register(name, namedSchema(name))
 			f.wantAppend("orders", client.Record{Value: framed(id, "")}, "")
+		}
+	})
+}
+
+func TestSchemaValidationRejectsNothingWithoutRegistry(t *testing.T) {
+	withRegistry(t, 3, func(t *testing.T, f *registryFixture) {
+		f.createValidated("orders")
+		id := f.through(1).register("orders-value", avroOrder)
+		f.through(1).run("GET /subjects => 200 orders-value")
+		f.Stop(2)
+		f.Stop(3)
+
+		rules := schemarules.OfMap(map[string]string{"confluent.value.schema.validation": "true"})
+		for id, isKnown := range map[int]bool{id: true, id + 1: false} {
+			batch, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{{Value: framed(id, "")}})
+			must(t, err)
+
+			hasWaited := false
+			result, err := f.Nodes[1].validateSchemas(t.Context(), "orders", rules, batch, time.Second,
+				func() { hasWaited = true })
+			if isKnown != (err == nil) || isKnown == hasWaited || isKnown && len(result.Violations) > 0 {
+				t.Errorf("validateSchemas(ID %d) = %v, %v, waited: %t; want a wait and an error only for an unknown ID",
+					id, result, err, hasWaited)
+			}
 		}
 	})
 }

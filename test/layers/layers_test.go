@@ -52,7 +52,7 @@ var dependencyRules = []dependencyRule{
 		restrictedImports: "github.com/twmb/franz-go/...",
 		allowedImporters: "router/kafka/... proto/consumerprotocol router/internal/offsetrecords " +
 			"test/kafka test/kafka/apps/harness test/chaos " +
-			"test/testkit/churn test/testkit/probe test/bench/... " +
+			"test/testkit/churn test/testkit/probe test/bench/... test/registry/clients " +
 			"test/kafka/survival test/kafka/diff mirror mirror/clusters mirror/copier mirror/source " +
 			"examples/...",
 		reason: "the rest must not know Kafka's requests and codes",

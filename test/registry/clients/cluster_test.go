@@ -22,12 +22,13 @@ const (
 
 type cluster struct {
 	*localcluster.Cluster
-	broker       string
+	broker       string // the last of brokers
+	brokers      []string
 	transport    *http.Transport
 	user, caFile string // empty unless the cluster requires a login
 }
 
-func binDir(t *testing.T) string {
+func binDir(t testing.TB) string {
 	bin := os.Getenv("REGISTRY_TEST_BIN")
 	if bin == "" {
 		t.Skip("REGISTRY_TEST_BIN is not set; run make test-registry")
@@ -35,11 +36,12 @@ func binDir(t *testing.T) string {
 	return bin
 }
 
-func startCluster(t *testing.T, requireLogin bool, flags ...string) *cluster {
+func startCluster(t testing.TB, requireLogin bool, flags ...string) *cluster {
 	c := &cluster{transport: &http.Transport{}}
 	config := localcluster.Config{Bin: binDir(t), Dir: t.TempDir(), NodeFlags: map[int][]string{}}
 	for node := 1; node <= nodeCount; node++ {
 		c.broker = testkit.ReserveAddr(t)
+		c.brokers = append(c.brokers, c.broker)
 		config.NodeFlags[node] = append([]string{"--kafka-addr", c.broker}, flags...)
 	}
 	if requireLogin {
@@ -67,7 +69,7 @@ func startCluster(t *testing.T, requireLogin bool, flags ...string) *cluster {
 	return c
 }
 
-func (c *cluster) configureSecurity(t *testing.T, config *localcluster.Config) {
+func (c *cluster) configureSecurity(t testing.TB, config *localcluster.Config) {
 	mrctl, certs := filepath.Join(config.Bin, "mrctl"), filepath.Join(config.Dir, "certs")
 	run(t, exec.Command(mrctl, "cert", "ca", certs))
 	c.caFile = filepath.Join(certs, "ca.crt")
@@ -97,12 +99,12 @@ func (c *cluster) url(i int) string {
 	return scheme + "://" + c.HTTPAddr(1+i%nodeCount) + "/registry"
 }
 
-func (c *cluster) mrctl(t *testing.T, args ...string) {
+func (c *cluster) mrctl(t testing.TB, args ...string) {
 	t.Helper()
 	run(t, c.MrctlCommand(testkit.Context(t), args...))
 }
 
-func run(t *testing.T, command *exec.Cmd) {
+func run(t testing.TB, command *exec.Cmd) {
 	t.Helper()
 
 	output, err := command.CombinedOutput()
@@ -111,13 +113,13 @@ func run(t *testing.T, command *exec.Cmd) {
 	}
 }
 
-func writeFile(t *testing.T, text string) string {
+func writeFile(t testing.TB, text string) string {
 	path := filepath.Join(t.TempDir(), "file")
 	testkit.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
-func readFile(t *testing.T, path string) string {
+func readFile(t testing.TB, path string) string {
 	data, err := os.ReadFile(path)
 	testkit.Must(t, err)
 	return string(data)

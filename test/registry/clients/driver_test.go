@@ -30,6 +30,11 @@ type request struct {
 	Broker       string `json:"broker"`
 	Count        int    `json:"count"`               // number of records to consume
 	UseLatest    bool   `json:"useLatest,omitempty"` // only for Go and Protobuf
+
+	// These fields are only for validation.py.
+	Strategy  string `json:"strategy,omitempty"`
+	Partition int    `json:"partition,omitempty"`
+	Flushes   bool   `json:"flushes,omitempty"` // wait for each record's response
 }
 
 // response is one line of a driver's output. One of its fields is set.

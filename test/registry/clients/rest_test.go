@@ -81,7 +81,7 @@ func (c restClient) send(ctx context.Context, method, url string, body []byte) (
 	return result, err
 }
 
-func (c *cluster) register(t *testing.T, subject string, s schema) (id int) {
+func (c *cluster) register(t testing.TB, subject string, s schema) (id int) {
 	t.Helper()
 
 	result, err := restClient{c.transport, c.user}.register(testkit.Context(t), c.url(0), subject, s)

@@ -20,6 +20,8 @@ from google.protobuf import descriptor_pool, json_format, message_factory
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.message import Message
 
+import validation
+
 Object = dict[str, Any]
 
 
@@ -102,6 +104,8 @@ ACTIONS: dict[str, Callable[[Object], Object]] = {
     "deserialize": deserialize,
     "consume": consume,
     "exchangeWithHeader": exchange_with_header,
+    "produceMixed": validation.produce_mixed,
+    "produceWithNewSchemas": validation.produce_with_new_schemas,
 }
 
 
