@@ -9,14 +9,47 @@ import (
 	"strings"
 )
 
-// attributeOIDs maps the attribute names of Java, OpenSSL and Windows to their object identifiers.
-var attributeOIDs = map[string]string{
-	"CN": "2.5.4.3", "SN": "2.5.4.4", "SURNAME": "2.5.4.4", "SERIALNUMBER": "2.5.4.5", "C": "2.5.4.6",
-	"L": "2.5.4.7", "ST": "2.5.4.8", "S": "2.5.4.8", "STREET": "2.5.4.9", "O": "2.5.4.10", "OU": "2.5.4.11",
-	"T": "2.5.4.12", "TITLE": "2.5.4.12", "POSTALCODE": "2.5.4.17", "GN": "2.5.4.42", "GIVENNAME": "2.5.4.42",
-	"UID": "0.9.2342.19200300.100.1.1", "DC": "0.9.2342.19200300.100.1.25",
-	"E": "1.2.840.113549.1.9.1", "EMAILADDRESS": "1.2.840.113549.1.9.1",
+// attributeNames lists the names that OpenSSL, Java and Windows give to each object identifier. OpenSSL's
+// name is the first.
+var attributeNames = map[string][]string{
+	"2.5.4.3":                    {"CN"},
+	"2.5.4.4":                    {"SN", "surname"},
+	"2.5.4.5":                    {"serialNumber"},
+	"2.5.4.6":                    {"C"},
+	"2.5.4.7":                    {"L"},
+	"2.5.4.8":                    {"ST", "S"},
+	"2.5.4.9":                    {"street"},
+	"2.5.4.10":                   {"O"},
+	"2.5.4.11":                   {"OU"},
+	"2.5.4.12":                   {"title", "T"},
+	"2.5.4.13":                   {"description"},
+	"2.5.4.15":                   {"businessCategory"},
+	"2.5.4.17":                   {"postalCode"},
+	"2.5.4.41":                   {"name"},
+	"2.5.4.42":                   {"GN", "givenName"},
+	"2.5.4.43":                   {"initials"},
+	"2.5.4.46":                   {"dnQualifier"},
+	"2.5.4.65":                   {"pseudonym"},
+	"2.5.4.97":                   {"organizationIdentifier"},
+	"0.9.2342.19200300.100.1.1":  {"UID"},
+	"0.9.2342.19200300.100.1.25": {"DC"},
+	"1.2.840.113549.1.9.1":       {"emailAddress", "E"},
+	"1.2.840.113549.1.9.2":       {"unstructuredName"},
+	"1.3.6.1.4.1.311.60.2.1.1":   {"jurisdictionL"},
+	"1.3.6.1.4.1.311.60.2.1.2":   {"jurisdictionST"},
+	"1.3.6.1.4.1.311.60.2.1.3":   {"jurisdictionC"},
 }
+
+// attributeOIDs maps each attribute name, in upper case, to its object identifier.
+var attributeOIDs = func() map[string]string {
+	oids := map[string]string{}
+	for oid, names := range attributeNames { // order does not matter
+		for _, name := range names {
+			oids[strings.ToUpper(name)] = oid
+		}
+	}
+	return oids
+}()
 
 var (
 	// attributePattern captures a type, a value and the separator that follows.

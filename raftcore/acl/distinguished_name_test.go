@@ -13,6 +13,10 @@ func TestDistinguishedNameSpellings(t *testing.T) {
 		{"CN=eve+O=Shop", "O=Shop + CN=eve"},
 		{`CN=eve\,O=Shop`, `CN="eve,O=Shop"`, `CN=eve\2cO\=Shop`},
 		{`CN=Zoë`, `CN=Zo\C3\AB`},
+		{"organizationIdentifier=a,description=b,businessCategory=c", "2.5.4.97=a,2.5.4.13=b,2.5.4.15=c"},
+		{"dnQualifier=a,initials=b,name=c,pseudonym=d", "2.5.4.46=a,2.5.4.43=b,2.5.4.41=c,2.5.4.65=d"},
+		{"unstructuredName=a,jurisdictionC=b", "1.2.840.113549.1.9.2=a,1.3.6.1.4.1.311.60.2.1.3=b"},
+		{"jurisdictionST=a,jurisdictionL=b", "1.3.6.1.4.1.311.60.2.1.2=a,1.3.6.1.4.1.311.60.2.1.1=b"},
 		{"EMAILADDRESS=a@b,DC=x", "1.2.840.113549.1.9.1=#1603614062,0.9.2342.19200300.100.1.25=#130178"},
 	} {
 		for _, text := range spellings {
@@ -26,7 +30,7 @@ func TestDistinguishedNameSpellings(t *testing.T) {
 		}
 	}
 
-	for _, text := range []string{"", "eve", "CN=eve,", "CN=eve,Shop", "NAME=eve", "/CN=eve", `CN=a\`, "dGVzdA=="} {
+	for _, text := range []string{"", "eve", "CN=eve,", "CN=eve,Shop", "TEAM=eve", "/CN=eve", `CN=a\`, "dGVzdA=="} {
 		if name, ok := ParseDistinguishedName(text); ok {
 			t.Errorf("ParseDistinguishedName(%q) = %v, want none", text, name)
 		}
