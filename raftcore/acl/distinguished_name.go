@@ -54,7 +54,7 @@ var attributeOIDs = func() map[string]string {
 var (
 	// attributePattern captures a type, a value and the separator that follows.
 	attributePattern = regexp.MustCompile(
-		`^ *([A-Za-z]+|\d+(?:\.\d+)+) *= *("(?:[^"\\]|\\.)*"|(?:[^,+"\\]|\\.)*?) *([,+]|$)`)
+		`^ *([A-Za-z][A-Za-z0-9]*|\d+(?:\.\d+)+) *= *("(?:[^"\\]|\\.)*"|(?:[^,+"\\]|\\.)*?) *([,+]|$)`)
 	escapePattern = regexp.MustCompile(`\\[[:xdigit:]]{2}|\\.`)
 )
 
@@ -90,6 +90,20 @@ func ParseDistinguishedName(text string) (name DistinguishedName, ok bool) {
 		}
 	}
 	return DistinguishedName{strings.Join(relativeNames, ",")}, true
+}
+
+// UnknownAttribute returns the attribute name at which ParseDistinguishedName fails, or "" if it does not
+// fail for that reason.
+func UnknownAttribute(text string) string {
+	for match := attributePattern.FindStringSubmatch(text); match != nil; {
+		if !strings.Contains(match[1], ".") && attributeOIDs[strings.ToUpper(match[1])] == "" {
+			return match[1]
+		}
+
+		text = text[len(match[0]):]
+		match = attributePattern.FindStringSubmatch(text)
+	}
+	return ""
 }
 
 // quoteAttributeValue writes each byte outside printable ASCII in hexadecimal.

@@ -19,13 +19,19 @@ import (
 // and sets HostRange if the host is a CIDR range. It returns an *InvalidError if the ACL would
 // never match. The ACL must have passed ValidateRule.
 func NormalizeNewRule(r acl.Rule) (acl.Rule, error) {
+	r, err := NormalizeHost(r)
+	return r, cmp.Or(err, checkPrincipalCanMatch(r.Principal), checkPatternCanMatch(r.Pattern))
+}
+
+// NormalizeHost is the part of NormalizeNewRule that also applies to a restored ACL with a CIDR range.
+func NormalizeHost(r acl.Rule) (acl.Rule, error) {
 	host, hostRange, err := acl.ParseHost(r.Host)
 	if err != nil {
 		return r, invalidFieldErrorf("host", "%v", err)
 	}
 	r.Host = host
 	r.HostRange = hostRange
-	return r, cmp.Or(checkPrincipalCanMatch(r.Principal), checkPatternCanMatch(r.Pattern))
+	return r, nil
 }
 
 // ReasonACLNeverMatches returns the reason why a stored ACL never matches, or "" if the ACL works.

@@ -36,6 +36,8 @@ func TestUnmatchableACLsStillLoad(t *testing.T) {
 		{"User:ada", acl.Topic, "order?", true, "*", "a character other than"},
 		{"User:ada", acl.Topic, "..", false, "*", "not allowed"},
 		{"User:ada", acl.Topic, strings.Repeat("a", TopicNameBytesMax+1), true, "*", "1 to 249"},
+		{"User:subject=CN=eve,O=Shop", acl.Topic, "t", false, "*", "label subject="},
+		{"User:CN=eve;O=Shop", acl.Topic, "t", false, "*", "semicolon"},
 		{"User:User:ada", acl.Topic, "t", false, "*", "twice"},
 		{"User:\uFEFFada", acl.Topic, "t", false, "*", "byte order mark"},
 		{"User:ada", acl.Topic, "t", false, "localhost", "not an IP address"},
@@ -133,5 +135,35 @@ func TestSubjectRuleNeedsVersion10(t *testing.T) {
 	w.reopenStateMachine()
 	if got := w.machine.State().Access().Rules().List(); len(got) != 1 || got[0].Kind != acl.Subject {
 		t.Errorf("ACLs after a restart = %v, want the one on a subject", got)
+	}
+}
+
+func TestNewACLNamesMistakeInSubject(t *testing.T) {
+	for _, test := range []struct{ user, want string }{
+		{"description=svc, O=Shop, CN=ds", ""},
+		{"CN=*.example.org,O=Shop", ""},
+		{`CN=eve,O=E\2ATrade`, ""},
+		{`CN=eve\;O=Shop`, ""},
+		{`CN="eve;O=Shop"`, ""},
+		{"CN=eve,1.2.3.4=a;b", ""},
+		{"team=a;site=b", ""},
+		{"uid=a;site=b", ""},
+		{"dGVzdCN=", ""},
+		{"subject=CN = eve, O = Shop", "label subject="},
+		{"subject= /O=Shop/CN=eve", "slashes"},
+		{"CN=ev*,O=Shop", "not a wildcard"},
+		{"CN=*,O=Shop", "not a wildcard"},
+		{"CN=*.*.org", "not a wildcard"},
+		{`"CN=eve,O=Shop"`, "in quotes"},
+		{"O=Shop; cn=eve", "semicolon"},
+		{`CN=eve\\;O=Shop`, "semicolon"},
+		{"O=Shop, x500UniqueIdentifier=a, cn=eve", `"x500UniqueIdentifier" is unknown; write its object identifier`},
+		{"cn=eve,Shop", "RFC 2253"},
+	} {
+		rule := RuleFromProto(allowReadRule(test.user, "orders."))
+		_, err := NormalizeNewRule(rule)
+		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+			t.Errorf("NormalizeNewRule(%s) = %v, want the error %q", rule.Principal, err, test.want)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -86,18 +87,51 @@ func CheckPrincipalSupported(principal string, v raftcore.Version) error {
 	return nil
 }
 
-// unmatchableNamePattern matches OpenSSL's /CN=NAME, and a distinguished name with a wildcard for a
-// whole value, as some other authorizers accept.
-var unmatchableNamePattern = regexp.MustCompile(`^(/[A-Za-z]+=[^/]*)*/CN=|= *\* *(,|$)`)
+var (
+	// commonNamePattern matches the attribute CN, which shows that text is meant as a distinguished name.
+	commonNamePattern = regexp.MustCompile(`(?i)(^|[,;+="']) *CN *=`)
+	// slashFormPattern matches the form /O=Shop/CN=NAME, which OpenSSL reads in -subj.
+	slashFormPattern = regexp.MustCompile(`^(subject= *)?(/[A-Za-z]+=[^/]*)*/CN=`)
+	// literalTextPattern matches the escaped and the quoted parts of a distinguished name.
+	literalTextPattern = regexp.MustCompile(`\\.|"(?:[^"\\]|\\.)*"`)
+	// semicolonPattern matches a semicolon that is meant to separate attributes.
+	semicolonPattern = regexp.MustCompile(`; *[\w.]+ *=`)
+	// wildcardHostPattern matches the start of a value such as *.example.org, which certificates do have.
+	wildcardHostPattern = regexp.MustCompile(`= *"?\*\.`)
+)
 
 // checkCertificateCanMatch rejects a user name that is meant as a distinguished name, but is none.
 func checkCertificateCanMatch(user string) error {
-	_, isCertificate := acl.ParseDistinguishedName(user)
-	isMalformed := !isCertificate && (strings.HasPrefix(user, "CN=") || strings.Contains(user, ",CN="))
-	if !isMalformed && !unmatchableNamePattern.MatchString(user) {
+	mistake := distinguishedNameMistake(user)
+	if mistake == "" {
 		return nil
 	}
+	return invalidFieldErrorf("principal", "no certificate has the distinguished name %.80q: %s", user, mistake)
+}
 
-	return invalidFieldErrorf("principal", "no certificate has the distinguished name %.80q; write it without "+
-		"wildcards, as openssl x509 -noout -subject -nameopt RFC2253 prints it, or give only the common name", user)
+// distinguishedNameMistake returns the cause and the fix, or "" for a correct name and for an ordinary user.
+func distinguishedNameMistake(user string) string {
+	const printSubject = "openssl x509 -in FILE -noout -subject -nameopt RFC2253"
+	_, isParsed := acl.ParseDistinguishedName(user)
+	hasCommonName := commonNamePattern.MatchString(user)
+
+	switch unknown := acl.UnknownAttribute(user); {
+	case slashFormPattern.MatchString(user):
+		return "it has slashes between its attributes; write what follows subject= in the output of " + printSubject
+	case isParsed && strings.Contains(wildcardHostPattern.ReplaceAllString(user, ""), "*"):
+		return `an asterisk is not a wildcard; write the whole name, with \2A for a literal asterisk`
+	case isParsed && hasCommonName && semicolonPattern.MatchString(literalTextPattern.ReplaceAllString(user, "_")):
+		return `a semicolon does not separate attributes; write a comma, or \; for a literal semicolon`
+	case isParsed || !hasCommonName:
+		return ""
+	case strings.EqualFold(unknown, "subject"):
+		return "it begins with OpenSSL's label subject=; remove that label"
+	case strings.HasPrefix(user, `"`) || strings.HasPrefix(user, "'"):
+		return "it is in quotes; remove them"
+	case unknown != "":
+		return fmt.Sprintf("the attribute name %.40q is unknown; write its object identifier (OID) instead, as %s,oid "+
+			"prints it", unknown, printSubject)
+	}
+	return "it is not in the form of RFC 2253; write what follows subject= in the output of " + printSubject +
+		", or give only the common name"
 }

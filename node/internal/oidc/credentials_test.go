@@ -377,3 +377,11 @@ func TestStreamsResumeWithNextToken(t *testing.T) {
 		t.Errorf("Next() after the token's expiry = %v, want UnknownTopic", err)
 	}
 }
+
+// A backup of an earlier release can have an ACL whose principal is now rejected.
+func TestVerbatimRangeACLKeepsPrincipal(t *testing.T) {
+	c := startCluster(t)
+	rule := ruleFor("User:CN=eve;O=Shop", client.Deny("", "all", "topic:orders"))
+	rule.Host, rule.HostIsRange, rule.Verbatim = "10.0.0.0/8", true, true
+	c.addRules(rule)
+}

@@ -81,11 +81,13 @@ func normalizeNewACLs(
 		}
 
 		rule := metadata.RuleFromProto(parsed)
-		if !wanted.GetVerbatim() || wanted.GetHostIsRange() {
+		if !wanted.GetVerbatim() {
 			rule, err = metadata.NormalizeNewRule(rule)
-			if err != nil {
-				return nil, request.ClassifyError(err, nil)
-			}
+		} else if wanted.GetHostIsRange() {
+			rule, err = metadata.NormalizeHost(rule)
+		}
+		if err != nil {
+			return nil, request.ClassifyError(err, nil)
 		}
 
 		switch {
