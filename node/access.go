@@ -23,6 +23,8 @@ func (c *Config) validateAuthSettings(reportProblem func(string, ...any)) {
 	for _, a := range c.Admins {
 		if clustermeta.ValidatePrincipal(a) != nil {
 			reportProblem("--admins %q: want a principal of the form User:NAME or Group:NAME", a)
+		} else if err := clustermeta.CheckPrincipalCanMatch(a); err != nil {
+			reportProblem("--admins: %v", err)
 		}
 		if a == acl.AnonymousPrincipal {
 			reportProblem("--admins %s has no effect, because a super user must authenticate: remove it. "+

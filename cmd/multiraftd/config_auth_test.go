@@ -36,6 +36,21 @@ func TestConfigAdminsKeepDistinguishedNames(t *testing.T) {
 	}
 }
 
+func TestConfigRejectsUnmatchableAdmins(t *testing.T) {
+	for _, test := range []struct{ list, want string }{
+		{"User:CN=root,O=Shop;User:CN=b", "separates them with commas"},
+		{"User:root;User:ada", "separates them with commas"},
+		{"Group:ops; User:ada", "separates them with commas"},
+		{"User:ada,User:/CN=root", "slashes"},
+		{"User:subject=CN=root,O=Shop", "label subject="},
+	} {
+		_, err := configSources{file: []byte(minimalConfig), args: []string{"--admins", test.list}}.load(t)
+		if text := fmt.Sprint(err); !strings.Contains(text, "--admins") || !strings.Contains(text, test.want) {
+			t.Errorf("load(--admins %s) = %v, want the error %q", test.list, err, test.want)
+		}
+	}
+}
+
 func TestConfigRejectsInvalidOIDCSettings(t *testing.T) {
 	t.Chdir(t.TempDir())
 	must(t, os.WriteFile("secret", []byte("hunter2-hunter2-hunter2\n"), 0o600))

@@ -3,6 +3,7 @@ package metadata
 import (
 	"cmp"
 	"errors"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -20,7 +21,7 @@ import (
 // never match. The ACL must have passed ValidateRule.
 func NormalizeNewRule(r acl.Rule) (acl.Rule, error) {
 	r, err := NormalizeHost(r)
-	return r, cmp.Or(err, checkPrincipalCanMatch(r.Principal), checkPatternCanMatch(r.Pattern))
+	return r, cmp.Or(err, CheckPrincipalCanMatch(r.Principal), checkPatternCanMatch(r.Pattern))
 }
 
 // NormalizeHost is the part of NormalizeNewRule that also applies to a restored ACL with a CIDR range.
@@ -73,9 +74,16 @@ func checkRuleSupported(r acl.Rule, v raftcore.Version) error {
 	return CheckPrincipalSupported(r.Principal, v)
 }
 
-func checkPrincipalCanMatch(principal string) error {
+// principalListPattern matches the separator in Kafka's super.users.
+var principalListPattern = regexp.MustCompile(`; *(User|Group):`)
+
+// CheckPrincipalCanMatch returns an *InvalidError if a well-formed principal names no client.
+func CheckPrincipalCanMatch(principal string) error {
 	user, isUser := UserOf(principal)
 	switch {
+	case principalListPattern.MatchString(principal):
+		return invalidFieldErrorf("principal", "%.80q is several principals with semicolons between them; "+
+			"an ACL has one principal, and --admins separates them with commas", principal)
 	case !isUser:
 		return nil
 	case strings.HasPrefix(user, PrincipalOf("")):
