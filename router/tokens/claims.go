@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4/jwt"
 
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 	"github.com/multiraftd/multiraftd/router/access"
 )
@@ -64,9 +65,7 @@ func groupsOf(claims map[string]any, claim string) (*access.Groups, error) {
 	case nil:
 		return access.GroupsWithoutClaim(claim), nil
 	case string:
-		for name := range strings.SplitSeq(value, ",") {
-			names = append(names, strings.TrimSpace(name))
-		}
+		names = splitGroups(strings.TrimSpace(value))
 	case []any:
 		for _, item := range value {
 			name, ok := item.(string)
@@ -91,6 +90,23 @@ func groupsOf(claims map[string]any, claim string) (*access.Groups, error) {
 	// No ACL can name an invalid group. Trimming a list's "admins " would give it the ACLs of another group.
 	names = slices.DeleteFunc(names, func(name string) bool { return metadata.ValidateGroupName(name) != nil })
 	return access.NewGroups(names), nil
+}
+
+// splitGroups returns the groups in a claim that is one string. Some providers send a single group that
+// way, and its name can have commas, so the whole string is a group too. Otherwise its deny ACLs would not
+// apply.
+func splitGroups(text string) (names []string) {
+	if _, ok := acl.ParseDistinguishedName(text); ok {
+		return []string{text}
+	}
+
+	for name := range strings.SplitSeq(text, ",") {
+		names = append(names, strings.TrimSpace(name))
+	}
+	if len(names) > 1 && metadata.ValidateGroupName(text) == nil {
+		names = append(names, text)
+	}
+	return names
 }
 
 func errGroupsType(claim string) error {

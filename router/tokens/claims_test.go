@@ -11,7 +11,9 @@ func TestGroupsOfClaim(t *testing.T) {
 	for _, test := range []struct{ claim, claims, want string }{
 		{"groups", `{"groups":["a","CN=b,DC=c","x*",""]}`, `["a" "CN=b,DC=c"]`},
 		{"groups", `{"groups":["a","admins "]}`, `["a"]`},
-		{"groups", `{"groups":"a, b"}`, `["a" "b"]`},
+		{"groups", `{"groups":"a, b"}`, `["a" "b" "a, b"]`},
+		{"groups", `{"groups":"a"}`, `["a"]`},
+		{"groups", `{"groups":"CN=Contractors,OU=Groups,DC=corp"}`, `["CN=Contractors,OU=Groups,DC=corp"]`},
 		{"", `{"groups":["a"],"hasgroups":true}`, `[]`},
 		{"realm_access.roles", `{"realm_access":{"roles":["a"]}}`, `["a"]`},
 		{"resource_access.my.app.roles", `{"resource_access":{"my.app":{"roles":["a"]}}}`, `["a"]`},
