@@ -147,8 +147,10 @@ func (c *Checker) Check(token string) (TokenIdentity, error) {
 	if err != nil {
 		return TokenIdentity{}, err
 	}
-	if c.ConsoleClientID != "" && t.isIDTokenFor(c.ConsoleClientID) {
-		return TokenIdentity{}, invalidTokenError("the token is an ID token; send the access token instead")
+	if c.ConsoleClientID != "" {
+		if err := t.checkNotIDToken(c.ConsoleClientID); err != nil {
+			return TokenIdentity{}, err
+		}
 	}
 	return c.identityOf(t)
 }

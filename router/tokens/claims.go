@@ -22,11 +22,18 @@ type verifiedToken struct {
 	mediaType  string
 }
 
-// isIDTokenFor reports whether the token was issued for a sign-in, and not for an API. An access token can
+// checkNotIDToken rejects a token that was issued for a sign-in, and not for an API. An access token can
 // name the same client in its audience, but is then marked: by its header (RFC 9068), or by Keycloak's claim.
-func (t verifiedToken) isIDTokenFor(clientID string) bool {
+func (t verifiedToken) checkNotIDToken(clientID string) error {
 	isAccessToken := strings.HasSuffix(strings.ToLower(t.mediaType), "at+jwt") || t.claims["typ"] == "Bearer"
-	return t.claims["typ"] == "ID" || t.registered.Audience.Contains(clientID) && !isAccessToken
+	switch {
+	case t.claims["typ"] == "ID":
+		return invalidTokenError("the token is an ID token; send the access token instead")
+	case t.registered.Audience.Contains(clientID) && !isAccessToken:
+		return invalidTokenError("the token counts as an ID token, because its audience (aud) includes the console's "+
+			"client ID %q (--oidc-client-id); send an access token without that audience", clientID)
+	}
+	return nil
 }
 
 func (c *Checker) identityOf(t verifiedToken) (id TokenIdentity, err error) {
