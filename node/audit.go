@@ -51,17 +51,18 @@ type auditLog struct {
 
 // auditLine is the JSON form of one audit event.
 type auditLine struct {
-	Time       string          `json:"time"`
-	Node       uint64          `json:"node"`
-	Principal  string          `json:"who"`
-	Groups     string          `json:"groups,omitempty"`
-	RemoteHost string          `json:"from,omitempty"`
-	Action     string          `json:"what"`
-	Decision   access.Decision `json:"decision"`
-	Reason     string          `json:"why,omitempty"`
-	Operation  string          `json:"operation,omitempty"`
-	Target     string          `json:"target,omitempty"`
-	Details    string          `json:"details,omitempty"`
+	Time        string          `json:"time"`
+	Node        uint64          `json:"node"`
+	Principal   string          `json:"who"`
+	Certificate string          `json:"certificate,omitempty"`
+	Groups      string          `json:"groups,omitempty"`
+	RemoteHost  string          `json:"from,omitempty"`
+	Action      string          `json:"what"`
+	Decision    access.Decision `json:"decision"`
+	Reason      string          `json:"why,omitempty"`
+	Operation   string          `json:"operation,omitempty"`
+	Target      string          `json:"target,omitempty"`
+	Details     string          `json:"details,omitempty"`
 }
 
 // openAuditLog opens the file immediately, so that a node that cannot write it fails at startup.
@@ -101,16 +102,17 @@ func (a *auditLog) reopen() error {
 // queue is full.
 func (a *auditLog) record(e access.Event) {
 	line := auditLine{
-		Time:       time.Now().UTC().Format("2006-01-02T15:04:05.000Z"),
-		Node:       a.nodeID.Load(),
-		Principal:  truncateAuditField(callerName(e.Who), auditFieldBytesMax),
-		Groups:     truncateAuditField(strings.Join(e.Groups, ","), auditFieldBytesMax),
-		RemoteHost: truncateAuditField(e.Who.Host, auditFieldBytesMax),
-		Action:     truncateAuditField(e.Act, auditFieldBytesMax),
-		Decision:   e.Decision,
-		Operation:  e.Operation,
-		Target:     truncateAuditField(e.Target, auditFieldBytesMax),
-		Details:    truncateAuditField(e.Details, auditDetailsBytesMax),
+		Time:        time.Now().UTC().Format("2006-01-02T15:04:05.000Z"),
+		Node:        a.nodeID.Load(),
+		Principal:   truncateAuditField(callerName(e.Who), auditFieldBytesMax),
+		Certificate: truncateAuditField(e.Who.Certificate.Readable(), auditFieldBytesMax),
+		Groups:      truncateAuditField(strings.Join(e.Groups, ","), auditFieldBytesMax),
+		RemoteHost:  truncateAuditField(e.Who.Host, auditFieldBytesMax),
+		Action:      truncateAuditField(e.Act, auditFieldBytesMax),
+		Decision:    e.Decision,
+		Operation:   e.Operation,
+		Target:      truncateAuditField(e.Target, auditFieldBytesMax),
+		Details:     truncateAuditField(e.Details, auditDetailsBytesMax),
 	}
 
 	if e.Why != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"unicode"
 
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/router/access"
 )
 
@@ -40,6 +41,22 @@ func TestAuditLogEscapesAndTruncatesNames(t *testing.T) {
 	must(t, err)
 	if strings.ContainsFunc(string(text), func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
 		t.Errorf("audit log = %q, want all unprintable characters escaped", text)
+	}
+}
+
+func TestAuditLogNamesCertificate(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "audit.log")
+	a, err := openAuditLog(file, new(Config).withDefaults().Logger)
+	must(t, err)
+
+	name, _ := acl.ParseDistinguishedName(`ou=ops, 2.5.4.10=Shop\, Inc.`)
+	a.record(access.Event{Who: access.Caller{Certificate: name}})
+	a.close()
+
+	const want = `OU=ops,O="Shop, Inc."`
+	if got := awaitAuditLines(t, file, 1)[0].Certificate; got != want {
+		t.Errorf("audit line has the certificate %q, want %q", got, want)
 	}
 }
 

@@ -144,6 +144,28 @@ func decodeAttributeValue(value string) string {
 // String returns a spelling that ParseDistinguishedName accepts.
 func (n DistinguishedName) String() string { return n.canonical }
 
+// Readable returns a spelling with attribute names, such as CN=billing,O=Shop. It quotes a value only if
+// the value has special characters.
+func (n DistinguishedName) Readable() string {
+	var text strings.Builder
+	for rest := n.canonical; rest != ""; {
+		match := attributePattern.FindStringSubmatch(rest)
+		attribute, value := match[1], match[2]
+		if names := attributeNames[attribute]; names != nil {
+			attribute = names[0]
+		}
+
+		bare := value[1 : len(value)-1]
+		if bare == strings.TrimSpace(bare) && !strings.ContainsAny(bare, `,+\;#`) {
+			value = bare
+		}
+
+		text.WriteString(attribute + "=" + value + match[3])
+		rest = rest[len(match[0]):]
+	}
+	return text.String()
+}
+
 // CommonName returns the name's first CN attribute, or "" if it has none.
 func (n DistinguishedName) CommonName() string {
 	for rest := n.canonical; rest != ""; {

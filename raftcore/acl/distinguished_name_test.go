@@ -27,6 +27,9 @@ func TestDistinguishedNameSpellings(t *testing.T) {
 			if !ok || seen[name] != spellings[0] {
 				t.Errorf("ParseDistinguishedName(%q) = %v, %t, want the name of only %q", text, name, ok, spellings[0])
 			}
+			if again, _ := ParseDistinguishedName(name.Readable()); again != name {
+				t.Errorf("Readable(%q) = %s, which is another name", text, name.Readable())
+			}
 		}
 	}
 
