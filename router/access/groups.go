@@ -101,9 +101,14 @@ func (g *Gate) aclCaller(c Caller) acl.Caller {
 	return g.aclCallerWith(c, record)
 }
 
-// isAdmin reports whether Config.Admins lists one of the caller's principals.
+// isAdmin reports whether Config.Admins lists one of the caller's principals. An anonymous caller is never
+// an admin, even if it has a certificate, which then lacks a common name.
 func (g *Gate) isAdmin(who acl.Caller) bool {
-	return who.Principal != acl.AnonymousPrincipal && slices.ContainsFunc(g.cfg.Admins, func(admin string) bool {
+	if who.Principal == acl.AnonymousPrincipal {
+		return false
+	}
+
+	return slices.ContainsFunc(g.cfg.Admins, func(admin string) bool {
 		return admin == who.Principal || slices.Contains(who.Groups, admin)
 	}) || slices.Contains(g.adminCertificates, who.Certificate)
 }
