@@ -51,9 +51,25 @@ func (a *Access) ClientQuotas() (all []*metav1.ClientQuota) {
 }
 
 // EffectiveQuota returns the limit k of a client, and the entity that sets it. The limit is 0 if no
-// entity does.
-func (a *Access) EffectiveQuota(user, clientID string, k quotaspec.Key) (limit float64, from quotaspec.Entity) {
-	return quotaspec.Resolve(user, clientID, func(e quotaspec.Entity) float64 { return a.QuotaLimit(e, k) })
+// entity does. spellings are the user names that stand for the client's certificate. At each level of
+// precedence, their quota comes before the user's.
+func (a *Access) EffectiveQuota(
+	user, clientID string, k quotaspec.Key, spellings ...string,
+) (limit float64, from quotaspec.Entity) {
+	for _, e := range quotaspec.Candidates(user, clientID) {
+		for _, spelling := range spellings {
+			from = e
+			from.User = spelling
+			if limit = a.QuotaLimit(from, k); limit != 0 && e.User != "" {
+				return limit, from
+			}
+		}
+
+		if limit = a.QuotaLimit(e, k); limit != 0 {
+			return limit, e
+		}
+	}
+	return 0, quotaspec.Entity{}
 }
 
 // QuotaLimit returns the limit k of exactly the entity e, or 0 if it is not set.

@@ -2,6 +2,7 @@ package access
 
 import (
 	"testing"
+	"time"
 
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	"github.com/multiraftd/multiraftd/raftcore"
@@ -31,4 +32,32 @@ func TestAdminCertificateNeedsCommonName(t *testing.T) {
 			t.Errorf("IsAdmin(%s) = %t, want %t", subject, got, want)
 		}
 	}
+}
+
+func TestQuotaAppliesToDistinguishedName(t *testing.T) {
+	m := newQuotaFixture(t, userWithQuota("cn=eve, O=Shop", 1000, 0), userWithQuota("eve", 2000, 0))
+	wantRate := func(subject, clientID, wantUser string, want float64) {
+		t.Helper()
+		caller := certificateHolder(t, subject)
+		caller.ClientID = clientID
+		if key, rate := m.callerRate(ContextWithCaller(t.Context(), caller), Appends); rate != want ||
+			key.User != wantUser {
+			t.Errorf("callerRate(%s, %q) = %v of %q, want %v of %q", subject, clientID, rate, key.User, want, wantUser)
+		}
+	}
+	wantRate("CN=eve,O=Shop", "", "eve", 2000)
+
+	m.finalize()
+	m.applyAccessChange(&metav1.ChangeAccess{ClientQuotas: []*metav1.ClientQuota{
+		{User: new("eve"), ClientId: new("export"), ProducerByteRate: 3000},
+		{User: new("CN=eve,O=Lab"), ClientId: new("export"), ProducerByteRate: 4000},
+	}})
+	wantRate("CN=eve,O=Shop", "", "cn=eve, O=Shop", 1000)
+	wantRate("CN=eve,O=Shop", "export", "eve", 3000)
+	wantRate("CN=eve,O=Lab", "", "eve", 2000)
+	wantRate("CN=eve,O=Lab", "export", "CN=eve,O=Lab", 4000)
+
+	ctx := ContextWithCaller(t.Context(), certificateHolder(t, "CN=eve,O=Shop"))
+	m.wantThrottleDelay(ctx, 1200, 0)
+	m.wantThrottleDelay(ctx, 1, time.Second)
 }

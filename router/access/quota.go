@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/quotaspec"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
+	"github.com/multiraftd/multiraftd/raftcore"
+	"github.com/multiraftd/multiraftd/raftcore/acl"
 	"github.com/multiraftd/multiraftd/raftcore/metadata"
 )
 
@@ -100,6 +103,14 @@ type Quotas struct {
 type quotaPresenceEntry struct {
 	accessMetadata *metadata.Access
 	exists         [useCount]bool
+	// spellings lists the user names of quotas that stand for each distinguished name.
+	spellings map[acl.DistinguishedName][]string
+}
+
+func (p *quotaPresenceEntry) addSpelling(user string) {
+	if name, ok := acl.ParseDistinguishedName(user); ok && !slices.Contains(p.spellings[name], user) {
+		p.spellings[name] = append(p.spellings[name], user)
+	}
 }
 
 // NewQuotas returns a Quotas for the users in the metadata, with now as its clock.
@@ -210,8 +221,10 @@ func (q *Quotas) recordThrottling(ctx context.Context, use Use, amount int, wait
 // callerRate returns the caller's meter and its rate per second; 0 means no quota. Cluster nodes
 // have no quota. All unauthenticated callers count as one user.
 func (q *Quotas) callerRate(ctx context.Context, use Use) (meterKey, float64) {
-	a := q.clusterMetadata().Access()
-	if !q.presence(a).exists[use] {
+	meta := q.clusterMetadata()
+	a := meta.Access()
+	presence := q.presence(a)
+	if !presence.exists[use] {
 		return meterKey{}, 0
 	}
 
@@ -219,18 +232,23 @@ func (q *Quotas) callerRate(ctx context.Context, use Use) (meterKey, float64) {
 	if !hasCaller || who.Node != 0 {
 		return meterKey{}, 0
 	}
-	return meterOf(a, who.Name(), who.ClientID, use)
+
+	var spellings []string
+	if meta.Version().Has(raftcore.FeatureDistinguishedNames) {
+		spellings = presence.spellings[who.Certificate]
+	}
+	return meterOf(a, who.Name(), spellings, who.ClientID, use)
 }
 
 // meterOf returns the meter of a client and its rate. As in Kafka, the clients that share a meter
 // are those with the same values for the parts of the entity that sets the limit.
-func meterOf(a *metadata.Access, user, clientID string, use Use) (meterKey, float64) {
-	limit, e := a.EffectiveQuota(user, clientID, use.key())
+func meterOf(a *metadata.Access, user string, spellings []string, clientID string, use Use) (meterKey, float64) {
+	limit, e := a.EffectiveQuota(user, clientID, use.key(), spellings...)
 	if limit >= quotaspec.Unlimited {
 		return meterKey{}, 0
 	}
 
-	if e.HasUser {
+	if e.HasUser && e.User == "" {
 		e.User = user
 	}
 	if e.HasClientID {
@@ -245,7 +263,7 @@ func (q *Quotas) presence(a *metadata.Access) *quotaPresenceEntry {
 		return p
 	}
 
-	p := &quotaPresenceEntry{accessMetadata: a}
+	p := &quotaPresenceEntry{accessMetadata: a, spellings: map[acl.DistinguishedName][]string{}}
 	addByteRates := func(q *metav1.Quota) {
 		p.exists[Appends] = p.exists[Appends] || q.GetAppendBytes() > 0
 		p.exists[Reads] = p.exists[Reads] || q.GetReadBytes() > 0
@@ -254,9 +272,11 @@ func (q *Quotas) presence(a *metadata.Access) *quotaPresenceEntry {
 	addByteRates(a.QuotaOf(""))
 	for _, u := range a.Users() {
 		addByteRates(u.GetQuota())
+		p.addSpelling(u.GetName())
 	}
 
 	for _, stored := range a.ClientQuotas() {
+		p.addSpelling(stored.GetUser())
 		for k, limit := range metadata.LimitsOfQuota(stored) {
 			p.exists[k] = p.exists[k] || limit > 0
 		}
