@@ -2,6 +2,7 @@ package aclspec
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -9,6 +10,12 @@ import (
 	"github.com/multiraftd/multiraftd/internal/quote"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 )
+
+const distinguishedNameMinClusterVersion = 11
+
+// distinguishedNamePattern matches a name with a common attribute of a certificate's subject. Only the
+// cluster parses such a name.
+var distinguishedNamePattern = regexp.MustCompile(`(?i)(^|[,+]) *(CN|OU?|DC|UID) *=`)
 
 // ParsePattern interprets a resource name. A trailing * makes the rest of the name a prefix. A
 // lone * is returned as it is, because the cluster treats that literal name as "all resources".
@@ -84,14 +91,18 @@ func AnonymousWarning(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsers
 		"password; to reject anonymous clients, run: mrctl cluster authentication required"
 }
 
-// UnknownUserNote returns a note if the principal of an ACL is not among users. Otherwise it
-// returns "".
+// UnknownUserNote returns a note if the principal of an ACL is not among users, or is a
+// distinguished name. Otherwise it returns "".
 func UnknownUserNote(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsersResponse) string {
 	if group, isGroup := strings.CutPrefix(rule.GetPrincipal(), "Group:"); isGroup {
 		return unknownGroupNote(group, users)
 	}
 
 	name := strings.TrimPrefix(rule.GetPrincipal(), "User:")
+	if distinguishedNamePattern.MatchString(name) {
+		return distinguishedNameNote(name, users.GetVersion())
+	}
+
 	exists := slices.ContainsFunc(users.GetUsers(), func(u *multiraftv1.UserSummary) bool {
 		return u.GetName() == name
 	})
@@ -101,6 +112,14 @@ func UnknownUserNote(rule *multiraftv1.AccessRule, users *multiraftv1.ListUsersR
 
 	return fmt.Sprintf("there is no user named %q; until there is, the ACL applies only to a "+
 		"client certificate or an OAuth token with exactly this name", name)
+}
+
+func distinguishedNameNote(name string, clusterVersion uint32) string {
+	note := fmt.Sprintf("the ACL applies to a client certificate only if %q is its whole subject, in this order", name)
+	if clusterVersion < distinguishedNameMinClusterVersion {
+		note += "; it has no effect on certificates until the upgrade is finalized (mrctl cluster finalize)"
+	}
+	return note
 }
 
 func unknownGroupNote(group string, users *multiraftv1.ListUsersResponse) string {

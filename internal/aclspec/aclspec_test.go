@@ -1,6 +1,11 @@
 package aclspec
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
+)
 
 func TestParsePattern(t *testing.T) {
 	for _, c := range []struct {
@@ -47,4 +52,22 @@ func FuzzParsePatternAndPrincipal(f *testing.F) {
 			t.Errorf("ParsePrincipal(%q) = %q, want the same text, with a prefix", s, got)
 		}
 	})
+}
+
+func TestNoteForDistinguishedName(t *testing.T) {
+	for _, c := range []struct {
+		principal string
+		version   uint32
+		wantEnd   string
+	}{
+		{"User:CN=eve,O=Shop", 11, "its whole subject, in this order"},
+		{"User:CN=eve,O=Shop", 10, "(mrctl cluster finalize)"},
+		{"User:eve", 11, "with exactly this name"},
+	} {
+		note := UnknownUserNote(&multiraftv1.AccessRule{Principal: c.principal},
+			&multiraftv1.ListUsersResponse{Version: c.version})
+		if !strings.HasSuffix(note, c.wantEnd) {
+			t.Errorf("UnknownUserNote(%s) at version %d = %q, want the end %q", c.principal, c.version, note, c.wantEnd)
+		}
+	}
 }
