@@ -22,15 +22,16 @@ var loginKey = regexp.MustCompile(`^(sasl\.(oauthbearer|login|client)\.[a-z0-9._
 // loginOptions holds the JAAS options and the properties of a login. Reading an option removes it,
 // so that finish can reject the options that had no effect. Names are case-insensitive.
 type loginOptions struct {
-	unused settings
-	err    error // the first error
+	unused      settings
+	afterSecret []string // options that an error must not name; see parseJAAS
+	err         error    // the first error
 }
 
 // loginOptions requires the JAAS entry, if there is one, to name the given login module.
 func (s settings) loginOptions(wantModule string) (*loginOptions, error) {
 	o := &loginOptions{unused: settings{}}
 	if entry := s["sasl.jaas.config"]; entry != "" {
-		module, options, err := parseJAAS(entry)
+		module, options, afterSecret, err := parseJAAS(entry)
 		if err != nil {
 			return nil, err
 		}
@@ -38,7 +39,7 @@ func (s settings) loginOptions(wantModule string) (*loginOptions, error) {
 			return nil, fmt.Errorf("sasl.jaas.config does not match sasl.mechanism; use %sLoginModule", wantModule)
 		}
 
-		o.unused = options
+		o.unused, o.afterSecret = options, afterSecret
 	}
 
 	for key, value := range s {
@@ -114,7 +115,12 @@ func (o *loginOptions) takeDuration(name string, unit time.Duration) time.Durati
 // finish returns the first error, or else an error for the first option that was not read.
 func (o *loginOptions) finish() error {
 	for _, name := range slices.Sorted(maps.Keys(o.unused)) {
-		if o.unused[name] != "" {
+		switch {
+		case o.unused[name] == "":
+		case slices.Contains(o.afterSecret, name):
+			o.failf("sasl.jaas.config has an option that is not supported after an unquoted secret; " +
+				"put the secret in double quotes")
+		default:
 			o.failf("%s is not supported with this kind of login; correct its spelling or remove it", name)
 		}
 	}

@@ -124,6 +124,8 @@ func TestOAuthErrorsNameTheOption(t *testing.T) {
 		{tokenURLKey + "=https://a/%hunter2", tokenURLKey},
 		{tokenURLKey + "=https://a\\\nsasl.password=hunter2", tokenURLKey},
 		{tokenURLKey + "=file://hunter2/token", tokenURLKey},
+		{client + "scope=a hunter2=x;", "after an unquoted secret"},
+		{oauthJAAS + "clientId=a clientSecret='b' scpoe=x;", "scpoe is not supported"},
 		{tokenURLKey + "=file:///token", "clientId is not supported"},
 		{"sasl.jaas.config=\n" + tokenURLKey + "=file://" + writeFile(t, `{"a":"hunter2"}`), "not a bearer token"},
 		{loginHandlerKey + "=com.example.Handler", loginHandlerKey},

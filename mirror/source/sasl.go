@@ -73,7 +73,7 @@ func (s settings) credentials() (scram.Auth, error) {
 }
 
 func parsePasswordJAAS(entry string) (scram.Auth, error) {
-	module, values, err := parseJAAS(entry)
+	module, values, _, err := parseJAAS(entry)
 	if err != nil {
 		return scram.Auth{}, err
 	}
