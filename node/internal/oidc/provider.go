@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode"
@@ -29,6 +30,8 @@ const (
 	requestTimeout     = 10 * time.Second
 	discoveryInterval  = 30 * time.Second
 	discoveryBytesMax  = 1 << 20
+	// discoveryRetryInterval limits how often sign-ins can make the node query a failing provider.
+	discoveryRetryInterval = time.Second
 	// returnPathBytesMax keeps the cookies of several tabs below the limits of proxies.
 	returnPathBytesMax = 1024
 )
@@ -51,6 +54,9 @@ type Provider struct {
 
 	endpoint     atomic.Pointer[oauth2.Endpoint] // nil until the first discovery
 	discoveryErr atomic.Pointer[error]
+
+	discoveryMu      sync.Mutex // held during a discovery
+	discoveryEndedAt time.Time
 }
 
 // New returns a Provider. The caller must run RunDiscoveryLoop.
@@ -84,7 +90,14 @@ func (p *Provider) Err() error {
 	return nil
 }
 
+// discover reads the provider's configuration, unless another attempt has just ended.
 func (p *Provider) discover(ctx context.Context) {
+	p.discoveryMu.Lock()
+	defer p.discoveryMu.Unlock()
+	if time.Since(p.discoveryEndedAt) < discoveryRetryInterval {
+		return
+	}
+
 	address := strings.TrimSuffix(p.cfg.Issuer, "/") + "/.well-known/openid-configuration"
 	endpoint, err := p.fetchEndpoint(ctx, address)
 	if err == nil {
@@ -93,6 +106,7 @@ func (p *Provider) discover(ctx context.Context) {
 		err = fmt.Errorf("cannot read the identity provider's configuration at %s: %w", address, err)
 	}
 	p.discoveryErr.Store(&err)
+	p.discoveryEndedAt = time.Now()
 }
 
 func (p *Provider) fetchEndpoint(ctx context.Context, address string) (*oauth2.Endpoint, error) {
@@ -125,7 +139,12 @@ func (p *Provider) fetchEndpoint(ctx context.Context, address string) (*oauth2.E
 	return &oauth2.Endpoint{AuthURL: found.AuthURL, TokenURL: found.TokenURL}, nil
 }
 
-func (p *Provider) oauthConfig() (*oauth2.Config, error) {
+// oauthConfig first repeats a failed discovery, so that sign-ins work as soon as the provider is back.
+func (p *Provider) oauthConfig(ctx context.Context) (*oauth2.Config, error) {
+	if p.endpoint.Load() == nil || p.Err() != nil {
+		p.discover(context.WithoutCancel(ctx)) // a browser that leaves is no failure of the provider
+	}
+
 	endpoint := p.endpoint.Load()
 	if endpoint == nil {
 		return nil, cmp.Or(p.Err(), errors.New("the node has not read the identity provider's configuration yet"))
@@ -145,7 +164,7 @@ type signIn struct {
 
 // Begin sends the browser to the provider. The sign-in will end at returnPath.
 func (p *Provider) Begin(w http.ResponseWriter, r *http.Request, returnPath string) error {
-	cfg, err := p.oauthConfig()
+	cfg, err := p.oauthConfig(r.Context())
 	if err = cmp.Or(err, p.Err()); err != nil {
 		return err
 	}
@@ -197,7 +216,7 @@ func (p *Provider) exchange(r *http.Request, s signIn) (none tokens.TokenIdentit
 		return none, p.refusal(query.Get("error"), query.Get("error_description"))
 	}
 
-	cfg, err := p.oauthConfig()
+	cfg, err := p.oauthConfig(r.Context())
 	if err != nil {
 		return none, err
 	}

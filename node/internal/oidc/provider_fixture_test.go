@@ -33,11 +33,12 @@ type provider struct {
 	*httptest.Server
 	t *testing.T
 
-	mu      sync.Mutex
-	key     jose.JSONWebKey
-	idToken func(nonce string) string // issues the ID token of the next sign-in
-	codes   map[string]url.Values
-	isDown  bool
+	mu       sync.Mutex
+	key      jose.JSONWebKey
+	idToken  func(nonce string) string // issues the ID token of the next sign-in
+	codes    map[string]url.Values
+	isDown   bool
+	requests int
 }
 
 func newKey(t *testing.T) jose.JSONWebKey {
@@ -63,6 +64,7 @@ func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	p.requests++
 	var response any
 	w.Header().Set("Content-Type", "application/json")
 	switch {
