@@ -121,7 +121,7 @@ func normalizeNewACLs(
 }
 
 func errGroupsNeedUpgrade(backend request.Backend) error {
-	return request.NeedsUpgrade(backend, "a group, whose deny ACLs an earlier release would ignore,",
+	return request.NeedsUpgrade(backend, "an earlier release would ignore a group's deny ACLs, so using groups",
 		raftcore.FeatureGroupPrincipals)
 }
 

@@ -86,7 +86,8 @@ func (r *upgradeCluster) verifyGroupsAreRefused() {
 	r.t.Helper()
 	for _, line := range []string{"acl deny Group:contractors read topic:t", "user groups ada contractors"} {
 		r.wantFailure(r.Command(r.ctx, "mrctl", append(strings.Fields(line), "--addr", r.ClientAddr(1))...),
-			"UPGRADE_INCOMPLETE", "an earlier release would ignore", "mrctl cluster finalize")
+			"UPGRADE_INCOMPLETE", "an earlier release would ignore", "so using groups requires",
+			"mrctl cluster finalize")
 	}
 
 	result := r.createGroupACLWithKafka()
