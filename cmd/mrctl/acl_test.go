@@ -70,7 +70,7 @@ func TestACLValidationAndEnforcement(t *testing.T) {
 			{"root", "acl deny bob read topic:t --from 127.0.0.1/8",
 				cli.ExitFailed, "use 127.0.0.0/8 for the whole range"},
 			{"root", "acl deny bob read topic:*.secret", cli.ExitFailed, "not a wildcard"},
-			{"root", "acl deny Group:ops read topic:t", cli.ExitFailed, "want User:NAME"},
+			{"root", "acl deny Role:ops read topic:t", cli.ExitFailed, "want User:NAME"},
 			{"root", "user create eve --generate --read a*b", cli.ExitFailed, "not a wildcard"},
 			{"root", "acl deny Bob read topic:t", 0, `no user named "Bob"`},
 
