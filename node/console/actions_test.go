@@ -339,7 +339,8 @@ func TestReplicationStatusWithNodeDown(t *testing.T) {
 		_, _, err := r.client.CreateTopic(r.ctx, "orders", 1, 3)
 		must(t, err)
 		must(t, c.Nodes[3].Close())
-		r.awaitPageContains("/topic?name=orders", "under-replicated, 2 of 3 in sync", `<span class="tag bad">3 (`)
+		r.awaitPageContains("/topic?name=orders&tab=partitions", "under-replicated, 2 of 3 in sync",
+			`<span class="tag bad">3 (`)
 		r.awaitPageContains("/?sort=replication", "1 of 1 partition under-replicated")
 	})
 }

@@ -25,6 +25,10 @@ func (v *visitor) canSeeTopic(name string) bool {
 	return v.canListAllResources || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Topic, Name: name})
 }
 
+func (v *visitor) canReadTopic(name string) bool {
+	return v.hasDataAndAdminAccess && v.authorizer.Allows(v.ctx, acl.Read, acl.Resource{Kind: acl.Topic, Name: name})
+}
+
 func (v *visitor) canSeeConsumerGroup(name string) bool {
 	return v.canListAllResources || v.authorizer.Sees(v.ctx, acl.Resource{Kind: acl.Group, Name: name})
 }

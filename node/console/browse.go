@@ -303,7 +303,12 @@ func (c *Console) serveTail(_ http.ResponseWriter, r *http.Request, v *visitor) 
 
 	reader := topicReader{console: c, topic: t, decoder: c.newRecordDecoder(t.GetName()), allowsLaggingReplica: true}
 	reader.fillLiveTailPage(v.ctx, partitions, after, r.FormValue("after") != "", &p)
-	return &pageToRender{templateName: "tail", title: "Live tail of " + t.GetName(), templateData: p}, nil
+	return &pageToRender{
+		templateName: "tail",
+		title:        "Live tail of " + t.GetName(),
+		topicHeader:  newTopicHeader(r, v, t, tailTab),
+		templateData: p,
+	}, nil
 }
 
 // fillLiveTailPage fills the live tail page, which shows records as they arrive. It reads the

@@ -183,6 +183,6 @@ func TestOverviewShowsAddresses(t *testing.T) {
 		r.assertPageContains(200, "<code>http://ADDRESS:PORT/registry<", "/", nil, "Host: a;$(b)")
 
 		r.createTopic("orders")
-		r.awaitPageContains("/topics", `<a href="/topics">Topics</a>`, ">orders</a>", "Create a topic")
+		r.awaitPageContains("/topics", `<a href="/topics" aria-current="page">`, ">orders</a>", "Create a topic")
 	})
 }

@@ -65,7 +65,7 @@ func TestChartsCoverWholeCluster(t *testing.T) {
 
 		charts := [][2]string{
 			{"/", "Latest: 0 records/s. Peak: 10 records/s."},
-			{"/topic?name=orders", "Latest: 0 records/s. Peak: 10 records/s."},
+			{"/topic?name=orders&tab=activity", "Latest: 0 records/s. Peak: 10 records/s."},
 			{"/group?name=billing", "Latest: 260 records. Peak: 260 records."},
 			{"/queue?name=jobs", "Latest: 300 records. Peak: 300 records."},
 		}
@@ -115,7 +115,7 @@ func TestChartsWakeNoRaftGroup(t *testing.T) {
 				}
 			}
 		}
-		r.assertPageContains(200, "Latest: 0 records/s.", "/topic?name=idle", nil)
+		r.assertPageContains(200, "Latest: 0 records/s.", "/topic?name=idle&tab=activity", nil)
 	})
 }
 

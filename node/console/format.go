@@ -34,6 +34,7 @@ var templateFuncs = template.FuncMap{
 	"message":  errorMessage,
 	"setting":  units.FormatSetting,
 	"upper":    capitalize,
+	"json":     colorJSON,
 	"join":     strings.Join,
 
 	"rounded":     units.FormatRounded,

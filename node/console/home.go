@@ -30,7 +30,7 @@ type homePage struct {
 	Groups             cachedResult[*consumerLags]
 	LaggingGroups      []laggingConsumerGroup
 	CaughtUpGroupCount int // consumer groups that are not lagging
-	Topics             pagedList[topicStats]
+	Topics             topicList
 	Events             []clusterEvent
 	Throughput         chart
 	Addresses          clientAddresses
@@ -183,68 +183,6 @@ func searchAndPaginate[T any](rows []T, r *http.Request, textOf func(T) string) 
 		})
 	}
 	return paginate(rows, r, totalRows)
-}
-
-// listTopics filters, sorts and paginates the topics. It looks up consumer lag only for the rows
-// shown, unless the list is sorted by lag.
-func (c *Console) listTopics(r *http.Request, v *visitor, f *clusterStats, s *consumerLags) pagedList[topicStats] {
-	if f == nil {
-		return paginate[topicStats](nil, r, 0)
-	}
-
-	query := strings.ToLower(r.FormValue("q"))
-	all := 0
-
-	// List the topics from the metadata instead of the cached statistics. The list then reflects a
-	// created or deleted topic before the statistics are refreshed.
-	topics := c.cfg.Meta().TopicsByName()
-	found := make([]topicStats, 0, len(topics))
-
-	for _, t := range topics {
-		if !v.canSeeTopic(t.GetName()) {
-			continue
-		}
-		all++
-		if strings.Contains(strings.ToLower(t.GetName()), query) {
-			found = append(found, f.statsOf(t))
-		}
-	}
-
-	if r.FormValue("sort") == "lag" {
-		for i := range found {
-			found[i].Lag = s.mostLaggingConsumerGroupIn(v, found[i].Name)
-		}
-	}
-
-	if order := topicSortOrders[r.FormValue("sort")]; order != nil {
-		slices.SortStableFunc(found, order)
-	}
-
-	l := paginate(found, r, all)
-	for i := range l.Rows {
-		l.Rows[i].Lag = s.mostLaggingConsumerGroupIn(v, l.Rows[i].Name)
-	}
-	return l
-}
-
-// topicSortOrders maps each value of the "sort" URL parameter to a function that compares topics.
-// The default order is by name.
-var topicSortOrders = map[string]func(a, b topicStats) int{
-	"rate":  func(a, b topicStats) int { return cmp.Compare(b.RecordsPerSecond, a.RecordsPerSecond) },
-	"size":  func(a, b topicStats) int { return cmp.Compare(b.Bytes, a.Bytes) },
-	"count": func(a, b topicStats) int { return cmp.Compare(b.Records, a.Records) },
-	"replication": func(a, b topicStats) int {
-		return cmp.Or(cmp.Compare(b.LeaderlessPartitions, a.LeaderlessPartitions),
-			cmp.Compare(b.UnderReplicatedPartitions, a.UnderReplicatedPartitions))
-	},
-	"lag": func(a, b topicStats) int { return cmp.Compare(b.consumerLagMs(), a.consumerLagMs()) },
-}
-
-func (t topicStats) consumerLagMs() int64 {
-	if t.Lag == nil {
-		return 0
-	}
-	return t.Lag.GetLagMs()
 }
 
 // serveConsumerGroups serves the list of consumer groups, running ones first.

@@ -36,7 +36,7 @@ func (c *Console) newLoginPage(message, returnPath string) *loginPage {
 }
 
 func (p *loginPage) toPage(status int) *pageToRender {
-	return &pageToRender{templateName: "login", title: "Log in", templateData: p, httpStatus: status}
+	return &pageToRender{templateName: "login", title: "Log in", templateData: p, httpStatus: status, isLogin: true}
 }
 
 // loginPageFor returns the page for a request that has failed to authenticate, and sets its headers.
@@ -49,6 +49,7 @@ func (c *Console) loginPageFor(w http.ResponseWriter, r *http.Request, err error
 			title:        "Log in",
 			templateData: errorPage{Message: errorMessage(err)},
 			httpStatus:   http.StatusUnauthorized,
+			isLogin:      true,
 		}
 	}
 

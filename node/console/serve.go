@@ -33,7 +33,7 @@ var templates = parseTemplates()
 func parseTemplates() map[string]*template.Template {
 	all := map[string]*template.Template{}
 	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(pageFiles, "pages/frame.html",
-		"pages/parts.html", "pages/topic_list.html"))
+		"pages/parts.html", "pages/topic_list.html", "pages/topic_header.html"))
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
 		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction", "schemas", "subject",
@@ -59,6 +59,8 @@ type pageLayout struct {
 	Notice       string   // success message of the action that redirected to this page
 	NoticeDetail string   // continues Notice
 	Warnings     []string // shown below Notice
+	Navigation   []navGroup
+	TopicHeader  *topicHeader
 	Page         any
 }
 
@@ -68,7 +70,9 @@ type pageToRender struct {
 	templateName, title string
 	autoRefresh         bool
 	templateData        any
-	httpStatus          int // 0 means 200
+	httpStatus          int          // 0 means 200
+	isLogin             bool         // the page has no navigation
+	topicHeader         *topicHeader // set on the tabs of a topic
 	// noticeDetail and warnings describe the result of the action that redirected to this page.
 	noticeDetail string
 	warnings     []string
@@ -297,7 +301,12 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, v *visitor, s *
 		NoticeDetail: s.noticeDetail,
 		Warnings:     s.warnings,
 		AutoRefresh:  s.autoRefresh,
+		TopicHeader:  s.topicHeader,
 		Page:         s.templateData,
+	}
+
+	if !s.isLogin {
+		f.Navigation = navigationFor(v, r.URL.Path)
 	}
 
 	if !c.cfg.Gate.On() {

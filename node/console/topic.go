@@ -32,10 +32,9 @@ type topicPage struct {
 	ReplicationFactor uint32
 	Retention         string
 	IsCompacted       bool
-	CanDeleteRecords  bool // false for a topic that rejects the deletion of records
 	IsFollowing       bool
 	WasTiered         bool
-	Settings          []*metav1.TopicSetting
+	SchemaValidation  string // empty if the topic validates nothing
 	Throughput        chart
 	PartitionRows     pagedList[partitionStatus]
 	LaggingGroups     []consumerGroupLag  // consumer groups that lag in this topic
@@ -145,14 +144,18 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 		IsCompacted:       t.GetConfig().GetCompacting(),
 		IsFollowing:       metadata.IsFollowing(t),
 		WasTiered:         t.GetConfig().GetWasTiered(),
-		Settings:          t.GetConfig().GetSettings(),
+		SchemaValidation:  describeSchemaValidation(t.GetConfig().GetSettings()),
 		Throughput:        c.charts.topicChart(t.GetTopicId(), v),
 	}
 
-	p.CanDeleteRecords = !p.IsFollowing && (!p.IsCompacted || metadata.CleanupPolicyOf(t.GetConfig()).Delete)
-
+	tab := requestedTopicTab(r)
 	partitions := c.partitionStatuses(t)
-	p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
+	if tab == recordsTab {
+		p.RecordResults, p.ReadDeniedReason = c.browseOrSearchRecords(r, v, t, partitions)
+	} else if v.hasDataAndAdminAccess {
+		topicReader{console: c, topic: t}.refreshOffsets(v.ctx, partitions)
+	}
+
 	p.topicStats = sumPartitionStats(t, partitions)
 	cached := c.statsCache.lastResult().Value.statsOf(t)
 	p.RecordsPerSecond, p.RemoteBytes = cached.RecordsPerSecond, cached.RemoteBytes
@@ -177,6 +180,7 @@ func (c *Console) serveTopic(_ http.ResponseWriter, r *http.Request, v *visitor)
 	return &pageToRender{
 		templateName: "topic",
 		title:        t.GetName(),
+		topicHeader:  newTopicHeader(r, v, t, tab),
 		autoRefresh:  p.RecordResults.autoRefreshes(),
 		templateData: p,
 	}, nil
@@ -441,7 +445,7 @@ func (c *Console) serveTransferLeader(w http.ResponseWriter, r *http.Request, v 
 	}
 
 	c.statsCache.invalidate()
-	http.Redirect(w, r, "/topic?"+url.Values{"name": {name}}.Encode()+"#partitions", http.StatusSeeOther)
+	http.Redirect(w, r, pageURL("/topic", "name", name, "tab", partitionsTab), http.StatusSeeOther)
 	return nil, nil
 }
 

@@ -139,7 +139,7 @@ func (a topicAdminPages) addPartitions(r *http.Request, v *visitor) (string, err
 	a.console.awaitTopicChange(v.ctx, t.GetTopicId(), func(t *metav1.Topic) bool {
 		return len(t.GetPartitions()) >= int(n)
 	})
-	return pageURL("/topic", "name", t.GetName(), "done", "partitions-added"), nil
+	return pageURL("/topic", "name", t.GetName(), "tab", partitionsTab, "done", "partitions-added"), nil
 }
 
 func (a topicAdminPages) deleteTopicForm(r *http.Request, v *visitor) (*formPage, error) {

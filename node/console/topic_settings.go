@@ -81,12 +81,9 @@ func (a topicAdminPages) serveSettings(_ http.ResponseWriter, r *http.Request, v
 		return nil, err
 	}
 
-	p := struct {
-		Name          string
-		Main, Ignored []settingRow
-	}{Name: t.GetName()}
-
+	var p struct{ Main, Ignored []settingRow }
 	page := &pageToRender{templateName: "settings", title: "Settings of " + t.GetName(), templateData: &p}
+	page.topicHeader = newTopicHeader(r, v, t, settingsTab)
 	for _, row := range rows {
 		if row.Name == r.FormValue("setting") {
 			page.noticeDetail = fmt.Sprintf("%s is now %s.", row.Name, cmp.Or(row.Value, "empty"))

@@ -256,7 +256,7 @@ func checkOpenTransactionIsMonitored(c *cluster, id string) {
 	want := regexp.MustCompile(`last stable 0, transaction <a class="name" href="/transaction\?[^"<>]+">` +
 		regexp.QuoteMeta(strings.NewReplacer("<", "&lt;", ">", "&gt;").Replace(id)))
 	testkit.Eventually(c.t, "the console names the transaction", func() bool {
-		resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t")
+		resp, err := newHTTPClient(c.t).Get("http://" + c.Nodes[1].HTTPAddr() + "/topic?name=t&tab=partitions")
 		must(c.t, err)
 		page, err := io.ReadAll(resp.Body)
 		must(c.t, errors.Join(err, resp.Body.Close()))

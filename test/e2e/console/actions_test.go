@@ -224,7 +224,7 @@ func (r *fixture) topicActions() []consoleAction {
 	return []consoleAction{
 		{"create a topic", "/", nil, values{"name": "fresh", "partitions": "1"}, "Create", "Replication factor",
 			func() bool { return r.topicExists("fresh") }},
-		{"transfer leadership", page, nil, nil, "node ", "Partitions", func() bool {
+		{"transfer leadership", page, []string{"Partitions"}, nil, "node ", "Partitions", func() bool {
 			leader := r.describeTopic("fresh").GetPartitions()[0].GetLeader()
 			if firstLeader == 0 {
 				firstLeader = leader

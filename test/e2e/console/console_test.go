@@ -165,7 +165,7 @@ func (r *fixture) checkPageWithManyTopics() {
 	}
 
 	r.checkLayout("topics")
-	r.openPage(r.url(1, fmt.Sprintf("/topic?name=tenant-%05d", topics-1)))
+	r.openPage(r.url(1, fmt.Sprintf("/topic?name=tenant-%05d&tab=activity", topics-1)))
 	r.waitForChart("Latest: 0 records/s.")
 	r.openPage(r.url(1, fmt.Sprintf("/group?name=consumer-%04d", topics/5-1)))
 	r.waitForChart("Latest: 0 records.")
@@ -203,9 +203,10 @@ func (r *fixture) checkDeadNodeDisplayed() {
 	r.screenshot("killed-dark", darkDesktop)
 	r.screenshot("killed-phone", phone)
 	r.openPage(r.url(1, "/topic?name=orders"))
+	r.waitForText("customer-1")
+	r.click("Partitions")
 	r.waitForText("under-replicated, 2 of 3 in sync")
 	r.waitForText("3 (down)")
-	r.waitForText("customer-1")
 	r.checkLayout("killed-topic")
 	r.checkNoBrowserErrors()
 }

@@ -42,7 +42,7 @@ func TestDailyWork(t *testing.T) {
 	r.waitForText(fmt.Sprintf("%s,%s,%s", kafkaAddrs[0], kafkaAddrs[1], kafkaAddrs[2]))
 	r.waitForText(r.url(1, "/registry"))
 	r.checkLayout("addresses")
-	r.navigate(func() { r.eval(nil, `document.querySelector("header a[href='/topics']").click()`) })
+	r.navigate(func() { r.eval(nil, `document.querySelector("#menu a[href='/topics']").click()`) })
 	r.waitForText("orders")
 	r.checkLayout("topic-list")
 
@@ -124,7 +124,7 @@ func (r *fixture) checkCharts() {
 	r.waitForChart("Latest: 1,040 records.")
 	r.checkMarkupIsText("queue-chart")
 
-	r.openPage(r.url(3, "/topic?name=orders"))
+	r.openPage(r.url(3, "/topic?name=orders&tab=activity"))
 	r.waitForChart("Latest: 0 records/s.")
 	r.checkMarkupIsText("topic-chart")
 }
