@@ -95,7 +95,7 @@ func checkUntrustedFormsRejected(r *consoleFixture) {
 		r.assertPageContains(403, "cross-origin", path, formValues(), "Sec-Fetch-Site: cross-site")
 	}
 
-	for _, path := range []string{"/tail", "/users", "/acls", "/deleted"} {
+	for _, path := range []string{"/tail", "/users", "/acls", "/deleted", "/matches"} {
 		r.assertPageContains(403, "own host", path, nil, remote)
 	}
 

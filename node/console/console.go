@@ -47,6 +47,7 @@ type Console struct {
 	transactionClient   multiraftv1.TransactionAdminServiceClient
 	handler             http.Handler
 	recordReadSemaphore chan struct{} // limits concurrent requests that read records
+	downloadSemaphore   chan struct{} // limits concurrent downloads of matches
 
 	healthCache      resultCache[*multiraftv1.ClusterHealthResponse]
 	statsCache       resultCache[*clusterStats]
@@ -76,6 +77,7 @@ func New(cfg Config) *Console {
 		accessClient:        multiraftv1.NewAccessServiceClient(conn),
 		transactionClient:   multiraftv1.NewTransactionAdminServiceClient(conn),
 		recordReadSemaphore: make(chan struct{}, concurrentReadsMax),
+		downloadSemaphore:   make(chan struct{}, concurrentDownloadsMax),
 		charts:              newChartHistory(),
 	}
 

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync"
 	"time"
 
@@ -46,14 +47,30 @@ func (c *Console) newRecordDecoder(topic string) *recordDecoder {
 	lookup := func(ctx context.Context, ref decoding.SchemaRef) (schema.Parsed, error) {
 		ctx, cancel := context.WithTimeout(ctx, schemaLookupTimeout)
 		defer cancel()
-		return c.cfg.Schemas.Resolve(ctx, ref)
+
+		parsed, err := c.cfg.Schemas.Resolve(ctx, ref)
+		if err != nil && httpStatusOf(err) >= http.StatusInternalServerError {
+			err = decoding.TemporaryError{Err: err}
+		}
+		return parsed, err
 	}
 	return &recordDecoder{decoder: decoding.New(decoding.Typed(lookup), cachedSchemasMax), topic: topic}
 }
 
 // decode fills in the decoded key and value, with the permissions of the caller in ctx.
 func (d *recordDecoder) decode(ctx context.Context, r *storedRecord) {
-	key, value := decoding.KeyOf(d.topic, r.Key, r.Headers), decoding.ValueOf(d.topic, r.Value, r.Headers)
+	d.decodeParts(ctx, r, true, true)
+}
+
+// decodeParts is like decode, but leaves the parts that the caller does not need empty.
+func (d *recordDecoder) decodeParts(ctx context.Context, r *storedRecord, needsKey, needsValue bool) {
+	var key, value *decoding.Framed
+	if needsKey {
+		key = decoding.KeyOf(d.topic, r.Key, r.Headers)
+	}
+	if needsValue {
+		value = decoding.ValueOf(d.topic, r.Value, r.Headers)
+	}
 	if d.decoder == nil || key == nil && value == nil {
 		return
 	}

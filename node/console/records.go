@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/position"
+	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	metav1 "github.com/multiraftd/multiraftd/proto/multiraft/meta/v1"
 	multiraftv1 "github.com/multiraftd/multiraftd/proto/multiraft/v1"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -32,7 +33,8 @@ const (
 // recordQueryResults holds the parameters and results of browsing, searching or tailing a topic.
 type recordQueryResults struct {
 	Topic     string
-	Query     string
+	Query     string // the search text
+	Filter    string
 	From      string
 	Partition string // empty for all partitions
 	Records   []displayRecord
@@ -42,11 +44,18 @@ type recordQueryResults struct {
 	OlderURL, NewerURL string
 	IsLaterPage        bool            // the visitor has followed a link to an adjacent page
 	Search             *searchProgress // nil unless the visitor searches
+	InvalidFilter      *invalidFilter
+	// SuggestedFilter is set if the search text looks like a condition on a field.
+	SuggestedFilter string
+
+	parsedFilter *recordfilter.Filter // nil without a filter
 }
+
+func (f *recordQueryResults) isSearch() bool { return f.Query != "" || f.Filter != "" }
 
 // autoRefreshes reports whether the page shows the newest records, and should refresh itself.
 func (f *recordQueryResults) autoRefreshes() bool {
-	return f == nil || f.Query == "" && f.From == "" && !f.IsLaterPage
+	return f == nil || !f.isSearch() && f.From == "" && !f.IsLaterPage
 }
 
 // addReadProblem adds a message to the page about a partition that cannot be read. Only the first
@@ -72,29 +81,12 @@ func (c *Console) browseOrSearchRecords(
 		return nil, errorMessage(err)
 	}
 
-	f := &recordQueryResults{
-		Topic:     t.GetName(),
-		Query:     r.FormValue("find"),
-		From:      strings.TrimSpace(r.FormValue("from")),
-		Partition: r.FormValue("partition"),
-	}
-
-	place, err := parsePosition(f.From, time.Now())
-	switch place.Kind {
-	case position.End:
-		place.Kind = position.None
-	case position.Time:
-		// Round down to whole seconds, because the page shows storage times in whole seconds.
-		place.Value = time.UnixMilli(place.Value).Truncate(time.Second).UnixMilli()
-	case position.Signed:
-		err = usageError("relative offsets such as +100 are not supported when browsing records: " + positionHelp)
-	}
-
-	if err == nil {
-		partitions, err = selectPartitions(partitions, f.Partition)
-	}
-	if err == nil && len(f.Query) > searchTextBytesMax {
-		err = usageError(fmt.Sprintf("the search text is longer than the limit of %d bytes", searchTextBytesMax))
+	f := newRecordQuery(r, t)
+	f.SuggestedFilter = suggestFilter(f.Query)
+	place, partitions, err := f.parse(partitions)
+	if syntaxErr, ok := errors.AsType[*recordfilter.SyntaxError](err); ok {
+		f.InvalidFilter = markInvalidFilter(f.Filter, syntaxErr)
+		return f, ""
 	}
 	if err != nil {
 		f.Problems = append(f.Problems, err.Error())
@@ -110,7 +102,7 @@ func (c *Console) browseOrSearchRecords(
 
 	reader := topicReader{console: c, topic: t, decoder: c.newRecordDecoder(t.GetName())}
 	partitions = reader.clampToLastStableOffset(v.ctx, partitions)
-	if f.Query != "" {
+	if f.isSearch() {
 		err = reader.searchRecords(r, partitions, place, f)
 	} else {
 		err = reader.readRecordPage(r, partitions, place, f)
@@ -120,6 +112,43 @@ func (c *Console) browseOrSearchRecords(
 		f.Problems = append(f.Problems, err.Error())
 	}
 	return f, ""
+}
+
+func newRecordQuery(r *http.Request, t *metav1.Topic) *recordQueryResults {
+	return &recordQueryResults{
+		Topic:     t.GetName(),
+		Query:     r.FormValue("find"),
+		Filter:    strings.TrimSpace(r.FormValue("filter")),
+		From:      strings.TrimSpace(r.FormValue("from")),
+		Partition: r.FormValue("partition"),
+	}
+}
+
+// parse validates the visitor's input, and returns the position and the partitions that it selects.
+func (f *recordQueryResults) parse(all []partitionStatus) (position.Position, []partitionStatus, error) {
+	at, err := parsePosition(f.From, time.Now())
+	switch at.Kind {
+	case position.End:
+		at.Kind = position.None
+	case position.Time:
+		// Round down to whole seconds, because the page shows storage times in whole seconds.
+		at.Value = time.UnixMilli(at.Value).Truncate(time.Second).UnixMilli()
+	case position.Signed:
+		err = usageError("relative offsets such as +100 are not supported when browsing records: " + positionHelp)
+	}
+
+	if err == nil && len(f.Query) > searchTextBytesMax {
+		err = usageError(fmt.Sprintf("the search text is longer than the limit of %d bytes", searchTextBytesMax))
+	}
+	if err == nil && f.Filter != "" {
+		f.parsedFilter, err = recordfilter.Parse(f.Filter)
+	}
+	if err != nil {
+		return at, nil, err
+	}
+
+	partitions, err := selectPartitions(all, f.Partition)
+	return at, partitions, err
 }
 
 func selectPartitions(partitions []partitionStatus, number string) ([]partitionStatus, error) {

@@ -3,16 +3,15 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/multiraftd/multiraftd/internal/position"
-	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/internal/recordfilter"
 )
 
 // A search runs in steps of one request each. The URL of the next step holds the whole state, so
@@ -24,12 +23,19 @@ const searchStepTime = time.Second
 // skippedPartitionCursor marks a partition that an earlier step could not read.
 const skippedPartitionCursor = math.MaxInt64
 
+const searchedAsBytesWarning = "some records were searched only as bytes: "
+
 // searchProgress is the state of a search after a step. The counts include the earlier steps.
 type searchProgress struct {
-	searched, found   int64
+	searched          recordCounts
+	found             int64
 	skippedPartitions int64 // partitions that could not be read to their end
 	Percent           int64
 	NextURL           string // empty after the last step
+	DownloadURL       string
+	// FilterProblem is the first reason in this step why the filter could not be applied to a record.
+	FilterProblem string
+	isAborted     bool
 }
 
 // searchRecords runs one step of a search, and stores the result in f. Like browsing, it goes from
@@ -54,8 +60,7 @@ func (t topicReader) searchRecords(
 	}
 
 	newestFirst := at.Kind == position.None
-	t.decoder.hasNoTimeLimit = true
-	matcher := &recordMatcher{decoder: t.decoder, lowercaseQuery: []byte(strings.ToLower(f.Query))}
+	matcher := newRecordMatcher(r.Context(), t.decoder, f)
 	scans := make([]*partitionScan, len(partitions))
 	for i := range partitions {
 		scans[i] = t.newPartitionScan(&partitions[i], cursor[i], newestFirst, matcher)
@@ -64,7 +69,7 @@ func (t topicReader) searchRecords(
 
 	f.Records = mergeMatches(ctx, scans, recordsPerPageMax, time.Now().Add(searchStepTime))
 	if err := matcher.decodeErr.Load(); err != nil {
-		f.Problems = append(f.Problems, "some records were searched only as bytes: "+(*err).Error())
+		f.Problems = append(f.Problems, searchedAsBytesWarning+(*err).Error())
 	}
 
 	// Going backward, only the first step depends on the end offsets.
@@ -75,11 +80,14 @@ func (t topicReader) searchRecords(
 	}
 
 	progress.found += int64(len(f.Records))
+	unfilterableBefore := progress.searched.unfilterable
 	var remaining int64
 	for i, s := range scans {
 		searched, low, high := s.progress()
-		progress.searched += searched
-		if s.err != nil && len(s.matches) == 0 {
+		progress.searched = progress.searched.plus(searched)
+		if errors.Is(s.err, recordfilter.ErrTooSlow) {
+			progress.isAborted = true
+		} else if s.err != nil && len(s.matches) == 0 {
 			// Retrying the partition in a later step would put its matches out of order.
 			f.addReadProblem(s.partition, s.err)
 			progress.skippedPartitions++
@@ -93,11 +101,23 @@ func (t topicReader) searchRecords(
 		}
 	}
 
-	if remaining > 0 {
-		progress.Percent = int64(100 * float64(progress.searched) / (float64(progress.searched) + float64(remaining)))
-		progress.NextURL = topicURL("/topic", t.topic, "partition", f.Partition, "from", f.From, "find", f.Query,
-			"resume", cursor, "searched", progress.searched, "found", progress.found,
-			"skipped", progress.skippedPartitions)
+	if progress.searched.unfilterable > unfilterableBefore {
+		progress.FilterProblem = *matcher.filterProblem.Load()
+	}
+
+	criteria := []any{"partition", f.Partition, "from", f.From, "find", f.Query, "filter", f.Filter}
+	if progress.isAborted {
+		f.Problems = append(f.Problems, recordfilter.ErrTooSlow.Error())
+	} else {
+		progress.DownloadURL = topicURL("/matches", t.topic, criteria...)
+	}
+
+	if remaining > 0 && !progress.isAborted {
+		searched := float64(progress.searched.records)
+		progress.Percent = int64(100 * searched / (searched + float64(remaining)))
+		progress.NextURL = topicURL("/topic", t.topic, append(criteria, "resume", cursor,
+			"searched", progress.searched.records, "unfilterable", progress.searched.unfilterable,
+			"found", progress.found, "skipped", progress.skippedPartitions)...)
 	}
 
 	f.Search = progress
@@ -107,10 +127,11 @@ func (t topicReader) searchRecords(
 
 func parseSearchProgress(r *http.Request) (*searchProgress, error) {
 	searched, searchedErr := parseFormInt(r, "searched", 0, 1<<62)
+	unfilterable, unfilterableErr := parseFormInt(r, "unfilterable", 0, 1<<62)
 	found, foundErr := parseFormInt(r, "found", 0, 1<<62)
 	skipped, skippedErr := parseFormInt(r, "skipped", 0, partitionsMax)
-	return &searchProgress{searched: searched, found: found, skippedPartitions: skipped},
-		cmp.Or(searchedErr, foundErr, skippedErr)
+	return &searchProgress{searched: recordCounts{searched, unfilterable}, found: found, skippedPartitions: skipped},
+		cmp.Or(searchedErr, unfilterableErr, foundErr, skippedErr)
 }
 
 func (p *searchProgress) caption(newestFirst bool) string {
@@ -122,14 +143,19 @@ func (p *searchProgress) caption(newestFirst bool) string {
 	state := "The search is complete"
 	if p.NextURL != "" {
 		state = fmt.Sprintf("The search is %d %% done", p.Percent)
+	} else if p.isAborted {
+		state = "The search has ended early"
 	} else if p.skippedPartitions > 0 {
 		state = "The search has ended"
 	}
 	if p.skippedPartitions > 0 {
 		state += ", but " + pluralize(p.skippedPartitions, "partition") + " could not be searched in full"
 	}
+	if p.searched.unfilterable > 0 {
+		state += ". The filter could not be applied to " + pluralize(p.searched.unfilterable, "record")
+	}
 
-	return fmt.Sprintf("%s: %s searched, %s found. %s", order, pluralize(p.searched, "record"),
+	return fmt.Sprintf("%s: %s searched, %s found. %s", order, pluralize(p.searched.records, "record"),
 		formatNumber(p.found), state)
 }
 
@@ -148,36 +174,19 @@ func (t topicReader) newPartitionScan(
 		s.err = errNoReplicaStatus
 	}
 
-	s.read = func(ctx context.Context, from, to int64, visit func(r *storedRecord, isMatch bool) bool) error {
+	s.read = func(ctx context.Context, from, to int64, visit func(*storedRecord, matchResult) bool) error {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 
 		req := p.newReadRequest(t.topic, position.Position{Kind: position.Offset, Value: from})
 		req.ToOffset = &to
+		var matchErr error
 		_, err := t.console.scanRecords(ctx, req, func(r *storedRecord) bool {
-			return visit(r, matcher.matches(ctx, r))
+			var result matchResult
+			result, matchErr = matcher.match(ctx, p.PartitionNumber, r)
+			return matchErr == nil && visit(r, result)
 		})
-		return err
+		return cmp.Or(matchErr, err)
 	}
 	return s
-}
-
-// recordMatcher finds the search text in records. It is safe for concurrent use.
-type recordMatcher struct {
-	decoder        *recordDecoder
-	lowercaseQuery []byte
-	// decodeErr is the first decoding error, except for an unknown schema ID, because any binary
-	// data can start with a zero byte.
-	decodeErr atomic.Pointer[error]
-}
-
-// matches searches both the stored and the decoded record.
-func (m *recordMatcher) matches(ctx context.Context, r *storedRecord) bool {
-	m.decoder.decode(ctx, r)
-	if err := cmp.Or(r.decodedValue.err, r.decodedKey.err); err != nil && !registry.IsNotFound(err) {
-		m.decodeErr.CompareAndSwap(nil, new(err))
-	}
-
-	return recordContains(&r.Record, m.lowercaseQuery) ||
-		containsFold(r.decodedValue.json, m.lowercaseQuery) || containsFold(r.decodedKey.json, m.lowercaseQuery)
 }

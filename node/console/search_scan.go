@@ -22,16 +22,43 @@ const (
 	firstWindowOffsetsMin = 16
 )
 
+// matchResult is the result of testing one record.
+type matchResult uint8
+
+const (
+	isMismatch matchResult = iota
+	isMatch
+	isUnfilterable // the filter could not be applied to the record
+)
+
+// recordCounts counts the records that a search has read.
+type recordCounts struct{ records, unfilterable int64 }
+
+func countOf(result matchResult) recordCounts {
+	if result == isUnfilterable {
+		return recordCounts{1, 1}
+	}
+	return recordCounts{1, 0}
+}
+
+func (c recordCounts) plus(d recordCounts) recordCounts {
+	return recordCounts{c.records + d.records, c.unfilterable + d.unfilterable}
+}
+
+func (c recordCounts) minus(d recordCounts) recordCounts {
+	return recordCounts{c.records - d.records, c.unfilterable - d.unfilterable}
+}
+
 // partitionScan searches a range of one partition, forward or backward, one chunk at a time.
 // Offsets may have gaps of any size.
 type partitionScan struct {
 	// read calls visit for the records in [from, to) in ascending order, until visit returns false.
-	read      func(ctx context.Context, from, to int64, visit func(r *storedRecord, isMatch bool) bool) error
+	read      func(ctx context.Context, from, to int64, visit func(*storedRecord, matchResult) bool) error
 	partition uint32
 	backward  bool
 	low, high int64 // the half-open range of offsets that is left to read
 	window    int64 // the number of offsets that the next chunk spans
-	searched  int64 // the number of records that have been read
+	searched  recordCounts
 
 	matches []scanMatch // found but not yet returned, in the order of the search
 	// frontier has the times of the record that was searched last. No later match precedes it.
@@ -41,14 +68,14 @@ type partitionScan struct {
 
 type scanMatch struct {
 	displayRecord
-	searchedBefore int64 // the number of records that precede the match in the order of the search
+	searchedBefore recordCounts // the records that precede the match in the order of the search
 }
 
 // chunk is the result of one read.
 type chunk struct {
 	matches     []scanMatch   // ascending; searchedBefore counts from the start of the chunk
 	first, last displayRecord // only the offsets and times
-	records     int64
+	searched    recordCounts
 	load        float64 // the highest share of a chunk limit that the read has used
 	// hasDropped is true if the read found more matches than it may keep.
 	hasDropped bool
@@ -58,7 +85,7 @@ func (s *partitionScan) canRead() bool { return s.low < s.high && s.err == nil }
 
 // progress returns the number of searched records and the remaining range. The matches that have
 // not been returned remain, so that the next step finds them again.
-func (s *partitionScan) progress() (searched, low, high int64) {
+func (s *partitionScan) progress() (searched recordCounts, low, high int64) {
 	switch {
 	case len(s.matches) == 0:
 		return s.searched, s.low, s.high
@@ -104,23 +131,23 @@ func (s *partitionScan) advance(ctx context.Context, matchesMax int) {
 func (s *partitionScan) readChunk(ctx context.Context, from, to int64, matchesMax int) (c chunk, err error) {
 	var began time.Time
 	var bytes int
-	err = s.read(ctx, from, to, func(r *storedRecord, isMatch bool) bool {
+	err = s.read(ctx, from, to, func(r *storedRecord, result matchResult) bool {
 		c.last.Partition, c.last.Offset = s.partition, r.Offset
 		c.last.StoredMs, c.last.TimeMs = r.storedAtMs, r.TimestampMillis
-		if c.records == 0 {
+		if c.searched.records == 0 {
 			c.first, began = c.last, time.Now()
 		}
 
-		if isMatch {
+		if result == isMatch {
 			if len(c.matches) == matchesMax {
 				c.matches, c.hasDropped = slices.Delete(c.matches, 0, 1), true
 			}
-			c.matches = append(c.matches, scanMatch{formatRecord(s.partition, r), c.records})
+			c.matches = append(c.matches, scanMatch{formatRecord(s.partition, r), c.searched})
 		}
 
-		c.records++
+		c.searched = c.searched.plus(countOf(result))
 		bytes += r.Bytes()
-		c.load = max(float64(c.records)/chunkRecordsMax, float64(bytes)/chunkBytesMax,
+		c.load = max(float64(c.searched.records)/chunkRecordsMax, float64(bytes)/chunkBytesMax,
 			float64(time.Since(began))/float64(chunkTimeMax))
 		return c.load < 1 && (s.backward || len(c.matches) < matchesMax)
 	})
@@ -129,11 +156,11 @@ func (s *partitionScan) readChunk(ctx context.Context, from, to int64, matchesMa
 
 func (s *partitionScan) takeForward(c chunk, to int64, matchesMax int) {
 	for i := range c.matches {
-		c.matches[i].searchedBefore += s.searched
+		c.matches[i].searchedBefore = s.searched.plus(c.matches[i].searchedBefore)
 	}
 
 	s.matches, s.frontier = c.matches, c.last
-	s.searched += c.records
+	s.searched = s.searched.plus(c.searched)
 	if c.load >= 1 || len(c.matches) == matchesMax {
 		s.low = c.last.Offset + 1
 	} else {
@@ -152,19 +179,20 @@ func (s *partitionScan) takeBackward(c chunk, from, to int64) {
 
 	slices.Reverse(c.matches)
 	for i := range c.matches {
-		c.matches[i].searchedBefore = s.searched + c.records - 1 - c.matches[i].searchedBefore
+		c.matches[i].searchedBefore = s.searched.plus(c.searched).minus(c.matches[i].searchedBefore).minus(countOf(isMatch))
 	}
 
 	s.matches = c.matches
 	if c.hasDropped {
 		oldest := c.matches[len(c.matches)-1]
-		s.high, s.frontier, s.searched = oldest.Offset, oldest.displayRecord, oldest.searchedBefore+1
+		s.high, s.frontier = oldest.Offset, oldest.displayRecord
+		s.searched = oldest.searchedBefore.plus(countOf(isMatch))
 		s.window = min(s.window, recordsPerPageMax*(to-oldest.Offset))
 		return
 	}
 
 	s.high, s.frontier = from, c.first
-	s.searched += c.records
+	s.searched = s.searched.plus(c.searched)
 	if c.load < 0.5 {
 		s.growWindow()
 	}

@@ -39,11 +39,21 @@ func randomLogs(random *rand.Rand) (logs [][]*storedRecord, ends offsetCursor, m
 	return logs, ends, matchTimes, total
 }
 
+func matchResultOf(r *storedRecord) matchResult {
+	switch {
+	case r.Key != nil:
+		return isMatch
+	case r.Offset%3 == 0:
+		return isUnfilterable
+	}
+	return isMismatch
+}
+
 func newSliceScan(partition int, log []*storedRecord, low, high int64, backward bool) *partitionScan {
 	s := &partitionScan{partition: uint32(partition), backward: backward, low: low, high: high}
-	s.read = func(_ context.Context, from, to int64, visit func(*storedRecord, bool) bool) error {
+	s.read = func(_ context.Context, from, to int64, visit func(*storedRecord, matchResult) bool) error {
 		for _, r := range log {
-			if r.Offset >= from && r.Offset < to && !visit(r, r.Key != nil) {
+			if r.Offset >= from && r.Offset < to && !visit(r, matchResultOf(r)) {
 				break
 			}
 		}
@@ -58,6 +68,13 @@ func TestMergeMatchesAcrossSteps(t *testing.T) {
 	random := testkit.Rand()
 	for range 200 {
 		logs, highs, want, total := randomLogs(random)
+		wantCounts := recordCounts{records: total}
+		for _, r := range slices.Concat(logs...) {
+			if matchResultOf(r) == isUnfilterable {
+				wantCounts.unfilterable++
+			}
+		}
+
 		lows := make(offsetCursor, len(logs))
 		backward := random.IntN(2) == 0
 		if backward {
@@ -66,7 +83,7 @@ func TestMergeMatchesAcrossSteps(t *testing.T) {
 
 		deadline := time.Now().Add(time.Duration(random.IntN(2)) * time.Hour)
 		var got []int64
-		var searched int64
+		var searched recordCounts
 		for step, hasMore := int64(0), true; hasMore; step++ {
 			if step > total {
 				t.Fatalf("the search of %d records has not ended after %d steps", total, step)
@@ -82,15 +99,15 @@ func TestMergeMatchesAcrossSteps(t *testing.T) {
 
 			hasMore = false
 			for p, s := range scans {
-				var n int64
+				var n recordCounts
 				n, lows[p], highs[p] = s.progress()
-				searched += n
+				searched = searched.plus(n)
 				hasMore = hasMore || lows[p] < highs[p]
 			}
 		}
 
-		if !slices.Equal(got, want) || searched != total {
-			t.Fatalf("search (backward: %t) = %v in %d records, want %v in %d", backward, got, searched, want, total)
+		if !slices.Equal(got, want) || searched != wantCounts {
+			t.Fatalf("search (backward: %t) = %v in %+v, want %v in %+v", backward, got, searched, want, wantCounts)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/multiraftd/multiraftd/internal/recordfilter"
 	"github.com/multiraftd/multiraftd/node/internal/bodybudget"
 	"github.com/multiraftd/multiraftd/node/internal/oidc"
 	"github.com/multiraftd/multiraftd/registry"
@@ -122,6 +123,7 @@ func (c *Console) routes() http.Handler {
 	// Map order does not matter.
 	for pattern, act := range map[string]pageFunc{
 		"GET /record":  c.serveRecordDownload,
+		"GET /matches": c.serveMatchDownload,
 		"GET /trace":   c.serveTrace,
 		"GET /reset":   c.serveOffsetResetPreview,
 		"POST /reset":  c.serveOffsetResetCommit,
@@ -386,9 +388,9 @@ func httpStatusOf(err error) int {
 	switch code := httpStatusByGRPCCode[status.Code(err)]; {
 	case errors.Is(err, errRemoteBrowserDenied), errors.As(err, &denied):
 		return http.StatusForbidden
-	case errors.Is(err, errTooManyReads):
+	case errors.Is(err, errTooManyReads), errors.Is(err, errTooManyDownloads):
 		return http.StatusTooManyRequests
-	case errors.As(err, &usage):
+	case errors.As(err, &usage), errors.Is(err, recordfilter.ErrTooSlow):
 		return http.StatusBadRequest
 	case registry.CodeOf(err) != 0:
 		return registry.CodeOf(err).HTTPStatus()

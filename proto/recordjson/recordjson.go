@@ -1,8 +1,10 @@
 package recordjson
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"unicode/utf8"
 
@@ -62,4 +64,29 @@ func Write(w io.Writer, partition uint32, r *recordbatch.Record) error {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false) // the output is not embedded in HTML
 	return enc.Encode(&j)
+}
+
+// WriteDecoded is like Write, and adds the fields key_decoded and value_decoded. key and value must
+// each be one line of JSON, or nil to omit the field.
+func WriteDecoded(w io.Writer, partition uint32, r *recordbatch.Record, key, value []byte) error {
+	if key == nil && value == nil {
+		return Write(w, partition, r)
+	}
+
+	var line bytes.Buffer
+	if err := Write(&line, partition, r); err != nil {
+		return err
+	}
+
+	line.Truncate(line.Len() - len("}\n"))
+	if key != nil {
+		fmt.Fprintf(&line, `,"key_decoded":%s`, key)
+	}
+	if value != nil {
+		fmt.Fprintf(&line, `,"value_decoded":%s`, value)
+	}
+
+	line.WriteString("}\n")
+	_, err := line.WriteTo(w)
+	return err
 }

@@ -104,7 +104,7 @@ function setSearchRunning(isRunning) {
 // table. It drops a response that arrives after Stop, so Resume repeats that step.
 async function continueSearch(run) {
   const body = document.querySelector(".records tbody"), problems = document.getElementById("problems");
-  const link = search.querySelector("a"), button = document.getElementById("stop");
+  const link = search.querySelector("a.on"), button = document.getElementById("stop");
   link.hidden = true;
   button.hidden = false;
   while (search.dataset.next && body.rows.length < searchRowsMax) {
@@ -122,6 +122,8 @@ async function continueSearch(run) {
       search.querySelector(".what").textContent = "The search has paused, because the node did not respond.";
       return setSearchRunning(false);
     }
+    const unfilterable = document.getElementById("unfilterable"); // keeps the first reason
+    if (unfilterable.hidden) unfilterable.replaceWith(loaded.page.getElementById("unfilterable"));
     body.append(...loaded.page.querySelectorAll(".records tbody tr"));
     search.querySelector(".what").textContent = step.querySelector(".what").textContent;
     search.querySelector("progress").value = step.querySelector("progress")?.value ?? 100;
