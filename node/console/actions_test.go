@@ -89,6 +89,7 @@ func checkUntrustedFormsRejected(r *consoleFixture) {
 	for _, path := range []string{
 		"/edit-setting", "/add-partitions", "/delete-topic", "/undelete-topic", "/delete-group", "/create-user",
 		"/set-password", "/delete-user", "/add-acl", "/remove-acl", "/delete-records", "/register-schema",
+		"/dead-records",
 	} {
 		r.assertPageContains(403, "own host", path, nil, remote)
 		r.assertPageContains(403, "own host", path, formValues(), remote)

@@ -137,4 +137,8 @@ var successMessages = map[string]string{
 	"acl-added":         "The ACL was added.",
 	"acl-exists":        "The ACL exists already. Nothing was changed.",
 	"acl-removed":       "The ACL was removed.",
+
+	"selected-retried":        "The selected records are available again.",
+	"selected-partly-retried": "Some selected records were no longer dead. The others are available again.",
+	"selected-not-dead":       "The selected records were no longer dead. Nothing was changed.",
 }

@@ -157,18 +157,24 @@ func (l pagedList[T]) LastRow() int { return min(l.Page*rowsPerPageMax, l.Matchi
 // paginate returns the page of rows that the request selects. totalRows is the number of rows
 // before filtering.
 func paginate[T any](rows []T, r *http.Request, totalRows int) pagedList[T] {
+	l := newPagedList[T](r, len(rows), totalRows)
+	l.Rows = rows[min((l.Page-1)*rowsPerPageMax, len(rows)):min(l.Page*rowsPerPageMax, len(rows))]
+	return l
+}
+
+// newPagedList is like paginate, but the caller must fill in the rows.
+func newPagedList[T any](r *http.Request, matchingRows, totalRows int) pagedList[T] {
 	l := pagedList[T]{
 		Query:        r.FormValue("q"),
 		Sort:         r.FormValue("sort"),
-		MatchingRows: len(rows),
+		MatchingRows: matchingRows,
 		TotalRows:    totalRows,
 		params:       r.URL.Query(),
-		PageCount:    max(1, (len(rows)+rowsPerPageMax-1)/rowsPerPageMax),
+		PageCount:    max(1, (matchingRows+rowsPerPageMax-1)/rowsPerPageMax),
 	}
 
 	page, _ := strconv.Atoi(r.FormValue("page")) // an invalid number selects the first page
 	l.Page = min(max(page, 1), l.PageCount)
-	l.Rows = rows[min((l.Page-1)*rowsPerPageMax, len(rows)):min(l.Page*rowsPerPageMax, len(rows))]
 	return l
 }
 

@@ -49,7 +49,7 @@ func TestQueuePagesEscapeNamesAndEnforceACLs(t *testing.T) {
 		}
 
 		for _, shown := range []string{
-			escaped, "Waiting</dt><dd>2<", "Locked</dt><dd>1<", "Dead</dt><dd>1<", "from=1", ">earliest<",
+			escaped, "Waiting</dt><dd>2<", "Locked</dt><dd>1<", `">1</a></dd>`, "from=1", ">earliest<",
 		} {
 			check("root:secret", 200, path, shown, name)
 		}

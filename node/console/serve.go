@@ -38,7 +38,7 @@ func parseTemplates() map[string]*template.Template {
 	for _, name := range []string{
 		"home", "groups", "group", "topic", "reset", "trace", "error", "form", "settings", "deleted",
 		"users", "acls", "tail", "node", "moves", "mirrors", "transactions", "transaction", "schemas", "subject",
-		"queues", "queue", "topics", "clients", "login",
+		"queues", "queue", "topics", "clients", "login", "dead_records",
 	} {
 		all[name] = template.Must(template.Must(frame.Clone()).ParseFS(pageFiles, "pages/"+name+".html"))
 	}
@@ -134,6 +134,9 @@ func (c *Console) routes() http.Handler {
 		"GET /deleted": topics.serveDeletedTopics,
 		"GET /users":   users.serveUsers,
 		"GET /acls":    users.serveACLs,
+
+		"GET /dead-records":  c.serveDeadRecords,
+		"POST /dead-records": c.serveRetrySelected,
 	} {
 		mux.HandleFunc(pattern, c.pageHandler(requireDataAndAdminAccess(act)))
 	}

@@ -140,6 +140,16 @@ if (search?.dataset.next) {
   setSearchRunning(true);
 }
 
+const selectAll = document.getElementById("select-all");
+if (selectAll) {
+  const boxes = [...document.getElementsByName("record")];
+  selectAll.parentElement.hidden = false;
+  selectAll.form.addEventListener("change", (e) => {
+    if (e.target === selectAll) for (const box of boxes) box.checked = selectAll.checked;
+    selectAll.checked = boxes.every((box) => box.checked);
+  });
+}
+
 // Earlier releases showed a topic's partitions below its records, and linked to them with a fragment.
 const partitionsTab = document.querySelector(".tabs #partitions");
 if (partitionsTab && location.hash === "#partitions") location.replace(partitionsTab.href);
