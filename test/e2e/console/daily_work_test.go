@@ -55,7 +55,7 @@ func TestDailyWork(t *testing.T) {
 
 // holdFetches makes each request of the page's script wait until the test calls held.shift()(), or
 // sets isReleased. settled counts the responses that the script has processed.
-const holdFetches = `if (location.search.includes("find=") && !location.search.includes("resume=")) {
+const holdFetches = `if (/find=|filter=/.test(location.search) && !location.search.includes("resume=")) {
 	const realFetch = fetch;
 	Object.assign(window, {held: [], settled: 0, isReleased: false});
 	window.fetch = async (url) => {

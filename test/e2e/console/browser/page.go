@@ -103,8 +103,8 @@ func (b *Browser) PressKey(key, text string) error {
 		if kind == "keyDown" && text != "" {
 			params["text"] = text
 		}
-		if key == "Tab" || key == "Enter" {
-			params["windowsVirtualKeyCode"] = map[string]int{"Tab": 9, "Enter": 13}[key]
+		if code, ok := map[string]int{"Tab": 9, "Enter": 13, " ": 32}[key]; ok {
+			params["windowsVirtualKeyCode"] = code
 		}
 		if err := b.CallDevTools("Input.dispatchKeyEvent", params, nil); err != nil {
 			return err
