@@ -107,21 +107,20 @@ func TestFilterFindsOneInAMillion(t *testing.T) {
 	var before, stopped struct{ Percent, Requests int }
 	const state = "({percent: " + percent + ", requests: held.length})"
 	r.eval(&before, state)
-	r.eval(nil, "held.shift()()")
-	must(t, r.browser.WaitUntil(fmt.Sprint("settled === 1 && ", percent, " > ", before.Percent), testkit.Timeout))
-	r.eval(&before, state)
 	r.checkLayout("filter-progress")
 
 	r.tabTo("Stop")
 	must(t, r.browser.PressKey("Enter", "\r"))
 	r.eval(nil, "held.shift()()")
-	must(t, r.browser.WaitUntil("settled === 2", testkit.Timeout))
+	must(t, r.browser.WaitUntil("settled === 1", testkit.Timeout))
 	if r.eval(&stopped, state); stopped.Percent != before.Percent || stopped.Requests != 0 {
 		t.Errorf("after Stop: %+v, want %d %% and no request", stopped, before.Percent)
 	}
 
-	r.eval(nil, "isReleased = true")
 	must(t, r.browser.PressKey("Enter", "\r"))
+	r.eval(nil, "held.shift()()")
+	must(t, r.browser.WaitUntil(fmt.Sprint("settled === 2 && ", percent, " > ", before.Percent), testkit.Timeout))
+	r.eval(nil, "isReleased = true; held.shift()?.()")
 	r.waitForText(complete)
 
 	began := time.Now()

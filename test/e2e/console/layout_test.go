@@ -76,6 +76,8 @@ func TestLayoutOfEveryPage(t *testing.T) {
 		{"delete-topic", "/delete-topic?name=payments.eu-central.settlement-confirmations.v2", ""},
 		{"deleted", "/deleted", ""},
 		{"undelete-topic", "/deleted", "Undelete"},
+		{"topic-partitions", "/topic?name=orders", "Partitions"},
+		{"topic-activity", "/topic?name=orders", "Activity"},
 		{"tail", "/tail?name=orders", ""},
 		{"users", "/users", ""},
 		{"create-user", "/create-user", ""},
