@@ -193,3 +193,28 @@ func TestDownloadsAreLimited(t *testing.T) {
 		r.assertPageContains(200, "needle", "/matches?name=small", nil)
 	})
 }
+
+func TestFilterReadsFieldsOfEveryFormat(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	testkit.WithFakeClock(t, func(t *testing.T) {
+		r := newFixture(t, func(*node.Config) {})
+		for _, tc := range [][2]string{
+			{"AVRO", `{"type":"record","name":"Order","fields":[{"name":"status","type":"string"}]}`},
+			{"PROTOBUF", `syntax = "proto3"; message Order { string status = 1; }`},
+			{"JSON", `{"type":"object"}`},
+		} {
+			topic := tc[0]
+			r.createTopic(topic)
+			r.assertPageContains(200, "The schema was registered.", "/register-schema",
+				formValues("subject", topic+"-value", "type", tc[0], "schema", tc[1]))
+			for _, value := range []string{`{"status":"PAID"}`, `{"status":"NEW"}`} {
+				r.assertPageContains(200, "in partition 0", "/append", formValues("name", topic, "value", value))
+			}
+
+			query := filterQuery(topic, `.value.status == "PAID"`)
+			r.assertPageContains(200, "2 records searched, 1 found. The search is complete.<", "/topic"+query, nil)
+			r.assertPageContains(200, `"value_decoded":{"status":"PAID"}}`, "/matches"+query, nil)
+		}
+	})
+}
