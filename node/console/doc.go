@@ -17,6 +17,7 @@
 // Each administrative action is a formAction (form.go): one URL that shows a form on GET and
 // executes the action on POST.
 //
-// The only script, static/page.js, refreshes a page in place, continues a record search, and polls
-// for new records on the live tail page. Everything else works without JavaScript.
+// The only script, static/page.js, refreshes a page in place, continues a record search, selects
+// all dead records of a page, and polls for new records on the live tail page. Everything else works
+// without JavaScript.
 package console
