@@ -32,7 +32,8 @@ func (r *consoleFixture) createDeadRecords() (dead []string) {
 	}
 
 	queues := r.client.Queues()
-	_, err = queues.Create(r.ctx, "mailer", []string{"emails"}, map[string]string{"share.auto.offset.reset": "earliest"})
+	_, err = queues.Create(r.ctx, "mailer", []string{"emails"},
+		map[string]string{"share.auto.offset.reset": "earliest"})
 	must(r, err)
 	for received := 0; received < 80; {
 		resp, err := queues.Receive(r.ctx, &multiraftv1.ReceiveRequest{Group: "mailer", MaxRecords: 80, WaitMs: 5000})

@@ -179,7 +179,8 @@ func (s *partitionScan) takeBackward(c chunk, from, to int64) {
 
 	slices.Reverse(c.matches)
 	for i := range c.matches {
-		c.matches[i].searchedBefore = s.searched.plus(c.searched).minus(c.matches[i].searchedBefore).minus(countOf(isMatch))
+		newerInChunk := c.searched.minus(c.matches[i].searchedBefore).minus(countOf(isMatch))
+		c.matches[i].searchedBefore = s.searched.plus(newerInChunk)
 	}
 
 	s.matches = c.matches
