@@ -128,7 +128,7 @@ func BenchmarkCheck(b *testing.B) {
 		b.Run(fmt.Sprintf("%s/records=%d", name, count), func(b *testing.B) {
 			for b.Loop() {
 				if got := s.run(b, batch, schemarules.TopicName, checksPayload); len(got.Violations) > 0 {
-					b.Fatal(got.Violations[0])
+					b.Fatalf("Run() = %v, want no violation", got.Violations[0])
 				}
 			}
 			b.ReportMetric(float64(b.Elapsed())/float64(b.N*count), "ns/record")

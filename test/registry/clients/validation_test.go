@@ -113,13 +113,14 @@ func TestJavaProducerContinuesAfterRejection(t *testing.T) {
 		"--bootstrap-server", c.broker, "--topic", "notes",
 		"--command-property", "enable.idempotence=true", "--command-property", "batch.size=0",
 		"--command-property", "retries=2147483647")
-	producer.Stdin = strings.NewReader(strings.NewReplacer("$", prefix, ",", padding+"\n").Replace("x,$a,$b,y,$c,z,$d,"))
+	lines := strings.NewReplacer("$", prefix, ",", padding+"\n").Replace("x,$a,$b,y,$c,z,$d,")
+	producer.Stdin = strings.NewReader(lines)
 	output, err := producer.CombinedOutput()
 	testkit.Must(t, err)
 
 	stored, err := c.MrctlCommand(testkit.Context(t), "consume", "notes").Output()
 	testkit.Must(t, err)
 	if got := strings.NewReplacer(prefix, "", padding, "").Replace(string(stored)); got != "a\nb\nc\nd\n" {
-		t.Errorf("stored values = %q, want the four valid ones in order; the producer printed:\n%s", got, output)
+		t.Errorf("stored values = %q, want the four valid ones in order; output:\n%s", got, output)
 	}
 }
