@@ -263,6 +263,12 @@
     - {request: Fetch, versions: 4+, field: "Topics[compacted*].Partitions[0].RecordBatches[0].Attributes", kafka: "64", multiraftd: "0", when: tombstone}
 
 - reason: >-
+    Version 0 returns only the earliest or the latest offset, and rejects a search by time. Kafka responds
+    without an error.
+  cases:
+    - {request: ListOffsets, versions: "0", field: "Topics[*].Partitions[*].ErrorCode", kafka: NONE | UNKNOWN_TOPIC_OR_PARTITION, multiraftd: UNSUPPORTED_VERSION, when: 'Timestamp:\d'}
+
+- reason: >-
     The earliest offset has the current leader epoch instead of the epoch of its record. The search for
     the largest timestamp skips deleted records, which Kafka may still return.
   cases:
