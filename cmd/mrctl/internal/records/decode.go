@@ -2,7 +2,6 @@ package records
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -35,14 +34,14 @@ type decodingPrinter struct {
 
 func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partition uint32, r *client.Record) error {
 	shown := *r
-	var jsonFields []byte
+	var keyJSON, valueJSON []byte
 	for _, field := range []struct {
-		name   string
-		data   *[]byte
-		framed *decoding.Framed
+		name       string
+		data, json *[]byte
+		framed     *decoding.Framed
 	}{
-		{"key", &shown.Key, decoding.KeyOf(p.topic, r.Key, r.Headers)},
-		{"value", &shown.Value, decoding.ValueOf(p.topic, r.Value, r.Headers)},
+		{"key", &shown.Key, &keyJSON, decoding.KeyOf(p.topic, r.Key, r.Headers)},
+		{"value", &shown.Value, &valueJSON, decoding.ValueOf(p.topic, r.Value, r.Headers)},
 	} {
 		if p.format != "json" && !strings.Contains(p.format, field.name) {
 			continue
@@ -61,7 +60,7 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 			p.warn(fmt.Errorf("partition %d, offset %d: the %s is printed as bytes: %w",
 				partition, r.Offset, field.name, err))
 		case decoded != nil && p.format == "json":
-			jsonFields = fmt.Appendf(jsonFields, `,"%s_decoded":%s`, field.name, decoded)
+			*field.json = decoded
 		case decoded != nil:
 			*field.data = decoded
 		}
@@ -74,17 +73,10 @@ func (p *decodingPrinter) print(ctx context.Context, out *bufio.Writer, partitio
 		}
 	}
 
-	if jsonFields == nil {
-		return p.printPlain(out, partition, &shown)
+	if p.format == "json" {
+		return recordjson.WriteDecoded(out, partition, r, keyJSON, valueJSON)
 	}
-
-	var line bytes.Buffer
-	if err := recordjson.Write(&line, partition, r); err != nil {
-		return err
-	}
-
-	_, err := fmt.Fprintf(out, "%s%s}\n", bytes.TrimSuffix(line.Bytes(), []byte("}\n")), jsonFields)
-	return err
+	return p.printPlain(out, partition, &shown)
 }
 
 // expectsSchema reports whether the topic has a subject for the part. It asks the registry only once.
