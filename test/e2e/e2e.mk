@@ -54,18 +54,29 @@ bin/signon/client.py: test/tools/signon/client.py | bin/registry/python/checked
 	@mkdir -p $(@D)
 	cp $< $@
 
-test-examples: build deps bin/examples/checked ## run the programs in examples/ in a module outside the repository
-	EXAMPLES_TEST_BIN=$(CURDIR)/bin go test -count=1 -timeout 10m ./test/e2e/examples $(ARGS)
+test-examples: build deps bin/examples/checked bin/orders/java bin/orders/nodejs/checked ## run the quick start, and the programs in examples/ outside the repository
+	@test/tools/need kcat=kcat curl=curl java=default-jre-headless node=nodejs
+	EXAMPLES_TEST_BIN=$(CURDIR)/bin go test -count=1 -parallel 3 -timeout 10m ./test/e2e/examples $(ARGS)
 
 # The linters have the same versions as for the other Python code.
-bin/examples/checked: $(wildcard examples/pytest/*.*)
+PYTHON_EXAMPLES := examples/pytest examples/python
+bin/examples/checked: $(wildcard $(addsuffix /*.*,$(PYTHON_EXAMPLES)))
 	@python3 -c 'import ensurepip' 2>/dev/null || test/tools/need /usr/share/doc/python3-venv=python3-venv
 	python3 -m venv $(@D)
-	$(@D)/bin/pip install -q --disable-pip-version-check -r examples/pytest/requirements.txt \
+	$(@D)/bin/pip install -q --disable-pip-version-check $(PYTHON_EXAMPLES:%=-r %/requirements.txt) \
 		$$(grep -E '^(mypy|ruff)==' test/tools/registry/python/requirements.txt)
-	cp $^ $(@D)
-	cd $(@D) && bin/ruff check *.py && bin/ruff format --check *.py && bin/mypy *.py
+	export PATH=$(CURDIR)/$(@D)/bin:$$PATH RUFF_NO_CACHE=true MYPY_CACHE_DIR=$(CURDIR)/$(@D)/mypy-cache; \
+	for dir in $(PYTHON_EXAMPLES); do (cd $$dir && ruff check *.py && ruff format --check *.py && mypy *.py); done
 	@touch $@
+
+# The directory gets the layout that docs/java.md builds. It is renamed once it is complete.
+bin/orders/java: $(wildcard examples/java/*.xml examples/java/*.java examples/java/*.properties)
+	@test/tools/need mvn=maven javac=default-jdk-headless
+	@rm -rf $@ $@.new && mkdir -p $@.new
+	cp $^ $@.new
+	cd $@.new && mvn -q -B dependency:copy-dependencies -DoutputDirectory=lib
+	cd $@.new && javac -Xlint:all -Werror -proc:none -cp 'lib/*' *.java
+	@mv $@.new $@
 
 demo: build ## append text while leaders are killed with -9, and verify it (3 minutes; ARGS='-lines 200000 -kills 3')
 	@go build -o bin/demo ./test/e2e/demo

@@ -44,7 +44,8 @@ bin/survival/python/checked bin/registry/python/checked:
 bin/survival/node/checked: $(wildcard $(DRIVERS)/node/*)
 bin/registry/node/checked: $(wildcard test/tools/registry/node/*)
 bin/signon/node/checked: $(wildcard test/tools/signon/node/*)
-bin/survival/node/checked bin/registry/node/checked bin/signon/node/checked:
+bin/orders/nodejs/checked: $(wildcard examples/nodejs/*.*)
+bin/survival/node/checked bin/registry/node/checked bin/signon/node/checked bin/orders/nodejs/checked:
 	@test/tools/need node=nodejs npm=npm
 	@mkdir -p $(@D)
 	cp $^ $(@D)

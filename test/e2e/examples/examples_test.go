@@ -15,18 +15,43 @@ import (
 	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
-const modulePath = "github.com/multiraftd/multiraftd"
+const (
+	modulePath = "github.com/multiraftd/multiraftd"
+	rootDir    = "../../.."
+)
 
-// workspace is a module outside the repository with a copy of the examples.
+// readFile returns the text of a file, whose path is relative to the root of the repository.
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(rootDir, path))
+	testkit.Must(t, err)
+	return string(text)
+}
+
+// workspace is a directory outside the repository, in which a test runs programs.
 type workspace struct {
 	t           *testing.T
 	dir, binDir string
+	env         []string // additional environment variables
+}
+
+// newWorkspace returns an empty workspace, and makes the test parallel. Unless "make test-examples"
+// has built the programs, it skips the test.
+func newWorkspace(t *testing.T) workspace {
+	binDir := os.Getenv("EXAMPLES_TEST_BIN")
+	if binDir == "" {
+		t.Skip("make test-examples runs this")
+	}
+
+	t.Parallel()
+	return workspace{t: t, dir: t.TempDir(), binDir: binDir}
 }
 
 func (w workspace) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(w.t.Context(), program, args...)
 	cmd.Dir = w.dir
-	cmd.Env = append(os.Environ(), "PATH="+w.binDir+string(os.PathListSeparator)+os.Getenv("PATH"))
+	path := []string{w.binDir, filepath.Join(w.binDir, "examples/bin"), os.Getenv("PATH")}
+	cmd.Env = append(slices.Concat(os.Environ(), w.env), "PATH="+strings.Join(path, string(os.PathListSeparator)))
 	cmd.Stderr = w.t.Output()
 	return cmd
 }
@@ -67,17 +92,21 @@ func (w workspace) readLine(lines *bufio.Reader) string {
 	return line
 }
 
-// startDev starts a cluster, and returns its Kafka addresses and its client addresses.
-func (w workspace) startDev() (brokers, addrs string) {
+// devCluster is the summary that "multiraftd dev --json" prints.
+type devCluster struct {
+	Brokers     string `json:"bootstrap_servers"`
+	Addrs       string `json:"client_addrs"`
+	RegistryURL string `json:"registry_url"`
+}
+
+func (w workspace) startCluster(flags ...string) devCluster {
 	w.t.Helper()
-	lines, _ := w.start(filepath.Join(w.binDir, "multiraftd"), "dev", "--base-port=0", "--json",
-		"--data-dir", w.t.TempDir())
-	var summary struct {
-		Brokers string `json:"bootstrap_servers"`
-		Addrs   string `json:"client_addrs"`
-	}
-	testkit.Must(w.t, json.Unmarshal([]byte(w.readLine(lines)), &summary))
-	return summary.Brokers, summary.Addrs
+	args := append([]string{"dev", "--base-port=0", "--json", "--data-dir", w.t.TempDir()}, flags...)
+	lines, _ := w.start(filepath.Join(w.binDir, "multiraftd"), args...)
+
+	var cluster devCluster
+	testkit.Must(w.t, json.Unmarshal([]byte(w.readLine(lines)), &cluster))
+	return cluster
 }
 
 func (w workspace) mrctl(addrs, stdin string, args ...string) string {
@@ -86,22 +115,23 @@ func (w workspace) mrctl(addrs, stdin string, args ...string) string {
 }
 
 func TestExamplesRunOutsideRepository(t *testing.T) {
-	w := workspace{t: t, dir: t.TempDir(), binDir: os.Getenv("EXAMPLES_TEST_BIN")}
-	if w.binDir == "" {
-		t.Skip("make test-examples runs this")
-	}
-
-	root, err := filepath.Abs("../../..")
+	w := newWorkspace(t)
+	root, err := filepath.Abs(rootDir)
 	testkit.Must(t, err)
 	testkit.Must(t, os.CopyFS(w.dir, os.DirFS(filepath.Join(root, "examples"))))
 	w.run("", "go", "mod", "init", "example.com/app")
 	w.run("", "go", "mod", "edit", "-require", modulePath+"@v0.0.0", "-replace", modulePath+"="+root)
 	w.run("", "go", "build", "-mod=mod", "-o", "bin/", "./...")
+	testkit.Must(t, os.Rename(filepath.Join(w.dir, "bin/franzgo"), filepath.Join(w.dir, "franzgo/franzgo")))
 
 	tests := map[string]func(workspace){
 		"gotest": checkGoTest, "pytest": checkPytest, "exactlyonce": checkExactlyOnce, "jobqueue": checkJobQueue,
 		"embedded": checkEmbedded,
 	}
+	for name := range languages {
+		tests[name] = func(w workspace) { checkLanguage(w, name) }
+	}
+
 	entries, err := os.ReadDir(filepath.Join(root, "examples"))
 	testkit.Must(t, err)
 	for _, e := range entries {
@@ -113,7 +143,8 @@ func TestExamplesRunOutsideRepository(t *testing.T) {
 			if tests[e.Name()] == nil {
 				t.Fatal("the example has no test")
 			}
-			tests[e.Name()](workspace{t, w.dir, w.binDir})
+			t.Parallel()
+			tests[e.Name()](workspace{t: t, dir: w.dir, binDir: w.binDir})
 		})
 	}
 }
@@ -134,7 +165,8 @@ func checkPytest(w workspace) {
 
 // checkExactlyOnce kills the pipeline three times while it has records left.
 func checkExactlyOnce(w workspace) {
-	brokers, addrs := w.startDev()
+	cluster := w.startCluster()
+	brokers, addrs := cluster.Brokers, cluster.Addrs
 	var want []string
 	for i := range 20_000 {
 		want = append(want, fmt.Sprintf("WORD %05d", i))
@@ -166,7 +198,7 @@ func checkExactlyOnce(w workspace) {
 }
 
 func checkJobQueue(w workspace) {
-	_, addrs := w.startDev()
+	addrs := w.startCluster().Addrs
 	lines, kill := w.start("bin/jobqueue", "-addr", addrs)
 	w.readLine(lines)
 	kill()
