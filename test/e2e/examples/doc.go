@@ -1,3 +1,3 @@
-// Package examples runs the programs in examples/ as a user would: copied to a module outside the
+// Package examples runs the quick start and the programs in examples/ as a user would: outside the
 // repository, and beside "multiraftd dev". Run it with "make test-examples".
 package examples
