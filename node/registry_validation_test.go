@@ -17,6 +17,7 @@ import (
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
 	"github.com/multiraftd/multiraftd/raftcore"
 	"github.com/multiraftd/multiraftd/registry"
+	"github.com/multiraftd/multiraftd/test/testkit"
 )
 
 var (
@@ -211,4 +212,40 @@ func TestSchemaValidationRejectsNothingWithoutRegistry(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSlowPayloadDelaysNoOtherTopic(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	f := startRegistry(t, 1, func(c *Config) { c.MemoryBytes = 512 << 20 }) // one slot
+	slowSchema := sr.Schema{Type: sr.TypeJSON, Schema: `{"pattern":"^(?!_)([a-z]+ ?)+$"}`}
+	var id int
+	for topic, mode := range map[string]string{"reports": "report", "rejects": "reject", "other": "reject"} {
+		f.createValidated(topic, "schema.validation.payload=true", "schema.validation.mode="+mode)
+		id = f.through(1).register(topic+"-value", slowSchema)
+	}
+	slow := client.Record{Value: framed(id, `"`+strings.Repeat("a", 60)+`!"`)}
+
+	f.wantAppend("reports", slow, "")
+	if got, want := fmt.Sprint(f.Nodes[1].broker.InvalidRecords.Totals()),
+		"[{reports [0 0 0 0] [0 0 0 0] 1}]"; got != want {
+		t.Errorf("Totals() = %s, want %s", got, want)
+	}
+
+	rules := schemarules.OfMap(map[string]string{
+		"confluent.value.schema.validation": "true", "schema.validation.payload": "true",
+	})
+	batch, err := recordbatch.Encode(nil, recordbatch.None, []client.Record{slow})
+	must(t, err)
+
+	// Once the schema is cached, the check calls beforeWait only when it leaves the only slot.
+	f.wantAppend("rejects", client.Record{Value: framed(id, `"a"`)}, "")
+	hasWaited := false
+	result, err := f.Nodes[1].validateSchemas(t.Context(), "rejects", rules, batch, time.Second, func() {
+		hasWaited = true
+		f.wantAppend("other", client.Record{Value: framed(id, `"a"`)}, "")
+	})
+	if err != nil || !hasWaited || !strings.Contains(fmt.Sprint(result.Violations), "exceeds the limit of 5s") {
+		t.Errorf("validateSchemas() = %v, %v, waited: %t; want a wait, and then the time limit", result, err, hasWaited)
+	}
 }

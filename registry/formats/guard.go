@@ -3,6 +3,7 @@ package formats
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/registry/schema"
@@ -61,10 +62,10 @@ func (g guarded) RecordNames(payload []byte) (_ []string, err error) {
 	return g.Parsed.(schema.Checkable).RecordNames(payload)
 }
 
-func (g guarded) Check(payload []byte) (err error) {
+func (g guarded) Check(payload []byte, timeMax time.Duration) (err error) {
 	defer finishCall("check the record", &err)
 
-	return g.Parsed.(schema.Checkable).Check(payload)
+	return g.Parsed.(schema.Checkable).Check(payload, timeMax)
 }
 
 func (g guarded) NewEncoder(message string) (_ schema.Encoder, err error) {

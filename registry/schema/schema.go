@@ -1,5 +1,10 @@
 package schema
 
+import (
+	"errors"
+	"time"
+)
+
 // Type is a schema language, spelled as in the REST API.
 type Type string
 
@@ -70,9 +75,13 @@ type Checkable interface {
 	// messages differently.
 	RecordNames(payload []byte) ([]string, error)
 	// Check returns an error unless the bytes after the schema ID fit the schema. The error names the
-	// field. Check takes bounded time and memory.
-	Check(payload []byte) error
+	// field. Check takes bounded memory. Only JSON Schema can need much time, and then ends after
+	// timeMax with ErrTimeLimit.
+	Check(payload []byte, timeMax time.Duration) error
 }
+
+// ErrTimeLimit reports a record whose validation was stopped.
+var ErrTimeLimit = errors.New("validating the record exceeds the limit")
 
 // Resolvable is implemented by every result of formats.Parse.
 type Resolvable interface {

@@ -22,8 +22,8 @@ type Check struct {
 	// Parse returns a stored schema. It is called for a record name or a payload. An error with the
 	// code registry.InvalidSchema makes the record invalid, and any other error ends the check.
 	Parse func(*registry.Version) (schema.Checkable, error)
-	// BeforePayload is called before each payload is checked. Its error ends the check.
-	BeforePayload func() error
+	// CheckPayload returns the result of s.Check as misfit, or an error that ends the check.
+	CheckPayload func(s schema.Checkable, payload []byte) (misfit, err error)
 
 	// The records of a batch usually share their schema, so each part remembers its latest lookups.
 	named  [2]lookup
@@ -88,13 +88,12 @@ func (c *Check) checkPart(part schemarules.Part, data, header []byte) (*fault, e
 	if found, err := c.parse(passed); found != nil || err != nil {
 		return found, err
 	}
-	if err := c.BeforePayload(); err != nil {
-		return nil, err
+
+	misfit, err := c.CheckPayload(passed.parsed, framed.Payload)
+	if misfit != nil {
+		return &fault{schemarules.InvalidPayload, framed.Schema, passed.version.Subject, misfit}, nil
 	}
-	if err := passed.parsed.Check(framed.Payload); err != nil {
-		return &fault{schemarules.InvalidPayload, framed.Schema, passed.version.Subject, err}, nil
-	}
-	return nil, nil
+	return nil, err
 }
 
 // findVersion sets c.passed[part] to the version of the part's subject that has the record's schema.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/multiraftd/multiraftd/internal/schemarules"
 	"github.com/multiraftd/multiraftd/proto/recordbatch"
@@ -64,8 +65,10 @@ func batchOf(t testing.TB, records ...recordbatch.Record) []byte {
 func (s *sample) run(t testing.TB, batch []byte, strategy schemarules.Strategy, checksPayload bool) schemarules.Result {
 	c := Check{
 		Topic: "t", State: s.state, Rules: schemarules.Rules{ChecksPayload: checksPayload},
-		Parse:         func(*registry.Version) (schema.Checkable, error) { return s.parsed.(schema.Checkable), nil },
-		BeforePayload: func() error { return nil },
+		Parse: func(*registry.Version) (schema.Checkable, error) { return s.parsed.(schema.Checkable), nil },
+		CheckPayload: func(s schema.Checkable, payload []byte) (misfit, err error) {
+			return s.Check(payload, time.Minute), nil
+		},
 	}
 	c.Rules.Parts[schemarules.Value] = schemarules.PartRules{IsValidated: true, Strategy: strategy}
 

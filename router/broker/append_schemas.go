@@ -48,7 +48,7 @@ func (s *Appender) checkSchemas(
 	}
 
 	result, err := s.deps.Config.ValidateSchemas(ctx, t.GetName(), rules, batch, waitMax, beforeWait)
-	if err == nil && len(result.Violations) > 0 {
+	if len(result.Violations) > 0 {
 		caller, _ := access.CallerFromContext(ctx) // an in-process caller may have no identity
 		s.deps.InvalidRecords.Add(t, rules.OnlyReports, caller, &result)
 	}
@@ -57,21 +57,24 @@ func (s *Appender) checkSchemas(
 	case err != nil && rules.OnlyReports:
 		s.deps.InvalidRecords.AddUncheckedBatch(t)
 		return nil
+	case len(result.Violations) > 0 && !rules.OnlyReports:
+		return invalidRecordsError(result.Violations)
 	case errors.Is(err, schemarules.ErrTooSlow):
 		return reason.Errorf(reason.BatchTooLarge, "%v; send smaller batches, or simplify the schema", err)
 	case err != nil:
 		return reason.Errorf(reason.Overloaded, "cannot validate the records for topic %s yet: %v", t.GetName(), err)
-	case len(result.Violations) == 0 || rules.OnlyReports:
-		return nil
 	}
+	return nil
+}
 
-	first := result.Violations[0]
+func invalidRecordsError(violations []schemarules.Violation) error {
+	first := violations[0]
 	invalid := reason.Errorf(reason.InvalidBatch, "%v", first)
 	invalid.Metadata = map[string]string{
 		schemarules.CauseKey: first.Cause.String(),
 		schemarules.PartKey:  first.Part.String(),
 	}
-	for _, v := range result.Violations {
+	for _, v := range violations {
 		invalid.InvalidRecordIndexes = append(invalid.InvalidRecordIndexes, v.RecordIndex)
 		invalid.InvalidRecordMessages = append(invalid.InvalidRecordMessages, v.String())
 	}

@@ -3,8 +3,8 @@ package registryapi
 import (
 	"context"
 	"errors"
-	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,18 +20,10 @@ import (
 )
 
 const (
-	// payloadTimeMax limits the time that the payloads of one batch take, apart from waiting.
-	payloadTimeMax = 10 * time.Second
-	// slotTimeMax is how long a batch keeps its slot before it lets other batches run.
-	slotTimeMax = 10 * time.Millisecond
-	// memoryBytesPerSlot covers the parsed JSON of the largest record.
-	memoryBytesPerSlot = 512 << 20
-
-	// A topic that only reports must not slow its producers much, so it has lower limits. After a wait
-	// for the registry has failed, it does not wait during reportPause.
-	reportWaitMax        = 250 * time.Millisecond
-	reportPayloadTimeMax = time.Second
-	reportPause          = 5 * time.Second
+	// A topic that only reports must not slow its producers much, so it waits less. After a failed wait
+	// or a slow payload, it skips that step during reportPause.
+	reportWaitMax = 250 * time.Millisecond
+	reportPause   = 5 * time.Second
 
 	preloadInterval = time.Second
 )
@@ -42,24 +34,22 @@ var errReportPaused = errors.New("a recent read of the schema registry has faile
 type Validator struct {
 	service *Service
 	schemas *checkableCache
-	slots   *semaphore.Weighted // limits the concurrent checks of payloads
-	// reportResumesAt is the end of the latest reportPause, or nil.
+	slots   payloadSlots
+	// reportResumesAt is the end of the latest reportPause after a failed wait, or nil.
 	reportResumesAt atomic.Pointer[time.Time]
+	// slowTopics holds the names of the topics that are in a reportPause after a slow payload.
+	slowTopics sync.Map
 }
 
 func newValidator(s *Service) *Validator {
-	slots := int64(max(2, runtime.GOMAXPROCS(0)/2))
-	if memory := s.topic.MemoryBytes; memory > 0 {
-		slots = min(slots, max(1, memory/memoryBytesPerSlot))
-	}
-	return &Validator{service: s, schemas: newCheckableCache(s.parsers), slots: semaphore.NewWeighted(slots)}
+	return &Validator{service: s, schemas: newCheckableCache(s.parsers), slots: newPayloadSlots(s.topic.MemoryBytes)}
 }
 
 // Validate returns the invalid records of an uncompressed batch that has passed recordbatch.Validate.
 //
 // A schema that is not in memory may have been registered a moment ago, so Validate then waits up to
-// waitMax for the registry. If it cannot tell whether a record is valid, it returns an error. It calls
-// beforeWait before it blocks.
+// waitMax for the registry. If it cannot tell whether a record is valid, it returns an error, together
+// with the records that are known to be invalid. It calls beforeWait before it blocks.
 func (v *Validator) Validate(
 	ctx context.Context, topic string, rules schemarules.Rules, batch []byte, waitMax time.Duration, beforeWait func(),
 ) (schemarules.Result, error) {
@@ -73,10 +63,25 @@ func (v *Validator) Validate(
 		state, result, err = c.runWithCurrentState(ctx, waitMax)
 	}
 
-	if err != nil || !rules.ChecksPayload {
-		return result, err
+	switch {
+	case err != nil:
+		return schemarules.Result{}, err
+	case !rules.ChecksPayload:
+		return result, nil
 	}
-	return c.run(ctx, state, true)
+	if _, isPaused := v.slowTopics.Load(topic); isPaused && rules.OnlyReports {
+		return result, schemarules.ErrTooSlow
+	}
+
+	withPayloads, err := c.run(ctx, state, true)
+	if err == nil {
+		return withPayloads, nil
+	}
+	if rules.OnlyReports && errors.Is(err, schemarules.ErrTooSlow) {
+		v.slowTopics.Store(topic, nil)
+		time.AfterFunc(reportPause, func() { v.slowTopics.Delete(topic) })
+	}
+	return result, err
 }
 
 // PreloadLoop starts to follow the registry once a topic validates schemas, so that a new leader
@@ -108,7 +113,8 @@ type batchCheck struct {
 	batch      []byte
 	beforeWait func()
 
-	slotTakenAt time.Time // zero without a slot
+	slot        *semaphore.Weighted // nil without a slot
+	slotTakenAt time.Time
 	payloadTime time.Duration
 }
 
@@ -120,7 +126,9 @@ func (c *batchCheck) run(ctx context.Context, state snapshot, checksPayload bool
 		Parse: func(v *registry.Version) (schema.Checkable, error) {
 			return c.schemas.get(ctx, state, v, c.beforeWait)
 		},
-		BeforePayload: func() error { return c.takeSlot(ctx) },
+		CheckPayload: func(s schema.Checkable, payload []byte) (misfit, err error) {
+			return c.checkPayload(ctx, s, payload)
+		},
 	}
 	check.Rules.ChecksPayload = checksPayload
 	return check.Run(c.batch)
@@ -172,51 +180,3 @@ func (c *batchCheck) runWithCurrentState(
 type missingSchema struct{}
 
 func (missingSchema) String() string { return "the schema" }
-
-// takeSlot returns when the batch may check another payload.
-func (c *batchCheck) takeSlot(ctx context.Context) error {
-	if !c.slotTakenAt.IsZero() && time.Since(c.slotTakenAt) < slotTimeMax {
-		return nil
-	}
-
-	c.releaseSlot()
-	if c.payloadTime > payloadTimeMax || c.rules.OnlyReports && c.payloadTime > reportPayloadTimeMax {
-		return schemarules.ErrTooSlow
-	}
-
-	if c.payloadTime > 0 {
-		c.beforeWait() // a slow batch must not hold back the batches before it
-	}
-	if !c.slots.TryAcquire(1) {
-		c.beforeWait()
-		if err := c.awaitSlot(ctx); err != nil {
-			return err
-		}
-	}
-
-	c.slotTakenAt = time.Now()
-	return nil
-}
-
-func (c *batchCheck) awaitSlot(ctx context.Context) error {
-	waitMax := payloadTimeMax
-	if c.rules.OnlyReports {
-		waitMax = reportWaitMax
-	}
-
-	ctx, cancel := c.service.beginRequest(ctx, waitMax)
-	defer cancel()
-
-	if c.slots.Acquire(ctx, 1) != nil {
-		return errors.New("the node is busy checking the payloads of other batches")
-	}
-	return nil
-}
-
-func (c *batchCheck) releaseSlot() {
-	if !c.slotTakenAt.IsZero() {
-		c.payloadTime += time.Since(c.slotTakenAt)
-		c.slotTakenAt = time.Time{}
-		c.slots.Release(1)
-	}
-}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"time"
 
 	"github.com/multiraftd/multiraftd/registry/formats/bounded"
 	"github.com/multiraftd/multiraftd/registry/schema"
@@ -29,7 +30,7 @@ func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) {
 	return p.decode(decoder{isTyped: true}, payload)
 }
 
-func (p *parsed) Check(payload []byte) error {
+func (p *parsed) Check(payload []byte, _ time.Duration) error {
 	_, err := p.decode(decoder{Output: bounded.Output{OnlyChecks: true}}, payload)
 	return err
 }

@@ -2,6 +2,7 @@ package jsonschema
 
 import (
 	"errors"
+	"time"
 
 	"github.com/multiraftd/multiraftd/registry/schema"
 )
@@ -17,7 +18,7 @@ func (p *parsed) RecordNames([]byte) ([]string, error) {
 }
 
 // Check implements schema.Checkable.
-func (p *parsed) Check(payload []byte) (err error) {
+func (p *parsed) Check(payload []byte, timeMax time.Duration) (err error) {
 	v, ok := p.idleValidators.Get().(*validator)
 	if !ok {
 		if v, err = p.newValidator(); err != nil {
@@ -25,6 +26,7 @@ func (p *parsed) Check(payload []byte) (err error) {
 		}
 	}
 
+	v.timeMax = timeMax
 	err = v.check(payload)
 	p.idleValidators.Put(v)
 	return err

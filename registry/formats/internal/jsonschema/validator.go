@@ -31,12 +31,11 @@ const (
 	patternStackSlotsMax = 100_000
 )
 
-var errValidationTime = fmt.Errorf("validating the record exceeds the limit of %v", validationTimeMax)
-
 // validator adds limits to the library, which has no way to cancel a validation. Each subschema
 // gets a format that counts the work, and that panics with a validationStop at a limit.
 type validator struct {
-	root *library.Schema
+	root    *library.Schema
+	timeMax time.Duration
 
 	// These fields describe the current record.
 	deadline     time.Time
@@ -47,7 +46,7 @@ type validator struct {
 type validationStop struct{ err error }
 
 func newValidator(text string, imports []schema.Import) (*validator, error) {
-	v := &validator{}
+	v := &validator{timeMax: validationTimeMax}
 	pending, err := compile(text, imports, func(source string) (library.Regexp, error) {
 		return &lazyPattern{validator: v, source: source}, nil
 	})
@@ -78,7 +77,7 @@ func (v *validator) validate(value any, depth int) (err error) {
 		}
 	}()
 
-	v.deadline = time.Now().Add(validationTimeMax)
+	v.deadline = time.Now().Add(v.timeMax)
 	v.steps, v.calls, v.stepWeight = 0, 0, 1+depth/levelsPerStep
 	return v.root.Validate(value)
 }
@@ -119,11 +118,15 @@ func (v *validator) spend(steps int) {
 	case v.steps > validationStepsMax:
 		panic(validationStop{fmt.Errorf("validating the record exceeds the limit of %d steps", validationStepsMax)})
 	case time.Now().After(v.deadline):
-		panic(validationStop{errValidationTime})
+		panic(validationStop{v.timeLimitError()})
 	case v.calls%callsPerStackCheck == 0 && runtime.Callers(validationFramesMax, make([]uintptr, 1)) > 0:
 		panic(validationStop{fmt.Errorf("validating the record exceeds the limit of %d nested calls",
 			validationFramesMax)})
 	}
+}
+
+func (v *validator) timeLimitError() error {
+	return fmt.Errorf("%w of %v", schema.ErrTimeLimit, v.timeMax)
 }
 
 // sameValueSchemas returns the subschemas that apply to the same value as s.
@@ -176,6 +179,9 @@ func (p *lazyPattern) MatchString(text string) bool {
 	p.validator.spend(0)
 
 	isMatch, err := p.match(text)
+	if errors.Is(err, schema.ErrTimeLimit) {
+		panic(validationStop{fmt.Errorf("cannot check the pattern %.100q: %w", p.source, err)})
+	}
 	if err != nil {
 		reason := bounded.Printable(err.Error())
 		panic(validationStop{fmt.Errorf("cannot check the pattern %.100q: %s", p.source, reason)})
@@ -199,7 +205,7 @@ func (p *lazyPattern) match(text string) (_ bool, err error) {
 	p.compiled.MatchTimeout = time.Until(p.validator.deadline)
 	isMatch, err := p.compiled.MatchString(text)
 	if errors.Is(err, regexp2.ErrMatchTimeout) {
-		return false, errValidationTime // the library's error quotes the whole text
+		return false, p.validator.timeLimitError() // the library's error quotes the whole text
 	}
 
 	return isMatch, err

@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -41,7 +42,7 @@ func (p *parsed) Decode(payload []byte) ([]byte, error)      { return p.decode(p
 func (p *parsed) DecodeTyped(payload []byte) ([]byte, error) { return p.decode(payload, true) }
 
 // Check skips unknown fields, as Protobuf's parsers do.
-func (p *parsed) Check(payload []byte) error {
+func (p *parsed) Check(payload []byte, _ time.Duration) error {
 	message, data, err := p.selectMessage(payload)
 	if err != nil {
 		return err
